@@ -18,6 +18,7 @@ import (
 
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/test/kit/peers"
+	"github.com/curfew-proxy/curfew/test/kit/probe"
 )
 
 // refusedAtServer matches what clients print when the server itself turns them away, by protocol.
@@ -41,7 +42,7 @@ func (f *accountFixture) wantNoWayAround(t *testing.T, account peers.Account, ke
 		writeFile(t, withKeys.keyFile(name), readFile(t, from))
 	}
 	statement := whoAmI[f.protocol]
-	noTLS := f.command(plain, statement)
+	noTLS := f.command(t, plain, statement)
 	noTLS.Env = append(noTLS.Env, "PGSSLMODE=disable")
 	noTLS.Args = append(noTLS.Args, map[string][]string{
 		"mysql": {"--ssl-mode=DISABLED", "--get-server-public-key"}, "mariadb": {"--skip-ssl"},
@@ -75,30 +76,31 @@ func testOwnPasswordFailsAtTheServer(t *testing.T, f *accountFixture) {
 
 // testStolenLaptopOpensNothing has a thief with a copy of the user's home directory.
 func testStolenLaptopOpensNothing(t *testing.T, f *accountFixture) {
-	laptop := f.agent.newStaff(t, cell{localPort, f.trusted}, dba).asking(owner)
-	laptop.wantAccount(t, owner) // so that the copy has all that a connection leaves behind
-	loot := copyOfHome(t, laptop.home)
-	wantNoCertificateFor(t, loot, owner)
-	clients := []*client{laptop}
+	victim := f.agent.newStaff(t, cell{localPort, f.trusted}, dba).asking(owner)
+	victim.wantAccount(t, owner) // so that the copy has all that a connection leaves behind
+	loot := f.agent.newLaptop(t)
+	loot.Home = copyOfHome(t, victim.laptop.Home)
+	wantNoCertificateFor(t, loot.Home, owner)
+	clients := []*client{victim}
 	for _, at := range f.cells() {
 		if at.way == ownPort || at.way == gatewayPort {
-			clients = append(clients, f.agent.clientOf(t, at, loot, laptop.session).asking(owner))
+			clients = append(clients, f.agent.clientOf(t, at, loot, victim.session).asking(owner))
 		}
 	}
 	for _, c := range clients[1:] {
 		c.wantAccount(t, owner)
 	}
 
-	f.agent.MustCurfew(t, "kill", laptop.session, "--reason", killReason)
+	f.agent.MustCurfew(t, "kill", victim.session, "--reason", killReason)
 	for _, c := range clients {
 		if got := c.whoAmI(t); hasAccount(got) {
 			t.Errorf("%s is open after the kill: %q", c.cell, got)
 		}
 	}
 	f.wantNoWayAround(t, peers.Account{User: owner}, clients[1].keys)
-	connect := start(t, f.agent.userCommand(t, loot, "connect", "--stdio", f.trusted.name))
-	if got := connect.finish(t); connect.ProcessState.Success() {
-		t.Errorf("curfew connect works after the kill: %q", got)
+	connect := start(t, loot.Command(t, "connect", "--stdio", f.trusted.name))
+	if got := connect.finish(t); connect.ProcessState.Success() || !strings.Contains(got, killReason) {
+		t.Errorf("curfew connect after the kill: %q", got)
 	}
 }
 
@@ -136,7 +138,7 @@ func testOlderClientIsRefused(t *testing.T, f *accountFixture) {
 	}
 	defer tunnel.Close()
 	_, _ = io.WriteString(tunnel, redisCommand("ACL WHOAMI")+redisCommand("QUIT")) // the read fails, too
-	if got, _ := io.ReadAll(tunnel); !strings.Contains(string(got), "other users may reach this local port") {
+	if got, _ := probe.ReadToEnd(t, tunnel); !strings.Contains(string(got), "other users may reach this local port") {
 		t.Errorf("%q", got)
 	}
 }

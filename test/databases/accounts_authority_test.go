@@ -4,7 +4,6 @@ package databases
 
 import (
 	"context"
-	"io"
 	"net"
 	"path/filepath"
 	"strings"
@@ -13,6 +12,7 @@ import (
 
 	"github.com/curfew-proxy/curfew/test/internal/harness"
 	"github.com/curfew-proxy/curfew/test/kit/peers"
+	"github.com/curfew-proxy/curfew/test/kit/probe"
 )
 
 const notTrusted = "the server of untrusted does not trust Curfew's authority. Tell the operator."
@@ -104,7 +104,7 @@ func testUntrustedAuthorityDoesNotBlockTheGateway(t *testing.T, f *accountFixtur
 		conn := &mysqlConn{rawConn: neighbour.dial(t)}
 		conn.read()
 		conn.check(conn.Conn.(*net.TCPConn).CloseWrite())
-		_, _ = io.Copy(io.Discard, conn) // until the server has closed, in whatever way
+		_, _ = probe.ReadToEnd(t, conn) // until the server has closed, in whatever way
 	}
 	neighbour.wantRefusal(t, "is blocked because of many connection errors")
 }

@@ -14,6 +14,7 @@ import (
 	"github.com/jackc/pgx/v5/pgproto3"
 
 	"github.com/curfew-proxy/curfew/test/kit/peers"
+	"github.com/curfew-proxy/curfew/test/kit/probe"
 )
 
 const (
@@ -38,7 +39,7 @@ func testUserNameChoosesTheAccount(t *testing.T, f *accountFixture) {
 
 // testUnknownDatabaseIsTheUsersError checks that Curfew does not send the user to the operator.
 func testUnknownDatabaseIsTheUsersError(t *testing.T, f *accountFixture) {
-	cmd := f.command(f.interns[0], "SELECT 1")
+	cmd := f.command(t, f.interns[0], "SELECT 1")
 	for i, arg := range cmd.Args {
 		cmd.Args[i] = strings.Replace(arg, "shop", "typo", 1)
 	}
@@ -91,10 +92,10 @@ func startUpAs(t *testing.T, c *client, users ...string) string {
 func testChangeUserIsRefused(t *testing.T, f *accountFixture) {
 	for _, c := range f.interns {
 		args := []string{"programs/change_user.py", c.port, c.keys, reader + ":", "alice:" + peers.Alice.Password}
-		if got := start(t, command("/usr/bin/python3", args)).finish(t); !strings.HasPrefix(got, "error ") {
+		if got := start(t, command(t, "/usr/bin/python3", args)).finish(t); !strings.HasPrefix(got, "error ") {
 			t.Errorf("%s: %q", c.cell, got)
 		}
-		compressed := c.command(c, "SHOW STATUS LIKE 'Compression'")
+		compressed := c.command(t, c, "SHOW STATUS LIKE 'Compression'")
 		compressed.Args = append(compressed.Args, "--compress")
 		if got := start(t, compressed).finish(t); !strings.Contains(got, "Compression\tOFF") {
 			t.Errorf("%s: compression would hide the command: %q", c.cell, got)
@@ -131,7 +132,7 @@ func testUploadHidesNoCommand(t *testing.T, f *accountFixture) {
 	conn.read()
 	conn.write(9, "\x01\x00\x00\x63"+string(binary.LittleEndian.AppendUint32(nil, uint32(len(hidden))))+hidden)
 	_, _ = io.WriteString(conn, "\x01\x00\x00\x00\x01") // COM_QUIT, if the connection is still open
-	_, _ = io.Copy(io.Discard, conn)
+	_, _ = probe.ReadToEnd(t, conn)
 	if got := f.admin().mustRun(t, "SELECT sum(n) FROM loaded"); got != "3" {
 		t.Errorf("the table has the sum %s, want that of the first upload", got)
 	}
@@ -186,7 +187,7 @@ func testRedisKeepsTheAccount(t *testing.T, f *accountFixture) {
 	_, err := io.ReadFull(relayed, make([]byte, len("+PONG\r\n")))
 	relayed.check(err)
 	relayed.send(`"\x52ESET"` + "\n")
-	if got, _ := io.ReadAll(relayed); !strings.HasSuffix(string(got), "Use a client that speaks RESP.\r\n") {
+	if got, _ := probe.ReadToEnd(t, relayed); !strings.HasSuffix(string(got), "Use a client that speaks RESP.\r\n") {
 		t.Errorf("the same after the first command: %q", got)
 	}
 

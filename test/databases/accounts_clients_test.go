@@ -73,12 +73,12 @@ func askProgram(t *testing.T, c *client) string { return c.whoAmI(t) }
 // askMySQLProgram lets each of the two programs meet the other's server, too.
 func askMySQLProgram(program string) func(*testing.T, *client) string {
 	return func(t *testing.T, c *client) string {
-		return strings.TrimSpace(start(t, mysqlDialect(peers.Find(t, program)).command(c, whoAmI["mysql"])).finish(t))
+		return strings.TrimSpace(start(t, mysqlDialect(peers.Find(t, program)).command(t, c, whoAmI["mysql"])).finish(t))
 	}
 }
 
 func askRESP3(t *testing.T, c *client) string {
-	cmd := redisCLI(c, whoAmI["redis"])
+	cmd := redisCLI(t, c, whoAmI["redis"])
 	cmd.Args = slices.Insert(cmd.Args, 1, "-3")
 	return strings.TrimSpace(start(t, cmd).finish(t))
 }
@@ -147,7 +147,7 @@ func askPsycopg2(t *testing.T, clients []*client) []string {
 	for _, c := range clients {
 		args = append(args, fmt.Sprintf("%s hostaddr=%s password='%s'", postgresDSN(c), c.host, c.account.Password))
 	}
-	return answersOf(t, start(t, command("/usr/bin/python3", args)), len(clients))
+	return answersOf(t, start(t, command(t, "/usr/bin/python3", args)), len(clients))
 }
 
 func askNode(t *testing.T, clients []*client) []string {
@@ -162,7 +162,7 @@ func askNode(t *testing.T, clients []*client) []string {
 		}
 		args = append(args, string(target))
 	}
-	return answersOf(t, start(t, command("node", args)), len(clients))
+	return answersOf(t, start(t, command(t, "node", args)), len(clients))
 }
 
 // answersOf returns the n answers of a program that prints "answer: TEXT" for each connection.

@@ -44,7 +44,8 @@ func testLateAuthChoosesTheAccount(t *testing.T, f *accountFixture) {
 func (c *client) wantSameUserAgain(t *testing.T, account string) {
 	t.Helper()
 	login := c.account.User + ":" + leftover
-	got := start(t, command("/usr/bin/python3", []string{"programs/change_user.py", c.port, c.keys, login, login, login})).finish(t)
+	args := []string{"programs/change_user.py", c.port, c.keys, login, login, login}
+	got := start(t, command(t, "/usr/bin/python3", args)).finish(t)
 	if strings.Count(got, account+"@") != 2 {
 		t.Errorf("%s, as %s: %q", c.cell, c.account.User, got)
 	}
@@ -76,7 +77,7 @@ const longName = "monthly report for the accounting department"
 
 // applicationName returns what the server shows for a client that calls itself longName, with all notices.
 func (c *client) applicationName(t *testing.T) string {
-	cmd := c.command(c, "SHOW application_name")
+	cmd := c.command(t, c, "SHOW application_name")
 	cmd.Env = append(cmd.Env, "PGAPPNAME="+longName)
 	return strings.TrimSpace(start(t, cmd).finish(t))
 }
@@ -103,14 +104,13 @@ func testApplicationName(t *testing.T, f *accountFixture) {
 // testPrintedLinesWork runs the commands of curfew status and curfew env for a person with two accounts.
 func testPrintedLinesWork(t *testing.T, f *accountFixture) {
 	c := f.dbas[0]
-	path := []string{filepath.Dir(harness.Binary(t)), os.Getenv("PATH"), peers.MySQLPrograms}
+	path := []string{filepath.Dir(harness.Program(t)), os.Getenv("PATH"), peers.MySQLPrograms}
 	if f.name == "mysql" { // MariaDB has a program with this name, too
 		slices.Reverse(path[1:])
 	}
 	run := func(line string) string {
-		cmd := f.agent.userCommand(t, c.home)
-		shell := command("sh", []string{"-c", line})
-		shell.Env = append(cmd.Env, "PATH="+strings.Join(path, ":"))
+		shell := c.laptop.Exec(t, "sh", "-c", line)
+		shell.Env = append(shell.Env, "PATH="+strings.Join(path, ":"))
 		if f.name == "pgbouncer" { // it serves only this database
 			shell.Env = append(shell.Env, "PGDATABASE=shop")
 		}

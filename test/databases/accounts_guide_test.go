@@ -47,8 +47,7 @@ func testGuideOnAccounts(t *testing.T, f *accountFixture) {
 		var got string
 		if prompt == "laptop$" {
 			// The shell reads the quotes.
-			cmd := f.agent.userCommand(t, f.interns[0].home)
-			got = start(t, command("sh", []string{"-c", `exec "$0" ` + arguments, cmd.Path}, cmd.Env...)).finish(t)
+			got = start(t, f.interns[0].laptop.Exec(t, "sh", "-c", "exec curfew "+arguments)).finish(t)
 		} else {
 			if strings.HasPrefix(arguments, "authority show") {
 				args = append(args, "--config", f.agent.ConfigPath())

@@ -32,7 +32,7 @@ func (f *accountFixture) wantNoBackDoor(t *testing.T, account peers.Account) {
 		for _, way := range []string{"host=" + host, "host=" + f.trusting.Socket} {
 			for _, kind := range []string{"dbname=shop", "replication=true"} {
 				dsn := fmt.Sprintf("%s %s port=%s user=%s sslmode=disable", way, kind, port, account.User)
-				got := start(t, command("psql", []string{"-XAtw", dsn}, "PGPASSWORD="+account.Password)).finish(t)
+				got := start(t, command(t, "psql", []string{"-XAtw", dsn}, "PGPASSWORD="+account.Password)).finish(t)
 				if !regexp.MustCompile(`pg_hba.conf rejects|Peer authentication failed`).MatchString(got) {
 					t.Errorf("%s: the server does not turn the user away: %q", dsn, got)
 				}
@@ -120,7 +120,7 @@ func testForcedUserIsOutOfReach(t *testing.T, f *accountFixture) {
 	f.poolerDatabases(t)("app = " + forced + "curfew_doctor = " + forced)
 
 	c := f.interns[0]
-	cmd := c.command(c, whoAmI["postgres"])
+	cmd := c.command(t, c, whoAmI["postgres"])
 	for i, arg := range cmd.Args {
 		cmd.Args[i] = strings.Replace(arg, "dbname=shop", "dbname=app", 1)
 	}
@@ -222,7 +222,7 @@ func testSettingsFileKeepsTheDefaultUser(t *testing.T, f *accountFixture) {
 	port := peers.FreePort(t)
 	writeFile(t, dir+"/redis.conf", fmt.Sprintf("bind 127.0.0.1\nport %d\nsave ''\nrequirepass %s\n%s",
 		port, peers.Alice.Password, f.show(t, f.trusted.authority, f.db.CA)["redis.conf"]))
-	start(t, command(peers.Find(t, peers.NewRedisServer), []string{dir + "/redis.conf"})).waitFor(t, "(?i)ready to accept")
+	start(t, command(t, peers.Find(t, peers.NewRedisServer), []string{dir + "/redis.conf"})).waitFor(t, "(?i)ready to accept")
 
 	application := f.directClient()
 	application.setAddr(fmt.Sprint("127.0.0.1:", port))

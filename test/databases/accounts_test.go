@@ -8,7 +8,6 @@ import (
 	"errors"
 	"fmt"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -182,14 +181,7 @@ func newAccountFixture(t *testing.T, s accountServer) *accountFixture {
 // curfewOutput runs a command that needs no agent.
 func curfewOutput(t *testing.T, args ...string) []byte {
 	t.Helper()
-	var stderr strings.Builder
-	cmd := exec.Command(harness.Binary(t), args...)
-	cmd.Stderr = &stderr
-	out, err := cmd.Output()
-	if err != nil {
-		t.Fatalf("curfew %q: %v\n%s", args, err, &stderr)
-	}
-	return out
+	return []byte(newLaptop(t).MustCurfew(t, args...).Stdout)
 }
 
 // newAuthority returns the file of a new authority.
@@ -263,7 +255,7 @@ func (f *accountFixture) newStaffOnEachWay(t *testing.T, role string) []*client 
 // at returns a client with the same session in another cell.
 func (c *client) at(t *testing.T, at cell) *client {
 	t.Helper()
-	other := c.agent.clientOf(t, at, c.home, c.session).as(c.account)
+	other := c.agent.clientOf(t, at, c.laptop, c.session).as(c.account)
 	other.subject = c.subject
 	return other
 }

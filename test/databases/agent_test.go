@@ -8,17 +8,11 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"net/http/httptest"
 	"os"
-	"os/exec"
 	"path/filepath"
-	"strings"
 	"testing"
-	"time"
 
-	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/test/internal/harness"
-	"github.com/curfew-proxy/curfew/test/kit/jwt"
 	"github.com/curfew-proxy/curfew/test/kit/peers"
 )
 
@@ -26,9 +20,9 @@ import (
 type agent struct {
 	*harness.Agent
 	fixture *fixture
-	config  harness.Config             // without the services
-	listen  map[string]string          // the own address of each service
-	sign    func(claims string) string // makes a token for "curfew login"
+	config  harness.Config    // without the services
+	listen  map[string]string // the own address of each service
+	issuer  *harness.Issuer
 }
 
 func freeAddr(t *testing.T) string { return fmt.Sprintf("127.0.0.1:%d", peers.FreePort(t)) }
@@ -36,13 +30,8 @@ func freeAddr(t *testing.T) string { return fmt.Sprintf("127.0.0.1:%d", peers.Fr
 // startAgent adds services, and an issuer for machines, to a configuration and starts an agent with it.
 func (f *fixture) startAgent(t *testing.T, config harness.Config, services ...service) *agent {
 	t.Helper()
-	key := jwt.NewKey(t, "k")
-	keys := httptest.NewServer(jwt.Serve(key))
-	t.Cleanup(keys.Close)
-	a := &agent{fixture: f, listen: map[string]string{},
-		sign: func(claims string) string { return key.Sign(t, map[string]any{"alg": "ES256", "kid": "k"}, claims) }}
-	config.Extra += fmt.Sprintf(
-		"\nmachines: [{name: ci, issuer: 'https://idp.example', audience: gateway, subjects: ['*'], jwks_uri: %q}]", keys.URL)
+	a := &agent{fixture: f, listen: map[string]string{}, issuer: harness.NewIssuer(t)}
+	config.Extra += a.issuer.YAML()
 	for _, s := range services {
 		a.listen[s.name] = freeAddr(t)
 	}
@@ -95,42 +84,24 @@ func (a *agent) newClient(t *testing.T, at cell) *client {
 // newClientOf is newClient for a subject.
 func (a *agent) newClientOf(t *testing.T, at cell, subject string) *client {
 	t.Helper()
-	home, now := t.TempDir(), time.Now()
-	login := a.userCommand(t, home, "login", "--accept-new", "--token-env", "TOKEN", "-o", "json")
-	login.Env = append(login.Env, "TOKEN="+a.sign(fmt.Sprintf(
-		`{"iss": "https://idp.example", "aud": "gateway", "sub": %q, "iat": %d, "exp": %d}`,
-		subject, now.Unix(), now.Add(time.Hour).Unix())))
-	c := a.signIn(t, at, home, login)
+
+	laptop := a.newLaptop(t)
+	session := laptop.SignInWithToken(t, a.Gateway, a.issuer.Token(t, subject, nil))
+
+	c := a.clientOf(t, at, laptop, session.ID.String())
 	c.subject = subject
 	return c
 }
 
-// signIn runs "curfew login", and returns a client with its session.
-func (a *agent) signIn(t *testing.T, at cell, home string, login *exec.Cmd) *client {
+// clientOf returns a client for a user who has run "curfew login" on a laptop.
+func (a *agent) clientOf(t *testing.T, at cell, laptop *harness.Laptop, sessionID string) *client {
 	t.Helper()
-	var stderr strings.Builder
-	login.Stderr = &stderr
-	out, err := login.Output()
-	var s api.Session
-	if err := errors.Join(err, json.Unmarshal(out, &s)); err != nil {
-		t.Fatalf("curfew login: %v\n%s", err, &stderr)
-	}
-	return a.clientOf(t, at, home, s.ID.String())
-}
-
-// clientOf returns a client for a user who has run "curfew login" with a home directory.
-func (a *agent) clientOf(t *testing.T, at cell, home, sessionID string) *client {
-	t.Helper()
-	c := &client{fixture: a.fixture, cell: at, agent: a, account: peers.Alice, session: sessionID, home: home}
+	c := &client{fixture: a.fixture, cell: at, agent: a, account: peers.Alice, session: sessionID, laptop: laptop}
 	if at.way == localPort {
-		c.setAddr(a.up(t, home, at.service))
+		c.setAddr(a.up(t, laptop, at.service))
 		return c
 	}
-	found, err := filepath.Glob(filepath.Join(home, "curfew", "*", "key.pem"))
-	if len(found) != 1 {
-		t.Fatalf("keys of the user: %v, %v", found, err)
-	}
-	c.keys = filepath.Dir(found[0])
+	c.keys = filepath.Dir(laptop.Credentials(t).Key)
 	c.setAddr(a.listen[at.service.name])
 	if at.way == gatewayPort {
 		c.setAddr(a.Gateway)
@@ -141,23 +112,22 @@ func (a *agent) clientOf(t *testing.T, at cell, home, sessionID string) *client 
 
 // up runs "curfew up" until the test ends, and returns the local address of a service. It assigns the ports, because
 // the command might choose one that a parallel test is about to use.
-func (a *agent) up(t *testing.T, home string, s service) string {
+func (a *agent) up(t *testing.T, laptop *harness.Laptop, s service) string {
 	t.Helper()
 	ports := map[string]int{}
 	for name := range a.listen {
 		ports[a.Gateway+"/"+name] = peers.FreePort(t)
 	}
 	text, err := json.Marshal(ports)
-	if err := errors.Join(err, os.WriteFile(filepath.Join(home, "curfew", "ports.json"), text, 0o600)); err != nil {
+	if err := errors.Join(err, os.WriteFile(filepath.Join(laptop.Home, "curfew", "ports.json"), text, 0o600)); err != nil {
 		t.Fatal(err)
 	}
 	addr := fmt.Sprintf("127.0.0.1:%d", ports[a.Gateway+"/"+s.name])
-	start(t, a.userCommand(t, home, "up", "--foreground")).waitFor(t, addr)
+	start(t, laptop.Command(t, "up", "--foreground")).waitFor(t, addr)
 	return addr
 }
 
-// userCommand returns a curfew command of the user with a home directory. It sends no desktop notifications.
-func (a *agent) userCommand(t *testing.T, home string, args ...string) *exec.Cmd {
-	return command(harness.Binary(t), args, "HOME="+home, "XDG_CONFIG_HOME="+home, "CURFEW_AGENT="+a.Gateway,
-		"DBUS_SESSION_BUS_ADDRESS=unix:path=/none")
+// newLaptop returns a laptop whose commands go to this agent.
+func (a *agent) newLaptop(t *testing.T) *harness.Laptop {
+	return newLaptop(t, "CURFEW_AGENT="+a.Gateway)
 }

@@ -39,7 +39,7 @@ type javaClasses struct {
 // compiled returns the directory of the classes.
 func (j *javaClasses) compiled(t *testing.T) string {
 	t.Helper()
-	javac := command(peers.Find(t, "javac"),
+	javac := command(t, peers.Find(t, "javac"),
 		[]string{"-J-XX:TieredStopAtLevel=1", "-d", j.dir, j.source})
 	j.once.Do(func() { j.output, j.err = javac.CombinedOutput() })
 	if j.err != nil {
@@ -60,7 +60,7 @@ func (f *fixture) javaCommand(t *testing.T, args ...string) *exec.Cmd {
 	if err := os.WriteFile(hostsFile, []byte(hosts+"\n"), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	return command(peers.Find(t, "java"), append([]string{"-XX:TieredStopAtLevel=1", "-Djdk.net.hosts.file=" + hostsFile,
+	return command(t, peers.Find(t, "java"), append([]string{"-XX:TieredStopAtLevel=1", "-Djdk.net.hosts.file=" + hostsFile,
 		"-cp", strings.Join(append(drivers, f.java.compiled(t)), ":")}, args...))
 }
 

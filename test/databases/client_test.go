@@ -28,8 +28,8 @@ type client struct {
 	keys       string // directory with the session's key files; empty if the program needs none
 	agent      *agent // nil for a direct client
 	session    string
-	subject    string // of a machine's session
-	home       string // of the user
+	subject    string          // of a machine's session
+	laptop     *harness.Laptop // has the session; nil for a direct client
 }
 
 // setAddr takes HOST:PORT, or the path of a Unix socket. That has no port.
@@ -47,14 +47,14 @@ func (c *client) as(account peers.Account) *client {
 // open starts the program. Without statements, it waits for program.send.
 func (c *client) open(t *testing.T, statements ...string) *program {
 	t.Helper()
-	return start(t, c.command(c, statements...))
+	return start(t, c.command(t, c, statements...))
 }
 
 // run returns the output and the errors of statements, and the program's exit code.
 func (c *client) run(t *testing.T, statements ...string) (string, int) {
 	t.Helper()
 	var out strings.Builder
-	cmd := c.command(c, statements...)
+	cmd := c.command(t, c, statements...)
 	cmd.Stdout, cmd.Stderr = &out, &out
 	if err := cmd.Start(); err != nil {
 		t.Fatal(err)
@@ -77,13 +77,17 @@ func (c *client) mustRun(t *testing.T, statements ...string) string {
 	return out
 }
 
-// command returns a command that inherits no settings from the environment of the test.
-func command(name string, args []string, env ...string) *exec.Cmd {
-	cmd := exec.Command(name, args...)
+func newLaptop(t *testing.T, env ...string) *harness.Laptop {
+	l := harness.NewLaptop(t)
+
 	// No server here has a public certificate, and parsing the public authorities is most of a client's work.
-	cmd.Env = append([]string{"PATH=" + os.Getenv("PATH"), "HOME=/nonexistent", "LC_ALL=C.UTF-8",
-		"SSL_CERT_FILE=" + os.DevNull}, env...)
-	return cmd
+	l.Env = append([]string{"LC_ALL=C.UTF-8", "SSL_CERT_FILE=" + os.DevNull}, env...)
+	return l
+}
+
+// command returns a command on a new laptop.
+func command(t *testing.T, name string, args []string, env ...string) *exec.Cmd {
+	return newLaptop(t, env...).Exec(t, name, args...)
 }
 
 // program is a running command. The end of the test kills it.

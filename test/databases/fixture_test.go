@@ -25,7 +25,7 @@ type dialect struct {
 	protocol string
 	gateway  bool // the client can select a service at the gateway's port
 	// command runs statements, or without any those on its standard input.
-	command func(c *client, statements ...string) *exec.Cmd
+	command func(t *testing.T, c *client, statements ...string) *exec.Cmd
 	jdbcURL func(c *client) string
 
 	schema      []string // runs once

@@ -3,12 +3,14 @@
 package databases
 
 import (
+	"encoding/json"
 	"fmt"
 	"io"
 	"strings"
 	"testing"
 	"time"
 
+	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/internal/demoprovider"
 	"github.com/curfew-proxy/curfew/test/internal/harness"
 	"github.com/curfew-proxy/curfew/test/kit"
@@ -32,10 +34,15 @@ func idleConfig(t *testing.T) harness.Config {
 
 // newPerson returns a client with a new session of a person.
 func (a *agent) newPerson(t *testing.T, at cell) *client {
-	home := t.TempDir()
-	login := a.userCommand(t, home, "login", "--accept-new", "-o", "json")
-	login.Env = append(login.Env, "BROWSER="+harness.Demo(t)+" browser")
-	return a.signIn(t, at, home, login)
+	laptop := a.newLaptop(t)
+	laptop.Env = append(laptop.Env, "BROWSER="+harness.Demo(t)+" browser")
+
+	var session api.Session
+	login := laptop.MustCurfew(t, "login", "--accept-new", "-o", "json")
+	if err := json.Unmarshal([]byte(login.Stdout), &session); err != nil {
+		t.Fatalf("curfew login: %v: %+v", err, login)
+	}
+	return a.clientOf(t, at, laptop, session.ID.String())
 }
 
 // repeat types a text once a second, until the program ends.
@@ -104,13 +111,13 @@ func TestIdleSSH(t *testing.T) {
 	a := f.startAgent(t, idleConfig(t), plainService)
 	run := func(typed, ready, program string, args ...string) *client {
 		c := a.newPerson(t, cell{ownPort, plainService})
-		connect := a.userCommand(t, c.home, "connect", "--stdio", plainService.name)
-		start(t, command(program, append(sshd.Options(connect.Args), args...), connect.Env...)).repeat(typed).waitFor(t, ready)
+		connect := c.laptop.Command(t, "connect", "--stdio", plainService.name)
+		start(t, c.laptop.Exec(t, program, append(sshd.Options(connect.Args), args...)...)).repeat(typed).waitFor(t, ready)
 		return c
 	}
 	const shell, alive = "echo ready; cat", "-oServerAliveInterval=1"
 	large := t.TempDir() + "/large"
-	start(t, command("truncate", []string{"-s", "1G", large})).finish(t)
+	start(t, command(t, "truncate", []string{"-s", "1G", large})).finish(t)
 	a.checkIdle(t, map[string]*client{
 		"typing":   run("x", "ready", "ssh", "-tt", sshd.Host(), shell),
 		"a job":    run("a line for a silent command\n", "ready", "ssh", sshd.Host(), shell+" >/dev/null"),

@@ -37,7 +37,7 @@ func killDuringWriteAfter(t *testing.T, c *client, at *agent, event func()) (api
 	p := c.beginWrite(t)
 	event()
 	c.coolCache(t) // for the account of cancel_as
-	kill, res := at.KillJSON(t, c.session, "--reason", killReason)
+	kill, res := at.KillJSON(t, c.session, "--reason", killReason, "--wait", harness.Timeout.String())
 	release(mayRun)
 	if !strings.Contains(p.finish(t), killReason) {
 		t.Error("the client does not print the reason")

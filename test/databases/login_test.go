@@ -23,7 +23,7 @@ func testChangeUser(t *testing.T, c *client) {
 	for _, a := range []peers.Account{peers.Alice, peers.Bob, peers.Alice, {User: "bob", Password: "wrong"}} {
 		args = append(args, a.User+":"+a.Password)
 	}
-	if got := start(t, command("/usr/bin/python3", args)).finish(t); got != "bob@%\nalice@%\nerror 1045\n" {
+	if got := start(t, command(t, "/usr/bin/python3", args)).finish(t); got != "bob@%\nalice@%\nerror 1045\n" {
 		t.Errorf("%q", got)
 	}
 }
@@ -34,7 +34,7 @@ var passthrough = service{name: "passthrough", extra: ", passthrough: true"}
 func testOwnTLS(t *testing.T, f *fixture) {
 	a := f.startAgent(t, harness.Config{}, plainService, passthrough)
 	open := func(c *client, verify bool) *program {
-		cmd := c.command(c)
+		cmd := c.command(t, c)
 		switch {
 		case f.protocol == "postgres" && verify:
 			cmd.Env = append(cmd.Env, "PGSSLMODE=verify-ca", "PGSSLROOTCERT="+f.db.CA)
@@ -98,10 +98,10 @@ func testPrintedCommands(t *testing.T, f *fixture) {
 	if f.name == "mysql" {
 		questions["mysql"] = askMySQL
 	}
-	path := strings.Join([]string{filepath.Dir(harness.Binary(t)), peers.MySQLPrograms, os.Getenv("PATH")}, ":")
+	path := strings.Join([]string{filepath.Dir(harness.Program(t)), peers.MySQLPrograms, os.Getenv("PATH")}, ":")
 	for _, s := range f.services {
 		c := f.newClient(t, cell{localPort, s})
-		status := c.agent.userCommand(t, c.home, "status", "-o", "json", s.name)
+		status := c.laptop.Command(t, "status", "-o", "json", s.name)
 		status.Env = append(status.Env, "PGDATABASE=shop") // the pooler has no database postgres
 		out, err := status.Output()
 		var access curfew.Access
@@ -114,7 +114,7 @@ func testPrintedCommands(t *testing.T, f *fixture) {
 		for _, way := range access.Ways {
 			if question := questions[way.Program]; question != "" {
 				f.coolCache(t)
-				if got := start(t, command("sh", []string{"-c", way.Line + question}, env...)).finish(t); got != "42\n" {
+				if got := start(t, command(t, "sh", []string{"-c", way.Line + question}, env...)).finish(t); got != "42\n" {
 					t.Errorf("%s: %s", way.Line, got)
 				}
 			}

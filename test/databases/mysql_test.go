@@ -14,13 +14,13 @@ func mysqlDialect(program string) *dialect {
 	const numbers = "WITH RECURSIVE s(n) AS (SELECT 1 UNION ALL SELECT n + 1 FROM s WHERE n < 200) "
 	return &dialect{
 		protocol: "mysql", jdbcURL: mariadbURL,
-		command: func(c *client, statements ...string) *exec.Cmd {
+		command: func(t *testing.T, c *client, statements ...string) *exec.Cmd {
 			// From 11.4 on, MariaDB's client verifies the server by default. With MYSQL_PWD, it only prints a warning.
 			// MySQL's client warns of a password among its arguments instead.
 			if strings.HasSuffix(program, "mariadb") {
-				return command(program, append(mysqlArgs(c, statements), "--password="+c.account.Password))
+				return command(t, program, append(mysqlArgs(c, statements), "--password="+c.account.Password))
 			}
-			return command(program, mysqlArgs(c, statements), "MYSQL_PWD="+c.account.Password)
+			return command(t, program, mysqlArgs(c, statements), "MYSQL_PWD="+c.account.Password)
 		},
 		schema: sqlSchema, forgetLogin: "FLUSH PRIVILEGES", denied: `ERROR 1045 .*`,
 		queries: []query{

@@ -6,6 +6,7 @@ import (
 	"cmp"
 	"fmt"
 	"os/exec"
+	"testing"
 )
 
 var postgresDialect = &dialect{
@@ -36,12 +37,12 @@ func postgresDSN(c *client) string {
 	return dsn
 }
 
-func psql(c *client, statements ...string) *exec.Cmd {
+func psql(t *testing.T, c *client, statements ...string) *exec.Cmd {
 	args := []string{"-XAtqw", postgresDSN(c) + " hostaddr=" + c.host}
 	for _, s := range statements {
 		args = append(args, "-c", s)
 	}
-	return command("psql", args, "PGPASSWORD="+c.account.Password)
+	return command(t, "psql", args, "PGPASSWORD="+c.account.Password)
 }
 
 func postgresURL(c *client) string {

@@ -5,6 +5,7 @@ package databases
 import (
 	"os/exec"
 	"strings"
+	"testing"
 
 	"github.com/curfew-proxy/curfew/test/kit/peers"
 )
@@ -26,7 +27,7 @@ var redisDialect = &dialect{
 }
 
 // redisCLI takes one statement as arguments, and several on its standard input.
-func redisCLI(c *client, statements ...string) *exec.Cmd {
+func redisCLI(t *testing.T, c *client, statements ...string) *exec.Cmd {
 	args := []string{"-h", c.host, "-p", c.port}
 	if c.port == "" {
 		args = []string{"-s", c.host}
@@ -40,7 +41,7 @@ func redisCLI(c *client, statements ...string) *exec.Cmd {
 	if c.serverName != "" {
 		args = append(args, "--sni", c.serverName)
 	}
-	cmd := command("redis-cli", args)
+	cmd := command(t, "redis-cli", args)
 	if c.account.Password != "" {
 		cmd.Env = append(cmd.Env, "REDISCLI_AUTH="+c.account.Password)
 	}
