@@ -14,6 +14,7 @@ import (
 	"github.com/curfew-proxy/curfew/agent/control"
 	"github.com/curfew-proxy/curfew/test/internal/harness"
 	"github.com/curfew-proxy/curfew/test/kit"
+	"github.com/curfew-proxy/curfew/test/kit/probe"
 )
 
 func TestConnectionsNameOlderNodes(t *testing.T) {
@@ -54,7 +55,8 @@ func TestOlderNodeRefusesATunnelToAnotherNode(t *testing.T) {
 			tcp := must(n.Host.Dial("", n.Gateway, harness.Timeout))(t)
 			conn := tls.Client(tcp, files.TLS(t, "_echo."+c.Nodes[0].Name, "curfew"))
 			defer conn.Close()
-			if err := conn.Handshake(); (err == nil) != (i == 0) {
+			check(t, conn.SetDeadline(time.Now().Add(harness.Timeout)))
+			if err := conn.Handshake(); probe.IsEnd(t, err) == (i == 0) {
 				t.Errorf("the handshake with node %d: %v", i, err)
 			}
 		}

@@ -52,7 +52,7 @@ func (r release) startEndorsed(t *testing.T, program string) *endorsedSite {
 	}
 	s.grant = give(subject)
 	s.MustCurfew(t, "revoke", give("revoked").ID, "--reason", "done")
-	s.standing = must(s.connect(t, s.follower.files(t)))(t)
+	s.standing = must(s.connect(t, s.follower.Credentials(t)))(t)
 
 	issued := selfsigned.NewIssuer(t).For(t, "127.0.0.1")
 	check(t, os.WriteFile(filepath.Join(s.Dir, "cert.pem"), issued.Full(), 0o600))
@@ -79,7 +79,7 @@ func TestUpgradeInPlaceWithGrantsAndAnEndorsedCertificate(t *testing.T) {
 		replace(harness.Binary(t))
 		s.MustCurfew(t, "upgrade")
 
-		check(t, probe.Echo(s.standing))
+		probe.MustWork(t, s.standing)
 		keeps(t, "grants", grants, asJSON(t, must(s.Control.Grants(t.Context()))(t)), "until", "left_seconds")
 		for name, before := range notes {
 			keeps(t, name, before, readJSON(t, s.State(), name))
@@ -90,8 +90,8 @@ func TestUpgradeInPlaceWithGrantsAndAnEndorsedCertificate(t *testing.T) {
 		_, err := s.connect(t, s.revoked)
 		check(t, contains(fmt.Sprint(err), "access denied"))
 
-		s.follower.program = harness.Binary(t)
-		s.behind[0].program = harness.Binary(t)
+		s.follower.Program = harness.Binary(t)
+		s.behind[0].Program = harness.Binary(t)
 		for _, d := range append(s.behind, s.follower) {
 			d.localPort(t, "connect", "echo")
 		}

@@ -3,6 +3,8 @@
 package compat
 
 import (
+	"crypto/x509"
+	"errors"
 	"fmt"
 	"os"
 	"os/exec"
@@ -12,6 +14,7 @@ import (
 
 	"github.com/curfew-proxy/curfew/test/internal/harness"
 	"github.com/curfew-proxy/curfew/test/kit"
+	"github.com/curfew-proxy/curfew/test/kit/probe"
 )
 
 func TestStateAtTheOldDefaultPlace(t *testing.T) {
@@ -28,8 +31,8 @@ func TestStateAtTheOldDefaultPlace(t *testing.T) {
 	for range 2 {
 		check(t, os.Chmod(old, 0o700)) // as the unit of that release does
 		restart(t, s.Agent, harness.Binary(t))
-		must(s.connect(t, d.files(t)))(t).Close()
-		if _, err := s.connect(t, killed); err == nil {
+		must(s.connect(t, d.Credentials(t)))(t).Close()
+		if _, err := s.connect(t, killed); !probe.IsEnd(t, err) {
 			t.Error("a killed session is back")
 		}
 		s.Stop(t)
@@ -67,8 +70,8 @@ func TestFirstCertificateStaysUntilItIsDeleted(t *testing.T) {
 
 	check(t, os.Remove(filepath.Join(s.State(), "agent-key.pem")))
 	restart(t, s.Agent, s.Program)
-	if _, err := s.connect(t, files); err == nil {
-		t.Error("the gateway has the old certificate")
+	if _, err := s.connect(t, files); !errors.As(err, new(x509.UnknownAuthorityError)) {
+		t.Errorf("the gateway has the old certificate: %v", err)
 	}
 	_, files = s.CreateSession(t, subject, time.Hour)
 	must(s.connect(t, files))(t)

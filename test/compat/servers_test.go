@@ -4,7 +4,6 @@ package compat
 
 import (
 	"fmt"
-	"io"
 	"net"
 	"os"
 	"regexp"
@@ -14,6 +13,7 @@ import (
 	"github.com/curfew-proxy/curfew/test/internal/harness"
 	"github.com/curfew-proxy/curfew/test/kit"
 	"github.com/curfew-proxy/curfew/test/kit/peers"
+	"github.com/curfew-proxy/curfew/test/kit/probe"
 )
 
 // greeter starts a server that says a word.
@@ -31,7 +31,7 @@ func serviceYAML(name, upstream string) string {
 func hears(t *testing.T, conn net.Conn, want string) {
 	t.Helper()
 	defer conn.Close()
-	if got, err := io.ReadAll(conn); string(got) != want {
+	if got, err := probe.ReadToEnd(t, conn); string(got) != want {
 		t.Errorf("the server is %q, want %q (%v)", got, want, err)
 	}
 }

@@ -15,12 +15,11 @@ import (
 
 	"github.com/curfew-proxy/curfew/agent/store"
 	"github.com/curfew-proxy/curfew/test/internal/harness"
-	"github.com/curfew-proxy/curfew/test/kit/jwt"
 )
 
 // startProvisioned starts an agent that has a SCIM client.
 func startProvisioned(t *testing.T, program string) *harness.Agent {
-	return harness.Start(t, harness.Config{Program: program, Extra: scimYAML(t, jwt.NewKey(t, "k")),
+	return harness.Start(t, harness.Config{Program: program, Extra: scimYAML(t, harness.NewIssuer(t)),
 		Services: "  - {name: db, upstream: '127.0.0.1:9', allow: 'true'}\n"})
 }
 
