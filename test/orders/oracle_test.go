@@ -4,6 +4,9 @@
 // and failures. After each step it checks connections, the order's report and the audit trail.
 //
 // The files statements_*.go have a second oracle, which judges orders by the tables of real databases.
+//
+// Without -duration, new episodes begin for 30 seconds, and TestStatements plays ten rounds. With -duration 1ns, each
+// oracle plays only the episode of -seed.
 package orders
 
 import (
@@ -35,7 +38,10 @@ func TestThreeAgents(t *testing.T) { testOrders(t, 3) }
 
 func testOrders(t *testing.T, nodes int) {
 	t.Parallel()
-	next, until, played := harness.Seed(), time.Now().Add(cmp.Or(harness.Duration(), 30*time.Second)), map[string]int{}
+
+	next := harness.Seed()
+	until := time.Now().Add(cmp.Or(harness.Duration(), 30*time.Second))
+	played := map[string]int{}
 	more := func() bool { return next == harness.Seed() || time.Now().Before(until) }
 	for more() && !t.Failed() {
 		t.Run(fmt.Sprint("from seed ", next), func(t *testing.T) {
@@ -45,7 +51,7 @@ func testOrders(t *testing.T, nodes int) {
 					played[done.action]++
 				}
 				if e.err != nil {
-					t.Errorf("-seed %d -duration 0: %v", next, e.err)
+					t.Errorf("-seed %d -duration 1ns: %v", next, e.err)
 					e = s.shorten(e, *shorten)
 					t.Logf("these steps fail:\n%s\n=> %v", strings.Join(e.story, "\n"), e.err)
 				}

@@ -7,6 +7,9 @@ import (
 	"maps"
 	"slices"
 	"time"
+
+	"github.com/curfew-proxy/curfew/test/internal/harness"
+	"github.com/curfew-proxy/curfew/test/kit/probe"
 )
 
 // These steps are what users, thieves and the provider do.
@@ -24,7 +27,7 @@ func (e *episode) newLogin(s step, v visitor) error {
 	l := &login{person: pick(e.people, s.who)}
 	e.devices[l] = e.newBrowser()
 	if l.person.machine || s.how%2 == 1 {
-		e.devices[l] = &terminal{site: e.site, home: e.t.TempDir(), machine: l.person.machine}
+		e.devices[l] = &terminal{site: e.site, laptop: harness.NewLaptop(e.t), machine: l.person.machine}
 	}
 	return e.authenticate(s, l, signIn, v)
 }
@@ -62,6 +65,8 @@ func (e *episode) authenticate(s step, l *login, why purpose, v visitor) error {
 	id, err := e.devices[l].authenticate(n, why, v)
 	locked := e.meetLocks(p, c)
 	switch {
+	case probe.StateOf(err) == probe.Hangs:
+		return fmt.Errorf("the sign-in of %s hangs: %w", p.subject, err)
 	case err == nil && locked:
 		return fmt.Errorf("%s is locked out, and has got a session", p.subject)
 	case err == nil && stolen && p.needsProof:

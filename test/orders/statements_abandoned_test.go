@@ -6,7 +6,6 @@ import (
 	"crypto/tls"
 	"flag"
 	"fmt"
-	"io"
 	"math/rand/v2"
 	"path/filepath"
 	"slices"
@@ -14,6 +13,7 @@ import (
 	"testing"
 
 	"github.com/curfew-proxy/curfew/test/internal/harness"
+	"github.com/curfew-proxy/curfew/test/kit/probe"
 )
 
 var connectorProgram = flag.String("connector-program", "", "the path of another curfew for the connector")
@@ -123,7 +123,7 @@ func (r *round) compareAbandoned(a abandonment, d departure) {
 	for i, j := range r.jobs[1:] {
 		if d == halfCloses {
 			r.waitAnswered(j)
-			if _, end := io.Copy(io.Discard, j.stream); j.err != nil || end != nil {
+			if _, end := probe.ReadToEnd(r.t, j.stream); j.err != nil || end != nil {
 				r.t.Errorf("%s: the answer is %v, and the end is %v", r.story[i+1], j.err, end)
 			}
 		}
@@ -136,9 +136,9 @@ func (r *round) compareAbandoned(a abandonment, d departure) {
 // killAndAwaitCancels waits until no cancel is under way. On a busy machine, one can outlast the kill's report.
 func (r *round) killAndAwaitCancels(subject string) {
 	r.must(eventually(func() error {
-		report := r.front.Curfew(r.t, "kill", "--subject", subject, "-o", "json").Stdout
-		if strings.Contains(report, "not confirmed the cancel in time") {
-			return fmt.Errorf("a cancel is under way: %s", report)
+		_, report := r.front.KillJSON(r.t, "--subject", subject)
+		if strings.Contains(report.Stdout, "not confirmed the cancel in time") {
+			return fmt.Errorf("a cancel is under way: %s", report.Stdout)
 		}
 		return nil
 	}))

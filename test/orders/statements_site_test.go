@@ -229,7 +229,8 @@ services:
 
 // createAuthority returns what "curfew authority show" prints for a server that has the authority at path.
 func (s *databaseSite) createAuthority(v *databaseService, path string, flags []string) peers.Parts {
-	offline := &harness.Agent{Program: harness.Binary(s.t)} // the servers need the steps of this release
+	offline := harness.NewLaptop(s.t)
+	offline.Program = harness.Binary(s.t) // the servers need the steps of this release
 	offline.MustCurfew(s.t, "authority", "create", v.authority)
 
 	way := `listen: ["127.0.0.1:8444"]`

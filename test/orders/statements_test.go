@@ -94,7 +94,7 @@ func (s *databaseSite) playRound(seed uint64, setScene func(*round) (send func()
 		}
 		if len(r.faults) > 0 {
 			s.counts[countFailed]++
-			s.t.Errorf("-run Statements -seed %d -duration 0:\n%s\n=> %s",
+			s.t.Errorf("-run Statements -seed %d -duration 1ns:\n%s\n=> %s",
 				seed, strings.Join(r.story, "\n"), strings.Join(r.faults, "\n=> "))
 		}
 	}()
