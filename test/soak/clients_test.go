@@ -121,7 +121,7 @@ func (w *world) runSSH(ctx context.Context, u *user, id int) error {
 		strings.Replace(w.upstreams.stream, ":", "/", 1))
 	cmd := w.upstreams.ssh.Command(w.t, []string{w.program, "connect", "--stdio", "shell"}, remote)
 	var stderr bytes.Buffer
-	cmd.Env, cmd.Stderr, cmd.SysProcAttr = w.userEnv(u), &stderr, &syscall.SysProcAttr{Setpgid: true}
+	cmd.Env, cmd.Stderr, cmd.SysProcAttr = u.laptop.Environ(), &stderr, &syscall.SysProcAttr{Setpgid: true}
 	in, err := cmd.StdinPipe()
 	if err != nil {
 		return err

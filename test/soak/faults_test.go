@@ -15,6 +15,7 @@ import (
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/test/internal/harness"
 	"github.com/curfew-proxy/curfew/test/internal/netfault"
+	"github.com/curfew-proxy/curfew/test/kit/probe"
 )
 
 const (
@@ -68,7 +69,7 @@ func (w *world) fillDisk(n *node) func() {
 // cutProviderOff lets a sign-in meet the outage. Revalidations meet it by chance.
 func (w *world) cutProviderOff(*node) func() {
 	w.provider.down.Store(true)
-	if u, err := w.login(w.newSubject(), ""); err == nil {
+	if u, err := w.loginWithin(harness.Timeout, w.newSubject(), ""); !probe.IsEnd(w.t, err) {
 		w.t.Fatalf("%s has signed in without the provider", u.subject)
 	}
 	return func() { w.provider.down.Store(false) }

@@ -26,15 +26,16 @@ func TestBadWeek(t *testing.T) {
 	w.connectVeteran()
 	w.play([]step{{actions: w.schedule.moves([]string{kill, reload})}}) // so that the levels include what starts late
 
+	length := cmp.Or(harness.Duration(), time.Minute) // in whole rounds, and at least one
 	began := time.Now()
-	for last := time.Duration(0); last == 0 || time.Since(began)+last/2 < cmp.Or(harness.Duration(), time.Minute); {
+	for last := time.Duration(0); last == 0 || time.Since(began)+last/2 < length; {
 		roundBegan := time.Now()
 		w.play(w.schedule.nextRound())
 		last = time.Since(roundBegan)
 		w.count("rounds")
 		elder := nodeName(w.schedule.elder)
-		t.Logf("seed %d: round %d has passed at %v; the elder holds %+v and %+v", harness.Seed(), w.schedule.rounds, now(),
-			w.lastUsage[elder+" proxy"], w.lastUsage[elder+" enforcer"])
+		t.Logf("seed %d: round %d has passed at %v; the elder holds %+v and %+v",
+			harness.Seed(), w.schedule.rounds, now(), w.lastUsage[elder+" proxy"], w.lastUsage[elder+" enforcer"])
 	}
 	w.rec.with(func(h *history) { t.Logf("%d sessions in all", len(h.ends)) })
 	w.checkTrail(0) // a later fault could have destroyed an earlier record

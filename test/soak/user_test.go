@@ -13,8 +13,6 @@ import (
 	"io"
 	"net/http"
 	"net/http/cookiejar"
-	"os"
-	"os/exec"
 	"path/filepath"
 	"regexp"
 	"strings"
@@ -33,15 +31,8 @@ const patienceInFault = 4 * time.Second
 // user has one session. It does not change after the sign-in.
 type user struct {
 	subject, session string
-	home             string
+	laptop           *harness.Laptop
 	key              tls.Certificate
-}
-
-// userEnv returns the environment of a user's commands. They trust only the authority of the run.
-func (w *world) userEnv(u *user) []string {
-	return []string{"PATH=" + os.Getenv("PATH"), "HOME=" + u.home, "XDG_CONFIG_HOME=" + u.home,
-		"CURFEW_AGENT=" + w.balancer.addr, "SSL_CERT_FILE=" + w.authority.file,
-		"DBUS_SESSION_BUS_ADDRESS=unix:path=/none"}
 }
 
 func (w *world) newSubject() string {
@@ -55,29 +46,41 @@ func (w *world) login(subject, token string) (*user, error) {
 	if w.faulty {
 		patience = patienceInFault
 	}
+	return w.loginWithin(patience, subject, token)
+}
+
+// loginWithin is login with a limit. The error of a sign-in that hangs wraps context.DeadlineExceeded.
+func (w *world) loginWithin(patience time.Duration, subject, token string) (*user, error) {
 	ctx, cancel := context.WithTimeout(w.t.Context(), patience)
 	defer cancel()
-	u := &user{subject: subject, home: w.t.TempDir()}
+	u := &user{subject: subject, laptop: harness.NewLaptop(w.t)}
+	u.laptop.Env = []string{"CURFEW_AGENT=" + w.balancer.addr, "SSL_CERT_FILE=" + w.authority.file}
+
 	how := "--no-browser"
 	if token != "" {
 		how = "--token-env=TOKEN"
 	}
-	cmd := exec.CommandContext(ctx, w.program, "login", how, "-o", "json")
+	cmd := u.laptop.Command(w.t, "login", how, "-o", "json")
 	var out, said bytes.Buffer
-	cmd.Env, cmd.Stdout = append(w.userEnv(u), "TOKEN="+token), &out
+	cmd.Env = append(cmd.Env, "TOKEN="+token)
+	cmd.Stdout = &out
 	stderr, err := cmd.StderrPipe()
 	must(w.t, err)
 	must(w.t, cmd.Start())
+
+	kill := func() { _ = cmd.Process.Kill() } // it may have exited
+	defer context.AfterFunc(ctx, kill)()
+
 	var browserErr error
 	for lines := bufio.NewScanner(io.TeeReader(stderr, &said)); lines.Scan(); {
 		if page := startPage.FindString(lines.Text()); page != "" {
 			if browserErr = w.browse(ctx, page, subject); browserErr != nil {
-				cancel()
+				kill()
 			}
 		}
 	}
 	if err := cmd.Wait(); err != nil {
-		return nil, fmt.Errorf("curfew login: %w: %s", errors.Join(err, browserErr), &said)
+		return nil, fmt.Errorf("curfew login: %w: %s", errors.Join(err, browserErr, ctx.Err()), &said)
 	}
 	w.admit(u, out.Bytes())
 	return u, nil
@@ -117,7 +120,7 @@ func (w *world) admit(u *user, output []byte) {
 	var s api.Session
 	must(w.t, json.Unmarshal(output, &s))
 	u.session = s.ID.String()
-	keys, err := filepath.Glob(filepath.Join(u.home, "curfew", "*", "key.pem"))
+	keys, err := filepath.Glob(filepath.Join(u.laptop.Home, "curfew", "*", "key.pem"))
 	if len(keys) != 1 {
 		w.t.Fatalf("keys of %s: %v, %v", u.subject, keys, err)
 	}

@@ -62,7 +62,7 @@ func must(t *testing.T, err error) {
 func newWorld(t *testing.T, seed uint64) *world {
 	haproxy := peers.Find(t, "haproxy", "/usr/sbin/haproxy")
 	peers.Need(t, "ssh", "bash", "install")
-	w := &world{t: t, program: harness.Binary(t), logs: t.ArtifactDir(), rec: &recorder{history: newHistory(seed)},
+	w := &world{t: t, program: harness.Program(t), logs: t.ArtifactDir(), rec: &recorder{history: newHistory(seed)},
 		authority: newAuthority(t), provider: startProvider(t), schedule: newSchedule(seed), counts: map[string]int{}}
 	w.upstreams = startUpstreams(t, w.rec)
 	w.cluster = &harness.Cluster{Net: harness.NewNetwork(t, nodeCount)}
