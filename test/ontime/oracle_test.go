@@ -26,7 +26,9 @@ func TestMain(m *testing.M) { harness.Main(m) }
 func eachSeed(t *testing.T, least uint64, episode func(t *testing.T, seed uint64) tally) {
 	var all tally
 	next := harness.Seed()
-	for began := time.Now(); !t.Failed() && (next < harness.Seed()+least || time.Since(began) < harness.Duration()); next++ {
+	until := time.Now().Add(harness.Duration())
+
+	for ; !t.Failed() && (next < harness.Seed()+least || time.Now().Before(until)); next++ {
 		t.Run(fmt.Sprint("seed ", next), func(t *testing.T) { all.add(episode(t, next)) })
 	}
 	t.Logf("%d episodes; steps: %v; ends: %v", next-harness.Seed(), all.steps, all.ends)

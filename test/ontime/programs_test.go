@@ -68,6 +68,7 @@ func TestPsqlAtTheEndOfItsTime(t *testing.T) {
 	select {
 	case <-psql.Exited():
 	case <-time.After(harness.Timeout):
+		t.Fatal("psql does not end")
 	}
 	if early := time.Until(end); early > 0 {
 		t.Errorf("psql has ended %v early", early)
@@ -135,6 +136,9 @@ func TestDeadlinesMoveAfterAnUpgrade(t *testing.T) {
 	defer syscall.Kill(newest, syscall.SIGCONT)
 	reading.Wait()
 	for _, s := range streams {
+		if _, ended := s.state(); ended.IsZero() {
+			t.Fatal("a connection hangs after the deadline")
+		}
 		if passed, ended := s.state(); passed.Sub(end) > precision || end.Sub(ended) > precision {
 			t.Errorf("from the deadline: the last data at %v, the end at %v", passed.Sub(end), ended.Sub(end))
 		}

@@ -6,7 +6,6 @@ package ontime
 
 import (
 	"context"
-	"crypto/rand"
 	"crypto/tls"
 	"encoding/binary"
 	"errors"
@@ -25,6 +24,7 @@ import (
 	"github.com/curfew-proxy/curfew/test/internal/netfault"
 	"github.com/curfew-proxy/curfew/test/kit/fakeprovider"
 	"github.com/curfew-proxy/curfew/test/kit/peers"
+	"github.com/curfew-proxy/curfew/test/kit/probe"
 	"github.com/curfew-proxy/curfew/test/kit/selfsigned"
 )
 
@@ -33,7 +33,6 @@ const (
 	gateway     = "127.0.0.1:8443"
 	clockServer = "127.0.0.1:9001"
 	engineAddr  = "127.0.0.1:9002"
-	tokenIssuer = "https://machines.localhost"
 )
 
 // realSite is a cluster of real agents. Its users sign in with tokens.
@@ -41,18 +40,15 @@ type realSite struct {
 	engineServer
 	harness.Cluster
 	t       *testing.T
-	issuer  *fakeprovider.Provider
-	keyFile string
+	issuer  *harness.Issuer
 	keys    map[string]tls.Certificate // by user
 	stopped [hosts]bool
 	cutOff  [hosts]bool
 }
 
 func startRealSite(t *testing.T) *realSite {
-	s := &realSite{t: t, issuer: fakeprovider.Start(t), keyFile: filepath.Join(t.TempDir(), "keys"),
-		keys: map[string]tls.Certificate{}}
+	s := &realSite{t: t, issuer: harness.NewIssuer(t), keys: map[string]tls.Certificate{}}
 	s.Net = harness.NewNetwork(t, hosts)
-	must(t, os.WriteFile(s.keyFile, s.issuer.Keys(), 0o600))
 
 	for i, host := range s.Net.Hosts {
 		l, err := host.Listen(clockServer)
@@ -91,8 +87,7 @@ func (s *realSite) config(host int, set settings) harness.Config {
 	c := harness.Config{Gateway: gateway, Host: s.Net.Hosts[host], Extra: fmt.Sprintf(`
 cluster: {listen: '%s:7946'}
 sessions: {absolute_timeout: %s, idle_timeout: %s}
-machines: [{name: jobs, issuer: '%s', audience: gateway, subjects: ['*'], jwks_file: %s}]
-`, s.Net.Addr(host), set.absolute, set.idle, tokenIssuer, s.keyFile)}
+`, s.Net.Addr(host), set.absolute, set.idle) + s.issuer.YAML()}
 
 	for _, i := range []int{plain, timed, granted, onCall} {
 		c.Services += fmt.Sprintf("  - name: %s\n    upstream: %s\n    allow: '%s'\n    absolute_timeout: %s\n",
@@ -121,8 +116,7 @@ func (s *realSite) dial(user string, host int, service string) net.Conn {
 }
 
 func (s *realSite) signIn(user string, host int) error {
-	token := s.issuer.Sign(s.t, fakeprovider.Object{"iss": tokenIssuer, "aud": "gateway", "sub": user, "jti": rand.Text(),
-		"iat": time.Now().Unix() + 1, "exp": time.Now().Add(time.Hour).Unix()}) // the session counts from iat at most
+	token := s.issuer.Token(s.t, user, map[string]any{"iat": time.Now().Unix() + 1}) // the session counts from iat at most
 
 	conn := s.dial(user, host, "")
 	defer conn.Close()
@@ -166,8 +160,10 @@ func (s *realStream) receiveAll() {
 
 func (s *realStream) receive() bool {
 	var sent int64
-	if binary.Read(s.conn, binary.BigEndian, &sent) != nil {
-		s.noteEnd()
+	if err := binary.Read(s.conn, binary.BigEndian, &sent); err != nil {
+		if probe.StateOf(err) == probe.Ended {
+			s.noteEnd()
+		}
 		return false
 	}
 
