@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"github.com/curfew-proxy/curfew/test/internal/harness"
+	"github.com/curfew-proxy/curfew/test/kit/probe"
 )
 
 const (
@@ -136,7 +137,10 @@ func (s *site) useKey(n *node, key tls.Certificate) error {
 	config := &tls.Config{ServerName: "ssh", Certificates: []tls.Certificate{key}, InsecureSkipVerify: true}
 	conn := tls.Client(tcp, config)
 	greeting, err := bufio.NewReader(conn).ReadString('\n')
-	return unless(strings.HasPrefix(greeting, "SSH-2.0-OpenSSH"), "%s answers %q, %v", n.name, greeting, err)
+	if err != nil {
+		return fmt.Errorf("%s answers %q: %w", n.name, greeting, err)
+	}
+	return unless(strings.HasPrefix(greeting, "SSH-2.0-OpenSSH"), "%s answers %q", n.name, greeting)
 }
 
 // killVisitor kills the visitor at a node. If the kill reports success, the servers must agree.
@@ -150,11 +154,12 @@ func (s *site) killVisitor(at *node, wait time.Duration) result {
 	}
 
 	const promise = "a successful kill has ended everything"
-	for _, c := range u.held {
-		_ = c.SetDeadline(time.Now().Add(time.Second)) // the ping must fail anyway
-		s.require(promise, unless(c.ping() != nil, "%s still works, but %s", c.label, r))
-	}
 	began := time.Now()
+	for _, c := range u.held {
+		state := c.state()
+		s.require(promise, unless(state == probe.Ended, "%s %s, but %s", c.label, state, r))
+	}
+
 	s.awaitServers(promise)
 	took := time.Since(began)
 	s.require(promise, unless(took < serverDelay, "the servers saw the end after %v, but %s", took, r))
@@ -175,6 +180,8 @@ func (s *site) judgeRefusal() {
 		s.require("killed users stay out", fmt.Errorf("%s works", c.label))
 		return
 	}
+
+	s.require("killed users are refused", unless(probe.StateOf(refusal) == probe.Ended, "%v", refusal))
 
 	const promise = "the hint of a refusal helps"
 	hint := s.find(refusal.Error(), "curfew login[^`\n]*")
@@ -217,7 +224,9 @@ func (s *site) judgeDrill(at *node) {
 func (s *site) judgeKilled() {
 	for _, u := range s.killed {
 		for _, n := range s.nodes {
-			s.require("killed users stay out", unless(s.useKey(n, u.stolenKey) != nil, "%s admits %s", n.name, u.name))
+			state := probe.StateOf(s.useKey(n, u.stolenKey))
+			s.require("killed users stay out",
+				unless(state == probe.Ended, "a connection of %s to %s %s", u.name, n.name, state))
 		}
 	}
 

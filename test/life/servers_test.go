@@ -14,6 +14,7 @@ import (
 	"strings"
 	"sync"
 	"sync/atomic"
+	"time"
 
 	"github.com/coder/websocket"
 	"github.com/jackc/pgx/v5/pgconn"
@@ -21,6 +22,7 @@ import (
 
 	"github.com/curfew-proxy/curfew/test/internal/harness"
 	"github.com/curfew-proxy/curfew/test/kit/peers"
+	"github.com/curfew-proxy/curfew/test/kit/probe"
 )
 
 // A server is behind a service.
@@ -36,6 +38,20 @@ type connection struct {
 	ping   func() error // gets an answer from the server
 	isSeen func() bool  // asks the server directly whether it still has the login
 	occupy func() error // starts work that outlasts the connection; may be nil
+}
+
+// state pings the server. It goes by the clock, because the SSH library reports a timeout as the end of the stream.
+func (c *connection) state() probe.State {
+	deadline := time.Now().Add(*patience)
+	_ = c.SetDeadline(deadline) // if the connection has ended, the ping fails
+
+	switch {
+	case c.ping() == nil:
+		return probe.Works
+	case time.Now().After(deadline):
+		return probe.Hangs
+	}
+	return probe.Ended
 }
 
 type postgresServer struct {
@@ -91,12 +107,18 @@ func (p *postgresServer) open(conn net.Conn) (*connection, error) {
 	}
 
 	backend := "pid = " + string(answer[0].Rows[0][0])
+	var running *pgconn.MultiResultReader // while it is open, pgconn refuses a ping by itself
 	return &connection{
-		Conn:   conn,
-		ping:   func() error { return client.Ping(ctx) },
+		Conn: conn,
+		ping: func() error {
+			if running != nil {
+				_ = running.Close() // a cancel alone leaves the connection open
+			}
+			return client.Ping(ctx)
+		},
 		isSeen: func() bool { return p.lists(backend) },
 		occupy: func() error {
-			client.Exec(ctx, "SELECT pg_sleep(3600)") // does not wait for the answer
+			running = client.Exec(ctx, "SELECT pg_sleep(3600)") // does not wait for the answer
 			return retry(func() error {
 				return unless(p.lists(backend+" AND wait_event = 'PgSleep'"), "the statement does not run")
 			})
