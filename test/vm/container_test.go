@@ -17,6 +17,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/curfew-proxy/curfew/test/internal/harness"
+	"github.com/curfew-proxy/curfew/test/kit/probe"
 )
 
 // pod is the part of a DaemonSet that says what its container may do and see.
@@ -27,8 +28,8 @@ type pod struct {
 	HostIPC     bool `yaml:"hostIPC"`
 	Containers  []struct {
 		SecurityContext map[string]any `yaml:"securityContext"`
-		ReadinessProbe  probe          `yaml:"readinessProbe"`
-		LivenessProbe   probe          `yaml:"livenessProbe"`
+		ReadinessProbe  httpProbe      `yaml:"readinessProbe"`
+		LivenessProbe   httpProbe      `yaml:"livenessProbe"`
 		VolumeMounts    []struct {
 			Name      string
 			MountPath string `yaml:"mountPath"`
@@ -41,7 +42,7 @@ type pod struct {
 	}
 }
 
-type probe struct {
+type httpProbe struct {
 	HTTPGet struct {
 		Scheme, Path string
 		Port         int
@@ -49,7 +50,7 @@ type probe struct {
 }
 
 // run asks as the kubelet does, which does not check the certificate.
-func (p probe) run() error {
+func (p httpProbe) run() error {
 	client := http.Client{Timeout: harness.Timeout,
 		Transport: &http.Transport{TLSClientConfig: &tls.Config{InsecureSkipVerify: true}, DisableKeepAlives: true}}
 	get := p.HTTPGet
@@ -188,7 +189,7 @@ func TestContainer(t *testing.T) {
 		conn := connect(t, harness.Credentials{Cert: dir + "/cert.pem", Key: dir + "/key.pem", CA: dir + "/ca.pem"})
 		// The exit code is 0 only if the kernel has no socket of the session any more.
 		t.Log(inContainer(t, append([]string{"curfew", "kill"}, kill...)...))
-		mustEnd(t, conn)
+		probe.MustEnd(t, conn)
 		if err := os.RemoveAll(dir); err != nil {
 			t.Fatal(err)
 		}

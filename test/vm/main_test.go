@@ -8,7 +8,6 @@ import (
 	"crypto/tls"
 	"errors"
 	"fmt"
-	"io"
 	"net"
 	"os"
 	"os/exec"
@@ -21,6 +20,7 @@ import (
 
 	"github.com/curfew-proxy/curfew/test/internal/harness"
 	"github.com/curfew-proxy/curfew/test/kit/peers"
+	"github.com/curfew-proxy/curfew/test/kit/probe"
 )
 
 func TestMain(m *testing.M) {
@@ -126,35 +126,10 @@ func connect(t testing.TB, creds harness.Credentials) net.Conn {
 		if err != nil {
 			return err
 		}
-		return roundTrip(conn)
+		return probe.Echo(conn)
 	})
 	t.Cleanup(func() { conn.Close() })
 	return conn
-}
-
-func roundTrip(conn net.Conn) error {
-	if err := conn.SetDeadline(time.Now().Add(5 * time.Second)); err != nil {
-		return err
-	}
-	if _, err := conn.Write([]byte("x")); err != nil {
-		return err
-	}
-	_, err := io.ReadFull(conn, make([]byte, 1))
-	return err
-}
-
-// mustEnd fails the test if a stream does not end, or if its client does not see the end.
-func mustEnd(t testing.TB, conn net.Conn) {
-	t.Helper()
-	if err := conn.SetDeadline(time.Now().Add(harness.Timeout)); err != nil {
-		t.Fatal(err)
-	}
-	if _, err := io.Copy(io.Discard, conn); errors.Is(err, os.ErrDeadlineExceeded) {
-		t.Fatalf("the stream does not end\n%s", journal())
-	}
-	if roundTrip(conn) == nil {
-		t.Fatal("bytes pass after the end")
-	}
 }
 
 func eventually(t testing.TB, what string, f func() error) {

@@ -12,6 +12,8 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"github.com/curfew-proxy/curfew/test/kit/probe"
 )
 
 // The tests run in this order, on the service that TestFirstKill has installed.
@@ -31,7 +33,7 @@ func TestSessionsSurviveRestarts(t *testing.T) {
 	for range 2 {
 		conn := connect(t, creds)
 		must(t, "systemctl", "restart", "curfew")
-		mustEnd(t, conn)
+		probe.MustEnd(t, conn)
 	}
 	connect(t, creds)
 }
@@ -64,7 +66,7 @@ func TestReload(t *testing.T) {
 	}
 	configure(t, "")
 	must(t, "systemctl", "reload", "curfew")
-	if err := roundTrip(conn); err != nil || mainPID(t) != pid {
+	if err := probe.Echo(conn); err != nil || mainPID(t) != pid {
 		t.Errorf("reloads harmed the service: %v\n%s", err, journal())
 	}
 }
@@ -97,12 +99,12 @@ func TestKillEndsTheStream(t *testing.T) {
 	startUpstream(t)
 	conn := connect(t, signIn(t, "bob", time.Hour))
 	t.Log(must(t, "curfew", "kill", "--subject", "bob", "--reason", "laptop stolen"))
-	mustEnd(t, conn)
+	probe.MustEnd(t, conn)
 }
 
 func TestTimeoutEndsTheStream(t *testing.T) {
 	startUpstream(t)
-	mustEnd(t, connect(t, signIn(t, "carol", 5*time.Second)))
+	probe.MustEnd(t, connect(t, signIn(t, "carol", 5*time.Second)))
 }
 
 func TestKilledProcessesComeBack(t *testing.T) {
@@ -112,7 +114,7 @@ func TestKilledProcessesComeBack(t *testing.T) {
 		conn := connect(t, creds)
 		t.Log("kill -9 of the", name)
 		signalTo(t, pid(t), syscall.SIGKILL)
-		mustEnd(t, conn)
+		probe.MustEnd(t, conn)
 		connect(t, creds)
 	}
 }
@@ -122,7 +124,7 @@ func TestTimeoutWithTheProxyStopped(t *testing.T) {
 	creds, short := signIn(t, "alice", time.Hour), signIn(t, "dave", 8*time.Second)
 	conn, pid := connect(t, short), proxyPID(t)
 	signalTo(t, pid, syscall.SIGSTOP)
-	mustEnd(t, conn)
+	probe.MustEnd(t, conn)
 	eventually(t, "the stopped proxy process to be replaced", func() error { return gone(pid) })
 	connect(t, creds)
 }

@@ -11,6 +11,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/curfew-proxy/curfew/test/kit/probe"
 )
 
 const gatewayConfig = `name: gateway
@@ -64,7 +66,7 @@ func testConnectorUnit(t *testing.T, socket string) {
 			return errors.Join(err, errors.New(log))
 		}
 		defer conn.Close()
-		return roundTrip(conn)
+		return probe.Echo(conn)
 	})
 
 	_, err := os.Stat("/sys/class/dmi/id/product_uuid")

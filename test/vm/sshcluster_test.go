@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/curfew-proxy/curfew/agent/api"
+	"github.com/curfew-proxy/curfew/test/kit/probe"
 )
 
 // otherAgent is a further agent in the guest. It has an echo service, and does not track processes.
@@ -58,7 +59,7 @@ func (a otherAgent) connect(t *testing.T, p person) (conn net.Conn) {
 		if conn, err = tls.Dial("tcp", a.service(), p.TLS(t, "echo")); err != nil {
 			return err
 		}
-		return roundTrip(conn)
+		return probe.Echo(conn)
 	})
 
 	t.Cleanup(func() { conn.Close() })
@@ -203,10 +204,10 @@ func testOwnKill(t *testing.T, name string, flags ...string) {
 
 	h.awaitGone("job", "shell")
 	l.awaitEnd()
-	mustEnd(t, elsewhere)
+	probe.MustEnd(t, elsewhere)
 
 	awaitRecord(t, api.AuditKill, name)
-	if err := roundTrip(bystander); err != nil || proxyPID(t) != proxy {
+	if err := probe.Echo(bystander); err != nil || proxyPID(t) != proxy {
 		t.Errorf("the proxy process was left frozen: %v\n%s", err, journal())
 	}
 }

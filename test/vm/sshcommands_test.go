@@ -15,6 +15,7 @@ import (
 
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/test/kit/peers"
+	"github.com/curfew-proxy/curfew/test/kit/probe"
 )
 
 // secret is an argument of jobs. No output and no record may have it.
@@ -144,7 +145,7 @@ func TestProcessesOfAnAgentStartedByHandStay(t *testing.T) {
 	kill(t, "--subject", "hal")
 	h.mustBeGone("hal")
 	h.mustRun("agent")
-	if err := roundTrip(stream); err != nil {
+	if err := probe.Echo(stream); err != nil {
 		t.Errorf("the agent's proxy process has ended: %v", err)
 	}
 }

@@ -307,4 +307,9 @@ func (l login) awaitEnd() {
 		}
 		return nil
 	})
+
+	// A request also fails after a timeout. Only Wait has the cause.
+	if err := l.Wait(); os.IsTimeout(err) {
+		l.t.Fatalf("the connection from %s hangs: %v", l.LocalAddr(), err)
+	}
 }

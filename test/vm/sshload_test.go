@@ -18,6 +18,7 @@ import (
 
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/test/internal/harness"
+	"github.com/curfew-proxy/curfew/test/kit/probe"
 )
 
 // A login takes about half a second in emulation, so 10,000 take well over an hour.
@@ -153,7 +154,7 @@ func (h *host) floodAndKill(t *testing.T, logins, perPerson int, leaveProcess fu
 		wait := h.flood(name, min(perPerson, logins-done), leaveProcess)
 
 		slowestCut = max(slowestCut, kill(t, "--subject", "streaming").Took.Duration())
-		mustEnd(t, stream)
+		probe.MustEnd(t, stream)
 		if done == 0 {
 			upgrade(t)
 		}
@@ -234,7 +235,7 @@ func TestProcessesThatForkWithoutPause(t *testing.T) {
 			killing.Go(func() { result, killErr = tryAsk[api.KillResult]("kill", "--subject", loop) })
 
 			cut := kill(t, "--subject", "streaming")
-			mustEnd(t, stream)
+			probe.MustEnd(t, stream)
 			killing.Wait()
 
 			if killErr != nil || isLocked(t, loop) {

@@ -7,6 +7,8 @@ import (
 	"regexp"
 	"testing"
 	"time"
+
+	"github.com/curfew-proxy/curfew/test/kit/probe"
 )
 
 // newerPackage returns the path of a package with a higher version.
@@ -34,14 +36,14 @@ func TestUpgrade(t *testing.T) {
 	if !regexp.MustCompile(`(?s)version: +999\.0\.0.*old process: .* relays 1 connection`).MatchString(status) {
 		t.Errorf("the status after an upgrade:\n%s\n%s", status, journal())
 	}
-	if err := roundTrip(conn); err != nil || mainPID(t) != pid {
+	if err := probe.Echo(conn); err != nil || mainPID(t) != pid {
 		t.Fatalf("the upgrade has cut the stream: %v\n%s", err, journal())
 	}
 	fresh := connect(t, creds)
 	must(t, "systemctl", "reload", "curfew")
 	must(t, "curfew", "kill", "--subject", "upgraded")
-	mustEnd(t, conn)
-	mustEnd(t, fresh)
+	probe.MustEnd(t, conn)
+	probe.MustEnd(t, fresh)
 
 	configure(t, "unknown_key: 1\n")
 	if install(t); mainPID(t) != pid {
