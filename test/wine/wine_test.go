@@ -8,7 +8,6 @@ package wine
 import (
 	"errors"
 	"fmt"
-	"io"
 	"net"
 	"os"
 	"os/exec"
@@ -17,11 +16,11 @@ import (
 	"strings"
 	"syscall"
 	"testing"
-	"time"
 
 	"github.com/curfew-proxy/curfew/test/internal/harness"
 	"github.com/curfew-proxy/curfew/test/kit/oidc"
 	"github.com/curfew-proxy/curfew/test/kit/peers"
+	"github.com/curfew-proxy/curfew/test/kit/probe"
 )
 
 func TestMain(m *testing.M) { harness.Main(m) }
@@ -169,7 +168,7 @@ func (u *user) fileInUse(t *testing.T) {
 func (u *user) extend(t *testing.T) {
 	conn := u.dialEcho(t)
 	u.signIn(t, program, "extend")
-	checkEcho(t, conn)
+	probe.MustWork(t, conn)
 }
 
 func (u *user) kill(t *testing.T) {
@@ -215,7 +214,7 @@ func (u *user) logout(t *testing.T) {
 
 func (u *user) down(t *testing.T) {
 	u.expect(t, 0, "the ports are closed", program, "down")
-	if conn, err := net.Dial("tcp", u.echo); err == nil {
+	if conn, err := net.Dial("tcp", u.echo); !probe.IsEnd(t, err) {
 		conn.Close()
 		t.Error("the port is still open")
 	}
@@ -236,22 +235,14 @@ func (u *user) dialEcho(t *testing.T) net.Conn {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { conn.Close() })
-	_ = conn.SetDeadline(time.Now().Add(harness.Timeout))
-	checkEcho(t, conn)
-	return conn
-}
 
-func checkEcho(t *testing.T, conn net.Conn) {
-	t.Helper()
-	fmt.Fprint(conn, "ping")
-	if got, err := io.ReadAll(io.LimitReader(conn, 4)); string(got) != "ping" {
-		t.Fatalf("echo: %q, %v", got, err)
-	}
+	probe.MustWork(t, conn)
+	return conn
 }
 
 func checkReset(t *testing.T, conn net.Conn) {
 	t.Helper()
-	if _, err := conn.Read(make([]byte, 1)); !errors.Is(err, syscall.ECONNRESET) {
+	if err := probe.MustEnd(t, conn); !errors.Is(err, syscall.ECONNRESET) {
 		t.Errorf("read after the end of the session: %v, want a reset", err)
 	}
 }
