@@ -11,7 +11,6 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"io"
 	"net"
 	"os"
 	"strings"
@@ -24,6 +23,7 @@ import (
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/test/internal/harness"
 	"github.com/curfew-proxy/curfew/test/kit/peers"
+	"github.com/curfew-proxy/curfew/test/kit/probe"
 )
 
 func TestMain(m *testing.M) {
@@ -50,9 +50,7 @@ func TestKernel(t *testing.T) {
 	t.Run("Kill", func(t *testing.T) { testKill(t, a) })
 	t.Run("Deadline", func(t *testing.T) { testDeadline(t, a) })
 
-	if err := echo(bystander); err != nil {
-		t.Errorf("another user's connection: %v", err)
-	}
+	probe.MustWork(t, bystander)
 }
 
 func testPrograms(t *testing.T, a *harness.Agent) {
@@ -105,7 +103,7 @@ func testKill(t *testing.T, a *harness.Agent) {
 	if result.Code != 0 || !kill.Verified || kill.Destroyed+kill.Gone != 1 {
 		t.Errorf("kill: %+v", result)
 	}
-	awaitEnd(t, conn)
+	probe.MustEnd(t, conn)
 }
 
 // The proxy process is stopped shortly before the deadline, so the end is the work of the BPF programs.
@@ -118,7 +116,7 @@ func testDeadline(t *testing.T, a *harness.Agent) {
 	harness.Signal(t, proxy, syscall.SIGSTOP)
 	defer harness.Signal(t, proxy, syscall.SIGCONT)
 
-	awaitEnd(t, conn)
+	probe.MustEnd(t, conn)
 	if early := time.Until(created.Deadline); early > 100*time.Millisecond {
 		t.Errorf("the connection has ended %v too early", early)
 	}
@@ -132,27 +130,6 @@ func connect(t *testing.T, a *harness.Agent, files harness.Credentials) net.Conn
 	}
 	t.Cleanup(func() { conn.Close() })
 
-	if err := echo(conn); err != nil {
-		t.Fatal(err)
-	}
+	probe.MustWork(t, conn)
 	return conn
-}
-
-func echo(conn net.Conn) error {
-	_ = conn.SetDeadline(time.Now().Add(harness.Timeout)) // the write fails, too
-	if _, err := io.WriteString(conn, "x"); err != nil {
-		return err
-	}
-
-	_, err := conn.Read(make([]byte, 1))
-	return err
-}
-
-func awaitEnd(t *testing.T, conn net.Conn) {
-	t.Helper()
-	_ = conn.SetDeadline(time.Now().Add(harness.Timeout)) // the read fails, too
-
-	if _, err := conn.Read(make([]byte, 1)); err == nil || errors.Is(err, os.ErrDeadlineExceeded) {
-		t.Errorf("the connection has not ended: %v", err)
-	}
 }
