@@ -15,6 +15,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/curfew-proxy/curfew/agent/api"
+	"github.com/curfew-proxy/curfew/test/kit/probe"
 )
 
 const (
@@ -94,7 +95,7 @@ func keepBusy(ctx context.Context, c net.Conn) {
 		case <-ctx.Done():
 			return
 		}
-		if ask(c) != nil {
+		if probe.Exchange(c, "ping") != nil {
 			return // the session was killed
 		}
 	}

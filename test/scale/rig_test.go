@@ -10,7 +10,6 @@ import (
 	"crypto/tls"
 	"errors"
 	"fmt"
-	"io"
 	"net"
 	"testing"
 	"time"
@@ -21,6 +20,7 @@ import (
 	"github.com/curfew-proxy/curfew/agent/control"
 	"github.com/curfew-proxy/curfew/agent/session"
 	"github.com/curfew-proxy/curfew/test/internal/harness"
+	"github.com/curfew-proxy/curfew/test/kit/probe"
 	"github.com/curfew-proxy/curfew/test/kit/selfsigned"
 )
 
@@ -139,21 +139,9 @@ func dial(n *harness.Node, cert tls.Certificate) (net.Conn, error) {
 	}
 	c := tls.Client(tcp, &tls.Config{Certificates: []tls.Certificate{cert}, MinVersion: tls.VersionTLS13,
 		InsecureSkipVerify: true}) // the server name is that of a service
-	if err := ask(c); err != nil {
+	if err := probe.Exchange(c, "ping"); err != nil {
 		_ = tcp.Close() // the first error is more useful
 		return nil, fmt.Errorf("through %s: %w", n.Name, err)
 	}
 	return c, nil
-}
-
-// ask sends a request and reads the answer.
-func ask(c net.Conn) error {
-	if err := c.SetDeadline(time.Now().Add(harness.Timeout)); err != nil {
-		return err
-	}
-	if _, err := c.Write([]byte("ping")); err != nil {
-		return err
-	}
-	_, err := io.ReadFull(c, make([]byte, 4))
-	return err
 }
