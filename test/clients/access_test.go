@@ -4,9 +4,6 @@ package clients
 
 import (
 	"encoding/json"
-	"os"
-	"os/exec"
-	"path/filepath"
 	"strings"
 	"testing"
 
@@ -16,18 +13,18 @@ import (
 
 // shell signs the user in, and returns a function that runs a command line and returns its output. The command must succeed.
 func (u *user) shell() func(line string) string {
-	t, d := u.t, u.desk
-	env := append(os.Environ(), strings.Fields(u.login())...)
-	env = append(env, "PGUSER=postgres", "MYSQL_PWD="+peers.MariaDBPassword, "PATH="+filepath.Dir(d.program)+":"+os.Getenv("PATH"))
+	t := u.t
+	u.login()
+	u.Env = append(u.Env, "PGUSER=postgres", "MYSQL_PWD="+peers.MariaDBPassword)
+
 	return func(line string) string {
 		t.Helper()
-		cmd := exec.CommandContext(t.Context(), "sh", "-c", line)
-		cmd.Env = env
-		out, err := cmd.CombinedOutput()
-		if err != nil {
-			t.Errorf("%s: %v\n%s", line, err, out)
+
+		r := u.Run(t, u.Exec(t, "sh", "-c", "exec 2>&1; "+line))
+		if r.Code != 0 {
+			t.Errorf("%s: status %d\n%s%s", line, r.Code, r.Stdout, r.Stderr)
 		}
-		return string(out)
+		return r.Stdout
 	}
 }
 

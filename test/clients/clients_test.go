@@ -13,7 +13,6 @@ import (
 	"fmt"
 	"net"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"regexp"
 	"strings"
@@ -107,7 +106,7 @@ var driverNotes = regexp.MustCompile(`\(conn=\d+\) | Current charset is .*`)
 // run ends the session of a client, and returns what it shows.
 func (c *client) run(t *testing.T, d *desk) string {
 	u := d.newUser(t)
-	y := openTerminal(t, c.command(u))
+	y := openTerminal(t, u.Laptop, c.command(u))
 	if c.first != "" {
 		y.enter(t, c.first)
 	}
@@ -147,7 +146,7 @@ func (d *desk) checkCancelled(t *testing.T) {
 	t.Helper()
 	host, port, _ := net.SplitHostPort(d.postgres)
 	harness.Eventually(t, "the query to be cancelled", func() error {
-		out, err := exec.Command("psql", "-h", host, "-p", port, "-U", "postgres", "-At", "-c",
+		out, err := d.Operator().Exec(t, "psql", "-h", host, "-p", port, "-U", "postgres", "-At", "-c",
 			"select query from pg_stat_activity where state = 'active' and query like '%pg_sleep(600)%' and pid <> pg_backend_pid()").CombinedOutput()
 		if err == nil && len(out) > 0 {
 			err = errors.New("it runs")
@@ -195,6 +194,7 @@ func keepRowIfSkipped(t *testing.T, table *strings.Builder, name string) {
 
 // user is a session with its files.
 type user struct {
+	*harness.Laptop
 	t       *testing.T
 	desk    *desk
 	files   harness.Credentials
@@ -204,7 +204,8 @@ type user struct {
 
 func (d *desk) newUser(t *testing.T) *user {
 	t.Helper()
-	u := &user{t: t, desk: d}
+	u := &user{Laptop: d.NewLaptop(t), t: t, desk: d}
+	u.Env = []string{"CURFEW_AGENT=" + d.Gateway}
 	u.session, u.files = d.CreateSession(t, "alice", time.Hour)
 	return u
 }

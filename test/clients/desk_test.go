@@ -5,23 +5,16 @@ package clients
 import (
 	"context"
 	"crypto/sha256"
-	"encoding/json"
 	"fmt"
 	"net"
 	"net/http"
-	"net/http/httptest"
-	"os"
-	"os/exec"
 	"path/filepath"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/coder/websocket"
 
-	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/test/internal/harness"
-	"github.com/curfew-proxy/curfew/test/kit/jwt"
 	"github.com/curfew-proxy/curfew/test/kit/peers"
 )
 
@@ -32,19 +25,14 @@ type desk struct {
 	store                string // like shop, with MySQL's own server; empty if that is not installed
 	postgres             string // behind db
 	ssh                  *peers.SSH
-	program              string                     // curfew
-	sign                 func(claims string) string // makes a token with which the curfew command signs in
+	issuer               *harness.Issuer
 }
 
 func newDesk(t *testing.T) *desk {
 	t.Helper()
 	peers.InstallNPM(t, "programs")
 	at := func() string { return fmt.Sprintf("127.0.0.1:%d", peers.FreePort(t)) }
-	d := &desk{db: at(), shop: at(), cache: at(), web: at(), ssh: peers.OpenSSH(t), program: harness.Binary(t)}
-	key := jwt.NewKey(t, "k")
-	d.sign = func(claims string) string { return key.Sign(t, map[string]any{"alg": "ES256", "kid": "k"}, claims) }
-	keys := httptest.NewServer(jwt.Serve(key))
-	t.Cleanup(keys.Close)
+	d := &desk{db: at(), shop: at(), cache: at(), web: at(), ssh: peers.OpenSSH(t), issuer: harness.NewIssuer(t)}
 	d.postgres = peers.Postgres(t)
 	cancelAs := fmt.Sprintf("cancel_as: {user: %s, password_file: %q}", peers.Alice.User, peers.Alice.PasswordFile(t))
 	store := ""
@@ -58,8 +46,7 @@ func newDesk(t *testing.T) *desk {
   - {name: live, listen: [%q], protocol: http, host: live.curfew.test, upstream: %q, allow: 'true'}
   - {name: shell, protocol: ssh, upstream: %q, allow: 'true'}
 `, d.db, d.postgres, d.shop, peers.MariaDB(t), cancelAs, d.cache, peers.Redis(t), d.web, startWebsocket(t), d.ssh.Addr),
-		Extra: harness.SlowHandshakes +
-			fmt.Sprintf("machines: [{name: ci, issuer: 'https://idp.example', audience: gateway, subjects: ['*'], jwks_uri: '%s'}]\n", keys.URL)})
+		Extra: harness.SlowHandshakes + d.issuer.YAML()})
 	return d
 }
 
@@ -123,52 +110,37 @@ func (d *desk) redis(u *user) string {
 	return fmt.Sprintf("redis-cli -h %s -p %s --tls --cert %s --key %s --cacert %s", host, port, u.files.Cert, u.files.Key, u.files.CA)
 }
 
-// login signs the user in with the curfew command, and returns a command line that goes before another one.
-func (u *user) login() (environment string) {
-	home := filepath.Dir(u.files.Key)
-	now := time.Now()
-	subject := fmt.Sprintf("alice-%.6x", sha256.Sum256([]byte(home))) // a kill voids the earlier tokens of its subject
-	claims := fmt.Sprintf(`{"iss": "https://idp.example", "aud": "gateway", "sub": %q, "iat": %d, "exp": %d, "jti": "%s"}`,
-		subject, now.Unix(), now.Add(time.Hour).Unix(), u.session.ID) // a token is good for one key only
-	environment = fmt.Sprintf("HOME=%[1]s XDG_CONFIG_HOME=%[1]s CURFEW_AGENT=%[2]s", home, u.desk.Gateway)
-	cmd := exec.Command(u.desk.program, "login", "--accept-new", "--token-env", "TOKEN", "-o", "json")
-	cmd.Env = append(os.Environ(), append(strings.Fields(environment), "TOKEN="+u.desk.sign(claims))...)
-	cmd.Stderr = u.t.Output()
-	out, err := cmd.Output()
-	var s api.Session
-	if err == nil {
-		err = json.Unmarshal(out, &s)
-	}
-	if err != nil {
-		u.t.Fatalf("curfew login: %v\n%s", err, out)
-	}
-	u.session.ID = s.ID
-	return environment
+// login signs the user in with the curfew command.
+func (u *user) login() {
+	subject := fmt.Sprintf("alice-%.6x", sha256.Sum256([]byte(u.Home))) // a kill voids its subject's earlier tokens
+	u.session.ID = u.SignInWithToken(u.t, u.desk.Gateway, u.desk.issuer.Token(u.t, subject, nil)).ID
 }
 
 // throughUp runs a command with the variables for a local port of "curfew up".
 func throughUp(service, command string) func(*user) string {
 	return func(u *user) string {
-		curfew := "env " + u.login() + " " + u.desk.program
-		u.up = openTerminal(u.t, "exec "+curfew+" up --foreground", "DBUS_SESSION_BUS_ADDRESS=unix:path=/none") // no notifications
+		u.login()
+		u.up = openTerminal(u.t, u.Laptop, "exec curfew up --foreground")
 		u.up.wait(u.t, 0, "ADDRESS")
-		return fmt.Sprintf(`eval "$(%s env %s)" && %s`, curfew, service, command)
+		return fmt.Sprintf(`eval "$(curfew env %s)" && %s`, service, command)
 	}
 }
 
 // ssh and scp reach their server through "curfew connect".
 func (d *desk) secureShell(u *user) string {
-	return u.login() + " ssh " + d.sshOptions() + " " + d.ssh.Host() + " 'echo ready; sleep 600'"
+	u.login()
+	return "ssh " + d.sshOptions() + " " + d.ssh.Host() + " 'echo ready; sleep 600'"
 }
 
 func (d *desk) secureCopy(u *user) string {
+	u.login()
 	big := filepath.Join(filepath.Dir(u.files.Key), "big")
-	return fmt.Sprintf("truncate -s 1T %s; %s scp -l 8000 %s %s:%s /dev/null", big, u.login(), d.sshOptions(), d.ssh.Host(), big)
+	return fmt.Sprintf("truncate -s 1T %s; scp -l 8000 %s %s:%s /dev/null", big, d.sshOptions(), d.ssh.Host(), big)
 }
 
 func (d *desk) sshOptions() string {
 	var quoted []string
-	for _, o := range d.ssh.Options([]string{d.program, "connect", "--stdio", "shell"}) {
+	for _, o := range d.ssh.Options([]string{d.Program, "connect", "--stdio", "shell"}) {
 		quoted = append(quoted, "'"+o+"'")
 	}
 	return strings.Join(quoted, " ")

@@ -16,9 +16,9 @@ func TestMySQLAsksForThePassword(t *testing.T) {
 	u := d.newUser(t)
 	const query = ` -e "select concat('rea', 'dy')"`
 	for _, command := range []string{d.mysql(u) + query, d.mariadbAt(u, d.store) + query, "node programs/client.mjs mysql2 " + u.arguments(d.store)} {
-		<-openTerminal(t, d.mysql(u)+` -e "flush privileges"`).Exited()
+		<-openTerminal(t, u.Laptop, d.mysql(u)+` -e "flush privileges"`).Exited()
 		for range 2 {
-			openTerminal(t, command).wait(t, 0, "ready")
+			openTerminal(t, u.Laptop, command).wait(t, 0, "ready")
 		}
 	}
 }

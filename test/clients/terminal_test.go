@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"io"
 	"os"
-	"os/exec"
 	"os/signal"
 	"regexp"
 	"strings"
@@ -23,13 +22,14 @@ type terminal struct {
 	keys io.Writer
 }
 
-// openTerminal runs a shell command on a terminal.
-func openTerminal(t *testing.T, command string, env ...string) *terminal {
+// openTerminal runs a shell command on a terminal of a laptop.
+func openTerminal(t *testing.T, laptop *harness.Laptop, command string) *terminal {
 	t.Helper()
 	// The end of script hangs up the terminal, which ends the command. Under nohup, the command would ignore that.
-	cmd := exec.CommandContext(t.Context(), "env", "--default-signal=HUP", peers.Find(t, "script"), "-qefc", command, "/dev/null")
+	cmd := laptop.Exec(t, "env", "--default-signal=HUP", peers.Find(t, "script"), "-qefc", command, "/dev/null")
 	cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL} // a test that times out runs no cleanup
-	cmd.Env = append(os.Environ(), append([]string{"TERM=dumb", "PAGER=cat", "PSQL_PAGER=", "HISTFILE=/dev/null", "PASSWORD=" + peers.MariaDBPassword}, env...)...)
+	cmd.Env = append(cmd.Env, "TERM=dumb", "PAGER=cat", "PSQL_PAGER=", "HISTFILE=/dev/null",
+		"PASSWORD="+peers.MariaDBPassword)
 	keys, err := cmd.StdinPipe()
 	if err != nil {
 		t.Fatal(err)
@@ -92,7 +92,7 @@ func TestProgramsEndWithTheirTerminal(t *testing.T) {
 	defer signal.Reset(syscall.SIGHUP)
 	var pid string
 	t.Run("terminal", func(t *testing.T) {
-		pid = openTerminal(t, "echo $$; exec sleep 300").match(t, 0, regexp.MustCompile(`\d+\n`))
+		pid = openTerminal(t, harness.NewLaptop(t), "echo $$; exec sleep 300").match(t, 0, regexp.MustCompile(`\d+\n`))
 	})
 	harness.Eventually(t, "the program to end", func() error {
 		if _, err := os.Readlink("/proc/" + pid + "/exe"); err == nil {

@@ -26,7 +26,6 @@ import (
 	curfew "github.com/curfew-proxy/curfew/cmd/client"
 	"github.com/curfew-proxy/curfew/test/internal/chromium"
 	"github.com/curfew-proxy/curfew/test/internal/harness"
-	"github.com/curfew-proxy/curfew/test/kit/jwt"
 	"github.com/curfew-proxy/curfew/test/kit/peers"
 	"github.com/curfew-proxy/curfew/test/kit/selfsigned"
 )
@@ -41,18 +40,14 @@ type site struct {
 
 func newSite(t *testing.T, domain, extra string) *site {
 	t.Helper()
-	s := &site{desk: &desk{program: harness.Binary(t)}, domain: domain, repositories: t.TempDir()}
+	s := &site{desk: &desk{issuer: harness.NewIssuer(t)}, domain: domain, repositories: t.TempDir()}
 	s.port = fmt.Sprint(peers.FreePort(t))
-	key := jwt.NewKey(t, "k")
-	s.sign = func(claims string) string { return key.Sign(t, map[string]any{"alg": "ES256", "kid": "k"}, claims) }
-	keys, app := httptest.NewServer(jwt.Serve(key)), httptest.NewServer(s.application(t))
-	t.Cleanup(keys.Close)
+	app := httptest.NewServer(s.application(t))
 	t.Cleanup(app.Close)
 	ca, name := selfsigned.NewAuthority(t), "*."+domain
 	ca.Issue(t, name)
 	extra += fmt.Sprintf("\ntls: {certificate: %q, key: %q}\n", ca.File(name+".pem"), ca.File(name+".key")) +
-		"machines: [{name: ci, issuer: 'https://idp.example', audience: gateway, subjects: ['*'], jwks_uri: '" +
-		keys.URL + "'}]"
+		s.issuer.YAML()
 	service := func(name string) string {
 		return fmt.Sprintf("  - {name: %s, protocol: http, host: %[1]s.%s, upstream: %q, allow: 'true'}\n",
 			name, domain, app.Listener.Addr())
@@ -180,9 +175,9 @@ func (s *site) subscribe(t *testing.T, cookie string, n int,
 
 func TestAllStreamsEndWithTheProxyStopped(t *testing.T) {
 	s := newSite(t, "curfew.test", "")
+	pid := s.ProxyPID(t)
 	_, cookie := s.signIn(t, "wiki", "alice", "a", 5*time.Second)
 	s.subscribe(t, cookie, 5)
-	pid := s.ProxyPID(t)
 	harness.Signal(t, pid, syscall.SIGSTOP)
 	defer func() { _ = syscall.Kill(pid, syscall.SIGCONT) }() // the enforcer may have replaced it
 	stopped := time.Now()
@@ -196,11 +191,7 @@ func TestExtensionKeepsTheStreamsAndTheLimit(t *testing.T) {
 	s := newSite(t, "curfew.test", "sessions: {connections: 3}")
 	u := s.newUser(t)
 	u.login()
-	files := filepath.Join(u.file("curfew"), "127.0.0.1_"+s.port)
-	pair, err := tls.LoadX509KeyPair(filepath.Join(files, curfew.CertFile), filepath.Join(files, curfew.KeyFile))
-	if err != nil {
-		t.Fatal(err)
-	}
+	pair := u.Credentials(t).TLS(t, "").Certificates[0]
 	another, first := s.subscribe(t, "", 3, pair), u.session.ID
 	if u.login(); u.session.ID == first {
 		t.Fatal("no other session has taken over")
@@ -231,7 +222,7 @@ func TestProgramsReachAnApplication(t *testing.T) {
 		t.Fatalf("%+v, %v", access, err)
 	}
 	for _, way := range access.Ways {
-		switch line := "export no_proxy='*'; unset GIT_SSL_CAINFO; cd " + t.TempDir() + " && " + way.Line; way.Program {
+		switch line := "cd " + t.TempDir() + " && " + way.Line; way.Program {
 		case "curl":
 			if got := shell(line); !strings.Contains(got, "user=") || !strings.Contains(got, "alice") {
 				t.Errorf("%s: %s", way.Line, got)
@@ -259,9 +250,9 @@ func TestProgramsReachAnApplication(t *testing.T) {
 func TestConnectSaysWhyARequestWasCut(t *testing.T) {
 	s := newSite(t, "curfew.test", "")
 	u := s.newUser(t)
-	command := "env " + u.login() + " " + s.program +
-		" connect wiki -- curl -s --noproxy '*' http://{host}:{port}/silent"
-	terminal := openTerminal(t, command+"; echo status $?")
+	u.login()
+	command := "curfew connect wiki -- curl -s --noproxy '*' http://{host}:{port}/silent"
+	terminal := openTerminal(t, u.Laptop, command+"; echo status $?")
 	s.wantStreams(t, 1)
 	u.kill()
 	terminal.wait(t, 0, reason)
