@@ -9,14 +9,12 @@ import (
 	"errors"
 	"flag"
 	"fmt"
-	"os/exec"
 	"slices"
 	"testing"
 	"time"
 
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/agent/control"
-	"github.com/curfew-proxy/curfew/test/internal/harness"
 )
 
 var tableSize = flag.Int("sessions", 1_000_000, "sessions in the larger table of BenchmarkKillOne")
@@ -67,7 +65,7 @@ func BenchmarkKillAll(b *testing.B) {
 
 func (r *rig) killAll() time.Duration {
 	r.Helper()
-	cmd := exec.Command(harness.Binary(r), "kill", "--all", "--socket", r.agent.Socket, "-o", "json")
+	cmd := r.agent.Operator().Command(r, "kill", "--all", "-o", "json")
 	began := time.Now()
 	out, err := cmd.Output()
 	took := time.Since(began)

@@ -13,7 +13,6 @@ import (
 	"io"
 	"net"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"slices"
 	"sync"
@@ -155,7 +154,7 @@ func (r *rig) measure(kill []string, busy int) (t times) {
 // kill runs curfew kill. It returns when the command began, and the time from then until the gate was shut.
 func (r *rig) kill(args []string) (began time.Time, shut time.Duration) {
 	r.Helper()
-	cmd := exec.Command(harness.Binary(r), append([]string{"kill", "--socket", r.agent.Socket, "-o", "json"}, args...)...)
+	cmd := r.agent.Operator().Command(r, append([]string{"kill", "-o", "json"}, args...)...)
 	// An operator's shell does not share a scheduling group with the clients.
 	cmd.Stderr, cmd.SysProcAttr = os.Stderr, &syscall.SysProcAttr{Setsid: true}
 	began, sinceBoot := time.Now(), hostclock.Clock{}.Boot()

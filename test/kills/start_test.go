@@ -5,7 +5,6 @@
 package kills
 
 import (
-	"os/exec"
 	"testing"
 	"time"
 
@@ -14,12 +13,12 @@ import (
 
 // BenchmarkStart measures the start of the program, for which each kill and each ssh waits.
 func BenchmarkStart(b *testing.B) {
-	program := harness.Binary(b)
+	laptop := harness.NewLaptop(b)
 
 	var took []time.Duration
 	for range 51 {
 		began := time.Now()
-		if err := exec.Command(program, "version").Run(); err != nil {
+		if err := laptop.Command(b, "version").Run(); err != nil {
 			b.Fatal(err)
 		}
 		took = append(took, time.Since(began))
