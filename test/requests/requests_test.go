@@ -74,7 +74,14 @@ func compare(t *testing.T, app *application, agent *harness.Agent, scripts uint6
 	var failures atomic.Int32
 	players.SetLimit(atOnce)
 	n, start := uint64(0), time.Now()
-	for ; failures.Load() < maxFailures && (time.Since(start) < harness.Duration() || harness.Duration() == 0 && n < scripts); n++ {
+	more := func() bool {
+		if harness.Duration() == 0 {
+			return n < scripts
+		}
+		return n == 0 || time.Since(start) < harness.Duration()
+	}
+
+	for ; failures.Load() < maxFailures && more(); n++ {
 		s := newScript(harness.Seed() + n)
 		players.Go(func() error {
 			want := at.play(s, direct)
