@@ -19,6 +19,8 @@ type Running struct {
 	Stop   func()
 	Ended  time.Time
 	Result harness.Result
+
+	output signal
 }
 
 // MustEnd waits until the command fails.
@@ -26,26 +28,34 @@ func (r *Running) MustEnd(t testing.TB) {
 	t.Helper()
 	select {
 	case <-r.Done:
-		if r.Result.Code == 0 {
-			t.Errorf("the command succeeded: %+v", r.Result)
+		if r.Result.Code <= 0 {
+			t.Errorf("the command has succeeded, or was killed: %+v", r.Result)
 		}
 	case <-time.After(harness.Timeout):
 		t.Fatal("the command does not end")
 	}
 }
 
-// MustRun fails the test if the command has ended.
+// MustRun fails the test unless the command goes on printing.
 func (r *Running) MustRun(t testing.TB) {
 	t.Helper()
+
 	select {
-	case <-r.Done:
-		t.Errorf("the command has ended: %+v", r.Result)
+	case <-r.output: // of an earlier write
 	default:
+	}
+
+	select {
+	case <-r.output:
+	case <-r.Done:
+		t.Fatalf("the command has ended: %+v", r.Result)
+	case <-time.After(harness.Timeout):
+		t.Fatal("the command hangs: it prints nothing")
 	}
 }
 
-// LongQuery prints for two minutes.
-const LongQuery = "COPY (SELECT repeat('x', 8000), pg_sleep(0.02) FROM generate_series(1, 6000) i) TO STDOUT"
+// LongQuery prints for twenty minutes.
+const LongQuery = "COPY (SELECT repeat('x', 8000), pg_sleep(0.02) FROM generate_series(1, 60000) i) TO STDOUT"
 
 // Psql starts LongQuery through curfew connect, and waits for its first output.
 func (u *User) Psql(t testing.TB) *Running {
@@ -57,11 +67,11 @@ func (u *User) Psql(t testing.TB) *Running {
 // StartPsql starts a command that runs psql, and waits for its first output.
 func (u *User) StartPsql(t testing.TB, cmd *exec.Cmd) *Running {
 	t.Helper()
-	out := &signal{begun: make(chan struct{})}
+	out := make(signal, 1)
 	var errOut bytes.Buffer
 	cmd.Stdout, cmd.Stderr = out, &errOut
 	u.Start(t, cmd)
-	r := &Running{Done: make(chan struct{}), Stop: func() { _ = cmd.Process.Kill() }}
+	r := &Running{Done: make(chan struct{}), Stop: func() { _ = cmd.Process.Kill() }, output: out}
 	go func() {
 		defer close(r.Done)
 		_ = cmd.Wait() // the exit code has the result
@@ -69,7 +79,7 @@ func (u *User) StartPsql(t testing.TB, cmd *exec.Cmd) *Running {
 	}()
 	t.Cleanup(func() { r.Stop(); <-r.Done })
 	select {
-	case <-out.begun:
+	case <-out:
 	case <-r.Done:
 		t.Fatalf("psql: %+v", r.Result)
 	case <-time.After(harness.Timeout):
@@ -78,16 +88,13 @@ func (u *User) StartPsql(t testing.TB, cmd *exec.Cmd) *Running {
 	return r
 }
 
-// signal closes begun at the first write.
-type signal struct {
-	begun chan struct{}
-	seen  bool
-}
+// signal has an element after each write.
+type signal chan struct{}
 
-func (s *signal) Write(b []byte) (int, error) {
-	if !s.seen {
-		s.seen = true
-		close(s.begun)
+func (s signal) Write(b []byte) (int, error) {
+	select {
+	case s <- struct{}{}:
+	default:
 	}
 	return len(b), nil
 }
