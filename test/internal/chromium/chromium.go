@@ -12,7 +12,6 @@ import (
 	"crypto/tls"
 	"crypto/x509"
 	"encoding/base64"
-	"os"
 	"testing"
 
 	"github.com/chromedp/chromedp"
@@ -25,15 +24,13 @@ import (
 // trusts the authorities of the system, and the certificate with the hash spki: see SPKI. The end of the test ends all its processes.
 func Launch(t testing.TB, spki string) context.Context {
 	t.Helper()
-	home, err := os.MkdirTemp("", "chromium") // t.TempDir is too long for the path of its socket
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { _ = os.RemoveAll(home) }) // a helper process may still write there
+	laptop := harness.NewLaptop(t)
+	laptop.Env = []string{"XDG_CACHE_HOME=" + laptop.Home, "TMPDIR=" + laptop.Home}
+
 	var output bytes.Buffer
 	ctx, kill := chromedp.NewContext(context.Background(), chromedp.WithAllocatorOptions(
 		chromedp.ExecPath(peers.Find(t, "chromium", "google-chrome")),
-		chromedp.Env("HOME="+home, "XDG_CONFIG_HOME="+home, "XDG_CACHE_HOME="+home, "TMPDIR="+home),
+		chromedp.Env(laptop.Environ()...),
 		chromedp.CombinedOutput(&output),
 		chromedp.StartTimeout(harness.Timeout),
 		chromedp.NoSandbox,
