@@ -85,6 +85,10 @@ func TestLateRevocationSparesASignInUnderWay(t *testing.T) {
 		}
 	}
 	alice.MustLogin(t)
+
+	if steps < 3 {
+		t.Errorf("the browser has not waited at the consent page: %d steps", steps)
+	}
 }
 
 // restore restarts an agent as if its state came from a backup.

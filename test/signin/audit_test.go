@@ -26,9 +26,8 @@ func TestEveryNodeKnowsWhoEndedASession(t *testing.T) {
 	carol := sso.NewUser(t, c.Nodes[0].Agent, "carol")
 	carol.WithoutRoot(t)
 	carol.MustLogin(t)
-	if r := carol.Curfew(t, "kill", "--agent", c.Nodes[0].Gateway, "--subject", "alice", "--reason", "laptop stolen"); r.Code != 0 {
-		t.Fatalf("kill: %+v", r)
-	}
+	carol.MustCurfew(t, "kill", "--agent", c.Nodes[0].Gateway, "--subject", "alice", "--reason", "laptop stolen",
+		"--wait", harness.Timeout.String())
 	for _, n := range c.Nodes {
 		harness.Eventually(t, "a record at "+n.Name, func() error { // the asked node alone waits for its record
 			var found api.AuditResult

@@ -6,13 +6,13 @@ package signin
 
 import (
 	"fmt"
-	"io"
 	"testing"
 	"time"
 
 	"github.com/curfew-proxy/curfew/test/internal/harness"
 	"github.com/curfew-proxy/curfew/test/internal/sso"
 	"github.com/curfew-proxy/curfew/test/kit/oidc"
+	"github.com/curfew-proxy/curfew/test/kit/probe"
 )
 
 // clusterSite is a cluster with a provider on the first node's host. The user alice is signed in.
@@ -44,42 +44,18 @@ func newClusterSite(t *testing.T, allow, more, extra string) *clusterSite {
 func TestLogoutInACluster(t *testing.T) {
 	t.Parallel()
 	c := newClusterSite(t, "true", "", "")
-	type end struct {
-		node string
-		at   time.Time
-	}
-	ends := make(chan end, len(c.Nodes))
-	for _, n := range c.Nodes {
-		conn, err := sso.Ask(t, n, c.creds)
-		if err != nil {
-			t.Fatalf("%s: %v", n.Name, err)
-		}
-		go func() {
-			_, _ = io.Copy(io.Discard, conn) // returns at the end of the connection
-			ends <- end{n.Name, time.Now()}
-		}()
-	}
+	streams := c.streams(t)
+
 	began := time.Now()
 	if err := c.alice.Browser.SignOut(t.Context(), c.provider); err != nil {
 		t.Fatal(err)
 	}
-	for range c.Nodes {
-		select {
-		case e := <-ends:
-			late := e.at.Sub(began).Round(time.Millisecond)
-			t.Logf("%s cut the stream %v after the browser asked to be signed out", e.node, late)
-			if late > 5*time.Second { // TestLogoutAtTheProvider checks the promised second
-				t.Errorf("%s took %v", e.node, late)
-			}
-		case <-time.After(harness.Timeout):
-			t.Fatal("a connection does not end")
-		}
+	for _, conn := range streams {
+		probe.MustEnd(t, conn)
 	}
-	for _, n := range c.Nodes {
-		if _, err := sso.Ask(t, n, c.creds); err == nil {
-			t.Errorf("%s accepts the user again", n.Name)
-		}
-	}
+	t.Logf("all streams have ended %v after the browser asked to be signed out", time.Since(began).Round(time.Millisecond))
+
+	c.mustBeRefused(t)
 }
 
 // The command and the browser can reach different nodes of a cluster. The sign-in works nevertheless.

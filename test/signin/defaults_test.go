@@ -5,8 +5,6 @@
 package signin
 
 import (
-	"bufio"
-	"bytes"
 	"encoding/json"
 	"fmt"
 	"path/filepath"
@@ -95,22 +93,18 @@ func keepCookies(t testing.TB, u *sso.User) *sso.User {
 func trySignIn(t *testing.T, u *sso.User) (checks map[string]api.Check, code int) {
 	t.Helper()
 	cmd := u.Command(t, "--socket", u.Agent.Socket, "doctor", "--sign-in", "-o", "json")
-	var out bytes.Buffer
-	cmd.Stdout, cmd.Env = &out, append(cmd.Env, "BROWSER=")
-	stderr, err := cmd.StderrPipe()
-	must(t, err)
-	u.Start(t, cmd)
-	for lines := bufio.NewScanner(stderr); lines.Scan(); {
-		if link := sso.StartLink.FindString(lines.Text()); link != "" {
+	cmd.Env = append(cmd.Env, "BROWSER=")
+	r := u.Watch(t, cmd, func(line string) {
+		if link := sso.StartLink.FindString(line); link != "" {
 			page, err := u.Browser.Walk(t.Context(), link, nil)
 			if err != nil || !strings.Contains(page.Body, "Trial sign-in") {
 				t.Fatalf("the browser ended at %s: %v\n%s", page.URL, err, page.Body)
 			}
 		}
-	}
-	_ = cmd.Wait() // the exit code has the result
+	})
+
 	var trial api.Trial
-	must(t, json.NewDecoder(&out).Decode(&trial))
+	must(t, json.NewDecoder(strings.NewReader(r.Stdout)).Decode(&trial))
 	checks = map[string]api.Check{}
 	for _, c := range trial.Checks {
 		checks[c.Name] = c
@@ -118,7 +112,7 @@ func trySignIn(t *testing.T, u *sso.User) (checks map[string]api.Check, code int
 			t.Errorf("a gap without a remedy: %+v", c)
 		}
 	}
-	return checks, cmd.ProcessState.ExitCode()
+	return checks, r.Code
 }
 
 var revalidated = regexp.MustCompile(`result="revalidated"} (\d+)`)
