@@ -95,7 +95,7 @@ func TestOddGroupsInACluster(t *testing.T) {
 	if !strings.Contains(shown, `Sales\u00a0EMEA`) || strings.Contains(shown, "two\nlines") {
 		t.Errorf("the terminal shows:\n%s", shown)
 	}
-	first.MustCurfew(t, "lock", "--group", odd[0], "--reason", "test")
+	first.MustCurfew(t, "lock", "--group", odd[0], "--reason", "test", "--wait", harness.Timeout.String())
 	if got, err := first.Control.Session(t.Context(), s.ID.String()); err != nil || got.Ended == nil {
 		t.Errorf("after a lock on the group: %+v, %v", got.Ended, err)
 	}

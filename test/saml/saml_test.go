@@ -11,7 +11,6 @@ import (
 	"net"
 	"net/http"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"strings"
 	"testing"
@@ -165,7 +164,8 @@ func TestSAMLProviderInACluster(t *testing.T) {
 	files := alice.Credentials(t)
 	for _, n := range c.Nodes {
 		to := fmt.Sprintf("host=%s port=5432 user=postgres sslmode=require sslcert=%s sslkey=%s", n.Addr, files.Cert, files.Key)
-		queries = append(queries, alice.StartPsql(t, exec.Command(peers.Find(t, "psql"), "-X", "-c", sso.LongQuery, to)))
+		psql := alice.Exec(t, peers.Find(t, "psql"), "-X", "-c", sso.LongQuery, to)
+		queries = append(queries, alice.StartPsql(t, psql))
 	}
 	for _, q := range queries {
 		q.MustRun(t)
