@@ -12,7 +12,6 @@ import (
 	"log/slog"
 	"net/http"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"regexp"
 	"slices"
@@ -27,6 +26,7 @@ import (
 	"github.com/curfew-proxy/curfew/test/internal/sso"
 	"github.com/curfew-proxy/curfew/test/kit"
 	"github.com/curfew-proxy/curfew/test/kit/peers"
+	"github.com/curfew-proxy/curfew/test/kit/probe"
 )
 
 func logs(t *testing.T, a *harness.Agent, want string) {
@@ -53,7 +53,7 @@ func TestMemberNeverServesTheClustersSessionsAlone(t *testing.T) {
 		}
 		for range 2 {
 			m.Run(t)
-			if _, err := tunnel(t, m.Agent, alice, "echo"); err == nil {
+			if _, err := tunnel(t, m.Agent, alice, "echo"); !probe.IsEnd(t, err) {
 				t.Error("a node that has left serves a session of the cluster")
 			}
 			m.Stop(t)
@@ -150,9 +150,10 @@ func TestOneCommandAddsAHost(t *testing.T) {
 	}
 	a := harness.Start(t, harness.Config{Host: hosts.Hosts[1], Services: echo(t)})
 	a.Stop(t)
+	laptop := a.NewLaptop(t)
 	onHost := func(args ...string) (out []byte, err error) {
 		err = hosts.Hosts[1].Do(func() (err error) {
-			out, err = exec.Command(a.Program, args...).CombinedOutput()
+			out, err = laptop.Command(t, args...).CombinedOutput()
 			return err
 		})
 		return out, err
