@@ -15,6 +15,7 @@ import (
 
 	"github.com/curfew-proxy/curfew/test/internal/harness"
 	"github.com/curfew-proxy/curfew/test/kit"
+	"github.com/curfew-proxy/curfew/test/kit/probe"
 )
 
 const (
@@ -69,7 +70,8 @@ func TestKernelEndsAGrantWithoutTheAgent(t *testing.T) {
 func isAcknowledged(t *testing.T, c net.Conn) bool {
 	raw, err := c.(*tls.Conn).NetConn().(*net.TCPConn).SyscallConn()
 	check(t, err)
-	if _, err := c.Write([]byte{1}); err != nil {
+	check(t, c.SetDeadline(time.Now().Add(kit.Patience)))
+	if _, err := c.Write([]byte{1}); probe.IsEnd(t, err) {
 		return false
 	}
 

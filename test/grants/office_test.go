@@ -7,7 +7,6 @@ package grants
 import (
 	"context"
 	"fmt"
-	"os/exec"
 	"path/filepath"
 	"strings"
 	"testing"
@@ -61,7 +60,7 @@ func startOffice(t *testing.T) *office {
 	o := &office{postgres: peers.Postgres(t), sshd: peers.OpenSSH(t)}
 	authorities := t.TempDir()
 	for _, name := range []string{"shop", "box"} {
-		check(t, exec.Command(harness.Binary(t), "authority", "create", filepath.Join(authorities, name)).Run())
+		harness.NewLaptop(t).MustCurfew(t, "authority", "create", filepath.Join(authorities, name))
 	}
 	services := strings.NewReplacer("GRANT", needsGrant, "ECHO", peers.StartEcho(t), "POSTGRES", o.postgres,
 		"SSHD", o.sshd.Addr, "WIKI", startWiki(t), "AUTHORITIES", authorities).Replace(officeServices)
@@ -109,8 +108,7 @@ func (o *office) start(t *testing.T, input, program string, args ...string) *pee
 	t.Helper()
 	cmd := o.alice.Command(t, args...)
 	if program != "curfew" {
-		cmd.Path = peers.Find(t, program)
-		cmd.Args[0] = cmd.Path
+		cmd = o.alice.Exec(t, peers.Find(t, program), args...)
 	}
 
 	stdin, err := cmd.StdinPipe()

@@ -10,13 +10,13 @@ import (
 	"net"
 	"net/http"
 	"net/http/httptest"
-	"os"
 	"strings"
 	"testing"
 
 	"github.com/coder/websocket"
 
 	"github.com/curfew-proxy/curfew/test/internal/harness"
+	"github.com/curfew-proxy/curfew/test/kit/probe"
 )
 
 // startWiki starts an application with a stream and a websocket that never end.
@@ -60,6 +60,7 @@ func (o *office) testRuleAboutPaths(t *testing.T) {
 
 	id := o.give(t)
 	client := o.alice.Browser.Client()
+	client.Timeout = harness.Timeout // it includes the life of the stream
 	stream, err := client.Get(site + "/admin/stream")
 	check(t, err)
 	defer stream.Body.Close()
@@ -71,7 +72,7 @@ func (o *office) testRuleAboutPaths(t *testing.T) {
 	if _, _, err := socket.Read(ctx); err == nil || !strings.Contains(err.Error(), "revoked") {
 		t.Errorf("the websocket: %v", err)
 	}
-	if _, err := io.ReadAll(stream.Body); os.IsTimeout(err) {
+	if _, err := io.ReadAll(stream.Body); probe.StateOf(err) == probe.Hangs {
 		t.Error("the stream goes on")
 	}
 	visit("/admin/", http.StatusForbidden)
