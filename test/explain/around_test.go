@@ -10,7 +10,6 @@ import (
 	"fmt"
 	"net"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"regexp"
 	"testing"
@@ -53,7 +52,8 @@ func doctorOn(t *testing.T, host *network.Host, a *harness.Agent, patterns ...st
 	must(t, os.WriteFile(passwd, []byte("root:x:0:0::/:\ncurfew-connector:x:28444:28444::/:\n"), 0o644))
 
 	var out bytes.Buffer
-	cmd := exec.Command("unshare", "--mount", "sh", "-c", `mount --bind "$0" /etc/passwd && exec "$@"`, passwd,
+	cmd := a.NewLaptop(t).Exec(t, "unshare", "--mount",
+		"sh", "-c", `mount --bind "$0" /etc/passwd && exec "$@"`, passwd,
 		a.Program, "--socket", a.Socket, "doctor", "--strict")
 	cmd.Stdout = &out
 	cmd.Stderr = &out
@@ -121,7 +121,7 @@ func TestConnectionsThroughCurfewAreNotDirect(t *testing.T) {
 	_, alice := a.CreateSession(t, "alice", time.Hour)
 	connect := func(service string) {
 		l := link{tls.Client(dialFrom(t, host, a.Gateway), alice.TLS(t, service, "curfew"))}
-		if !l.works() {
+		if !l.works(t) {
 			t.Fatal("no connection to", service)
 		}
 	}

@@ -11,8 +11,10 @@ import (
 	"time"
 
 	"github.com/curfew-proxy/curfew/test/internal/harness"
+	"github.com/curfew-proxy/curfew/test/internal/sso"
 	"github.com/curfew-proxy/curfew/test/kit"
 	"github.com/curfew-proxy/curfew/test/kit/peers"
+	"github.com/curfew-proxy/curfew/test/kit/probe"
 )
 
 // expect checks the exit code of a command, and that its output has some texts.
@@ -44,7 +46,7 @@ func TestQuestionsOfAnOfficer(t *testing.T) {
 
 	expect(t, ask("db", "--subject", "bob"), 6, `"dba" in identity.groups   <-- refuses`, `identity.groups = ["staff"]`)
 	expect(t, ask("db", "--subject", "alice"), 3, "it depends on the address")
-	if !dial(t, a, alice, "one", "127.0.0.7").works() {
+	if !dial(t, a, alice, "one", "127.0.0.7").works(t) {
 		t.Fatal("no connection")
 	}
 	expect(t, ask("db", "--subject", "alice"), 0, "127.0.0.7 (assumed", "(the service's limit)\nlater:")
@@ -75,6 +77,9 @@ func TestQuestionsOfAnOfficer(t *testing.T) {
 	if events := a.MustCurfew(t, "events", "--since", "1h").Stdout; strings.Contains(events, "refused") {
 		t.Errorf("explanations have left refusals:\n%s", events)
 	}
+
+	probe.MustBeCut(t, dial(t, a, alice, "db", "127.0.0.7")) // a real refusal does leave an event
+	sso.WaitForText(t, "refused", func() harness.Result { return a.Curfew(t, "events", "--since", "1h") })
 }
 
 func TestEachNodeAnswersForItself(t *testing.T) {
@@ -130,7 +135,7 @@ func TestAddressFromAnotherNode(t *testing.T) {
 	_, alice := there.CreateSession(t, "alice", time.Hour)
 	tcp, err := there.Host.Dial("", there.Gateway, harness.Timeout)
 	must(t, err)
-	if !secure(t, tcp, alice, "echo").works() {
+	if !secure(t, tcp, alice, "echo").works(t) {
 		t.Fatal("no connection")
 	}
 

@@ -167,7 +167,7 @@ func (w *world) changeLocks() {
 // dropEnded forgets the connections that no longer work, and returns their addresses.
 func (w *world) dropEnded() (ended []string) {
 	for address, l := range w.open {
-		if !l.works() {
+		if !l.works(w.t) {
 			ended = append(ended, address)
 			delete(w.open, address)
 		}
@@ -191,7 +191,7 @@ func (w *world) compareConnections(service string) {
 		access := e.Nodes[0].Access[0]
 
 		l := dial(w.t, w.Agent, w.sessions[q.Subject], service, source)
-		works := l.works()
+		works := l.works(w.t)
 		if works {
 			admitted = append(admitted, q.Subject)
 			w.open[l.LocalAddr().String()] = l
@@ -224,7 +224,7 @@ func (w *world) compareReload() {
 	for _, person := range people { // shows the agent the address
 		l := dial(w.t, w.Agent, w.sessions[person], "lobby", source)
 		defer l.Close()
-		if l.works() == (person == w.locked) {
+		if l.works(w.t) == (person == w.locked) {
 			w.t.Errorf("the lobby is wrong about %s", person)
 		}
 	}
@@ -253,7 +253,7 @@ func (w *world) tryAll(source string) map[string]string {
 		for _, person := range people {
 			l := dial(w.t, w.Agent, w.sessions[person], service, source)
 			answers[person+" at "+service] = api.AccessRefused
-			if l.works() {
+			if l.works(w.t) {
 				answers[person+" at "+service] = api.AccessAllowed
 			}
 			l.Close()

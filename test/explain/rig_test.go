@@ -8,17 +8,17 @@ package explain
 import (
 	"crypto/tls"
 	"encoding/json"
-	"io"
 	"net"
 	"net/http"
 	"net/http/httptest"
+	"regexp"
 	"sync/atomic"
 	"testing"
-	"time"
 
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/agent/rundir"
 	"github.com/curfew-proxy/curfew/test/internal/harness"
+	"github.com/curfew-proxy/curfew/test/kit/probe"
 )
 
 func TestMain(m *testing.M) { harness.Main(m) }
@@ -51,15 +51,19 @@ func secure(t *testing.T, tcp net.Conn, creds harness.Credentials, service strin
 	return link{tls.Client(tcp, config)}
 }
 
-// works reports whether a line comes back.
-func (l link) works() bool {
-	const line = "SSH-2.0-test\r\n"
+// refusal matches the agent's own answers: for an unknown service, and for an SSH service that refuses.
+var refusal = regexp.MustCompile(`HTTP/1\.1 400|SSH-2\.0-Curfew`)
 
-	_ = l.SetDeadline(time.Now().Add(harness.Timeout))
-	_, _ = io.WriteString(l, line) // the read fails, too
-	answer := make([]byte, len(line))
-	_, err := io.ReadFull(l, answer)
-	return err == nil && string(answer) == line
+// works reports whether a line comes back. An SSH service accepts it, too. A hang fails the test.
+func (l link) works(t *testing.T) bool {
+	t.Helper()
+
+	err := probe.Exchange(l, "SSH-2.0-test\r\n")
+	if err != nil && refusal.MatchString(err.Error()) {
+		_, _ = probe.ReadToEnd(t, l)
+		return false
+	}
+	return !probe.IsEnd(t, err)
 }
 
 func explain(t *testing.T, a *harness.Agent, q api.ExplainQuery) api.Explanation {
