@@ -4,7 +4,6 @@ package balancer
 
 import (
 	"encoding/json"
-	"os/exec"
 	"strings"
 	"syscall"
 	"testing"
@@ -13,6 +12,7 @@ import (
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/test/internal/harness"
 	"github.com/curfew-proxy/curfew/test/kit/peers"
+	"github.com/curfew-proxy/curfew/test/kit/probe"
 )
 
 func readiness(t *testing.T, addr string) func() string {
@@ -34,7 +34,7 @@ func TestDrainAndUndo(t *testing.T) {
 		t.Errorf("status: %+v", r)
 	}
 	mustConnect(t, officeIP, addr, creds)
-	if err := ping(old); err != nil {
+	if err := probe.Echo(old); err != nil {
 		t.Error(err)
 	}
 	var report struct {
@@ -60,7 +60,7 @@ func TestDrainWaits(t *testing.T) {
 	_, creds := a.CreateSession(t, "alice", time.Hour)
 	c := mustConnect(t, officeIP, addr, creds)
 	wait := func(event func(), want string, code int) {
-		p := peers.Start(t, exec.Command(a.Program, "--socket", a.Socket, "drain", "--wait"))
+		p := peers.Start(t, a.Operator().Command(t, "drain", "--wait"))
 		await(t, "waiting for 1 connection", p.Output)
 		event()
 		await(t, want, p.Output)
@@ -84,7 +84,7 @@ func TestStoppingAgentServesUntilTheLastConnection(t *testing.T) {
 		t.Errorf("undo: %+v", r)
 	}
 	old.Close()
-	if err := ping(late); err != nil {
+	if err := probe.Echo(late); err != nil {
 		t.Error(err)
 	}
 	late.Close()

@@ -12,6 +12,7 @@ import (
 
 	"github.com/curfew-proxy/curfew/test/internal/harness"
 	"github.com/curfew-proxy/curfew/test/kit/peers"
+	"github.com/curfew-proxy/curfew/test/kit/probe"
 )
 
 // The file of the guide runs with its addresses moved to loopback, and with one node.
@@ -39,7 +40,7 @@ func TestFileOfTheGuide(t *testing.T) {
 
 	a.MustCurfew(t, "drain")
 	await(t, "db/node1 is DOWN", lb.Output)
-	if err := ping(c); err != nil {
+	if err := probe.Echo(c); err != nil {
 		t.Error(err)
 	}
 	a.MustCurfew(t, "drain", "--undo")

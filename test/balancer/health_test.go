@@ -10,9 +10,11 @@ import (
 	"strconv"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/curfew-proxy/curfew/test/internal/harness"
 	"github.com/curfew-proxy/curfew/test/kit/peers"
+	"github.com/curfew-proxy/curfew/test/kit/probe"
 )
 
 // checkSections returns HAProxy's sections for all kinds of checks, and their number. Each check runs once: the interval
@@ -84,6 +86,14 @@ func TestChecksPassAndLeaveNoTrace(t *testing.T) {
 	if now := trail(t, a)(); now != records {
 		t.Errorf("the audit trail has:\n%s", now)
 	}
+
+	// A real refusal does leave both traces.
+	_, creds := a.CreateSession(t, "alice", time.Hour)
+	if _, err := connect(t, outsideIP, echo, creds); !probe.IsEnd(t, err) {
+		t.Error("a client outside of the office gets in")
+	}
+	await(t, "connection refused", a.Log)
+	await(t, outsideIP, trail(t, a))
 }
 
 func TestProbesWithAnyHostAndVersion(t *testing.T) {

@@ -19,6 +19,7 @@ import (
 
 	"github.com/curfew-proxy/curfew/test/internal/harness"
 	"github.com/curfew-proxy/curfew/test/kit/peers"
+	"github.com/curfew-proxy/curfew/test/kit/probe"
 )
 
 func TestMain(m *testing.M) { harness.Main(m) }
@@ -87,18 +88,10 @@ func tryDial(t *testing.T, from, to string) (net.Conn, error) {
 	return c, c.SetDeadline(time.Now().Add(harness.Timeout))
 }
 
-func ping(c net.Conn) error {
-	if _, err := io.WriteString(c, "ping"); err != nil {
-		return err
-	}
-	_, err := io.ReadFull(c, make([]byte, 4))
-	return err
-}
-
 func connect(t *testing.T, from, to string, creds harness.Credentials) (net.Conn, error) {
 	t.Helper()
 	c := tls.Client(dial(t, from, to), creds.TLS(t, "echo"))
-	return c, ping(c)
+	return c, probe.Echo(c)
 }
 
 func mustConnect(t *testing.T, from, to string, creds harness.Credentials) net.Conn {

@@ -5,14 +5,10 @@ package balancer
 import (
 	"bufio"
 	"crypto/tls"
-	"errors"
 	"fmt"
-	"io"
 	"net"
 	"net/http"
 	"net/http/httptest"
-	"os"
-	"os/exec"
 	"strings"
 	"syscall"
 	"testing"
@@ -23,6 +19,7 @@ import (
 	"github.com/curfew-proxy/curfew/agent/control"
 	"github.com/curfew-proxy/curfew/test/internal/harness"
 	"github.com/curfew-proxy/curfew/test/kit/peers"
+	"github.com/curfew-proxy/curfew/test/kit/probe"
 )
 
 func TestPolicyAndListsSeeTheClient(t *testing.T) {
@@ -39,7 +36,7 @@ func TestPolicyAndListsSeeTheClient(t *testing.T) {
 				t.Errorf("%s from %s: %+v, %v", options, client, list, err)
 			}
 			await(t, client, trail(t, a))
-			if _, err := connect(t, outsideIP, lb, creds); err == nil {
+			if _, err := connect(t, outsideIP, lb, creds); !probe.IsEnd(t, err) {
 				t.Errorf("%s: a client outside of the office gets in", options)
 			}
 		}
@@ -50,7 +47,7 @@ func TestEndsReachTheSocketOfTheBalancer(t *testing.T) {
 	t.Parallel()
 	for name, end := range map[string]func(*testing.T, *harness.Agent){
 		"kill": func(t *testing.T, a *harness.Agent) {
-			if k, r := a.KillJSON(t, "--subject", "alice"); !k.Verified || k.Destroyed != 1 {
+			if k, r := a.KillJSON(t, "--subject", "alice"); !k.Verified || k.Destroyed+k.Gone != 1 {
 				t.Errorf("%+v", r)
 			}
 		},
@@ -65,9 +62,7 @@ func TestEndsReachTheSocketOfTheBalancer(t *testing.T) {
 			_, creds := a.CreateSession(t, "alice", time.Hour)
 			c := mustConnect(t, officeIP, front(t, addr, "send-proxy-v2"), creds)
 			end(t, a)
-			if _, err := c.Read(make([]byte, 1)); err == nil || errors.Is(err, os.ErrDeadlineExceeded) {
-				t.Errorf("the client reads %v", err)
-			}
+			probe.MustEnd(t, c)
 		})
 	}
 }
@@ -83,12 +78,14 @@ func TestHeadersOfOthersAreRefusedUntilAReload(t *testing.T) {
 		lbs = append(lbs, front(t, to, "send-proxy"), front(t, to, "send-proxy-v2"))
 	}
 	for _, lb := range lbs {
-		if _, err := connect(t, officeIP, lb, creds); err == nil {
+		if _, err := connect(t, officeIP, lb, creds); !probe.IsEnd(t, err) {
 			t.Error("the header of a stranger counts")
 		}
 	}
 	toMetrics := front(t, metrics, "send-proxy-v2")
-	if got := get(t, officeIP, toMetrics, "http://x/readyz", nil); strings.HasPrefix(got, "200") {
+	refused := dial(t, officeIP, toMetrics)
+	fmt.Fprint(refused, "GET /readyz HTTP/1.0\r\n\r\n")
+	if got, _ := probe.ReadToEnd(t, refused); strings.Contains(string(got), "200 OK") {
 		t.Errorf("metrics: %s", got)
 	}
 	await(t, "5 lines", func() string { return fmt.Sprint(strings.Count(a.Log(), "not in trusted_proxies"), " lines") })
@@ -158,10 +155,10 @@ func TestBoundAddressAndOutgoingHeader(t *testing.T) {
 	a.CreateSession(t, "alice", time.Hour, "--bind-address", officeIP)
 	lb := front(t, plain, "send-proxy")
 	c := dial(t, officeIP, lb)
-	if got, _ := io.ReadAll(c); string(got) != c.LocalAddr().String()+" "+lb {
+	if got, _ := probe.ReadToEnd(t, c); string(got) != c.LocalAddr().String()+" "+lb {
 		t.Errorf("the upstream sees %q", got)
 	}
-	if got, _ := io.ReadAll(dial(t, outsideIP, lb)); len(got) > 0 {
+	if got, _ := probe.ReadToEnd(t, dial(t, outsideIP, lb)); len(got) > 0 {
 		t.Errorf("another client of the balancer reads %q", got)
 	}
 	await(t, "reason=address-not-bound", a.Log)
@@ -183,7 +180,7 @@ func TestDatabasesStartTheirOwnTLS(t *testing.T) {
 	for _, args := range [][]string{psql(pg), psql(a.Gateway), {"mariadb", "--no-defaults", "-h127.0.0.1", "-P" + port(my),
 		"-u" + peers.Alice.User, "-p" + peers.Alice.Password, "--ssl-cert=" + creds.Cert, "--ssl-key=" + creds.Key,
 		"--skip-ssl-verify-server-cert", "-Ne", "select 6*7"}} {
-		out, err := exec.CommandContext(t.Context(), peers.Find(t, args[0]), args[1:]...).CombinedOutput()
+		out, err := a.NewLaptop(t).Exec(t, peers.Find(t, args[0]), args[1:]...).CombinedOutput()
 		if err != nil || !strings.Contains(string(out), "42") {
 			t.Errorf("%v: %s, %v", args, out, err)
 		}
