@@ -54,9 +54,9 @@ func startPebble(t *testing.T) *pebble {
 
 func (p *pebble) run(t *testing.T, line string) {
 	words := strings.Fields(line)
-	cmd := exec.CommandContext(t.Context(), peers.Find(t, words[0]), words[1:]...)
+	cmd := harness.NewLaptop(t).Exec(t, peers.Find(t, words[0]), words[1:]...)
 	cmd.Dir = p.dir
-	cmd.Env = []string{"REQUESTS_CA_BUNDLE=tls.crt", "PATH=" + os.Getenv("PATH")}
+	cmd.Env = append(cmd.Env, "REQUESTS_CA_BUNDLE=tls.crt")
 	if out, err := cmd.CombinedOutput(); err != nil {
 		t.Fatalf("%s: %v\n%s", line, err, out)
 	}

@@ -14,6 +14,7 @@ import (
 	"github.com/curfew-proxy/curfew/cmd/client"
 	"github.com/curfew-proxy/curfew/test/internal/harness"
 	"github.com/curfew-proxy/curfew/test/kit/peers"
+	"github.com/curfew-proxy/curfew/test/kit/probe"
 	"github.com/curfew-proxy/curfew/test/kit/selfsigned"
 )
 
@@ -69,7 +70,7 @@ func TestMemberNeedsTheEndorsementOfAnAuthority(t *testing.T) {
 
 	mustWarn(t, member, "give it to an authority first", "reload", "--dry-run")
 	mustWarn(t, member, "give it to an authority first", "reload")
-	if ask() == nil {
+	if !probe.IsEnd(t, ask()) {
 		t.Error("a member has vouched for itself")
 	}
 

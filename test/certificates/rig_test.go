@@ -9,7 +9,6 @@ import (
 	"crypto/tls"
 	"errors"
 	"fmt"
-	"io"
 	"net"
 	"os"
 	"path/filepath"
@@ -19,6 +18,7 @@ import (
 
 	"github.com/curfew-proxy/curfew/test/internal/harness"
 	"github.com/curfew-proxy/curfew/test/kit/peers"
+	"github.com/curfew-proxy/curfew/test/kit/probe"
 	"github.com/curfew-proxy/curfew/test/kit/selfsigned"
 )
 
@@ -141,11 +141,7 @@ func (r *rig) hold() (check func()) {
 	r.t.Cleanup(func() { conn.Close() })
 	check = func() {
 		r.t.Helper()
-		must(r.t, conn.SetDeadline(time.Now().Add(harness.Timeout)))
-		_, err := conn.Write([]byte("x"))
-		must(r.t, err)
-		_, err = io.ReadFull(conn, make([]byte, 1))
-		must(r.t, err)
+		probe.MustWork(r.t, conn)
 	}
 	check()
 	return check
