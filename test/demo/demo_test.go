@@ -48,13 +48,19 @@ func (s stranger) run(t *testing.T, tmp string, args ...string) (string, error) 
 	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
 	defer cancel()
 
+	laptop := harness.NewLaptop(t)
+	laptop.Env = []string{"TMPDIR=" + tmp}
+
 	args = slices.Concat(s.prefix, args)
 	cmd := exec.CommandContext(ctx, args[0], args[1:]...)
 	cmd.Dir = tmp
-	cmd.Env = []string{"TMPDIR=" + tmp}
+	cmd.Env = laptop.Environ()
 	cmd.Cancel = func() error { return cmd.Process.Signal(os.Interrupt) }
 
 	out, err := cmd.CombinedOutput()
+	if ctx.Err() != nil {
+		t.Fatalf("%v hangs:\n%s", args, out)
+	}
 	return string(out), err
 }
 
