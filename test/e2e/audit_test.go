@@ -9,7 +9,6 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"strings"
 	"sync"
@@ -174,7 +173,7 @@ func TestAuditTrailOnAFullDisk(t *testing.T) {
 		if res.Code != 0 || !k.Verified || k.Unrecorded != "" {
 			t.Fatalf("a kill when %s: %+v %+v", when, k, res)
 		}
-		mustEnd(t, conn)
+		mustAbort(t, conn)
 		if !r.killedInTrail(t)[k.Sessions[0]] {
 			t.Errorf("a kill when %s is not in the audit trail", when)
 		}
@@ -225,7 +224,8 @@ func TestVerifyChecksTheTrailOfTheDefaultAgent(t *testing.T) {
 	const script = `mount -t tmpfs none /run && mkdir /run/curfew && echo "$1" >/run/curfew/agent.json && "$0" audit verify`
 	info := fmt.Sprintf(`{"socket": "/run/curfew/control.sock", "audit": %q}`, r.auditDir())
 	harness.Eventually(t, "the record to be verified", func() error {
-		out, err := exec.Command("unshare", "--mount", "sh", "-c", script, harness.Binary(t), info).CombinedOutput()
+		cmd := r.NewLaptop(t).Exec(t, "unshare", "--mount", "sh", "-c", script, r.Program, info)
+		out, err := cmd.CombinedOutput()
 		if err != nil || !strings.Contains(string(out), r.auditDir()) {
 			return fmt.Errorf("%v: %s", err, out)
 		}

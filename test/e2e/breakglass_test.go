@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/curfew-proxy/curfew/test/internal/harness"
+	"github.com/curfew-proxy/curfew/test/kit/probe"
 )
 
 // A break-glass kill works without the agent. The user still sees the operator's reason, and the command prints a readable report.
@@ -27,7 +28,7 @@ func TestBreakGlassKeepsTheReason(t *testing.T) {
 	if strings.Contains(res.Stdout, "invalid") || !counted {
 		t.Errorf("the report:\n%s", res.Stdout)
 	}
-	mustEnd(t, conn)
+	mustAbort(t, conn)
 	harness.Eventually(t, "the agent to know the reason", func() error {
 		s, err := r.Control.Session(t.Context(), made.ID.String())
 		if err == nil && (s.Ended == nil || s.Ended.Message != "laptop stolen") {
@@ -52,16 +53,16 @@ func TestBreakGlassWithAFrozenDisk(t *testing.T) {
 	if res.Code == 0 || !strings.Contains(res.Stderr, "the agent has no note of it") {
 		t.Errorf("kill --local after %v: %+v", time.Since(began), res)
 	}
-	mustEnd(t, conn)
+	mustAbort(t, conn)
 	thaw()
 	r.WaitReady(t)
 	harness.Eventually(t, "the agent to write the record of the kill", func() error {
 		conn, err := dialTLS(t, r.addr, creds)
 		if err == nil {
-			err = roundTrip(conn)
+			err = probe.Echo(conn)
 		}
-		if err == nil {
-			return errors.New("the killed session still works")
+		if state := probe.StateOf(err); state != probe.Ended {
+			return fmt.Errorf("a connection of the killed session %s: %v", state, err)
 		}
 		return nil
 	})

@@ -27,7 +27,7 @@ import (
 	"github.com/curfew-proxy/curfew/test/kit/peers"
 )
 
-// user is an sso.User with a thief, who copies the files of each sign-in.
+// user is an sso.User with a thief, who copies the files of each login.
 type user struct {
 	*sso.User
 	roots string // file of more authorities that the browser trusts, or empty
@@ -39,9 +39,6 @@ func newUser(t *testing.T, agent *harness.Agent, name string) *user {
 	u.Visit = u.browse
 	return u
 }
-
-// env returns the environment of the user's programs.
-func (u *user) env(t *testing.T) []string { return u.Command(t).Env }
 
 func (u *user) browse(t testing.TB, page string) {
 	t.Helper()
@@ -85,7 +82,10 @@ func (u *user) copyFiles(t *testing.T) {
 // login signs in with the curfew command. A browser fills in the provider's forms.
 func (u *user) login(t *testing.T, more ...string) api.Session {
 	t.Helper()
-	return u.signIn(t, append([]string{"login", u.Agent.Gateway, "--accept-new"}, more...)...)
+
+	s := u.signIn(t, append([]string{"login", u.Agent.Gateway, "--accept-new"}, more...)...)
+	u.copyFiles(t)
+	return s
 }
 
 // signIn runs a command that signs in with a browser.
@@ -96,7 +96,6 @@ func (u *user) signIn(t *testing.T, args ...string) api.Session {
 	if err := json.Unmarshal([]byte(r.Stdout), &s); err != nil || r.Code != 0 {
 		t.Fatalf("curfew %s: %v: %+v", args[0], err, r)
 	}
-	u.copyFiles(t)
 	return s
 }
 
@@ -157,7 +156,7 @@ type ended struct {
 
 func (d *desk) psql(t *testing.T, u *user, sql string) *exec.Cmd {
 	host, port, _ := net.SplitHostPort(d.ports["db"])
-	return u.with(t, "psql", "-At", "-c", sql, fmt.Sprintf("host=%s port=%s user=postgres sslmode=verify-ca sslcert=%s sslkey=%s sslrootcert=%s connect_timeout=30",
+	return u.with(t, "psql", "-At", "-c", sql, fmt.Sprintf("host=%s port=%s user=postgres sslmode=verify-ca sslcert=%s sslkey=%s sslrootcert=%s",
 		host, port, u.file("cert.pem"), u.file("key.pem"), u.file("ca.pem")))
 }
 
@@ -169,8 +168,8 @@ func (d *desk) redis(t *testing.T, u *user, args ...string) *exec.Cmd {
 // with returns a program other than curfew that this user runs.
 func (u *user) with(t *testing.T, name string, args ...string) *exec.Cmd {
 	t.Helper()
-	cmd := exec.CommandContext(t.Context(), peers.Find(t, name), args...)
-	cmd.Env = append(u.env(t), "PGSSLCERTMODE=allow")
+	cmd := u.Exec(t, peers.Find(t, name), args...)
+	cmd.Env = append(cmd.Env, "PGSSLCERTMODE=allow")
 	return cmd
 }
 
@@ -237,9 +236,9 @@ func (d *desk) tick(t *testing.T, u *user) *runningClient {
 
 func (d *desk) openEverything(t *testing.T, u *user) []*runningClient {
 	t.Helper()
-	stdio := []string{harness.Binary(t), "connect", "shell", "--stdio"}
+	stdio := []string{u.Program, "connect", "shell", "--stdio"}
 	ssh := d.ssh.Command(t, stdio, "while sleep 0.1; do date; done")
-	ssh.Env = u.env(t)
+	ssh.Env = u.Environ()
 	return []*runningClient{
 		follow(t, "psql COPY", d.psql(t, u, "copy (select i, repeat('x', 5000), pg_sleep(0.01) from generate_series(1, 1000000) i) to stdout")),
 		follow(t, "redis SUBSCRIBE", d.redis(t, u, "subscribe", "news")),
@@ -251,14 +250,17 @@ func (d *desk) openEverything(t *testing.T, u *user) []*runningClient {
 // refusedEverywhere checks that no client can connect.
 func (d *desk) refusedEverywhere(t *testing.T, u *user) {
 	t.Helper()
-	ssh := d.ssh.Command(t, []string{harness.Binary(t), "connect", "shell", "--stdio"}, "true")
-	ssh.Env = u.env(t)
+	ssh := d.ssh.Command(t, []string{u.Program, "connect", "shell", "--stdio"}, "true")
+	ssh.Env = u.Environ()
 	for name, cmd := range map[string]*exec.Cmd{
 		"psql": d.psql(t, u, "select 1"), "redis-cli": d.redis(t, u, "ping"), "ssh": ssh,
 		"curfew connect": u.Command(t, "connect", "web", "--", "true"),
 	} {
-		if out, err := cmd.CombinedOutput(); err == nil && !strings.Contains(string(out), "rror") {
-			t.Errorf("%s connected after the end: %s", name, out)
+		r := u.Run(t, cmd)
+		hasFailed := r.Code > 0 || strings.Contains(r.Stdout+r.Stderr, "rror")
+		usesCurfew := name == "ssh" || name == "curfew connect" // it also fails after a timeout of its own
+		if !hasFailed || usesCurfew && !strings.Contains(r.Stderr, "curfew login") {
+			t.Errorf("%s is not refused after the end: %+v", name, r)
 		}
 	}
 }

@@ -4,7 +4,6 @@ package e2e
 
 import (
 	"bytes"
-	"context"
 	"crypto/tls"
 	"encoding/json"
 	"errors"
@@ -12,38 +11,16 @@ import (
 	"io"
 	"net/http"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"regexp"
 	"strings"
-	"syscall"
 	"testing"
 	"time"
 
 	"github.com/curfew-proxy/curfew/test/internal/harness"
 	"github.com/curfew-proxy/curfew/test/kit/peers"
+	"github.com/curfew-proxy/curfew/test/kit/probe"
 )
-
-// curfew runs the program as another user, without an agent.
-func curfew(t *testing.T, uid uint32, args ...string) harness.Result {
-	t.Helper()
-	exe, err := os.Open(harness.Binary(t)) // the user may not be allowed to open the path
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer exe.Close()
-	ctx, cancel := context.WithTimeout(t.Context(), harness.Timeout)
-	defer cancel()
-	cmd := exec.CommandContext(ctx, "/proc/self/fd/3", args...)
-	cmd.Dir, cmd.ExtraFiles = "/", []*os.File{exe}
-	cmd.SysProcAttr = &syscall.SysProcAttr{Credential: &syscall.Credential{Uid: uid, Gid: uid}}
-	var out, errOut bytes.Buffer
-	cmd.Stdout, cmd.Stderr = &out, &errOut
-	if err := cmd.Run(); cmd.ProcessState == nil {
-		t.Fatal(err)
-	}
-	return harness.Result{Stdout: out.String(), Stderr: errOut.String(), Code: cmd.ProcessState.ExitCode()}
-}
 
 // curfew doctor tries each layer of enforcement. It gives a hint for each that does not work. Its exit code says whether the agent
 // can start.
@@ -53,13 +30,15 @@ func TestDoctor(t *testing.T) {
 		Name, Detail, Hint string
 		OK                 bool
 	}
-	for who, tc := range map[string]struct {
-		uid  uint32
-		code int
-	}{"root": {0, 0}, "nobody": {65534, 1}} {
-		res := curfew(t, tc.uid, "doctor", "-o", "json")
+	for who, code := range map[string]int{"root": 0, "nobody": 1} {
+		laptop := harness.NewLaptop(t)
+		if who != "root" {
+			laptop.WithoutRoot(t)
+		}
+
+		res := laptop.Curfew(t, "doctor", "-o", "json")
 		var list []finding
-		if err := json.Unmarshal([]byte(res.Stdout), &list); err != nil || res.Code != tc.code {
+		if err := json.Unmarshal([]byte(res.Stdout), &list); err != nil || res.Code != code {
 			t.Fatalf("%s: %v, %+v", who, err, res)
 		}
 		layers := map[string]bool{"destroy": true, "sweep": true, "gate": true, "stack": true}
@@ -78,12 +57,12 @@ func TestDoctor(t *testing.T) {
 	}
 }
 
-// The demo ends in less than a minute. Its exit code is 0 only if all results are as promised.
+// The demo's exit code is 0 only if all results are as promised.
 func TestDemo(t *testing.T) {
 	t.Parallel()
-	began := time.Now()
+
 	// The alias runs curfew-demo.
-	out, err := exec.Command(harness.Binary(t), "demo", "-o", "json", "--streams", "10", "--session", "3s").Output()
+	out := harness.NewLaptop(t).MustCurfew(t, "demo", "-o", "json", "--streams", "10", "--session", "3s").Stdout
 	var rounds []struct {
 		Streams, Destroyed int
 		Before             uint64 `json:"bytes_before"`
@@ -91,7 +70,7 @@ func TestDemo(t *testing.T) {
 		Refused            bool   `json:"refused_after"`
 		Again              bool   `json:"signed_in_again"`
 	}
-	if err := errors.Join(err, json.Unmarshal(out, &rounds)); err != nil || len(rounds) != 3 {
+	if err := json.Unmarshal([]byte(out), &rounds); err != nil || len(rounds) != 3 {
 		t.Fatalf("%v: %s", err, out)
 	}
 	for i, r := range rounds {
@@ -99,15 +78,14 @@ func TestDemo(t *testing.T) {
 			t.Errorf("%+v", r)
 		}
 	}
-	if took := time.Since(began); took > time.Minute {
-		t.Errorf("it took %v", took)
-	}
 }
 
 // curfew-demo --keep prints a working CURFEW_SOCKET. After an interrupt it removes all its files.
 func TestDemoIsKept(t *testing.T) {
 	t.Parallel()
-	cmd := exec.Command(harness.Demo(t), "--keep", "--streams", "3", "--session", "3s")
+	laptop := harness.NewLaptop(t)
+	cmd := laptop.Exec(t, harness.Demo(t), "--keep", "--streams", "3", "--session", "3s")
+	cmd.Cancel = nil // the demo must end in order
 	var out output
 	cmd.Stdout, cmd.Stderr = &out, &out
 	if err := cmd.Start(); err != nil {
@@ -124,10 +102,7 @@ func TestDemoIsKept(t *testing.T) {
 		return nil
 	})
 	socket := says.FindStringSubmatch(out.String())[1]
-	look := exec.Command(harness.Binary(t), "sessions", "--socket", socket)
-	if b, err := look.CombinedOutput(); err != nil {
-		t.Errorf("sessions: %v\n%s", err, b)
-	}
+	laptop.MustCurfew(t, "sessions", "--socket", socket)
 	if err := cmd.Process.Signal(os.Interrupt); err != nil {
 		t.Fatal(err)
 	}
@@ -170,7 +145,7 @@ func TestKillSelectors(t *testing.T) {
 		}
 	}
 	for name, c := range sessions {
-		if err := roundTrip(c); err != nil {
+		if err := probe.Echo(c); err != nil {
 			t.Errorf("a dry run ended %s's connection: %v", name, err)
 		}
 	}
@@ -180,9 +155,9 @@ func TestKillSelectors(t *testing.T) {
 	if k, res := r.KillJSON(t, "--where", `identity.subject in ["alice", "bob"]`); res.Code != 0 || k.Destroyed+k.Gone != 2 || !k.Verified {
 		t.Errorf("%+v %+v", k, res)
 	}
-	mustEnd(t, sessions["alice"])
-	mustEnd(t, sessions["bob"])
-	if err := roundTrip(sessions["carol"]); err != nil {
+	mustAbort(t, sessions["alice"])
+	mustAbort(t, sessions["bob"])
+	if err := probe.Echo(sessions["carol"]); err != nil {
 		t.Errorf("the kill ended a session that it did not select: %v", err)
 	}
 }

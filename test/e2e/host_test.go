@@ -57,7 +57,8 @@ except OSError as e:
 		return nil
 	})
 	_, creds := a.CreateSession(t, "alice", time.Hour)
-	openssl := exec.Command("ip", "netns", "exec", ns, peers.Find(t, "openssl"), "s_client", "-quiet", "-connect", "127.0.0.1:7000",
+	openssl := a.NewLaptop(t).Exec(t, "ip", "netns", "exec", ns, peers.Find(t, "openssl"),
+		"s_client", "-quiet", "-connect", "127.0.0.1:7000",
 		"-cert", creds.Cert, "-key", creds.Key, "-CAfile", creds.CA)
 	silence, speech, err := os.Pipe()
 	if err != nil {
@@ -127,7 +128,7 @@ func TestFullDisk(t *testing.T) {
 	if k, res := r.KillJSON(t, "--subject", "alice"); res.Code != 0 || !k.Verified {
 		t.Fatalf("a kill on a full disk: %+v %+v", k, res)
 	}
-	mustEnd(t, conn)
+	mustAbort(t, conn)
 	r.Kill(t)
 	r.Run(t)
 	mustRefuse(t, r.addr, creds)
@@ -137,16 +138,18 @@ func TestFullDisk(t *testing.T) {
 func TestUserspaceEnforcement(t *testing.T) {
 	t.Parallel()
 	r := newRig(t, "enforcement: userspace")
+	_, short := r.CreateSession(t, "bob", 5*time.Second) // it runs out during the other checks
+	expiring := mustConnect(t, r.addr, short)
+
 	_, creds := r.CreateSession(t, "alice", time.Hour)
 	conn := mustConnect(t, r.addr, creds)
 	k, res := r.KillJSON(t, "--subject", "alice")
 	if res.Code != 3 || k.Verified || k.Destroyed+k.Gone != 1 || len(k.Layers) != 1 || k.Layers[0] != "userspace" {
 		t.Fatalf("a kill without verification: %+v %+v", k, res)
 	}
-	mustEnd(t, conn)
+	mustAbort(t, conn)
 	mustRefuse(t, r.addr, creds)
-	_, creds = r.CreateSession(t, "bob", 1500*time.Millisecond)
-	mustEnd(t, mustConnect(t, r.addr, creds))
+	mustAbort(t, expiring)
 }
 
 // The agent tells systemd when it is ready, reloads and stops (sd_notify(3)).
@@ -215,6 +218,6 @@ func TestCapabilitiesOfTheUnitSuffice(t *testing.T) {
 	if res.Code != 0 || !k.Verified || k.Destroyed+k.Gone != 1 || strings.Contains(strings.Join(k.Layers, " "), "userspace") {
 		t.Fatalf("kill: %+v %+v", k, res)
 	}
-	mustEnd(t, conn)
+	mustAbort(t, conn)
 	a.Stop(t)
 }

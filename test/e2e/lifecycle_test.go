@@ -16,7 +16,9 @@ import (
 	"time"
 
 	"github.com/curfew-proxy/curfew/test/internal/harness"
+	"github.com/curfew-proxy/curfew/test/kit"
 	"github.com/curfew-proxy/curfew/test/kit/peers"
+	"github.com/curfew-proxy/curfew/test/kit/probe"
 )
 
 // rig is an agent with one service in front of an echo server.
@@ -40,8 +42,18 @@ func TestServiceLimit(t *testing.T) {
 	addr := fmt.Sprintf("127.0.0.1:%d", peers.FreePort(t))
 	a := harness.Start(t, harness.Config{Services: service("echo", addr, e.addr, ", absolute_timeout: 1s")})
 	_, creds := a.CreateSession(t, "alice", time.Hour)
-	mustEnd(t, mustConnect(t, addr, creds))
-	mustConnect(t, addr, creds)
+
+	// An echo would race with the limit, so the log must show that the agent has admitted both connections.
+	conn, err := dialTLS(t, addr, creds)
+	if err != nil {
+		t.Fatal(err)
+	}
+	mustAbort(t, conn)
+
+	if _, err := dialTLS(t, addr, creds); err != nil {
+		t.Fatal(err)
+	}
+	kit.Eventually(t, "the second connection", func() bool { return strings.Count(a.Log(), "connection opened") == 2 })
 	harness.Eventually(t, "the reason to be logged", func() error {
 		if !strings.Contains(a.Log(), "reason=service-limit") {
 			return errors.New("the log has no reason=service-limit")
@@ -62,12 +74,12 @@ func TestKillEndsBothSides(t *testing.T) {
 		t.Fatalf("kill: %+v %+v", k, res)
 	}
 	for _, c := range victims {
-		mustEnd(t, c)
+		mustAbort(t, c)
 		if err := <-r.echo.ends; err == nil {
 			t.Error("the upstream's connection ended without a reset")
 		}
 	}
-	if err := roundTrip(bystander); err != nil {
+	if err := probe.Echo(bystander); err != nil {
 		t.Errorf("another session's connection was harmed: %v", err)
 	}
 	mustRefuse(t, r.addr, alice)
@@ -82,9 +94,15 @@ func TestKillEndsBothSides(t *testing.T) {
 func TestAbsoluteDeadline(t *testing.T) {
 	t.Parallel()
 	r := newRig(t, "")
-	_, creds := r.CreateSession(t, "alice", 4*time.Second) // enough time to connect on a busy machine
-	conn := mustConnect(t, r.addr, creds)
-	mustEnd(t, conn)
+
+	const ttl = 4 * time.Second // enough time to connect on a busy machine
+	began := time.Now()
+	_, creds := r.CreateSession(t, "alice", ttl)
+	mustAbort(t, mustConnect(t, r.addr, creds))
+	if lasted := time.Since(began); lasted < ttl {
+		t.Errorf("a session of %v ended after %v", ttl, lasted)
+	}
+
 	mustRefuse(t, r.addr, creds)
 }
 
@@ -95,15 +113,15 @@ func TestIdleDeadline(t *testing.T) {
 	busy := mustConnect(t, r.addr, creds)
 	quiet := mustConnect(t, r.addr, creds)
 	for until := time.Now().Add(7 * time.Second); time.Now().Before(until); time.Sleep(50 * time.Millisecond) {
-		if err := roundTrip(busy); err != nil {
+		if err := probe.Echo(busy); err != nil {
 			t.Fatalf("an active session ended: %v", err)
 		}
 	}
-	if err := roundTrip(quiet); err != nil {
+	if err := probe.Echo(quiet); err != nil {
 		t.Fatalf("a silent connection ended although its session was active: %v", err)
 	}
-	mustEnd(t, busy)
-	mustEnd(t, quiet)
+	mustAbort(t, busy)
+	mustAbort(t, quiet)
 }
 
 // idle_counts selects the traffic that keeps a session alive. With "both" the upstream's data is enough. With "client", the default,
@@ -145,7 +163,8 @@ func TestIdleCounts(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			mustEnd(t, conn)
+			_, err = probe.ReadToEnd(t, conn)
+			mustBeAlertOrReset(t, err)
 			if early := <-cut; early != (counts == "client") {
 				t.Errorf("ended while the upstream sent data: %v", early)
 			}
@@ -186,7 +205,7 @@ func TestProxyKilled(t *testing.T) {
 	conn := mustConnect(t, r.addr, creds)
 	old := r.ProxyPID(t)
 	harness.Signal(t, old, syscall.SIGKILL)
-	mustClose(t, conn)
+	probe.MustEnd(t, conn)
 	r.waitNewProxy(t, old)
 	mustConnect(t, r.addr, creds)
 }
@@ -210,15 +229,17 @@ func TestProxyStopped(t *testing.T) {
 	r := newRig(t, "")
 	_, alice := r.CreateSession(t, "alice", time.Hour)
 	_, quiet := r.CreateSession(t, "quiet", time.Hour) // never had a connection
-	_, short := r.CreateSession(t, "short", 3*time.Second)
-	conns := []net.Conn{mustConnect(t, r.addr, short), mustConnect(t, r.addr, alice)}
+	lasting := mustConnect(t, r.addr, alice)
 	proxy := r.ProxyPID(t)
+
+	_, short := r.CreateSession(t, "short", 5*time.Second) // half the time after which a stopped proxy is replaced
+	expiring := mustConnect(t, r.addr, short)
 	harness.Signal(t, proxy, syscall.SIGSTOP)
-	mustEnd(t, conns[0])
+	mustAbort(t, expiring)
 	if res := r.Curfew(t, "kill", "--local", "--all", "--run", filepath.Join(r.Dir, "run")); res.Code != 0 {
 		t.Fatalf("kill --local: %+v", res)
 	}
-	mustEnd(t, conns[1])
+	mustAbort(t, lasting)
 	r.waitNewProxy(t, proxy)
 	harness.Eventually(t, "the metrics to count the sweep", func() error {
 		text := r.Metrics(t)
@@ -261,7 +282,7 @@ func TestEnforcerKilled(t *testing.T) {
 	conn := mustConnect(t, r.addr, creds)
 	proxy := r.ProxyPID(t)
 	r.Kill(t)
-	mustClose(t, conn)
+	probe.MustEnd(t, conn)
 	harness.Eventually(t, "the proxy process to stop", func() error {
 		if syscall.Kill(proxy, 0) == nil {
 			return fmt.Errorf("it runs without an enforcer")
@@ -310,7 +331,7 @@ func TestKillAllSparesTheRest(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer other.Close()
-	if err := roundTrip(other); err != nil {
+	if err := probe.Echo(other); err != nil {
 		t.Fatal(err)
 	}
 	_, creds := r.CreateSession(t, "alice", time.Hour)
@@ -323,7 +344,7 @@ func TestKillAllSparesTheRest(t *testing.T) {
 	if k, res := r.KillJSON(t, "--all"); res.Code != 0 || k.Destroyed+k.Gone != 1 {
 		t.Fatalf("%+v %+v", k, res)
 	}
-	mustEnd(t, conn)
+	mustAbort(t, conn)
 	// The agent closes an incomplete handshake only after a timeout. A reset would come at once.
 	if _, err := unauthenticated.Write([]byte("GET / HTTP/1.0\r\n\r\n")); err != nil {
 		t.Errorf("an untagged connection of the proxy was harmed: %v", err)
@@ -331,7 +352,7 @@ func TestKillAllSparesTheRest(t *testing.T) {
 	if res := r.Curfew(t, "kill", "--local", "--all", "--run", filepath.Join(r.Dir, "run")); res.Code == 3 {
 		t.Fatalf("kill --local: %+v", res)
 	}
-	if err := roundTrip(other); err != nil {
+	if err := probe.Echo(other); err != nil {
 		t.Errorf("a connection of another process was harmed: %v", err)
 	}
 	r.WaitReady(t)
@@ -372,7 +393,7 @@ func TestDrain(t *testing.T) {
 	harness.Signal(t, r.EnforcerPID(), syscall.SIGTERM)
 	// The enforcer kills a proxy process that is silent for 10 s.
 	for start := time.Now(); time.Since(start) < 11*time.Second; time.Sleep(100 * time.Millisecond) {
-		if err := roundTrip(conn); err != nil {
+		if err := probe.Echo(conn); err != nil {
 			t.Fatalf("a connection ended %v after the start of the drain: %v", time.Since(start), err)
 		}
 	}

@@ -12,6 +12,7 @@ import (
 
 	"github.com/curfew-proxy/curfew/test/internal/harness"
 	"github.com/curfew-proxy/curfew/test/kit/peers"
+	"github.com/curfew-proxy/curfew/test/kit/probe"
 )
 
 // Neither process depends on the reader of the log, which first stalls and then goes away.
@@ -36,7 +37,7 @@ func TestReaderOfTheLogFails(t *testing.T) {
 		mustConnect(t, r.addr, bob).Close()
 	}
 	r.MustCurfew(t, "kill", "--subject", "alice")
-	mustEnd(t, killed)
+	mustAbort(t, killed)
 
 	reader.Close()
 	r.Configure(t, harness.Config{Services: "  - nonsense\n"})
@@ -47,7 +48,7 @@ func TestReaderOfTheLogFails(t *testing.T) {
 		mustConnect(t, r.addr, bob).Close()
 		return r.prints(t, "lines of the log were dropped", "status")
 	})
-	if err := roundTrip(kept); err != nil {
+	if err := probe.Echo(kept); err != nil {
 		t.Errorf("a connection without a reader of the log: %v", err)
 	}
 }

@@ -14,15 +14,17 @@ import (
 
 	"github.com/curfew-proxy/curfew/test/internal/harness"
 	"github.com/curfew-proxy/curfew/test/kit/jwt"
+	"github.com/curfew-proxy/curfew/test/kit/probe"
 )
 
 // The agent polls a transmitter for events. It ends the user's connection, keeps those of others, and then acknowledges the event.
 func TestSignalsArePolled(t *testing.T) {
 	t.Parallel()
-	dir, key := t.TempDir(), jwt.NewKey(t, "k")
+	dir := t.TempDir()
+	issuer := harness.NewIssuer(t)
 	events, acked := make(chan string, 1), make(chan string, 8)
 	mux := http.NewServeMux()
-	mux.HandleFunc("/keys", jwt.Serve(key))
+	mux.HandleFunc("/keys", jwt.Serve(issuer.Key))
 	mux.HandleFunc("POST /poll", func(w http.ResponseWriter, r *http.Request) {
 		var asked struct{ Ack []string }
 		if r.Header.Get("Authorization") != "Bearer access" || json.NewDecoder(r.Body).Decode(&asked) != nil {
@@ -46,12 +48,12 @@ func TestSignalsArePolled(t *testing.T) {
 	if err := os.WriteFile(filepath.Join(dir, "access"), []byte("access"), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	r := newRig(t, fmt.Sprintf(`machines: [{name: ci, issuer: 'https://idp.example', audience: gateway, subjects: ['*'], jwks_uri: '%[2]s/keys'}]
-signals: [{name: idp, issuer: 'https://idp.example', audience: curfew, jwks_uri: '%[2]s/keys', poll: '%[2]s/poll', access_token_file: %[1]s/access}]
-`, dir, tr.URL))
-	cut, stays := mustConnect(t, r.addr, signedIn(t, r, key, "ann")), mustConnect(t, r.addr, signedIn(t, r, key, "ben"))
-	events <- key.SignEvent(t, jwt.Event{Issuer: "https://idp.example", Subject: "ann", Type: "session-revoked"})
-	mustEnd(t, cut)
+	r := newRig(t, issuer.YAML()+fmt.Sprintf(`
+signals: [{name: idp, issuer: '%[3]s', audience: curfew, jwks_uri: '%[2]s/keys', poll: '%[2]s/poll', access_token_file: %[1]s/access}]
+`, dir, tr.URL, issuer.URL))
+	cut, stays := mustConnect(t, r.addr, signedIn(t, r, issuer, "ann")), mustConnect(t, r.addr, signedIn(t, r, issuer, "ben"))
+	events <- issuer.Key.SignEvent(t, jwt.Event{Issuer: issuer.URL, Subject: "ann", Type: "session-revoked"})
+	mustAbort(t, cut)
 	select {
 	case jti := <-acked:
 		if jti != "ann" {
@@ -60,7 +62,7 @@ signals: [{name: idp, issuer: 'https://idp.example', audience: curfew, jwks_uri:
 	case <-time.After(harness.Timeout):
 		t.Error("the event is not acknowledged")
 	}
-	if err := roundTrip(stays); err != nil {
+	if err := probe.Echo(stays); err != nil {
 		t.Errorf("another user's connection: %v", err)
 	}
 }

@@ -12,7 +12,9 @@ import (
 
 	"github.com/curfew-proxy/curfew/agent/session"
 	"github.com/curfew-proxy/curfew/test/internal/harness"
+	"github.com/curfew-proxy/curfew/test/kit"
 	"github.com/curfew-proxy/curfew/test/kit/peers"
+	"github.com/curfew-proxy/curfew/test/kit/probe"
 	"github.com/curfew-proxy/curfew/test/kit/selfsigned"
 )
 
@@ -21,14 +23,17 @@ func TestRefusalsAreLoggedAndCounted(t *testing.T) {
 	t.Parallel()
 	e := startEcho(t)
 	addr, closed := fmt.Sprintf("127.0.0.1:%d", peers.FreePort(t)), fmt.Sprintf("127.0.0.1:%d", peers.FreePort(t))
-	r := &rig{echo: e, addr: addr, Agent: harness.Start(t, harness.Config{
-		Services: service("echo", addr, e.addr, "") + service("broken", closed, fmt.Sprintf("127.0.0.1:%d", peers.FreePort(t)), ""),
-		Extra:    "limits: {handshake_timeout: 1s}",
-	})}
+	config := harness.Config{
+		Services: service("echo", addr, e.addr, "") + service("broken", closed, unusedAddress(t), ""),
+	}
+	r := &rig{echo: e, addr: addr, Agent: harness.Start(t, config)}
 	_, killed := r.CreateSession(t, "alice", time.Hour)
 	r.MustCurfew(t, "kill", "--subject", "alice")
-	_, expired := r.CreateSession(t, "bob", 1500*time.Millisecond)
-	mustEnd(t, mustConnect(t, addr, expired))
+	short, expired := r.CreateSession(t, "bob", time.Second)
+	kit.Eventually(t, "the end of the short session", func() bool {
+		s, err := r.Control.Session(t.Context(), short.ID.String())
+		return err == nil && s.Ended != nil
+	})
 	_, live := r.CreateSession(t, "carol", time.Hour)
 	ca := selfsigned.NewAuthority(t)
 	ca.Issue(t, "stranger")
@@ -39,11 +44,17 @@ func TestRefusalsAreLoggedAndCounted(t *testing.T) {
 		come          func(t *testing.T, addr string)
 	}{
 		{"echo", addr, session.ReasonHandshake, sendText("GET / HTTP/1.0\r\n\r\n")},
-		{"echo", addr, session.ReasonHandshakeTime, sendText("\x16\x03\x01\x02\x00\x01")},
 		{"echo", addr, session.ReasonUnknownKey, refusedWith(stranger)},
 		{"echo", addr, session.ReasonKilled, refusedWith(killed)},
 		{"echo", addr, session.ReasonAbsolute, refusedWith(expired)},
 		{"broken", closed, session.ReasonUpstreamRefused, refusedWith(live)},
+		{"echo", addr, session.ReasonHandshakeTime, func(t *testing.T, addr string) {
+			config.Extra = "limits: {handshake_timeout: 1s}" // last, so that no other handshake races with it
+			r.Configure(t, config)
+			r.Stop(t)
+			r.Run(t)
+			sendText("\x16\x03\x01\x02\x00\x01")(t, addr)
+		}},
 	} {
 		tc.come(t, tc.addr)
 		logged := regexp.MustCompile(fmt.Sprintf(`level=WARN msg="connection refused".* service=%s source=127\.0\.0\.1:\d+ reason=%s `, tc.service, tc.reason))
@@ -75,7 +86,7 @@ func sendText(text string) func(*testing.T, string) {
 		if _, err := c.Write([]byte(text)); err != nil {
 			t.Fatal(err)
 		}
-		mustClose(t, c)
+		_, _ = probe.ReadToEnd(t, c) // any end will do
 	}
 }
 

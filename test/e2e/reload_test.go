@@ -11,7 +11,6 @@ import (
 	"net/http"
 	"net/http/httptest"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"regexp"
 	"strings"
@@ -22,7 +21,9 @@ import (
 
 	"github.com/curfew-proxy/curfew/agent/rundir"
 	"github.com/curfew-proxy/curfew/test/internal/harness"
+	"github.com/curfew-proxy/curfew/test/kit"
 	"github.com/curfew-proxy/curfew/test/kit/peers"
+	"github.com/curfew-proxy/curfew/test/kit/probe"
 	"github.com/curfew-proxy/curfew/test/kit/selfsigned"
 )
 
@@ -68,14 +69,15 @@ func TestReloadTakesAllOrNothing(t *testing.T) {
 	if code := r.kill(t, old); code != http.StatusOK {
 		t.Errorf("the old token after a refused reload: %d", code)
 	}
-	if err := roundTrip(conn); err != nil {
+	if err := probe.Echo(conn); err != nil {
 		t.Errorf("a connection ended: %v", err)
 	}
 	mustConnect(t, r.addr, creds)
 
 	taken.Close()
 	harness.Signal(t, r.EnforcerPID(), syscall.SIGHUP)
-	mustEnd(t, conn)
+	mustAbort(t, conn)
+	kit.Eventually(t, "the end of the reload", func() bool { return strings.Contains(r.Log(), "configuration reloaded") })
 	if name := certificateName(t, r); name != "after.example" {
 		t.Errorf("certificate of %s after a reload", name)
 	}
@@ -136,14 +138,14 @@ func TestReload(t *testing.T) {
 		}
 		return err
 	})
-	if err := roundTrip(conn); err != nil {
+	if err := probe.Echo(conn); err != nil {
 		t.Fatalf("a reload harmed a live connection: %v", err)
 	}
 	mustConnect(t, second, creds)
 	// A policy that denies the service now ends the connection, not the session.
 	r.Configure(t, harness.Config{Services: strings.Replace(service("echo", r.addr, r.echo.addr, ""), "'true'", "'false'", 1) + service("more", second, r.echo.addr, "")})
 	harness.Signal(t, r.EnforcerPID(), syscall.SIGHUP)
-	mustEnd(t, conn)
+	mustAbort(t, conn)
 	mustConnect(t, second, creds)
 	// An invalid configuration changes nothing. The log names the mistake.
 	r.Configure(t, harness.Config{Services: service("echo", r.addr, r.echo.addr, ", protokol: tcp")})
@@ -169,8 +171,8 @@ func TestReloadCommandReportsTheOutcome(t *testing.T) {
 	if got := run(); got.Code != 0 || !strings.HasSuffix(got.Stdout, " is in use\nchanged: services\nneeds a restart: metrics\n") {
 		t.Errorf("accepted: %+v", got)
 	}
-	inPod := exec.Command(r.Program, "reload", "--run", r.Dir+"/run")
-	inPod.Env = []string{"KUBERNETES_SERVICE_HOST=127.0.0.1"}
+	inPod := r.NewLaptop(t).Command(t, "reload", "--run", r.Dir+"/run")
+	inPod.Env = append(inPod.Env, "KUBERNETES_SERVICE_HOST=127.0.0.1")
 	if out, err := inPod.CombinedOutput(); err != nil || !strings.Contains(string(out), "hint: restart the pods") {
 		t.Errorf("in a pod: %v: %s", err, out)
 	}
@@ -236,7 +238,7 @@ func TestReloadDuringConnect(t *testing.T) {
 	go func() {
 		conn, err := dialTLS(t, addr, creds)
 		if err == nil {
-			err = roundTrip(conn)
+			err = probe.Echo(conn)
 		}
 		result <- err
 	}()
@@ -251,7 +253,7 @@ func TestReloadDuringConnect(t *testing.T) {
 		return nil
 	})
 	release()
-	if err := <-result; err == nil {
+	if !probe.IsEnd(t, <-result) {
 		t.Error("the old policy let the connection in")
 	}
 	harness.Eventually(t, "the refusal to be logged", func() error {

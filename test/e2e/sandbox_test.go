@@ -111,5 +111,7 @@ func TestDoctorSaysThatTheAgentHangs(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer silent.Close()
-	mustFind(t, curfew(t, 0, "doctor", "--socket", path, "-o", "json"), map[string]bool{"agent": false})
+
+	res := harness.NewLaptop(t).Curfew(t, "doctor", "--socket", path, "-o", "json")
+	mustFind(t, res, map[string]bool{"agent": false})
 }

@@ -22,6 +22,7 @@ import (
 	"github.com/curfew-proxy/curfew/test/kit"
 	"github.com/curfew-proxy/curfew/test/kit/oidc"
 	"github.com/curfew-proxy/curfew/test/kit/peers"
+	"github.com/curfew-proxy/curfew/test/kit/probe"
 	"github.com/curfew-proxy/curfew/test/kit/selfsigned"
 )
 
@@ -97,7 +98,7 @@ func TestIPv6(t *testing.T) {
 	if k, res := a.KillJSON(t, "--all"); res.Code != 0 || k.Destroyed+k.Gone != 1 {
 		t.Fatalf("%+v %+v", k, res)
 	}
-	mustEnd(t, conn)
+	mustAbort(t, conn)
 }
 
 // Some programs support neither TLS nor curfew connect. If the operator allows it, the plain listener accepts the source address of a
@@ -122,7 +123,7 @@ func TestBoundAddress(t *testing.T) {
 	}
 	a := harness.Start(t, config)
 	u := newUser(t, a, "alice")
-	if err := dialPlain(t, plain); err == nil {
+	if err := dialPlain(t, plain); !probe.IsEnd(t, err) {
 		t.Fatal("the plain listener accepted an unknown source address")
 	}
 	s := u.login(t, "--bind-address")
@@ -131,7 +132,7 @@ func TestBoundAddress(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer conn.Close()
-	if err := roundTrip(conn); err != nil {
+	if err := probe.Echo(conn); err != nil {
 		t.Fatalf("the plain listener refused the bound source address: %v\n%s", err, a.Log())
 	}
 	kit.Eventually(t, "the log line about the bound address", func() bool {
@@ -140,8 +141,8 @@ func TestBoundAddress(t *testing.T) {
 	if k, res := a.KillJSON(t, s.ID.String()); res.Code != 0 || k.Destroyed+k.Gone != 1 {
 		t.Fatalf("%+v %+v", k, res)
 	}
-	mustEnd(t, conn)
-	if err := dialPlain(t, plain); err == nil {
+	mustAbort(t, conn)
+	if err := dialPlain(t, plain); !probe.IsEnd(t, err) {
 		t.Fatal("the plain listener accepted the source address after the kill")
 	}
 }
@@ -153,7 +154,7 @@ func dialPlain(t *testing.T, addr string) error {
 		return err
 	}
 	defer conn.Close()
-	return roundTrip(conn)
+	return probe.Echo(conn)
 }
 
 // The proxy delivers 512 KiB in pieces of odd sizes unchanged, in both directions at once and with a half-close.

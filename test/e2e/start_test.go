@@ -3,8 +3,6 @@
 package e2e
 
 import (
-	"os"
-	"os/exec"
 	"regexp"
 	"strconv"
 	"strings"
@@ -20,8 +18,8 @@ func TestNoPackageDoesMuchAtTheStart(t *testing.T) {
 	const mostOwnBytes = 16 << 10
 	const mostLibraryBytes = 512 << 10
 
-	cmd := exec.Command(harness.Binary(t), "version")
-	cmd.Env = append(os.Environ(), "GODEBUG=inittrace=1")
+	cmd := harness.NewLaptop(t).Command(t, "version")
+	cmd.Env = append(cmd.Env, "GODEBUG=inittrace=1")
 	trace, err := cmd.CombinedOutput()
 
 	packages := regexp.MustCompile(`(?m)^init (\S+) .* (\d+) bytes`).FindAllSubmatch(trace, -1)

@@ -8,13 +8,12 @@ import (
 	"fmt"
 	"io"
 	"net"
-	"os"
 	"sync"
 	"syscall"
 	"testing"
-	"time"
 
 	"github.com/curfew-proxy/curfew/test/internal/harness"
+	"github.com/curfew-proxy/curfew/test/kit/probe"
 )
 
 // echo is an upstream that returns its input.
@@ -63,24 +62,11 @@ func dialTLS(t *testing.T, addr string, creds harness.Credentials) (*tls.Conn, e
 	return conn, nil
 }
 
-// roundTrip sends a message and waits for the echo. In TLS 1.3 only an answer shows that the server accepted the client's certificate.
-func roundTrip(conn net.Conn) error {
-	if err := conn.SetDeadline(time.Now().Add(harness.Timeout)); err != nil {
-		return err
-	}
-	if _, err := conn.Write([]byte("ping")); err != nil {
-		return err
-	}
-	buf := make([]byte, 4)
-	_, err := io.ReadFull(conn, buf)
-	return err
-}
-
 func mustConnect(t *testing.T, addr string, creds harness.Credentials) *tls.Conn {
 	t.Helper()
 	conn, err := dialTLS(t, addr, creds)
 	if err == nil {
-		err = roundTrip(conn)
+		err = probe.Echo(conn)
 	}
 	if err != nil {
 		t.Fatalf("connect to %s: %v", addr, err)
@@ -93,31 +79,22 @@ func mustRefuse(t *testing.T, addr string, creds harness.Credentials) {
 	t.Helper()
 	conn, err := dialTLS(t, addr, creds)
 	if err == nil {
-		err = roundTrip(conn)
+		err = probe.Echo(conn)
 	}
-	if err == nil {
+	if !probe.IsEnd(t, err) {
 		t.Fatal("the agent accepted the credentials")
 	}
 }
 
-// mustClose waits until the connection ends in any way.
-func mustClose(t *testing.T, conn net.Conn) {
+// mustAbort waits for the end of a quiet connection. An orderly close is not enough.
+func mustAbort(t *testing.T, conn net.Conn) {
 	t.Helper()
-	if err := conn.SetDeadline(time.Now().Add(harness.Timeout)); err != nil {
-		t.Fatal(err)
-	}
-	if _, err := io.Copy(io.Discard, conn); errors.Is(err, os.ErrDeadlineExceeded) {
-		t.Fatalf("the connection does not end")
-	}
+	mustBeAlertOrReset(t, probe.MustEnd(t, conn))
 }
 
-// mustEnd waits until the connection is cut: with a TLS alert, or a reset.
-func mustEnd(t *testing.T, conn net.Conn) {
+func mustBeAlertOrReset(t *testing.T, err error) {
 	t.Helper()
-	if err := conn.SetDeadline(time.Now().Add(harness.Timeout)); err != nil {
-		t.Fatal(err)
-	}
-	_, err := io.Copy(io.Discard, conn)
+
 	var op *net.OpError
 	if alert := errors.As(err, &op) && op.Op == "remote error"; !alert && !errors.Is(err, syscall.ECONNRESET) {
 		t.Fatalf("the connection ended with %v, want an alert or a reset", err)
