@@ -54,7 +54,7 @@ func TestWhoWasOnAService(t *testing.T) {
 	there.mustOpen(t, formula, 0)
 	says(0, `alice .* `+there.Name+` .* open\n`, "accesses", "--since", "now")
 
-	here.MustCurfew(t, "kill", "--subject", "=1+1")
+	here.MustCurfew(t, "kill", "--subject", "=1+1", patiently)
 	says(0, `\r\n'=1\+1,.*,`+there.Name+`,.*,killed,1,`, "accesses", "--csv")
 	says(0, `^TIME .*\n(.* connection .*\n){2}$`, "--action", "connection", "--node", there.Name, "--limit", "0")
 	says(0, `no node has a service "nothing"`, "accesses", "--service", "nothing")

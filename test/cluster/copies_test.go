@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/curfew-proxy/curfew/test/internal/harness"
+	"github.com/curfew-proxy/curfew/test/kit/probe"
 )
 
 // cloneOnto removes the last node from the cluster, and gives it the state of another one.
@@ -77,7 +78,7 @@ func TestTwoRunningNodesWithOneKey(t *testing.T) {
 		}
 		return nil
 	})
-	if _, err := original.open(t, creds, 0); err == nil {
+	if _, err := original.open(t, creds, 0); !probe.IsEnd(t, err) {
 		t.Error("the refused node serves")
 	}
 	_ = moved.mustOpen(t, creds, 0).conn.Close()
@@ -120,7 +121,7 @@ func TestRestoreRevivesNoSession(t *testing.T) {
 		n.restore(t, archive)
 		shell(t, fmt.Sprintf(more, n.State()))
 		n.Run(t)
-		if _, err := n.open(t, killed, 0); err == nil || !strings.Contains(n.Log(), "is from a backup") {
+		if _, err := n.open(t, killed, 0); !probe.IsEnd(t, err) || !strings.Contains(n.Log(), "is from a backup") {
 			t.Errorf("with %q, the killed session is back, or the log has no warning:\n%s", more, n.Log())
 		}
 		restores := i + 1

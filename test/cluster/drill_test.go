@@ -121,7 +121,7 @@ func TestDrillPassesAndTouchesNobody(t *testing.T) {
 	leader.mustPassDrill(t, 3)
 
 	for _, s := range streams {
-		if !s.live() {
+		if !s.live(t) {
 			t.Errorf("the drill has cut a user at %s", s.node.Name)
 		}
 	}

@@ -14,6 +14,7 @@ import (
 	"io"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -21,7 +22,12 @@ import (
 	"github.com/curfew-proxy/curfew/agent/hostclock"
 	"github.com/curfew-proxy/curfew/agent/session"
 	"github.com/curfew-proxy/curfew/test/internal/harness"
+	"github.com/curfew-proxy/curfew/test/kit"
+	"github.com/curfew-proxy/curfew/test/kit/probe"
 )
+
+// patiently is for an order that all nodes can confirm. On a slow computer, they can miss the default of a few seconds.
+var patiently = "--wait=" + harness.Timeout.String()
 
 // rig is a cluster with an echo service at each node.
 type rig struct {
@@ -61,6 +67,10 @@ type stream struct {
 	conn  *tls.Conn
 	ended chan struct{}   // closed at the end
 	at    session.Instant // time of the end; valid once ended is closed
+	err   error           // of the last read or write; valid once ended is closed
+
+	isQuiet bool
+	worked  atomic.Int64 // a session.Instant: when the last answered request was sent, or a quiet stream got an answer
 }
 
 // open connects to a node's service and sends a request every interval. With interval 0 it sends only one.
@@ -70,8 +80,8 @@ func (n *node) open(t *testing.T, creds harness.Credentials, interval time.Durat
 	if err != nil {
 		return nil, err
 	}
-	s := &stream{node: n, conn: tls.Client(tcp, creds.TLS(t, "")), ended: make(chan struct{})}
-	if err := s.ask(); err != nil {
+	s := &stream{node: n, conn: tls.Client(tcp, creds.TLS(t, "")), ended: make(chan struct{}), isQuiet: interval == 0}
+	if err := probe.Exchange(s.conn, "ping"); err != nil {
 		_ = tcp.Close() // the first error is more useful
 		return nil, err
 	}
@@ -90,28 +100,26 @@ func (n *node) mustOpen(t *testing.T, creds harness.Credentials, interval time.D
 	return s
 }
 
-func (s *stream) ask() error {
-	if err := s.conn.SetDeadline(time.Now().Add(harness.Timeout)); err != nil {
-		return err
-	}
-	if _, err := s.conn.Write([]byte("ping")); err != nil {
-		return err
-	}
-	_, err := io.ReadFull(s.conn, make([]byte, 4))
-	return err
-}
-
 func (s *stream) run(interval time.Duration) {
 	defer close(s.ended)
 	defer func() { s.at = hostclock.Clock{}.Boot() }()
-	for interval > 0 {
-		if s.ask() != nil {
+
+	for !s.isQuiet {
+		sent := hostclock.Clock{}.Boot()
+		if s.err = probe.Echo(s.conn); s.err != nil {
 			return
 		}
+		s.worked.Store(int64(sent))
 		time.Sleep(interval)
 	}
+
 	_ = s.conn.SetDeadline(time.Time{})
-	_, _ = s.conn.Read(make([]byte, 1)) // returns only at the end
+	for {
+		if _, s.err = s.conn.Read(make([]byte, 1)); s.err != nil {
+			return
+		}
+		s.worked.Store(int64(hostclock.Clock{}.Boot()))
+	}
 }
 
 // mustEnd waits for the end of the stream and returns its time.
@@ -122,16 +130,33 @@ func (s *stream) mustEnd(t *testing.T) session.Instant {
 	case <-time.After(harness.Timeout):
 		t.Fatalf("a connection through %s does not end", s.node.Name)
 	}
+
+	if probe.StateOf(s.err) != probe.Ended {
+		t.Fatalf("a connection through %s hangs: %v", s.node.Name, s.err)
+	}
 	return s.at
 }
 
-func (s *stream) live() bool {
-	select {
-	case <-s.ended:
-		return false
-	default:
-		return true
+func (s *stream) lastWorked() session.Instant { return session.Instant(s.worked.Load()) }
+
+// live reports whether the stream gets another answer. A hang fails the test.
+func (s *stream) live(t *testing.T) bool {
+	t.Helper()
+
+	asked := hostclock.Clock{}.Boot()
+	if s.isQuiet {
+		_, _ = io.WriteString(s.conn, "x") // the read fails, too
 	}
+
+	kit.Eventually(t, "an answer or an end at "+s.node.Name, func() bool {
+		select {
+		case <-s.ended:
+			return probe.IsEnd(t, s.err)
+		default:
+			return s.lastWorked() > asked
+		}
+	})
+	return s.lastWorked() > asked
 }
 
 // openAll opens a stream at each node.
@@ -148,7 +173,7 @@ func (r *rig) openAll(t *testing.T, creds harness.Credentials, interval time.Dur
 func (r *rig) refused(t *testing.T, creds harness.Credentials) {
 	t.Helper()
 	for _, n := range r.nodes {
-		if s, err := n.open(t, creds, 0); err == nil {
+		if s, err := n.open(t, creds, 0); !probe.IsEnd(t, err) {
 			_ = s.conn.Close()
 			t.Errorf("%s accepts a session that has ended", n.Name)
 		}

@@ -20,6 +20,7 @@ import (
 	"github.com/curfew-proxy/curfew/agent/control"
 	"github.com/curfew-proxy/curfew/test/internal/harness"
 	"github.com/curfew-proxy/curfew/test/internal/netfault"
+	"github.com/curfew-proxy/curfew/test/kit/probe"
 )
 
 // A kill of 512 or more sessions takes the short cut in agent/replication/bulk.go. In spite of packet loss, it ends the
@@ -163,7 +164,7 @@ func (r *rig) holdAll(t *testing.T, creds harness.Credentials) (all []*stream) {
 func mustAnswer(t *testing.T, user string, held []*stream) {
 	t.Helper()
 	for _, s := range held {
-		if err := s.ask(); err != nil {
+		if err := probe.Echo(s.conn); err != nil {
 			t.Fatalf("the connection of %s through %s does not answer: %v", user, s.node.Name, err)
 		}
 	}

@@ -17,6 +17,7 @@ import (
 	"github.com/curfew-proxy/curfew/test/internal/harness"
 	"github.com/curfew-proxy/curfew/test/kit"
 	"github.com/curfew-proxy/curfew/test/kit/peers"
+	"github.com/curfew-proxy/curfew/test/kit/probe"
 )
 
 var (
@@ -122,13 +123,13 @@ func TestGuideForTheSecurityOfficer(t *testing.T) {
 		}
 		t.Cleanup(func() { tcp.Close() })
 
-		s := &stream{conn: tls.Client(tcp, creds.TLS(t, "db"))}
-		if err := s.ask(); (err == nil) != (group == "dba") {
+		err = probe.Exchange(tls.Client(tcp, creds.TLS(t, "db")), "ping")
+		if probe.IsEnd(t, err) == (group == "dba") {
 			t.Fatalf("%s: %v", user, err)
 		}
 	}
 	connect("mallory", "dba")
-	gw.MustCurfew(t, "kill", "--subject", "mallory")
+	gw.MustCurfew(t, "kill", "--subject", "mallory", patiently)
 	connect("alice", "dba")
 	connect("bob", "staff")
 	db1.editConfig(t, `"dba"`, `"bda"`)

@@ -86,7 +86,7 @@ func TestNodesAreDescribed(t *testing.T) {
 	t.Parallel()
 	r := newRig(t, harness.ClusterConfig{Nodes: 4})
 	first := r.nodes[0]
-	first.MustCurfew(t, "cluster", "remove", r.nodes[1].Name)
+	first.MustCurfew(t, "cluster", "remove", r.nodes[1].Name, patiently)
 	r.nodes[2].Stop(t)
 	r.nodes[3].Kill(t)
 	expires := time.Now().Add(90 * 24 * time.Hour).Format(time.DateOnly)
@@ -131,7 +131,7 @@ func TestReset(t *testing.T) {
 		r.joinAgain(t, n)
 	}
 	r.waitJoined(t)
-	if !stream.live() {
+	if !stream.live(t) {
 		t.Error("the reset has ended a connection")
 	}
 	_, fresh := r.nodes[0].CreateSession(t, "bob", time.Hour) // contains the new root

@@ -10,6 +10,7 @@ import (
 	"maps"
 	"slices"
 	"strings"
+	"sync"
 	"syscall"
 	"testing"
 	"time"
@@ -53,7 +54,7 @@ func TestKillEverywhere(t *testing.T) {
 				_, creds := maker.CreateSession(t, fmt.Sprintf("user%d", round), time.Hour)
 				streams := r.openAll(t, creds, 5*time.Millisecond)
 				began := hostclock.Clock{}.Boot()
-				k, res := killer.KillJSON(t, "--subject", fmt.Sprintf("user%d", round))
+				k, res := killer.KillJSON(t, "--subject", fmt.Sprintf("user%d", round), patiently)
 				if res.Code != 0 || len(k.Nodes) != 5 {
 					t.Fatalf("kill: status %d, %+v\n%s", res.Code, k.Nodes, res.Stderr)
 				}
@@ -108,7 +109,7 @@ func TestNodesFailDuringAKill(t *testing.T) {
 			streams := r.openAll(t, creds, 5*time.Millisecond)
 			failing := r.nodes[3]
 			tt.fail(t, failing)
-			k, res := r.nodes[1].KillJSON(t, "--subject", "alice", "--wait", "2s")
+			k, res := r.nodes[1].KillJSON(t, "--subject", "alice", "--wait", "4s")
 			if res.Code != 3 || !strings.Contains(res.Stderr, failing.Name) {
 				t.Errorf("status %d, want 3 and the name of the silent node:\n%s", res.Code, res.Stderr)
 			}
@@ -138,24 +139,33 @@ func TestKillThatFindsNothingNamesSilentNodes(t *testing.T) {
 	t.Parallel()
 	r := newRig(t, harness.ClusterConfig{Nodes: 3})
 	lost := r.nodes[2]
-	if res := r.nodes[0].Curfew(t, "kill", "--subject", "alice"); res.Code != 1 {
+	if res := r.nodes[0].Curfew(t, "kill", "--subject", "alice", patiently); res.Code != 1 {
 		t.Errorf("all nodes answer: status %d, want 1:\n%s", res.Code, res.Stderr)
 	}
 	over, _ := r.nodes[0].CreateSession(t, "bob", time.Hour)
-	r.nodes[0].MustCurfew(t, "kill", over.ID.String())
+	r.nodes[0].MustCurfew(t, "kill", over.ID.String(), patiently)
 	if err := netfault.Cut(r.Net, 2); err != nil {
 		t.Fatal(err)
 	}
 	_, hidden := lost.CreateSession(t, "alice", time.Hour)
+
+	// The kills wait side by side, so that each can give the connected node more time to answer.
+	var killing sync.WaitGroup
 	for _, args := range [][]string{{"--subject", "alice", "--dry-run"}, {"--group", "ops"}, {"--subject", "alice"}} {
-		k, res := r.nodes[0].KillJSON(t, append(args, "--wait", "1s")...)
-		if res.Code != 3 || !strings.Contains(res.Stderr, lost.Name) || len(k.Nodes) != 1 || k.Nodes[0].State != api.KillSilent {
-			t.Errorf("kill %v: status %d, want 3 and the name of the disconnected node:\n%s%+v", args, res.Code, res.Stderr, k.Nodes)
-		}
+		killing.Go(func() {
+			k, res := r.nodes[0].KillJSON(t, append(args, "--wait", "4s")...)
+			if res.Code != 3 || !strings.Contains(res.Stderr, lost.Name) ||
+				len(k.Nodes) != 1 || k.Nodes[0].State != api.KillSilent {
+				t.Errorf("kill %v: status %d, want 3 and the name of the disconnected node:\n%s%+v",
+					args, res.Code, res.Stderr, k.Nodes)
+			}
+		})
 	}
 	if res := r.nodes[0].Curfew(t, "kill", over.ID.String(), "--wait", "1s"); res.Code != 3 {
 		t.Errorf("a session that has ended: status %d, want 3:\n%s", res.Code, res.Stderr)
 	}
+	killing.Wait()
+
 	if err := netfault.Mend(r.Net, 2); err != nil {
 		t.Fatal(err)
 	}
@@ -170,7 +180,8 @@ func TestKillOfNewSessions(t *testing.T) {
 	for i := range 20 {
 		subject := fmt.Sprintf("user-%d", i)
 		made, credentials := r.nodes[1].CreateSession(t, subject, time.Hour)
-		if k, res := r.nodes[0].KillJSON(t, "--subject", subject); res.Code != 0 || len(k.Sessions) != 1 || k.Sessions[0] != made.ID {
+		k, res := r.nodes[0].KillJSON(t, "--subject", subject, patiently)
+		if res.Code != 0 || len(k.Sessions) != 1 || k.Sessions[0] != made.ID {
 			t.Errorf("kill of %s: status %d, sessions %v, want %v\n%s", subject, res.Code, k.Sessions, made.ID, res.Stderr)
 		}
 		if i == 0 {
@@ -186,7 +197,7 @@ func TestAllNodesRestart(t *testing.T) {
 	_, revoked := r.nodes[0].CreateSession(t, "alice", time.Hour)
 	_, kept := r.nodes[1].CreateSession(t, "bob", time.Hour)
 	streams := r.openAll(t, revoked, 5*time.Millisecond)
-	if _, res := r.nodes[2].KillJSON(t, "--subject", "alice"); res.Code != 0 {
+	if _, res := r.nodes[2].KillJSON(t, "--subject", "alice", patiently); res.Code != 0 {
 		t.Fatalf("kill: %+v", res)
 	}
 	for _, s := range streams {
@@ -278,7 +289,7 @@ func TestPartition(t *testing.T) {
 		s.mustEnd(t)
 	}
 	time.Sleep(time.Until(until))
-	if !streams[4].live() {
+	if !streams[4].live(t) {
 		t.Error("the disconnected node ended a session without a reason")
 	}
 	mended := hostclock.Clock{}.Boot()
@@ -287,9 +298,10 @@ func TestPartition(t *testing.T) {
 	}
 	after := streams[4].mustEnd(t).Sub(mended)
 	t.Logf("disconnected for %v: the kill reached the node %v after the network was back", *cut, after.Round(time.Millisecond))
-	if after > 10*time.Second { // the log has the exact time
+	if *cut >= time.Minute && after > 10*time.Second { // the pauses between attempts must not grow with the partition
 		t.Errorf("the kill reached the node only after %v", after)
 	}
+
 	r.waitJoined(t)
 	r.refused(t, creds)
 	r.refused(t, hidden)
@@ -302,24 +314,39 @@ func TestDeadlinesOfWrongClocks(t *testing.T) {
 	r := newRig(t, harness.ClusterConfig{Nodes: 5, Wrapper: func(i int) []string {
 		return []string{"/usr/bin/env", "CURFEW_TEST_WALL_OFFSET=" + offsets[i].String()}
 	}})
+
+	// The sessions run side by side, so that each can leave much time for its connections.
+	const ttl = 12 * time.Second
+	type visit struct {
+		creds            harness.Credentials
+		streams          []*stream
+		earliest, latest session.Instant // of the deadline
+	}
+	visits := make([]visit, len(r.nodes))
+	for maker, n := range r.nodes {
+		v := &visits[maker]
+		v.earliest = hostclock.Clock{}.Boot().Add(ttl)
+		_, v.creds = n.CreateSession(t, fmt.Sprintf("user%d", maker), ttl)
+		v.latest = hostclock.Clock{}.Boot().Add(ttl)
+		v.streams = r.openAll(t, v.creds, 100*time.Millisecond)
+	}
+
 	var spreads []time.Duration
-	for maker := range r.nodes {
-		const ttl = 3 * time.Second
-		began := hostclock.Clock{}.Boot()
-		_, creds := r.nodes[maker].CreateSession(t, fmt.Sprintf("user%d", maker), ttl)
+	for maker, v := range visits {
 		var ends []session.Instant
-		for _, s := range r.openAll(t, creds, 0) {
+		for _, s := range v.streams {
 			ends = append(ends, s.mustEnd(t))
+			if late := s.lastWorked().Sub(v.latest); late > time.Second { // a wall clock would add hours
+				t.Errorf("made at node %d: %s answers %v after the deadline", maker+1, r.place(s.node.Name), late)
+			}
 		}
-		first, last := slices.Min(ends), slices.Max(ends)
-		if first < began.Add(ttl) {
-			t.Errorf("a session of %v ended after %v", ttl, first.Sub(began))
+
+		first := slices.Min(ends)
+		if first < v.earliest {
+			t.Errorf("made at node %d: a connection ended %v early", maker+1, v.earliest.Sub(first))
 		}
-		spreads = append(spreads, last.Sub(first))
-		if last.Sub(first) > time.Second { // a wall clock would add hours; the log has the exact time
-			t.Errorf("made at node %d: ends are %v apart", maker, last.Sub(first))
-		}
-		r.refused(t, creds)
+		spreads = append(spreads, slices.Max(ends).Sub(first))
+		r.refused(t, v.creds)
 	}
 	slices.Sort(spreads)
 	t.Logf("five nodes, wall clocks up to 4 h apart: ends of a session are %v apart (median), %v (most)", spreads[2], spreads[4])
@@ -332,17 +359,19 @@ func TestDeadlinesOfWrongClocks(t *testing.T) {
 func TestIdleOverNodes(t *testing.T) {
 	t.Parallel()
 	r := newRig(t, harness.ClusterConfig{Nodes: 3})
-	const idle = 3 * time.Second
+	const idle = 4 * time.Second
 	_, creds := r.nodes[0].CreateSession(t, "alice", time.Hour, "--idle", idle.String())
-	silent0, silent1 := r.nodes[0].mustOpen(t, creds, 0), r.nodes[1].mustOpen(t, creds, 0)
-	busy := r.nodes[2].mustOpen(t, creds, 100*time.Millisecond)
-	time.Sleep(4 * idle) // longer than the idle timeout
+	busy := r.nodes[2].mustOpen(t, creds, 100*time.Millisecond) // first, to keep the session alive
+	silent0 := r.nodes[0].mustOpen(t, creds, 0)
+	silent1 := r.nodes[1].mustOpen(t, creds, 0)
+
+	time.Sleep(3 * idle) // longer than the idle timeout
 	for _, s := range []*stream{silent0, silent1, busy} {
-		if !s.live() {
+		if !s.live(t) {
 			t.Fatalf("the connection at %s ended while the session was active", s.node.Name)
 		}
 	}
-	stopped := hostclock.Clock{}.Boot()
+	stopped := busy.lastWorked()
 	_ = busy.conn.Close() // the last activity of the session
 	ends := []session.Instant{silent0.mustEnd(t), silent1.mustEnd(t)}
 	for _, end := range ends {

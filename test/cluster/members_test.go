@@ -14,6 +14,7 @@ import (
 	"github.com/curfew-proxy/curfew/agent/hostclock"
 	"github.com/curfew-proxy/curfew/test/internal/harness"
 	"github.com/curfew-proxy/curfew/test/internal/netfault"
+	"github.com/curfew-proxy/curfew/test/kit/probe"
 )
 
 // sees returns a node's information about another node.
@@ -42,7 +43,7 @@ func TestSessionIsFoundElsewhere(t *testing.T) {
 	for i := range 20 {
 		_, creds := r.nodes[i%3].CreateSession(t, fmt.Sprint("user", i), time.Hour)
 		s, err := r.nodes[(i+1)%3].open(t, creds, 0)
-		if err != nil {
+		if probe.IsEnd(t, err) {
 			late++ // the request to other nodes can be lost, too
 			continue
 		}
@@ -88,7 +89,7 @@ func TestStrictService(t *testing.T) {
 			}
 			if !strict {
 				time.Sleep(8 * time.Second) // longer than a strict service takes
-				if !streams[2].live() {
+				if !streams[2].live(t) {
 					t.Error("an available service ended a connection")
 				}
 				_ = lost.mustOpen(t, creds, 0).conn.Close()
@@ -98,7 +99,7 @@ func TestStrictService(t *testing.T) {
 				if after > 30*time.Second { // a fault made this longer than a minute
 					t.Errorf("it took %v", after)
 				}
-				if _, err := lost.open(t, creds, 0); err == nil {
+				if _, err := lost.open(t, creds, 0); !probe.IsEnd(t, err) {
 					t.Error("a strict service accepts connections without a majority")
 				}
 				if res := lost.Curfew(t, "nodes"); res.Code != 1 || !strings.Contains(res.Stdout, "strict services refuse: echo") {
@@ -108,7 +109,7 @@ func TestStrictService(t *testing.T) {
 					t.Error("no event about the partition")
 				}
 			}
-			if !streams[0].live() || !streams[1].live() {
+			if !streams[0].live(t) || !streams[1].live(t) {
 				t.Error("a connection ended at a node with a majority")
 			}
 			if err := netfault.Mend(r.Net, 2); err != nil {

@@ -11,6 +11,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"net"
 	"os"
 	"strings"
 	"testing"
@@ -20,6 +21,7 @@ import (
 	"github.com/curfew-proxy/curfew/gossip/mesh"
 	"github.com/curfew-proxy/curfew/gossip/pki"
 	"github.com/curfew-proxy/curfew/test/internal/harness"
+	"github.com/curfew-proxy/curfew/test/kit/probe"
 )
 
 // joinAgain restarts a node with a new token. Its state stays.
@@ -33,7 +35,7 @@ func (r *rig) joinAgain(t *testing.T, n *node) {
 // kills checks that a kill from this node reaches exactly these nodes.
 func (n *node) kills(t *testing.T, subject string, nodes ...*node) {
 	t.Helper()
-	k, res := n.KillJSON(t, "--subject", subject)
+	k, res := n.KillJSON(t, "--subject", subject, patiently)
 	if res.Code != 0 || len(k.Nodes) != len(nodes) {
 		t.Errorf("kill from %s: status %d, want 0 and %d nodes:\n%s%+v", n.Name, res.Code, len(nodes), res.Stderr, k.Nodes)
 	}
@@ -47,7 +49,7 @@ func TestRemovedNode(t *testing.T) {
 	_, creds := r.nodes[0].CreateSession(t, "alice", time.Hour)
 	streams := r.openAll(t, creds, 10*time.Millisecond)
 	began := time.Now()
-	r.nodes[0].MustCurfew(t, "cluster", "remove", out.Name)
+	r.nodes[0].MustCurfew(t, "cluster", "remove", out.Name, patiently)
 	for _, n := range stay { // without a delay
 		if s := n.sees(t, out.Name).State; s != api.NodeRemoved {
 			t.Errorf("%s sees the removed node %s", n.Name, s)
@@ -55,12 +57,12 @@ func TestRemovedNode(t *testing.T) {
 	}
 	streams[2].mustEnd(t)
 	t.Logf("its connection ended %v after the command", time.Since(began).Round(time.Millisecond))
-	if !streams[0].live() || !streams[1].live() {
+	if !streams[0].live(t) || !streams[1].live(t) {
 		t.Error("the removal ended a connection of another node")
 	}
 	out.saysRemoved(t)
 	stay[1].warnsOfRemoved(t, false)
-	if _, err := out.open(t, creds, 0); err == nil {
+	if _, err := out.open(t, creds, 0); !probe.IsEnd(t, err) {
 		t.Error("the removed node accepts users")
 	}
 	if res := out.Curfew(t, "sessions", "create", "--subject", "mallory", "--ttl", "1h", "--out", t.TempDir()+"/x"); res.Code == 0 {
@@ -104,7 +106,7 @@ func TestRemovedNodeMayServe(t *testing.T) {
 	_, creds := r.nodes[0].CreateSession(t, "alice", time.Hour)
 	out := r.nodes[1]
 	stream := out.mustOpen(t, creds, 10*time.Millisecond)
-	r.nodes[0].MustCurfew(t, "cluster", "remove", out.Name)
+	r.nodes[0].MustCurfew(t, "cluster", "remove", out.Name, patiently)
 	harness.Eventually(t, "the node to report its removal", func() error {
 		for _, command := range []string{"status", "nodes"} {
 			if res := out.Curfew(t, command); !strings.Contains(res.Stdout+res.Stderr, "was removed from the cluster by") {
@@ -114,7 +116,7 @@ func TestRemovedNodeMayServe(t *testing.T) {
 		return nil
 	})
 	_ = out.mustOpen(t, creds, 0).conn.Close()
-	if !stream.live() {
+	if !stream.live(t) {
 		t.Error("its connection has ended")
 	}
 
@@ -173,7 +175,7 @@ func TestManyRemovals(t *testing.T) {
 	r := newRig(t, harness.ClusterConfig{Nodes: 3})
 	token := r.Token(t, "--uses", "18")
 	for i := range 18 {
-		r.nodes[0].MustCurfew(t, "cluster", "remove", r.enrol(t, token, fmt.Sprint("short", i)))
+		r.nodes[0].MustCurfew(t, "cluster", "remove", r.enrol(t, token, fmt.Sprint("short", i)), patiently)
 		for _, n := range r.nodes {
 			if s := n.sees(t, fmt.Sprint("short", i)).State; s != api.NodeRemoved {
 				t.Fatalf("removal %d: %s sees the node %q", i, n.Name, s)
@@ -181,7 +183,7 @@ func TestManyRemovals(t *testing.T) {
 		}
 	}
 	out := r.nodes[2]
-	r.nodes[0].MustCurfew(t, "cluster", "remove", out.Name)
+	r.nodes[0].MustCurfew(t, "cluster", "remove", out.Name, patiently)
 	out.saysRemoved(t)
 	r.waitJoined(t, r.nodes[:2]...)
 }
@@ -205,14 +207,14 @@ func TestStolenNode(t *testing.T) {
 		if res := stolen.Curfew(t, "cluster", "remove", victim.Name); res.Code == 0 {
 			t.Errorf("%s, the stolen node removes another", when)
 		}
-		ctx, stop := context.WithTimeout(t.Context(), 3*time.Second) // the new node would try for ever
-		defer stop()
-		if id, err := r.join(ctx, t, token, "accomplice"); err == nil {
+
+		id, err := r.join(t, token, "accomplice")
+		if err == nil {
 			t.Errorf("%s, the stolen node lets %s in", when, id)
 		}
 	}
 	attack("before its removal")
-	r.nodes[0].MustCurfew(t, "cluster", "remove", stolen.Name)
+	r.nodes[0].MustCurfew(t, "cluster", "remove", stolen.Name, patiently)
 	attack("after its removal")
 	stolen.Kill(t)
 	stolen.Launch(t) // with its old key
@@ -232,15 +234,20 @@ func (r *rig) enrol(t *testing.T, token, name string) string {
 	if err != nil {
 		t.Fatal(err)
 	}
-	id, err := r.join(t.Context(), t, parsed, name)
+	id, err := r.join(t, parsed, name)
 	if err != nil {
 		t.Fatal(err)
 	}
 	return id
 }
 
-func (r *rig) join(ctx context.Context, t *testing.T, token pki.Token, name string) (id string, err error) {
+// join tries until the first refusal, where a real node would try for ever.
+func (r *rig) join(t *testing.T, token pki.Token, name string) (id string, err error) {
 	t.Helper()
+
+	ctx, stop := context.WithTimeout(t.Context(), harness.Timeout)
+	defer stop()
+
 	dir := t.TempDir()
 	identity, err := pki.Open(pki.Config{Dir: private(t, dir), Name: name, Hosts: func() []string { return nil }})
 	if err != nil {
@@ -248,9 +255,20 @@ func (r *rig) join(ctx context.Context, t *testing.T, token pki.Token, name stri
 	}
 	err = r.Net.Switch.Do(func() error {
 		return identity.Join(ctx, token, func(ctx context.Context, addr string, verify func([]*x509.Certificate) error) (io.ReadWriteCloser, error) {
-			return mesh.DialJoin(ctx, addr, verify)
+			conn, err := mesh.DialJoin(ctx, addr, verify)
+
+			// All errors of QUIC wrap net.ErrClosed, so probe cannot judge them.
+			var failure net.Error
+			isTimeout := errors.As(err, &failure) && failure.Timeout()
+			if err != nil && !isTimeout {
+				stop()
+			}
+			return conn, err
 		}, func(string, string) error { return nil })
 	})
+	if errors.Is(ctx.Err(), context.DeadlineExceeded) {
+		t.Fatalf("the join of %s hangs: %v", name, err)
+	}
 	return identity.ID(), err
 }
 
@@ -269,7 +287,7 @@ func TestNobodyElseIsLockedOut(t *testing.T) {
 	_, creds := r.nodes[0].CreateSession(t, "alice", time.Hour)
 	flapping := r.nodes[2]
 	for round := range 5 {
-		r.nodes[0].MustCurfew(t, "cluster", "remove", flapping.sees(t, flapping.Name).ID)
+		r.nodes[0].MustCurfew(t, "cluster", "remove", flapping.sees(t, flapping.Name).ID, patiently)
 		r.joinAgain(t, flapping)
 		if round == 1 || round == 3 {
 			for _, n := range r.nodes {

@@ -125,7 +125,7 @@ func TestSecretFormsOnlyOneCluster(t *testing.T) {
 		n.emptyVolume(t)
 	}
 	id := r.form(t, r.nodes...)
-	r.nodes[0].MustCurfew(t, "lock", "--subject", "mallory", "--reason", "has left")
+	r.nodes[0].MustCurfew(t, "lock", "--subject", "mallory", "--reason", "has left", patiently)
 	r.nodes[2].Kill(t) // so no order can pass it over
 	for _, n := range r.nodes[:2] {
 		n.Stop(t)
@@ -151,7 +151,7 @@ func TestSecretLeavesLostWitnessesToTheOperator(t *testing.T) {
 	lost, passed := r.nodes[:2], r.nodes[2]
 	passed.CreateSession(t, "bob", time.Hour)
 	passed.Stop(t)
-	lost[0].MustCurfew(t, "kill", "--subject", "bob")
+	lost[0].MustCurfew(t, "kill", "--subject", "bob", patiently)
 	for _, n := range lost {
 		n.Kill(t)
 		n.emptyVolume(t)
@@ -196,7 +196,7 @@ func TestSecretReplacesEachNode(t *testing.T) {
 
 	moved.Stop(t)
 	moved.moveVolume(t)
-	lost.MustCurfew(t, "kill", "--subject", "bob")
+	lost.MustCurfew(t, "kill", "--subject", "bob", patiently)
 	r.form(t, moved)
 	r.refused(t, bob)
 
@@ -204,7 +204,7 @@ func TestSecretReplacesEachNode(t *testing.T) {
 	lost.emptyVolume(t)
 	r.form(t, lost)
 
-	lost.MustCurfew(t, "cluster", "remove", removed.Name)
+	lost.MustCurfew(t, "cluster", "remove", removed.Name, patiently)
 	harness.Eventually(t, "the node to learn of its removal", func() error {
 		if info, err := removed.Control.Nodes(t.Context()); info.Removed == "" {
 			return fmt.Errorf("%+v, %v", info, err)
@@ -228,7 +228,7 @@ func TestNewSecretServesWhenAllHaveIt(t *testing.T) {
 	t.Parallel()
 	r := newSecretRig(t)
 	old := r.form(t, r.nodes...)
-	r.nodes[0].MustCurfew(t, "lock", "--subject", "mallory", "--reason", "has left")
+	r.nodes[0].MustCurfew(t, "lock", "--subject", "mallory", "--reason", "has left", patiently)
 	r.newSecret(t)
 	for i, n := range r.nodes[:2] {
 		n.Stop(t)

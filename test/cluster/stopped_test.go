@@ -19,6 +19,7 @@ import (
 	"github.com/curfew-proxy/curfew/test/internal/harness"
 	"github.com/curfew-proxy/curfew/test/internal/netfault"
 	"github.com/curfew-proxy/curfew/test/kit"
+	"github.com/curfew-proxy/curfew/test/kit/probe"
 )
 
 // stop stops a node in order, and waits until the others have seen that.
@@ -58,7 +59,7 @@ func TestKillNamesStoppedNodes(t *testing.T) {
 		_ = stopped.mustOpen(t, creds, 0).conn.Close()
 		all = append(all, creds)
 	}
-	first.MustCurfew(t, "cluster", "remove", newcomer.Name)
+	first.MustCurfew(t, "cluster", "remove", newcomer.Name, patiently)
 	newcomer.saysRemoved(t)
 	newcomer.Stop(t)
 	stopped.stop(t, first)
@@ -109,10 +110,10 @@ func TestStartAloneDoesNotCountForANewMember(t *testing.T) {
 	first, second := r.nodes[0], r.nodes[1]
 	_, creds := first.CreateSession(t, "alice", time.Hour)
 	_ = second.mustOpen(t, creds, 0).conn.Close()
-	first.MustCurfew(t, "cluster", "remove", second.Name)
+	first.MustCurfew(t, "cluster", "remove", second.Name, patiently)
 	second.saysRemoved(t)
 	second.Stop(t)
-	first.MustCurfew(t, "kill", "--subject", "alice")
+	first.MustCurfew(t, "kill", "--subject", "alice", patiently)
 
 	// The node joins, but cannot open its port, so it compares nothing.
 	release := second.occupyClusterPort(t)
@@ -123,7 +124,7 @@ func TestStartAloneDoesNotCountForANewMember(t *testing.T) {
 	first.Stop(t)
 	second.Launch(t)
 	second.waitNotReady(t)
-	if _, err := second.open(t, creds, 0); err == nil {
+	if _, err := second.open(t, creds, 0); !probe.IsEnd(t, err) {
 		t.Error("a killed session is back")
 	}
 	first.Run(t)
@@ -167,7 +168,7 @@ func TestOrdersPassOverAStoppedNode(t *testing.T) {
 		t.Fatal(err)
 	}
 	off.Run(t)
-	if _, err := off.open(t, creds, 0); err == nil || !strings.Contains(off.Log(), "may lack locks") {
+	if _, err := off.open(t, creds, 0); !probe.IsEnd(t, err) || !strings.Contains(off.Log(), "may lack locks") {
 		t.Errorf("want a refusal of the killed session, and a warning: %v\n%s", err, off.Log())
 	}
 }
@@ -200,7 +201,7 @@ func TestKillPassesOverASilentStrictNode(t *testing.T) {
 	}
 	held.mustEnd(t)
 	othersSee("the end of its time", func(n api.NodeInfo) bool { return n.Passed })
-	if !upgraded.live() {
+	if !upgraded.live(t) {
 		t.Error("an upgrade has cost a node its lease")
 	}
 	kill, res := first.KillJSON(t, "--subject", "alice", "--wait", harness.Timeout.String())
