@@ -23,6 +23,7 @@ import (
 	"github.com/curfew-proxy/curfew/test/internal/harness"
 	"github.com/curfew-proxy/curfew/test/internal/opa"
 	"github.com/curfew-proxy/curfew/test/kit/peers"
+	"github.com/curfew-proxy/curfew/test/kit/probe"
 )
 
 // docs/reference/policy.md describes the input of these policies.
@@ -90,17 +91,9 @@ func (w *world) dial(t *testing.T, who harness.Credentials, service string) (*tl
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { _ = tcp.Close() })
-	_ = tcp.SetDeadline(time.Now().Add(harness.Timeout)) // fails only on a closed socket
-	c := tls.Client(tcp, who.TLS(t, service))
-	return c, exchange(c)
-}
 
-func exchange(c *tls.Conn) error {
-	if _, err := c.Write([]byte("ping")); err != nil {
-		return err
-	}
-	_, err := io.ReadFull(c, make([]byte, 4))
-	return err
+	c := tls.Client(tcp, who.TLS(t, service))
+	return c, probe.Echo(c)
 }
 
 // line waits for a line of the agent's log that contains all texts. It returns the last one.
@@ -165,7 +158,7 @@ func TestPolicyEngine(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if _, err := w.dial(t, bob, "db"); err == nil {
+	if _, err := w.dial(t, bob, "db"); !probe.IsEnd(t, err) {
 		t.Fatal("another user is accepted")
 	}
 	id := w.decision(t, w.line(t, "connection refused", "bob", "the policy engine does not allow it: not a database administrator"), `"allow":false`)
@@ -175,7 +168,7 @@ func TestPolicyEngine(t *testing.T) {
 
 	w.engine.Policy(t, nobody)
 	harness.Eventually(t, "the new policy to count", func() error {
-		if _, err := w.dial(t, alice, "db"); err == nil {
+		if _, err := w.dial(t, alice, "db"); !probe.IsEnd(t, err) {
 			return errors.New("alice is accepted")
 		}
 		return nil
@@ -185,16 +178,13 @@ func TestPolicyEngine(t *testing.T) {
 		t.Errorf("a cached answer is not used: %v", err)
 	}
 	for name, c := range map[string]*tls.Conn{"db": db, "slow": slow} {
-		if err := exchange(c); err != nil {
+		if err := probe.Echo(c); err != nil {
 			t.Errorf("%s: a connection ended before the next request to the engine: %v", name, err)
 		}
 	}
 	harness.Signal(t, w.agent.EnforcerPID(), syscall.SIGHUP)
-	for name, c := range map[string]*tls.Conn{"db": db, "slow": slow} {
-		if n, err := c.Read(make([]byte, 1)); err == nil || errors.Is(err, os.ErrDeadlineExceeded) {
-			t.Errorf("%s: %d bytes, %v, from a connection that the policy denies", name, n, err)
-		}
-	}
+	probe.MustEnd(t, db)
+	probe.MustEnd(t, slow)
 	w.decision(t, w.line(t, "policy no longer allows a connection", "service=slow"), "frozen")
 
 	w.engine.Policy(t, dbaOnly)
@@ -204,7 +194,7 @@ func TestPolicyEngine(t *testing.T) {
 	})
 	w.engine.Stop()
 	harness.Eventually(t, "refusals without an engine", func() error {
-		if _, err := w.dial(t, alice, "db"); err == nil {
+		if _, err := w.dial(t, alice, "db"); !probe.IsEnd(t, err) {
 			return errors.New("alice is accepted")
 		}
 		return nil

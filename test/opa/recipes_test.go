@@ -13,11 +13,17 @@ import (
 
 	"github.com/curfew-proxy/curfew/test/internal/harness"
 	"github.com/curfew-proxy/curfew/test/kit"
+	"github.com/curfew-proxy/curfew/test/kit/probe"
 )
 
 func (w *world) open(t *testing.T, name string) *tls.Conn {
 	t.Helper()
 	_, user := w.agent.CreateSession(t, name, time.Hour)
+	return w.connect(t, name, user)
+}
+
+func (w *world) connect(t *testing.T, name string, user harness.Credentials) *tls.Conn {
+	t.Helper()
 	c, err := w.dial(t, user, "slow")
 	if err != nil {
 		t.Fatalf("%s is refused: %v", name, err)
@@ -29,9 +35,8 @@ func (w *world) open(t *testing.T, name string) *tls.Conn {
 func awaitEnd(t *testing.T, c *tls.Conn) (last time.Time) {
 	t.Helper()
 	kit.Eventually(t, "the end of the connection", func() bool {
-		_ = c.SetDeadline(time.Now().Add(harness.Timeout)) // fails only on a closed socket
 		sent := time.Now()
-		if exchange(c) != nil {
+		if probe.IsCut(t, c) {
 			return true
 		}
 		last = sent
@@ -47,17 +52,23 @@ func TestAccessForATime(t *testing.T) {
 		w.engine.Put(t, "tickets/"+name, fmt.Sprintf(`{"until": %q}`, until.Format(time.RFC3339Nano)))
 	}
 
-	end := time.Now().Add(10 * time.Second)
+	_, hers := w.agent.CreateSession(t, "alice", time.Hour)
+	_, his := w.agent.CreateSession(t, "bob", time.Hour)
+
+	// Each ticket begins just before its connection. His first one ends before hers.
+	const length = 10 * time.Second
+	approve("bob", time.Now().Add(length))
+	bob := w.connect(t, "bob", his)
+	approve("bob", time.Now().Add(time.Hour))
+
+	end := time.Now().Add(length)
 	approve("alice", end)
-	approve("bob", end)
-	alice := w.open(t, "alice")
-	bob := w.open(t, "bob")
-	approve("bob", end.Add(time.Hour))
+	alice := w.connect(t, "alice", hers)
 
 	if last := awaitEnd(t, alice); last.Sub(end) > 50*time.Millisecond || time.Now().Before(end) {
 		t.Errorf("from the ticket's end: the last answer at %v, the end at %v", last.Sub(end), time.Since(end))
 	}
-	if err := exchange(bob); err != nil {
+	if err := probe.Echo(bob); err != nil {
 		t.Errorf("with a later time: %v", err)
 	}
 
@@ -80,7 +91,7 @@ func TestOnCall(t *testing.T) {
 	kit.Eventually(t, "the problem in the status", func() bool {
 		return strings.Contains(w.agent.Curfew(t, "status").Stdout, "policy engine of slow")
 	})
-	if err := exchange(bob); err != nil {
+	if err := probe.Echo(bob); err != nil {
 		t.Errorf("during the outage: %v", err)
 	}
 }
