@@ -8,6 +8,7 @@ import (
 	"crypto/tls"
 	"encoding/base64"
 	"errors"
+	"flag"
 	"fmt"
 	"html"
 	"io"
@@ -27,6 +28,7 @@ import (
 	"github.com/curfew-proxy/curfew/test/internal/harness"
 	"github.com/curfew-proxy/curfew/test/internal/sso"
 	"github.com/curfew-proxy/curfew/test/kit/peers"
+	"github.com/curfew-proxy/curfew/test/kit/probe"
 )
 
 // TestAdministrators ends sessions as people without root do: on the dashboard, and with the command line from another host.
@@ -46,9 +48,12 @@ func testRemoteCommands(t *testing.T, agent *harness.Agent) {
 		t.Fatal(err)
 	}
 	defer c.Close()
+
 	for _, who := range []struct {
 		name, refused string // what the answer to a kill says; empty: it is carried out
 	}{{"erin", "may not administer"}, {"dave", "needs the role kill"}, {"carol", ""}} {
+		probe.MustWork(t, c)
+
 		u := sso.NewUser(t, agent, who.name)
 		if r := u.Login(t); r.Code != 0 {
 			t.Fatalf("%s signs in: %+v", who.name, r)
@@ -69,6 +74,8 @@ func testRemoteCommands(t *testing.T, agent *harness.Agent) {
 			t.Errorf("%s signs out: %+v", who.name, r)
 		}
 	}
+	probe.MustBeCut(t, c)
+
 	s, err := agent.Control.Session(t.Context(), victim.ID.String())
 	if err != nil || s.Ended == nil || s.Ended.By != "carol@example.com (carol)" || s.Ended.Message != "laptop stolen" {
 		t.Errorf("the session after the kill: %+v, %v", s.Ended, err)
@@ -204,6 +211,12 @@ func testAuditView(t testing.TB, b *sso.Tab) {
 // populate creates sessions with live connections, and returns the connections.
 func populate(t testing.TB, agent *harness.Agent) (conns []net.Conn) {
 	t.Helper()
+
+	soon := 30 * time.Minute // it must outlast the test
+	if flag.Lookup("pictures").Value.String() != "" {
+		soon = 270 * time.Second // the page marks such a session
+	}
+
 	for _, p := range []struct {
 		name, group string
 		left        time.Duration
@@ -211,7 +224,7 @@ func populate(t testing.TB, agent *harness.Agent) (conns []net.Conn) {
 		bytes       int // on each
 	}{
 		{"grace", "sre", 11 * time.Hour, 0, 0}, {"erin", "analysts", 7*time.Hour + 50*time.Minute, 2, 640 << 10}, {"backup", "machines", 41 * time.Minute, 1, 8 << 20},
-		{"alice", "dba", 5*time.Hour + 13*time.Minute, 3, 1200 << 10}, {"bob", "contractors", 4*time.Minute + 30*time.Second, 1, 12 << 10},
+		{"alice", "dba", 5*time.Hour + 13*time.Minute, 3, 1200 << 10}, {"bob", "contractors", soon, 1, 12 << 10},
 	} {
 		_, credentials := agent.CreateSession(t, p.name, p.left, "--group", p.group)
 		for range p.connections {

@@ -19,6 +19,7 @@ import (
 	"github.com/curfew-proxy/curfew/test/internal/sso"
 	"github.com/curfew-proxy/curfew/test/kit"
 	"github.com/curfew-proxy/curfew/test/kit/peers"
+	"github.com/curfew-proxy/curfew/test/kit/probe"
 )
 
 func TestDashboardGivesAndRevokesGrants(t *testing.T) {
@@ -48,14 +49,8 @@ admins: [{allow: 'identity.subject == "nobody"', roles: [view]}]
 		t.Fatal(err)
 	}
 	defer c.Close()
-	echo := func() error {
-		_, _ = c.Write([]byte("x")) // the read fails, too
-		_, err := c.Read(make([]byte, 1))
-		return err
-	}
-	if err := echo(); err != nil {
-		t.Fatal(err)
-	}
+
+	probe.MustWork(t, c)
 
 	// She gets the role view.
 	text, err := os.ReadFile(agent.ConfigPath())
@@ -89,16 +84,12 @@ admins: [{allow: 'identity.subject == "nobody"', roles: [view]}]
 	o.Do(t, chromedp.Click(chromedp.CSS("#revoke-all")), confirm)
 	o.Shows(t, "#notice", "0 connections ended", "access goes on")
 	o.Shows(t, "#grants tr:first-child", "longer")
-	if err := echo(); err != nil {
-		t.Fatal(err)
-	}
+	probe.MustWork(t, c)
 
 	o.Do(t, revokeFirst, confirm)
 	o.Shows(t, "#notice", "(2 grants): 1 connection ended")
 	o.Shows(t, "#grants", "No grant")
-	if echo() == nil {
-		t.Error("the connection goes on")
-	}
+	probe.MustBeCut(t, c)
 
 	o.open(t, "audit")
 	o.submit(t, "audit-action", "revoke")

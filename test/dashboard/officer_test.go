@@ -8,7 +8,6 @@ import (
 	"crypto/tls"
 	"flag"
 	"fmt"
-	"io"
 	"strings"
 	"testing"
 	"time"
@@ -20,6 +19,7 @@ import (
 	"github.com/curfew-proxy/curfew/test/internal/sso"
 	"github.com/curfew-proxy/curfew/test/kit"
 	"github.com/curfew-proxy/curfew/test/kit/peers"
+	"github.com/curfew-proxy/curfew/test/kit/probe"
 )
 
 const (
@@ -96,10 +96,7 @@ func (o *office) connect(t *testing.T, node *harness.Agent, user, group string) 
 	}
 	t.Cleanup(func() { c.Close() })
 
-	_, _ = c.Write([]byte("x")) // the read fails, too
-	if _, err := io.ReadFull(c, make([]byte, 1)); err != nil {
-		t.Fatal(err)
-	}
+	probe.MustWork(t, c)
 }
 
 // open goes to a view.
