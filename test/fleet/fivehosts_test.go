@@ -6,25 +6,25 @@ package fleet
 
 import (
 	"bufio"
-	"bytes"
 	"crypto/tls"
 	"fmt"
 	"net/http"
 	"net/http/httptest"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"regexp"
 	"slices"
 	"strings"
 	"syscall"
 	"testing"
+	"time"
 
 	"github.com/curfew-proxy/curfew/test/internal/harness"
 	"github.com/curfew-proxy/curfew/test/internal/netfault"
 	"github.com/curfew-proxy/curfew/test/internal/sso"
 	"github.com/curfew-proxy/curfew/test/kit"
 	"github.com/curfew-proxy/curfew/test/kit/peers"
+	"github.com/curfew-proxy/curfew/test/kit/probe"
 )
 
 func TestOnePasswordAndOneKillForFiveHosts(t *testing.T) {
@@ -50,7 +50,8 @@ func TestOnePasswordAndOneKillForFiveHosts(t *testing.T) {
 	config := filepath.Join(t.TempDir(), "config")
 	must(t, os.WriteFile(config, []byte(f.says(t, "Host ssh.*", "ssh-config").Stdout), 0o600))
 	for _, other := range []string{"ssh.example.test", "ssh.a'b"} {
-		if out, _ := exec.Command("ssh", "-F", config, "-G", other).Output(); bytes.Contains(out, []byte("curfew connect")) {
+		r := f.alice.Run(t, f.alice.Exec(t, "ssh", "-F", config, "-G", other))
+		if strings.Contains(r.Stdout, "curfew connect") {
 			t.Errorf("the configuration captures %s", other)
 		}
 	}
@@ -59,7 +60,7 @@ func TestOnePasswordAndOneKillForFiveHosts(t *testing.T) {
 
 	wikiOpens := func(path string) bool {
 		page, err := f.browser.Walk(t.Context(), "https://wiki.curfew.test:8443"+path, nil)
-		return err == nil && strings.Contains(page.Body, "the wiki")
+		return !probe.IsEnd(t, err) && strings.Contains(page.Body, "the wiki")
 	}
 	if !wikiOpens("/.curfew/sign-in?to=/") || f.browser.Passwords != 1 {
 		t.Fatalf("the wiki does not open with one password: %d", f.browser.Passwords)
@@ -94,8 +95,10 @@ func TestOnePasswordAndOneKillForFiveHosts(t *testing.T) {
 		tcp, err := f.dial(n.Gateway)
 		must(t, err)
 		defer tcp.Close()
-		banner, _ := bufio.NewReader(tls.Client(tcp, stolen)).ReadString('\n')
-		return strings.Contains(banner, "OpenSSH")
+
+		must(t, tcp.SetDeadline(time.Now().Add(harness.Timeout)))
+		banner, err := bufio.NewReader(tls.Client(tcp, stolen)).ReadString('\n')
+		return !probe.IsEnd(t, err) && strings.Contains(banner, "OpenSSH")
 	}
 	if !admits(last) {
 		t.Fatal("the key does not work before the kill")

@@ -7,7 +7,6 @@ package fleet
 
 import (
 	"crypto/x509"
-	"errors"
 	"fmt"
 	"net"
 	"net/http"
@@ -118,19 +117,17 @@ func (f *fleet) dial(to string) (net.Conn, error) {
 }
 
 // start starts a program on the laptop. Its input stays open.
-func (f *fleet) start(t testing.TB, program string, args ...string) (p *peers.Process) {
+func (f *fleet) start(t testing.TB, program string, args ...string) *peers.Process {
 	t.Helper()
+
 	cmd := f.alice.Command(t, args...)
 	if program != "curfew" {
-		cmd.Path = peers.Find(t, program)
-		cmd.Args[0] = cmd.Path
+		cmd = f.alice.Exec(t, peers.Find(t, program), args...)
 	}
+
 	_, err := cmd.StdinPipe()
-	must(t, errors.Join(err, f.Net.Switch.Do(func() error {
-		p = peers.Start(t, cmd)
-		return nil
-	})))
-	return p
+	must(t, err)
+	return f.alice.Background(t, cmd)
 }
 
 func prints(t testing.TB, p *peers.Process, want string) *peers.Process {

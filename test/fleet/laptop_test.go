@@ -16,11 +16,13 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/cmd/client"
 	"github.com/curfew-proxy/curfew/test/internal/harness"
 	"github.com/curfew-proxy/curfew/test/internal/sso"
+	"github.com/curfew-proxy/curfew/test/kit/probe"
 	"github.com/curfew-proxy/curfew/test/kit/selfsigned"
 )
 
@@ -62,7 +64,9 @@ func TestClientPassesNodesThatCannotServe(t *testing.T) {
 	tcp, err := f.dial(gateway.Gateway)
 	must(t, err)
 	defer tcp.Close()
-	if tls.Client(tcp, f.alice.Credentials(t).TLS(t, "any", client.ALPN, api.ALPNIfReady)).Handshake() == nil {
+	must(t, tcp.SetDeadline(time.Now().Add(harness.Timeout)))
+	choosy := tls.Client(tcp, f.alice.Credentials(t).TLS(t, "any", client.ALPN, api.ALPNIfReady))
+	if !probe.IsEnd(t, choosy.Handshake()) {
 		t.Error("a node that drains takes a client that has a choice")
 	}
 	f.reaches(t, "host 1", "any")
@@ -124,8 +128,9 @@ func TestCatalogCannotClaimAnotherAgent(t *testing.T) {
 
 // signInSeparately adds a directory and a session for one node, as an earlier release does.
 func (f *fleet) signInSeparately(t *testing.T, host *harness.Node) {
-	earlier := *f.alice
-	earlier.Agent, earlier.Home = host.Agent, t.TempDir()
+	earlier := sso.NewUser(t, host.Agent, "alice")
+	earlier.Host = f.alice.Host
+	earlier.Visit = f.alice.Visit
 	earlier.MustLogin(t)
 	dir := filepath.Dir(earlier.Credentials(t).CA)
 	must(t, os.Remove(filepath.Join(dir, "cluster.json")))

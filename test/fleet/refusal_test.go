@@ -7,7 +7,6 @@ package fleet
 import (
 	"fmt"
 	"maps"
-	"os/exec"
 	"path/filepath"
 	"testing"
 
@@ -28,7 +27,7 @@ func TestRefusalOnTheLaptopIsRecorded(t *testing.T) {
 	}
 
 	authority := filepath.Join(t.TempDir(), "authority")
-	must(t, exec.Command(harness.Binary(t), "authority", "create", authority).Run())
+	harness.NewLaptop(t).MustCurfew(t, "authority", "create", authority)
 	gateway := f.add(t, "", func() string {
 		return denied("command", "stdio", "env", "certificate") + local("allowed", "tcp", "127.0.0.1:1") +
 			"  - {name: ssh, protocol: ssh, upstream: '127.0.0.1:22', allow: 'true', authority_file: " + authority +

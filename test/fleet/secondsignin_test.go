@@ -69,7 +69,8 @@ func TestGuideOnASecondNodeForSignIns(t *testing.T) {
 	}
 	prints(t, f.start(t, "curfew", "connect", "--stdio", "job."+db2.Name), "done")
 
-	f.alice.Home = t.TempDir()
+	f.alice.Laptop = db1.NewLaptop(t)
+	f.alice.Host = f.Net.Switch
 	f.alice.Agent = db1.Agent
 	f.alice.MustLogin(t)
 	prints(t, f.start(t, "curfew", "connect", "--stdio", "job."+db2.Name), "done")

@@ -25,7 +25,7 @@ func TestSSHCertificateComesFromItsHost(t *testing.T) {
 	f := newFleet(t, 2)
 	add := func(account string) *harness.Node {
 		authority := filepath.Join(t.TempDir(), "authority")
-		must(t, exec.Command(harness.Binary(t), "authority", "create", authority).Run())
+		harness.NewLaptop(t).MustCurfew(t, "authority", "create", authority)
 		return f.add(t, "", func() string {
 			return strings.Replace(local("ssh", "ssh", "127.0.0.1:22"), "}", ", authority_file: "+authority+
 				", gateway_addresses: [127.0.0.1/32], accounts: [{name: "+account+", allow: 'true'}]}", 1)
@@ -66,7 +66,7 @@ func TestSSHCertificateCountsAtEachReplica(t *testing.T) {
 	t.Parallel()
 	f := newFleet(t, 2)
 	authority := filepath.Join(t.TempDir(), "authority")
-	must(t, exec.Command(harness.Binary(t), "authority", "create", authority).Run())
+	harness.NewLaptop(t).MustCurfew(t, "authority", "create", authority)
 	replica := func() string {
 		sshd := serve(t, func(c net.Conn) {
 			fmt.Fprint(c, "SSH-2.0-test\r\n")
@@ -82,7 +82,7 @@ func TestSSHCertificateCountsAtEachReplica(t *testing.T) {
 	f.signIn(t, signer, nil)
 
 	f.says(t, "for before is", "ssh-certificate", "box."+signer.Name, "--account", "before")
-	prints(t, f.start(t, harness.Binary(t), "connect", "--stdio", "box."+relay.Name), "SSH-2.0-test")
+	prints(t, f.start(t, "curfew", "connect", "--stdio", "box."+relay.Name), "SSH-2.0-test")
 	f.says(t, "for after is", "ssh-certificate", "box."+signer.Name, "--account", "after")
 
 	config, err := os.ReadFile(relay.ConfigPath())
