@@ -72,7 +72,7 @@ func TestBrowserSessionOnTwoNodes(t *testing.T) {
 		t.Errorf("an extension with %d passwords has left the session %s", b.Passwords, id)
 	}
 	sso.WaitForText(t, "wiki", func() harness.Result { return first.Curfew(t, "sessions", "-o", "json") })
-	if k, r := first.KillJSON(t, "--service", "wiki"); r.Code != 0 || len(k.Sessions) != 1 {
+	if k, r := first.KillJSON(t, "--service", "wiki", "--wait", harness.Timeout.String()); r.Code != 0 || len(k.Sessions) != 1 {
 		t.Errorf("kill: %+v", r)
 	}
 	open("https://wiki.curfew.test/", http.StatusUnauthorized)
