@@ -292,7 +292,12 @@ func (b *batch) deadlineOf(r *round) session.Instant {
 	if r.ending == byRule {
 		return r.due.Add(rulePrecision)
 	}
-	return b.watch.deadlineOf(r.id)
+
+	deadline := b.watch.deadlineOf(r.id)
+	if excess := deadline.Sub(r.latest); excess > 0 {
+		b.t.Fatalf("round %d (%v): the kernel's deadline is %v later than the session's", r.number, r.class, excess)
+	}
+	return deadline
 }
 
 // leave lets the agent run again. Some attempts to use ended sessions begin before that.

@@ -71,6 +71,7 @@ type round struct {
 	roots  *x509.CertPool
 	id     session.ID
 	due    session.Instant // planned time of the end
+	latest session.Instant // the session may not last longer, whatever deadline the kernel has
 
 	rand        *rand.Rand
 	idleTimeout time.Duration // or 0
@@ -130,6 +131,7 @@ func (r *round) createSession(f *fixture, ttl, idleTimeout time.Duration) error 
 		return err
 	}
 	r.id = made.Session.ID
+	r.latest = now().Add(ttl)
 	r.roots = x509.NewCertPool()
 	r.roots.AppendCertsFromPEM([]byte(made.CA))
 	return nil
