@@ -72,14 +72,7 @@ func echoes(t *testing.T, addr string) bool {
 // getsEcho sends as much as PostgreSQL's shortest request. A port that refuses would wait seconds for the rest.
 func getsEcho(t *testing.T, c net.Conn) bool {
 	t.Helper()
-
-	const request = "12345678"
-	_ = c.SetDeadline(time.Now().Add(kit.Patience))
-	_, _ = io.WriteString(c, request) // the read fails, too
-
-	answer := make([]byte, len(request))
-	_, err := io.ReadFull(c, answer)
-	return !connprobe.IsEnd(t, err) && string(answer) == request // a refusal can have a text
+	return !connprobe.IsRefused(t, c, "12345678")
 }
 
 // A port is configured once in a program, and works again after each sign-in. In between, the user reads why it does not.

@@ -47,7 +47,7 @@ func TestEndsReachTheSocketOfTheBalancer(t *testing.T) {
 	t.Parallel()
 	for name, end := range map[string]func(*testing.T, *harness.Agent){
 		"kill": func(t *testing.T, a *harness.Agent) {
-			if k, r := a.KillJSON(t, "--subject", "alice"); !k.Verified || k.Destroyed+k.Gone != 1 {
+			if k, r := a.KillJSON(t, "--subject", "alice"); !k.Verified || k.Destroyed != 1 {
 				t.Errorf("%+v", r)
 			}
 		},

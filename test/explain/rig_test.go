@@ -11,7 +11,6 @@ import (
 	"net"
 	"net/http"
 	"net/http/httptest"
-	"regexp"
 	"sync/atomic"
 	"testing"
 
@@ -51,19 +50,11 @@ func secure(t *testing.T, tcp net.Conn, creds harness.Credentials, service strin
 	return link{tls.Client(tcp, config)}
 }
 
-// refusal matches the agent's own answers: for an unknown service, and for an SSH service that refuses.
-var refusal = regexp.MustCompile(`HTTP/1\.1 400|SSH-2\.0-Curfew`)
-
 // works reports whether a line comes back. An SSH service accepts it, too. A hang fails the test.
 func (l link) works(t *testing.T) bool {
 	t.Helper()
 
-	err := probe.Exchange(l, "SSH-2.0-test\r\n")
-	if err != nil && refusal.MatchString(err.Error()) {
-		_, _ = probe.ReadToEnd(t, l)
-		return false
-	}
-	return !probe.IsEnd(t, err)
+	return !probe.IsRefused(t, l, "SSH-2.0-test\r\n")
 }
 
 func explain(t *testing.T, a *harness.Agent, q api.ExplainQuery) api.Explanation {

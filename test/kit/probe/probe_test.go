@@ -38,13 +38,14 @@ var checks = map[string]func(testing.TB, net.Conn){
 	"MustWork":  MustWork,
 	"MustBeCut": MustBeCut,
 	"IsCut":     func(t testing.TB, c net.Conn) { IsCut(t, c) },
+	"IsRefused": func(t testing.TB, c net.Conn) { IsRefused(t, c, "x") },
 	"MustEnd":   func(t testing.TB, c net.Conn) { _ = MustEnd(t, c) },
 	"ReadToEnd": func(t testing.TB, c net.Conn) { _, _ = ReadToEnd(t, c) },
 	"MustHang":  func(t testing.TB, c net.Conn) { MustHang(t, c, patience) },
 }
 
 func TestEachCheckWithEachPeer(t *testing.T) {
-	const ends = "MustBeCut IsCut MustEnd ReadToEnd"
+	const ends = "MustBeCut IsCut IsRefused MustEnd ReadToEnd"
 	cert := selfsigned.Certificate(t, "server")
 
 	for _, peer := range []struct {
@@ -53,7 +54,7 @@ func TestEachCheckWithEachPeer(t *testing.T) {
 		passes   string
 		timesOut string
 	}{
-		{"echo", func(c *net.TCPConn) { _, _ = io.Copy(c, c) }, "MustWork IsCut", "MustEnd ReadToEnd"},
+		{"echo", func(c *net.TCPConn) { _, _ = io.Copy(c, c) }, "MustWork IsCut IsRefused", "MustEnd ReadToEnd"},
 		{"close", func(c *net.TCPConn) { c.Close() }, ends, ""},
 		{"reset", func(c *net.TCPConn) {
 			_ = c.SetLinger(0)
@@ -66,7 +67,7 @@ func TestEachCheckWithEachPeer(t *testing.T) {
 		{"last words", func(c *net.TCPConn) {
 			_, _ = io.WriteString(c, "bye")
 			_ = c.CloseWrite()
-		}, "ReadToEnd", ""},
+		}, "ReadToEnd IsRefused", ""},
 		{"silence", func(*net.TCPConn) {}, "MustHang", ends + " MustWork MustHang"},
 	} {
 		for name, check := range checks {
