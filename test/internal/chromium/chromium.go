@@ -31,6 +31,7 @@ func Launch(t testing.TB, spki string) context.Context {
 	ctx, kill := chromedp.NewContext(context.Background(), chromedp.WithAllocatorOptions(
 		chromedp.ExecPath(peers.Find(t, "chromium", "google-chrome")),
 		chromedp.Env(laptop.Environ()...),
+		chromedp.NoInheritEnv,
 		chromedp.CombinedOutput(&output),
 		chromedp.StartTimeout(harness.Timeout),
 		chromedp.NoSandbox,
