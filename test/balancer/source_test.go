@@ -9,6 +9,7 @@ import (
 	"net"
 	"net/http"
 	"net/http/httptest"
+	"os/exec"
 	"strings"
 	"syscall"
 	"testing"
@@ -45,23 +46,29 @@ func TestPolicyAndListsSeeTheClient(t *testing.T) {
 
 func TestEndsReachTheSocketOfTheBalancer(t *testing.T) {
 	t.Parallel()
-	for name, end := range map[string]func(*testing.T, *harness.Agent){
-		"kill": func(t *testing.T, a *harness.Agent) {
+	for name, end := range map[string]func(*testing.T, *harness.Agent, string){
+		"kill": func(t *testing.T, a *harness.Agent, _ string) {
 			if k, r := a.KillJSON(t, "--subject", "alice"); !k.Verified || k.Destroyed != 1 {
 				t.Errorf("%+v", r)
 			}
 		},
-		"local kill with a stopped proxy": func(t *testing.T, a *harness.Agent) {
+		"local kill with a stopped proxy": func(t *testing.T, a *harness.Agent, addr string) {
 			harness.Signal(t, a.ProxyPID(t), syscall.SIGSTOP)
 			a.MustCurfew(t, "kill", "--local", "--run", a.Dir+"/run", "--subject", "alice")
+
+			// Do not wait: the replacement of the stopped process would end the connection, too.
+			left, err := exec.Command("ss", "-Htn", "state", "established", "src", addr).Output()
+			if err != nil || len(left) > 0 {
+				t.Errorf("sockets after the kill: %s, %v", left, err)
+			}
 		},
-		"crash": func(t *testing.T, a *harness.Agent) { harness.Signal(t, a.ProxyPID(t), syscall.SIGKILL) },
+		"crash": func(t *testing.T, a *harness.Agent, _ string) { harness.Signal(t, a.ProxyPID(t), syscall.SIGKILL) },
 	} {
 		t.Run(name, func(t *testing.T) {
 			a, addr := startEcho(t, trust)
 			_, creds := a.CreateSession(t, "alice", time.Hour)
 			c := mustConnect(t, officeIP, front(t, addr, "send-proxy-v2"), creds)
-			end(t, a)
+			end(t, a, addr)
 			probe.MustEnd(t, c)
 		})
 	}
