@@ -181,7 +181,10 @@ func TestAllStreamsEndWithTheProxyStopped(t *testing.T) {
 	harness.Signal(t, pid, syscall.SIGSTOP)
 	defer func() { _ = syscall.Kill(pid, syscall.SIGCONT) }() // the enforcer may have replaced it
 	stopped := time.Now()
-	if s.wantStreams(t, 0); time.Since(stopped) > 10*time.Second {
+
+	// Ten seconds after its last heartbeat, the process is replaced. That would end the streams, too.
+	s.wantStreams(t, 0)
+	if time.Since(stopped) > 9*time.Second {
 		t.Errorf("the streams ended after %v", time.Since(stopped))
 	}
 }
