@@ -90,8 +90,12 @@ func TestTwoRunningNodesWithOneKey(t *testing.T) {
 	original.Args = []string{"--join", r.Token(t)}
 	original.Run(t)
 	r.waitJoined(t)
-	r.openAll(t, creds, 0)
+
+	streams := r.openAll(t, creds, 0)
 	first.kills(t, "alice", r.nodes...)
+	for _, s := range streams {
+		s.mustEnd(t)
+	}
 }
 
 // backUp and restore are the commands of docs/guides/backup.md.
