@@ -140,6 +140,10 @@ func testDashboard(t *testing.T, agent *harness.Agent) {
 		t.Errorf("alice's session after the kill: %+v, %v", sessions, err)
 	}
 	b.Shows(t, "#notice", "3 connections destroyed", "none is left")
+	for _, c := range conns[3:6] { // those of alice
+		probe.MustBeCut(t, c)
+	}
+
 	testVerdicts(t, b)
 	testProcesses(t, b)
 	testConnectionsView(t, b)
