@@ -226,7 +226,7 @@ func TestVerifyChecksTheTrailOfTheDefaultAgent(t *testing.T) {
 	harness.Eventually(t, "the record to be verified", func() error {
 		cmd := r.NewLaptop(t).Exec(t, "unshare", "--mount", "sh", "-c", script, r.Program, info)
 		out, err := cmd.CombinedOutput()
-		if err != nil || !strings.Contains(string(out), r.auditDir()) {
+		if err != nil || !strings.Contains(string(out), r.auditDir()+" are as they were written") {
 			return fmt.Errorf("%v: %s", err, out)
 		}
 		return nil

@@ -15,6 +15,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/curfew-proxy/curfew/internal/tcpstate"
 	"github.com/curfew-proxy/curfew/test/internal/harness"
 	"github.com/curfew-proxy/curfew/test/kit"
 	"github.com/curfew-proxy/curfew/test/kit/peers"
@@ -238,6 +239,11 @@ func TestProxyStopped(t *testing.T) {
 	mustAbort(t, expiring)
 	if res := r.Curfew(t, "kill", "--local", "--all", "--run", filepath.Join(r.Dir, "run")); res.Code != 0 {
 		t.Fatalf("kill --local: %+v", res)
+	}
+
+	// Do not wait: the death of the stopped process would end the connection, too.
+	if tcpstate.Of(lasting).Established {
+		t.Error("the connection has outlived the kill")
 	}
 	mustAbort(t, lasting)
 	r.waitNewProxy(t, proxy)

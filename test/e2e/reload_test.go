@@ -242,7 +242,8 @@ func TestReloadDuringConnect(t *testing.T) {
 		}
 		result <- err
 	}()
-	<-asked
+	kit.Eventually(t, "a question to the policy engine", func() bool { return len(asked) > 0 })
+
 	withoutEngine := service("echo", addr, e.addr, "") // with one, a second check would also refuse the connection
 	agent.Configure(t, harness.Config{Services: strings.Replace(withoutEngine, "'true'", "'false'", 1)})
 	harness.Signal(t, agent.EnforcerPID(), syscall.SIGHUP)

@@ -6,6 +6,7 @@ package e2e
 
 import (
 	"fmt"
+	"os/exec"
 	"strings"
 	"syscall"
 	"testing"
@@ -37,4 +38,8 @@ func TestSecondSignalEndsConnectionsInOrder(t *testing.T) {
 		t.Error("the proxy process was killed")
 	}
 	r.CheckNothingLeft(t)
+
+	if err := exec.Command("grep", "-rq", `"action":"close"`, r.auditDir()).Run(); err != nil {
+		t.Errorf("the trail lacks the end of the connection: %v", err)
+	}
 }
