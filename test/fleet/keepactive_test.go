@@ -8,6 +8,7 @@ import (
 	"bytes"
 	"fmt"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"strings"
 	"syscall"
@@ -17,6 +18,7 @@ import (
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/test/internal/harness"
 	"github.com/curfew-proxy/curfew/test/internal/sso"
+	"github.com/curfew-proxy/curfew/test/kit"
 )
 
 // The session begins at the gateway. The command is for a service of another host, and sends nothing.
@@ -69,4 +71,11 @@ func TestKeepActive(t *testing.T) {
 
 	f.alice.MustLogin(t)
 	refused("any", "sessions.forbid_keep_active")
+
+	// A search also shows the sums of repeated records, which are not written yet.
+	for _, text := range []string{`"action":"keep-active"`, "keep-active-forbidden"} {
+		kit.Eventually(t, "the files of the trail have "+text, func() bool {
+			return exec.Command("grep", "-rq", text, filepath.Join(host.Dir, "audit")).Run() == nil
+		})
+	}
 }
