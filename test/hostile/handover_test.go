@@ -236,6 +236,11 @@ func TestOldProcessGainsNothing(t *testing.T) {
 					}
 					return nil
 				})
+
+				// With this limit, the next upgrade would end bob's connection without a kill.
+				c.config.Extra = ""
+				c.Configure(t, c.config)
+				c.run(t, "reload")
 			case "stall in a message":
 				c.run(t, "upgrade")
 			case "say that it is ready", "write audit records":
@@ -248,7 +253,11 @@ func TestOldProcessGainsNothing(t *testing.T) {
 			c.run(t, "upgrade")
 			c.MustCurfew(t, "kill", "--subject", "bob")
 			probe.MustEnd(t, c.new)
+
 			c.MustCurfew(t, "audit", "verify")
+			if kills := c.MustCurfew(t, "audit", "--action", "kill").Stdout; !strings.Contains(kills, "bob") {
+				t.Errorf("the trail lacks the kill of bob:\n%s", kills)
+			}
 		})
 	}
 }
