@@ -51,7 +51,10 @@ func TestKillTellsOldClientsWhy(t *testing.T) {
 	if !res.Verified || res.Destroyed != 3 || res.StatementsCancelled != 1 || res.StatementsMayRun != 0 {
 		t.Errorf("%+v", res)
 	}
-	_, told := idle.ReceiveMessage(t.Context())
+
+	ctx, cancel := context.WithTimeout(t.Context(), harness.Timeout)
+	defer cancel()
+	_, told := idle.ReceiveMessage(ctx)
 	for _, err := range []error{mustEnd(t, ws), told, <-slept} {
 		if !strings.Contains(fmt.Sprint(err), "left the company") {
 			t.Errorf("the client sees: %v", err)

@@ -14,6 +14,7 @@ import (
 	"testing"
 
 	"github.com/curfew-proxy/curfew/agent/rundir"
+	"github.com/curfew-proxy/curfew/internal/tcpstate"
 	"github.com/curfew-proxy/curfew/test/internal/harness"
 )
 
@@ -171,7 +172,11 @@ func TestPrivilegedProcessGoesBack(t *testing.T) {
 	link(t, harness.Binary(t), n.Program)
 	mustUpgrade(t, n)
 	r.stillWorks(t, n, alice, conn)
+
 	n.MustCurfew(t, "audit", "verify")
+	if kills := n.MustCurfew(t, "audit", "--action", "kill").Stdout; !strings.Contains(kills, "alice") {
+		t.Errorf("the trail lacks the kill of alice:\n%s", kills)
+	}
 }
 
 func TestCrashOfTheNewestProcessCutsAll(t *testing.T) {
@@ -227,7 +232,13 @@ func TestStoppedOldProcessDelaysNothing(t *testing.T) {
 	if res := kill(t, n, alice); res.Destroyed+res.Gone != 1 {
 		t.Errorf("%+v", res)
 	}
+
+	// Do not wait: the death of the stopped process would end the connection, too.
+	if tcpstate.Of(hers.(*echoing).Conn).Established {
+		t.Error("the connection has outlived the kill")
+	}
 	mustEnd(t, hers)
+
 	mustUpgrade(t, n)
 	mustEnd(t, his) // the privileged process kills a process that hangs
 	waitConnections(t, n, 0, 0)
