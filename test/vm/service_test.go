@@ -122,9 +122,17 @@ func TestKilledProcessesComeBack(t *testing.T) {
 func TestTimeoutWithTheProxyStopped(t *testing.T) {
 	startUpstream(t)
 	creds, short := signIn(t, "alice", time.Hour), signIn(t, "dave", 8*time.Second)
+	lastSecond := time.After(7 * time.Second)
 	conn, pid := connect(t, short), proxyPID(t)
+
+	// A proxy process that hangs for ten seconds is replaced, which would end the connection, too.
+	<-lastSecond
 	signalTo(t, pid, syscall.SIGSTOP)
 	probe.MustEnd(t, conn)
+	if state := stateOf(pid); state != "T" {
+		t.Errorf("the connection has ended only with the stopped proxy process, whose state is %q", state)
+	}
+
 	eventually(t, "the stopped proxy process to be replaced", func() error { return gone(pid) })
 	connect(t, creds)
 }
