@@ -82,11 +82,8 @@ func instance(c *config.Config) string {
 // prepareDirs makes the run directory, and the state directory for the proxy's user. Missing directories above the state directory
 // belong to root, and the proxy's user can pass through them.
 func prepareDirs(c *config.Config, uid, gid uint32) error {
-	above := filepath.Dir(c.State)
-	if _, err := os.Stat(above); errors.Is(err, os.ErrNotExist) {
-		if err := errors.Join(os.MkdirAll(above, 0o711), os.Chmod(above, 0o711)); err != nil { // whatever the umask is
-			return fmt.Errorf("state directory: %w", err)
-		}
+	if err := makeDirs(filepath.Dir(c.State), 0o711); err != nil {
+		return fmt.Errorf("state directory: %w", err)
 	}
 	if err := os.MkdirAll(c.State, 0o700); err != nil {
 		return fmt.Errorf("state directory: %w", err)
@@ -94,10 +91,26 @@ func prepareDirs(c *config.Config, uid, gid uint32) error {
 	if err := os.Chown(c.State, int(uid), int(gid)); err != nil {
 		return fmt.Errorf("state directory: %w", err)
 	}
-	if err := os.MkdirAll(c.Run, 0o755); err != nil {
+	if err := makeDirs(c.Run, 0o755); err != nil {
 		return fmt.Errorf("run directory: %w", err)
 	}
 	return nil
+}
+
+// makeDirs is os.MkdirAll, except that new directories get their mode whatever the umask is.
+func makeDirs(path string, mode os.FileMode) error {
+	path = filepath.Clean(path)
+	if _, err := os.Stat(path); !errors.Is(err, os.ErrNotExist) {
+		return os.MkdirAll(path, mode) // it says what is in the way
+	}
+
+	if err := makeDirs(filepath.Dir(path), mode); err != nil {
+		return err
+	}
+	if err := os.MkdirAll(path, mode); err != nil {
+		return err
+	}
+	return os.Chmod(path, mode)
 }
 
 // prepareMark makes the mark, and gives it to the proxy's user, who cannot make files there. It needs root. Without a mark
