@@ -6,11 +6,14 @@ import (
 	"cmp"
 	"encoding/json"
 	"io"
+	"regexp"
 	"slices"
 	"strings"
 )
 
 const module = "github.com/curfew-proxy/curfew/"
+
+var timeout = regexp.MustCompile(`panic: test timed out .*\n`)
 
 // event is a line of go test -json. See "go doc cmd/test2json".
 type event struct {
@@ -67,19 +70,22 @@ func readFailures(r io.Reader) ([]*result, error) {
 // gives no test a result. Then those count that were running.
 func innermostFailures(all []*result) (innermost []*result) {
 	hasFailedTest := map[string]bool{}
+	timeouts := map[string]string{} // go test prints this line for whichever test has printed last
 	for _, r := range all {
 		if r.state == "fail" && r.test != "" {
 			hasFailedTest[r.dir] = true
 		}
+		timeouts[r.dir] += timeout.FindString(r.output.String())
 	}
 
 	var failed []*result
 	for _, r := range all {
 		wasRunning := r.state == "run" || r.state == "cont"
-		if wasRunning {
-			r.output.WriteString("it was running when the test program ended\n")
+		isSuspect := wasRunning && (timeouts[r.dir] != "" || !hasFailedTest[r.dir])
+		if isSuspect && !timeout.MatchString(r.output.String()) {
+			r.output.WriteString(timeouts[r.dir] + "it was running when the test program ended\n")
 		}
-		if r.state == "fail" || (wasRunning && !hasFailedTest[r.dir]) {
+		if r.state == "fail" || isSuspect {
 			failed = append(failed, r)
 		}
 	}

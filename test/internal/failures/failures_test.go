@@ -33,6 +33,7 @@ func playFault(t *testing.T, fault string) {
 		case "error":
 			t.Error("the first:\ndetail")
 			t.Error("the second")
+			t.Error("the third")
 		case "script":
 			t.Log("> exec curfew\nFAIL: kill.txt:3: no match")
 			t.Fail()
@@ -58,7 +59,7 @@ func TestSummary(t *testing.T) {
 		subtest = ` TestSummary/alice's_\(a\+b\)\n`
 	)
 	for fault, want := range map[string]string{
-		"error":  subtest + `    failures_test.go:\d+: the first:\n    detail\n`,
+		"error":  subtest + `    failures_test.go:\d+: the first:\n    detail\n.*the second\n`,
 		"script": subtest + `    FAIL: kill.txt:3: no match\n`,
 		"panic":  subtest + `    panic: boom.*\n.*\n.*\n`,
 		"crash":  subtest + `    panic: boom\n.*\n.*\n`,
@@ -98,6 +99,20 @@ func TestSummaryOfAFailedBuild(t *testing.T) {
 	events, _ := exec.Command("go", "test", "-json").Output() // it must fail
 	got := summaryOf(t, events)
 	if !strings.HasPrefix(got, "FAIL broken\n") || !strings.Contains(got, "undefined: typo") {
+		t.Errorf("the summary is\n%s", got)
+	}
+}
+
+func TestSummaryHasAHangBesideAFailure(t *testing.T) {
+	got := summaryOf(t, []byte(`
+		{"Package": "p", "Action": "start"}
+		{"Package": "p", "Test": "TestHangs", "Action": "run"}
+		{"Package": "p", "Test": "TestWaitsForItsTurn", "Action": "pause"}
+		{"Package": "p", "Test": "TestFails", "Action": "output", "Output": "panic: test timed out after 20m\n"}
+		{"Package": "p", "Test": "TestFails", "Action": "fail"}
+		{"Package": "p", "Action": "fail"}`))
+
+	if !strings.HasPrefix(got, "FAIL p TestHangs\n    panic: test timed out") || strings.Count(got, "FAIL") != 2 {
 		t.Errorf("the summary is\n%s", got)
 	}
 }

@@ -12,6 +12,7 @@ import (
 	"os"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strconv"
 	"strings"
 
@@ -22,6 +23,7 @@ import (
 const (
 	maxFailures = 8
 	maxLines    = 3 // of a message
+	maxMessages = 2 // the first can be the log of a helper, which looks like an error
 	maxColumns  = 240
 )
 
@@ -42,7 +44,7 @@ func main() {
 func summarize(w io.Writer, command string, failed []*result) {
 	for _, r := range failed[:min(len(failed), maxFailures)] {
 		fmt.Fprintln(w, strings.TrimSpace("FAIL "+r.dir+" "+r.test))
-		for _, line := range r.firstMessage() {
+		for _, line := range r.firstMessages() {
 			fmt.Fprintf(w, "    %.*s\n", maxColumns, strings.TrimSpace(line))
 		}
 		fmt.Fprintf(w, "    repeat it with: %s -count=1 ./%s%s\n", command, r.dir, runFlag(r.test))
@@ -71,27 +73,31 @@ var (
 	scriptFailure = regexp.MustCompile(`^\s+FAIL: `)
 )
 
-// firstMessage returns the start of the first error or crash. If there is none, it returns the start of the output.
-func (r *result) firstMessage() []string {
-	var lines []string
-	for line := range strings.SplitSeq(r.output.String(), "\n") {
-		if scriptFailure.MatchString(line) {
-			return []string{line}
-		}
-		if !framing.MatchString(line) {
-			lines = append(lines, line)
+// firstMessages returns the starts of the first errors or crashes. Without any, it returns the start of the output.
+func (r *result) firstMessages() (shown []string) {
+	lines := slices.DeleteFunc(strings.Split(r.output.String(), "\n"), framing.MatchString)
+	if i := slices.IndexFunc(lines, scriptFailure.MatchString); i >= 0 {
+		return lines[i : i+1]
+	}
+
+	count := 0
+	for i, line := range lines {
+		if count < maxMessages && (crash.MatchString(line) || r.isError(line)) {
+			shown = append(shown, startOfMessage(lines[i:])...)
+			count++
 		}
 	}
 
-	for i, line := range lines {
-		if crash.MatchString(line) || r.isError(line) {
-			lines = lines[i:]
-			break
-		}
+	if count == 0 {
+		return startOfMessage(lines)
 	}
+	return shown
+}
 
+func startOfMessage(lines []string) []string {
 	for i, line := range lines {
-		if i == maxLines || (i > 0 && message.MatchString(line)) {
+		beginsAnother := i > 0 && (message.MatchString(line) || crash.MatchString(line))
+		if i == maxLines || beginsAnother {
 			return lines[:i]
 		}
 	}
