@@ -298,7 +298,7 @@ func TestPartition(t *testing.T) {
 	}
 	after := streams[4].mustEnd(t).Sub(mended)
 	t.Logf("disconnected for %v: the kill reached the node %v after the network was back", *cut, after.Round(time.Millisecond))
-	if *cut >= time.Minute && after > 10*time.Second { // the pauses between attempts must not grow with the partition
+	if after > 10*time.Second { // the log has the exact time
 		t.Errorf("the kill reached the node only after %v", after)
 	}
 
@@ -339,6 +339,10 @@ func TestDeadlinesOfWrongClocks(t *testing.T) {
 			if late := s.lastWorked().Sub(v.latest); late > time.Second { // a wall clock would add hours
 				t.Errorf("made at node %d: %s answers %v after the deadline", maker+1, r.place(s.node.Name), late)
 			}
+		}
+
+		if late := slices.Max(ends).Sub(v.latest); late > 5*time.Second { // twice the promise for a stopped proxy
+			t.Errorf("made at node %d: a client saw the end %v after the deadline", maker+1, late)
 		}
 
 		first := slices.Min(ends)
