@@ -62,7 +62,9 @@ func TestDemo(t *testing.T) {
 	t.Parallel()
 
 	// The alias runs curfew-demo.
-	out := harness.NewLaptop(t).MustCurfew(t, "demo", "-o", "json", "--streams", "10", "--session", "3s").Stdout
+	laptop := harness.NewLaptop(t)
+	laptop.Program = harness.Binary(t)
+	out := laptop.MustCurfew(t, "demo", "-o", "json", "--streams", "10", "--session", "3s").Stdout
 	var rounds []struct {
 		Streams, Destroyed int
 		Before             uint64 `json:"bytes_before"`

@@ -7,12 +7,12 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"path/filepath"
-	"strings"
 	"sync"
 	"testing"
 	"time"
 
 	"github.com/curfew-proxy/curfew/test/internal/released"
+	"github.com/curfew-proxy/curfew/test/kit"
 )
 
 // The flags that all suites share.
@@ -29,8 +29,13 @@ func Program(t testing.TB) string {
 	switch {
 	case TestsThisTree():
 		return Binary(t)
-	case strings.Contains(*programFlag, "/"):
+	case filepath.IsAbs(*programFlag):
 		return *programFlag
+	}
+
+	// Source would skip the test, and go test would then print "ok".
+	if _, err := released.Tool(kit.Source(t, "."), "git", "cat-file", "-e", *programFlag+"^{commit}"); err != nil {
+		t.Fatalf("-program %s: name an absolute path, or a commit of this checkout: %v", *programFlag, err)
 	}
 	return filepath.Join(released.Source(t, *programFlag), "curfew")
 }
