@@ -165,6 +165,7 @@ func TestBreaks(t *testing.T) {
 		{"agent/cluster/internal/escrow", module + "agent/cluster", false},
 		{"proxy/internal/redis", module + "agent/session", false},
 		{"cmd/client", module + "agent", false},
+		{"agent/enforcer", module + "agent/internal/scim", false},
 		{"agent/control", module + "gossip", false},
 
 		// A new package needs no line here, and the rules hold for it.

@@ -68,7 +68,7 @@ var rules = []rule{{
 	packages: set{"agent/internal/privileged/...", "agent/enforcer/...", "bpf/...", "agent/internal/signer/...",
 		"internal/procmark/...", "internal/reaper/..."},
 	mayNotImport: set{"proxy/...", "gossip/...", "agent/identity/...", "agent/gateway/...", "agent/revocation/...",
-		"agent/control/..."},
+		"agent/control/...", "agent/dashboard", "agent/replication/...", "agent/internal/hub", "agent/internal/scim"},
 }, {
 	reason:       "a released part has a Config of its own, which agent/translate.go fills from the file",
 	packages:     set{"agent/..."},
@@ -78,7 +78,7 @@ var rules = []rule{{
 	reason:   "the users' program needs this package, but no code of the agent's relay, policy or cluster",
 	packages: set{"cmd/client/...", "cmd/top/...", "agent/config", "agent/control"},
 	mayNotImport: set{"agent", "agent/authz/...", "agent/internal/fanout", "agent/internal/roster", "bpf/...",
-		"gossip/...", "proxy/..."},
+		"gossip/...", "proxy/...", "agent/gateway", "agent/replication/...", "agent/terminator"},
 }, {
 	reason:       "commands reach the kernel through the agent's parts",
 	packages:     set{"cmd/..."},
