@@ -47,6 +47,8 @@ func readMarks(dir string) (m marks, err error) {
 			switch {
 			case (isLong || isPartlyLong) && !isTest:
 				return m, fmt.Errorf("%s: %s: only a Test function may call kit.Long or kit.Selects", path, f.Name)
+			case isPartlyLong && (isLong || phaseOf(dir).target() != "test"):
+				return m, fmt.Errorf("%s: %s is long as a whole: remove its call of kit.Selects", path, f.Name)
 			case isLong:
 				m.long = append(m.long, f.Name.Name)
 			case isPartlyLong:

@@ -145,3 +145,11 @@ func TestOnlyTheTestProgramDecidesTheResult(t *testing.T) {
 		}
 	}
 }
+
+// Its short subtests would run in neither target.
+func TestBothMarksInOneTestAreRefused(t *testing.T) {
+	_, err := marksIn(t, "func TestBoth() { kit.Long(t); kit.Selects(false) }")
+	if err == nil || !strings.Contains(err.Error(), "TestBoth is long as a whole") {
+		t.Errorf("got %v", err)
+	}
+}
