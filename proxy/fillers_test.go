@@ -16,6 +16,7 @@ import (
 	"github.com/curfew-proxy/curfew/internal/filler"
 	"github.com/curfew-proxy/curfew/internal/tcpstate"
 	"github.com/curfew-proxy/curfew/test/kit"
+	"github.com/curfew-proxy/curfew/test/kit/probe"
 )
 
 // newFillerRig has the service "db" at its gateway, and sends fillers as fast as the kernel's clock allows.
@@ -52,17 +53,6 @@ func awaitFillers(t *testing.T, conn net.Conn) {
 	kit.Eventually(t, "many fillers", func() bool { return tcpstate.Of(conn).Unread > 2*maxUseless*len(filler.Record) })
 }
 
-func wantEcho(t *testing.T, conn net.Conn) {
-	t.Helper()
-	got := []byte("x")
-	if _, err := conn.Write(got); err != nil {
-		t.Fatal(err)
-	}
-	if _, err := io.ReadFull(conn, got); err != nil || string(got) != "x" {
-		t.Fatalf("the echo is %q: %v", got, err)
-	}
-}
-
 // withEachRelay runs a test with a flow, and with the pumps and crypto/tls that serve ChaCha20.
 func withEachRelay(t *testing.T, test func(*testing.T)) {
 	t.Run("flow", test)
@@ -78,9 +68,9 @@ func TestFillersAreNoPayloadAndGoOnlyToPeersThatAsk(t *testing.T) {
 	withEachRelay(t, func(t *testing.T) {
 		r := newFillerRig(t, echo)
 		kept := r.dialKept()
-		wantEcho(t, kept)
+		probe.MustWork(t, kept)
 		other := r.dialTunnelThrough(func(raw net.Conn) net.Conn { return raw }, alpnCurfew)
-		wantEcho(t, other)
+		probe.MustWork(t, other)
 
 		_, relayed, _ := r.events()
 		activity := &relayed[0].Connection.Activity
@@ -93,7 +83,7 @@ func TestFillersAreNoPayloadAndGoOnlyToPeersThatAsk(t *testing.T) {
 		if n := tcpstate.Of(other).Unread; n > 0 {
 			t.Errorf("a client that has not asked got %d bytes", n)
 		}
-		wantEcho(t, kept)
+		probe.MustWork(t, kept)
 	})
 }
 
@@ -122,7 +112,7 @@ func TestFillersGoOnAfterAHalfClose(t *testing.T) {
 func TestAGoodbyeFollowsFillers(t *testing.T) {
 	r := newFillerRig(t, echo)
 	conn := r.dialKept()
-	wantEcho(t, conn)
+	probe.MustWork(t, conn)
 	awaitFillers(t, conn)
 
 	_, relayed, _ := r.events()
@@ -140,7 +130,7 @@ func TestAPeerThatDoesNotReadGetsNoFillers(t *testing.T) {
 	withEachRelay(t, func(t *testing.T) {
 		r := newFillerRig(t, echo)
 		stalled := r.dialKept()
-		wantEcho(t, stalled)
+		probe.MustWork(t, stalled)
 		atProxy := r.proxy.live.snapshot()[0]
 
 		sent := make([]byte, 16<<20) // more than the buffers hold
@@ -149,7 +139,7 @@ func TestAPeerThatDoesNotReadGetsNoFillers(t *testing.T) {
 		kit.Eventually(t, "a full socket", func() bool { return atProxy.stateOf(clientEnd).PeerFull })
 
 		other := r.dialKept()
-		wantEcho(t, other)
+		probe.MustWork(t, other)
 		awaitFillers(t, other)
 
 		got := make([]byte, len(sent))

@@ -10,6 +10,7 @@ import (
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/agent/session"
 	"github.com/curfew-proxy/curfew/test/kit"
+	connprobe "github.com/curfew-proxy/curfew/test/kit/probe"
 )
 
 func signInAgain(t *testing.T, a *fakeAgent, agent *Agent) {
@@ -43,7 +44,7 @@ func TestLastingPortWorksAfterTheNextSignIn(t *testing.T) {
 		return addr
 	}
 
-	mustEcho(t, dial(t, serve()))
+	connprobe.MustWork(t, dial(t, serve()))
 	a.kill("laptop stolen")
 	serve() // as after a reboot
 

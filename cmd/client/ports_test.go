@@ -14,6 +14,7 @@ import (
 
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/test/kit"
+	connprobe "github.com/curfew-proxy/curfew/test/kit/probe"
 )
 
 // occupy listens as another program would.
@@ -112,7 +113,7 @@ func TestChosenPortAppliesAtOnceAndStays(t *testing.T) {
 	agent := signedIn(t, a)
 	u := startUp(t, agent)
 	held := dial(t, u.Services["db"])
-	mustEcho(t, held)
+	connprobe.MustWork(t, held)
 
 	taken := portOf(occupy(t, "127.0.0.1", 0))
 	free := firstPort - 1
@@ -144,7 +145,7 @@ func TestChosenPortAppliesAtOnceAndStays(t *testing.T) {
 	if up := u.now(t); portIn(up.Services["db"]) != free || ChecksOwner && len(up.Private) != 2 {
 		t.Errorf("after the choice: %+v", up)
 	}
-	mustEcho(t, held)
+	connprobe.MustWork(t, held)
 
 	_ = StopUp(t.Context(), u.home) // the held connection may count as a loss
 	u = startUp(t, agent)
@@ -155,14 +156,6 @@ func TestChosenPortAppliesAtOnceAndStays(t *testing.T) {
 	stored, err := agent.ChoosePorts(t.Context(), map[string]int{"db": AnyPort})
 	if now := portIn(u.now(t).Services["db"]); err != nil || now != stored["db"] || now == free {
 		t.Errorf("after auto: port %d, stored %v, %v", now, stored, err)
-	}
-}
-
-func mustEcho(t *testing.T, c net.Conn) {
-	t.Helper()
-	_, _ = c.Write([]byte("x"))
-	if _, err := c.Read(make([]byte, 1)); err != nil {
-		t.Fatal(err)
 	}
 }
 

@@ -9,6 +9,7 @@ import (
 
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/agent/session"
+	connprobe "github.com/curfew-proxy/curfew/test/kit/probe"
 )
 
 func TestConnectFollowsOnlyTheSamePersonsSignIn(t *testing.T) {
@@ -23,7 +24,7 @@ func TestConnectFollowsOnlyTheSamePersonsSignIn(t *testing.T) {
 	addr, result, _ := serveTunnel(t, tunnel)
 
 	keyInUse := func() session.Key {
-		mustEcho(t, dial(t, addr))
+		connprobe.MustWork(t, dial(t, addr))
 		return <-keys
 	}
 	signIn := func(subject string) session.Key {

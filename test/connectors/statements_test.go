@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"io"
 	"net"
-	"os/exec"
 	"strings"
 	"sync/atomic"
 	"syscall"
@@ -35,8 +34,9 @@ func (s sleepers) start(m *member, user harness.Credentials, service string) *pe
 func (s sleepers) want(n int) {
 	s.t.Helper()
 	host, port, _ := net.SplitHostPort(s.Addr)
+	laptop := harness.NewLaptop(s.t)
 	kit.Eventually(s.t, fmt.Sprint(n, " statements"), func() bool {
-		out, _ := exec.Command("psql", "-XAt", "-h", host, "-p", port, aliceLogin,
+		out, _ := laptop.Exec(s.t, "psql", "-XAt", "-h", host, "-p", port, aliceLogin,
 			"-c", "SELECT count(*) FROM pg_stat_activity WHERE wait_event = 'PgSleep'").Output()
 		return string(out) == fmt.Sprintln(n)
 	})

@@ -102,6 +102,7 @@ func (d serverDir) certificate(t testing.TB) (cert, key, ca string) {
 func (d serverDir) command(program string, args ...string) *exec.Cmd {
 	cmd := exec.Command(program, args...)
 	cmd.Dir, cmd.SysProcAttr = d.path, &syscall.SysProcAttr{Credential: d.owner}
+	cmd.Env = []string{"PATH=" + os.Getenv("PATH"), "LANG=C.UTF-8"} // the tester may have set PGSSLMODE or the like
 	return cmd
 }
 

@@ -20,7 +20,8 @@ func TestPeersAnswer(t *testing.T) {
 	kit.SkipIfShort(t, "needs servers")
 	t.Run("postgres", func(t *testing.T) {
 		host, port, _ := net.SplitHostPort(Postgres(t))
-		out, err := exec.Command(Find(t, "psql"), "-h", host, "-p", port, "-U", "postgres", "-Atc", "select 6*7").CombinedOutput()
+		out, err := exec.Command("env", "-i", Find(t, "psql"),
+			"-h", host, "-p", port, "-U", "postgres", "-XAtc", "select 6*7").CombinedOutput()
 		if err != nil || strings.TrimSpace(string(out)) != "42" {
 			t.Fatalf("%v: %s", err, out)
 		}
