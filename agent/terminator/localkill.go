@@ -90,6 +90,9 @@ func appendLine(path string, line []byte, sync func(*os.File) error) (kept bool,
 			err = fmt.Errorf("%s is not a plain file: remove it", path)
 		}
 	}
+	if err == nil && wrote.Size() == 0 {
+		err = f.Chmod(0o644) // whatever the operator's umask is
+	}
 	if err == nil {
 		_, err = f.Write(line)
 	}

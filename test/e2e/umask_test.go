@@ -4,6 +4,7 @@ package e2e
 
 import (
 	"testing"
+	"time"
 
 	"github.com/curfew-proxy/curfew/test/internal/harness"
 	"github.com/curfew-proxy/curfew/test/kit/peers"
@@ -28,4 +29,24 @@ func TestAgentStartsWithAStrictUmask(t *testing.T) {
 
 	agent.MustCurfew(t, "kill", "--subject", "job")
 	probe.MustEnd(t, conn)
+}
+
+// An agent that cannot read the note of a local kill refuses everybody.
+func TestLocalKillWithAStrictUmaskLocksNobodyElseOut(t *testing.T) {
+	t.Parallel()
+
+	r := newRig(t, "")
+	_, alice := r.CreateSession(t, "alice", time.Hour)
+	_, bob := r.CreateSession(t, "bob", time.Hour)
+	conn := mustConnect(t, r.addr, alice)
+
+	operator := r.Operator()
+	kill := operator.Exec(t, "sh", "-c", `umask 077 && curfew kill --local --run "$0" --subject alice`, r.Dir+"/run")
+	if res := operator.Run(t, kill); res.Code != 0 {
+		t.Fatalf("kill --local: %+v", res)
+	}
+
+	probe.MustEnd(t, conn)
+	mustRefuse(t, r.addr, alice)
+	mustConnect(t, r.addr, bob)
 }
