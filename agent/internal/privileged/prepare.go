@@ -80,10 +80,13 @@ func instance(c *config.Config) string {
 }
 
 // prepareDirs makes the run directory, and the state directory for the proxy's user. Missing directories above the state directory
-// belong to root, and the proxy's user can pass through them.
+// and the audit trail belong to root, and the proxy's user can pass through them.
 func prepareDirs(c *config.Config, uid, gid uint32) error {
-	if err := makeDirs(filepath.Dir(c.State), 0o711); err != nil {
+	if err := makeDirs(filepath.Dir(filepath.Clean(c.State)), 0o711); err != nil {
 		return fmt.Errorf("state directory: %w", err)
+	}
+	if err := makeDirs(filepath.Dir(filepath.Clean(c.Audit.Dir)), 0o711); err != nil {
+		return fmt.Errorf("audit trail: %w", err)
 	}
 	if err := os.MkdirAll(c.State, 0o700); err != nil {
 		return fmt.Errorf("state directory: %w", err)
