@@ -214,7 +214,7 @@ func TestFloodOfTheSignerLeavesRoomForKills(t *testing.T) {
 func TestKeyStaysInThePrivilegedProcess(t *testing.T) {
 	t.Parallel()
 	services, authority := withAccounts(t)
-	a := harness.Start(t, harness.Config{Services: services})
+	a := harness.Start(t, harness.Config{Services: services, Program: harness.Binary(t)})
 	file, err := os.ReadFile(authority)
 	if err != nil {
 		t.Fatal(err)

@@ -13,6 +13,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/curfew-proxy/curfew/test/kit"
 	"github.com/curfew-proxy/curfew/test/kit/probe"
 )
 
@@ -122,12 +123,13 @@ func TestKilledProcessesComeBack(t *testing.T) {
 func TestTimeoutWithTheProxyStopped(t *testing.T) {
 	startUpstream(t)
 	creds, short := signIn(t, "alice", time.Hour), signIn(t, "dave", 8*time.Second)
-	lastSecond := time.After(7 * time.Second)
+	halfTime := time.After(4 * time.Second)
 	conn, pid := connect(t, short), proxyPID(t)
 
 	// A proxy process that hangs for ten seconds is replaced, which would end the connection, too.
-	<-lastSecond
+	<-halfTime
 	signalTo(t, pid, syscall.SIGSTOP)
+	kit.Eventually(t, "the proxy process stops", func() bool { return stateOf(pid) == "T" })
 	probe.MustEnd(t, conn)
 	if state := stateOf(pid); state != "T" {
 		t.Errorf("the connection has ended only with the stopped proxy process, whose state is %q", state)
