@@ -15,7 +15,7 @@ var accountMutants = []mutant{
 		"if !childsocket.IsChild(conn) {", "if !childsocket.IsChild(conn) && false {",
 		inPackage("./test/hostile", "SignerGives")},
 	{"accounts: the signer has no rate", "agent/internal/signer/server.go",
-		"rate.NewLimiter(requestsPerSecond,", "rate.NewLimiter(rate.Inf,", inPackage("./test/hostile", "FloodOfTheSigner")},
+		"rate.NewLimiter(requestsPerSecond,", "rate.NewLimiter(rate.Inf,", inPackage("./agent/internal/signer", "Rate")},
 	{"accounts: the proxy process can use the budget of signatures", "agent/audit/trail/server.go",
 		">= classSignature:", ">= classes:", inPackage("./test/hostile", "SignerGives")},
 	{"accounts: a connection outlives its account", "agent/authz/forecast.go",

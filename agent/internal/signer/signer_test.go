@@ -26,6 +26,7 @@ import (
 	"github.com/curfew-proxy/curfew/agent/config"
 	"github.com/curfew-proxy/curfew/agent/session"
 	"github.com/curfew-proxy/curfew/internal/authority"
+	"github.com/curfew-proxy/curfew/test/kit/probe"
 )
 
 func must[T any](value T, err error) T {
@@ -165,4 +166,29 @@ func TestClientReusesACertificateBriefly(t *testing.T) {
 	check("later", 1, 1)
 	c.Forget()
 	check("after a reload", 1, 1)
+}
+
+// These requests cost nothing, because they come from no child. So even a slow computer would exceed the rate.
+func TestRequestsHaveARate(t *testing.T) {
+	const beyondBurst = 100
+
+	dir := t.TempDir()
+	s := NewServer(ServerConfig{RunDir: dir, UID: uint32(os.Getuid()), GID: uint32(os.Getgid())})
+	defer s.Close()
+
+	began := time.Now()
+	if err := s.Use(Services{"db": {}}); err != nil {
+		t.Fatal(err)
+	}
+
+	var last net.Conn
+	for range requestsAtOnce + beyondBurst {
+		last = must(net.Dial("unixpacket", SocketPath(dir)))
+		defer last.Close()
+	}
+	probe.MustEnd(t, last)
+
+	if took := time.Since(began); took < beyondBurst*time.Second/requestsPerSecond {
+		t.Errorf("%d requests beyond the burst took only %v", beyondBurst, took)
+	}
 }
