@@ -91,7 +91,7 @@ func appendLine(path string, line []byte, sync func(*os.File) error) (kept bool,
 		}
 	}
 	if err == nil && wrote.Size() == 0 {
-		err = f.Chmod(0o644) // whatever the operator's umask is
+		_ = f.Chmod(0o644) // whatever the operator's umask is; a refusal must not cost the note
 	}
 	if err == nil {
 		_, err = f.Write(line)
