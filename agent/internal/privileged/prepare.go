@@ -85,9 +85,6 @@ func prepareDirs(c *config.Config, uid, gid uint32) error {
 	if err := makeDirs(filepath.Dir(filepath.Clean(c.State)), 0o711); err != nil {
 		return fmt.Errorf("state directory: %w", err)
 	}
-	if err := makeDirs(filepath.Dir(filepath.Clean(c.Audit.Dir)), 0o711); err != nil {
-		return fmt.Errorf("audit trail: %w", err)
-	}
 	if err := os.MkdirAll(c.State, 0o700); err != nil {
 		return fmt.Errorf("state directory: %w", err)
 	}
@@ -96,6 +93,9 @@ func prepareDirs(c *config.Config, uid, gid uint32) error {
 	}
 	if err := makeDirs(c.Run, 0o755); err != nil {
 		return fmt.Errorf("run directory: %w", err)
+	}
+	if err := makeDirs(filepath.Dir(filepath.Clean(c.Audit.Dir)), 0o711); err != nil {
+		return fmt.Errorf("audit trail: %w", err)
 	}
 	return nil
 }
