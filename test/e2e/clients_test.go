@@ -156,7 +156,8 @@ type ended struct {
 
 func (d *desk) psql(t *testing.T, u *user, sql string) *exec.Cmd {
 	host, port, _ := net.SplitHostPort(d.ports["db"])
-	return u.with(t, "psql", "-At", "-c", sql, fmt.Sprintf("host=%s port=%s user=postgres sslmode=verify-ca sslcert=%s sslkey=%s sslrootcert=%s",
+	return u.with(t, "psql", "-At", "-c", sql, fmt.Sprintf(
+		"host=%s port=%s user=postgres sslmode=verify-ca sslcert=%s sslkey=%s sslrootcert=%s",
 		host, port, u.file("cert.pem"), u.file("key.pem"), u.file("ca.pem")))
 }
 

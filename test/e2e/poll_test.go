@@ -49,7 +49,8 @@ func TestSignalsArePolled(t *testing.T) {
 		t.Fatal(err)
 	}
 	r := newRig(t, issuer.YAML()+fmt.Sprintf(`
-signals: [{name: idp, issuer: '%[3]s', audience: curfew, jwks_uri: '%[2]s/keys', poll: '%[2]s/poll', access_token_file: %[1]s/access}]
+signals: [{name: idp, issuer: '%[3]s', audience: curfew, jwks_uri: '%[2]s/keys',
+  poll: '%[2]s/poll', access_token_file: %[1]s/access}]
 `, dir, tr.URL, issuer.URL))
 	cut, stays := mustConnect(t, r.addr, signedIn(t, r, issuer, "ann")), mustConnect(t, r.addr, signedIn(t, r, issuer, "ben"))
 	events <- issuer.Key.SignEvent(t, jwt.Event{Issuer: issuer.URL, Subject: "ann", Type: "session-revoked"})

@@ -40,7 +40,8 @@ func TestFive(t *testing.T) {
 	for _, loss := range []float64{0, 0.1, 0.3} {
 		for s := range *seeds {
 			t.Run(fmt.Sprintf("loss %.1f, seed %d", loss, harness.Seed()+s), func(t *testing.T) {
-				simulate(t, run{nodes: 5, loss: loss, seed: harness.Seed() + s, chaos: 4 * time.Minute, every: 500 * time.Millisecond, tick: 50 * time.Millisecond, after: 10 * time.Second})
+				simulate(t, run{nodes: 5, loss: loss, seed: harness.Seed() + s, chaos: 4 * time.Minute,
+					every: 500 * time.Millisecond, tick: 50 * time.Millisecond, after: 10 * time.Second})
 			})
 		}
 	}
@@ -48,7 +49,8 @@ func TestFive(t *testing.T) {
 
 func TestMany(t *testing.T) {
 	kit.SkipIfShort(t, "is slow")
-	r := run{nodes: *many, loss: 0.1, seed: harness.Seed(), chaos: time.Minute, every: 500 * time.Millisecond, tick: 100 * time.Millisecond, after: 10 * time.Second}
+	r := run{nodes: *many, loss: 0.1, seed: harness.Seed(), chaos: time.Minute,
+		every: 500 * time.Millisecond, tick: 100 * time.Millisecond, after: 10 * time.Second}
 	if r.nodes > 100 { // each simulated second takes longer than a real one
 		r.chaos, r.tick, r.after = 40*time.Second, 200*time.Millisecond, 5*time.Second
 	}

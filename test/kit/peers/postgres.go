@@ -128,7 +128,8 @@ func startPostgres(t testing.TB, dir serverDir, ip, method string, args ...strin
 	p := Start(t, server)
 	p.WaitDial(t, addr)
 	// The server listens before it can answer.
-	for deadline := time.Now().Add(timeout); dir.command(filepath.Join(bin, "pg_isready"), "-q", "-h", ip, "-p", strconv.Itoa(port)).Run() != nil; {
+	ask := []string{"-q", "-h", ip, "-p", strconv.Itoa(port)}
+	for deadline := time.Now().Add(timeout); dir.command(filepath.Join(bin, "pg_isready"), ask...).Run() != nil; {
 		if time.Now().After(deadline) {
 			t.Fatalf("PostgreSQL does not answer:\n%s", p.Output())
 		}
