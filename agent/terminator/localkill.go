@@ -159,6 +159,11 @@ func (l *localKills) applyAndRemove(end func(localKill) error) error {
 	if err == nil {
 		err = removeFile(l.path + ".old")
 	}
+	if err == nil { // a file that cannot be read must stay where apply finds it
+		var n int64
+		n, err = applyLines(l.path, l.read, l.onceLocked(end))
+		l.read += n
+	}
 	if err == nil {
 		err = l.removeLocked(end)
 	}

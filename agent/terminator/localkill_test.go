@@ -5,7 +5,11 @@
 package terminator
 
 import (
+	"errors"
 	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
 	"sync"
 	"testing"
 	"time"
@@ -93,5 +97,35 @@ func TestStartLosesNoNote(t *testing.T) {
 	}
 	if len(seen) != 4*each {
 		t.Errorf("read %d notes of %d", len(seen), 4*each)
+	}
+}
+
+// An upgrade goes on after that error. The new process must admit nobody until it has applied the note.
+func TestUnreadableNoteOutlastsATakeover(t *testing.T) {
+	var ended []string
+	end := func(k localKill) error {
+		ended = append(ended, k.Subject)
+		return nil
+	}
+
+	// Not even root can read through a loop of links.
+	notes := newLocalKills(t.TempDir())
+	loop := filepath.Join(t.TempDir(), localKillsFile)
+	if err := errors.Join(os.Symlink(loop, loop), os.Symlink(loop, notes.path)); err != nil {
+		t.Fatal(err)
+	}
+
+	if err := notes.applyAndRemove(end); err == nil {
+		t.Error("the takeover has no error")
+	}
+	if err := notes.apply(end); err == nil {
+		t.Error("a connection would be admitted")
+	}
+
+	if err := errors.Join(os.Remove(loop), localKill{Subject: "alice"}.write(filepath.Dir(loop))); err != nil {
+		t.Fatal(err)
+	}
+	if err := notes.apply(end); err != nil || !slices.Equal(ended, []string{"alice"}) {
+		t.Errorf("once the note can be read, it ends %v: %v", ended, err)
 	}
 }
