@@ -95,9 +95,20 @@ func prepareDirs(c *config.Config, uid, gid uint32) error {
 		return fmt.Errorf("run directory: %w", err)
 	}
 	if err := makeDirs(filepath.Dir(filepath.Clean(c.Audit.Dir)), 0o711); err != nil {
-		return fmt.Errorf("audit trail: %w", err)
+		return fmt.Errorf("audit trail: %w", explainReadOnlyTrail(err))
 	}
 	return nil
+}
+
+// explainReadOnlyTrail adds a hint to the error for an audit trail outside of what systemd lets the service write.
+func explainReadOnlyTrail(err error) error {
+	if !errors.Is(err, syscall.EROFS) {
+		return err
+	}
+
+	return fmt.Errorf("%w; the service may write only in /var/lib/curfew: "+
+		"if the configuration says state: /var/lib/curfew, delete that line; "+
+		"otherwise make the directory, and add it to ReadWritePaths= with: systemctl edit curfew", err)
 }
 
 // makeDirs is os.MkdirAll, except that new directories get their mode whatever the umask is.

@@ -6,10 +6,8 @@ package privileged
 
 import (
 	"errors"
-	"fmt"
 	"os"
 	"path/filepath"
-	"syscall"
 	"time"
 
 	"github.com/curfew-proxy/curfew/agent/audit/trail"
@@ -118,13 +116,8 @@ func (e *process) makeSlotDir() {
 // openTrail begins to write the records of the proxy process, and of the signer.
 func (e *process) openTrail(l ownLimits) error {
 	writer, err := trail.Open(trail.Config{Dir: e.AuditDir, GID: int(e.GID), Keep: l.AuditKeep, MaxSize: l.AuditSize})
-	if errors.Is(err, syscall.EROFS) {
-		return fmt.Errorf("%w; the service may write only in /var/lib/curfew: "+
-			"if the configuration says state: /var/lib/curfew, delete that line; "+
-			"otherwise make the directory, and add it to ReadWritePaths= with: systemctl edit curfew", err)
-	}
 	if err != nil {
-		return err
+		return explainReadOnlyTrail(err)
 	}
 	e.loader = &settingsLoader{options: e.options, initial: e.config(), trail: writer}
 	e.loader.options.Join = e.Join
