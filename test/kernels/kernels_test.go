@@ -112,11 +112,18 @@ func testDeadline(t *testing.T, a *harness.Agent) {
 	created, carol := a.CreateSession(t, "carol", 10*time.Second)
 	conn := connect(t, a, carol)
 
-	time.Sleep(time.Until(created.Deadline) - time.Second)
+	time.Sleep(time.Until(created.Deadline) - 5*time.Second)
 	harness.Signal(t, proxy, syscall.SIGSTOP)
 	defer harness.Signal(t, proxy, syscall.SIGCONT)
 
+	if time.Now().After(created.Deadline) {
+		t.Fatal("the proxy process was stopped only after the deadline")
+	}
+
 	probe.MustEnd(t, conn)
+	if status, _ := os.ReadFile(fmt.Sprintf("/proc/%d/status", proxy)); !strings.Contains(string(status), "(stopped)") {
+		t.Error("the connection has ended only with the stopped proxy process")
+	}
 	if early := time.Until(created.Deadline); early > 100*time.Millisecond {
 		t.Errorf("the connection has ended %v too early", early)
 	}
