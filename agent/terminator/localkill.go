@@ -232,8 +232,11 @@ func applyLines(path string, from int64, end func(localKill) error) (n int64, er
 	r := bufio.NewReader(io.NewSectionReader(f, from, info.Size()-from))
 	for {
 		line, err := r.ReadBytes('\n')
-		if err != nil {
+		if errors.Is(err, io.EOF) {
 			return n, errors.Join(errs...) // an incomplete line: it is read when it is whole
+		}
+		if err != nil {
+			return n, errors.Join(append(errs, err)...)
 		}
 		var k localKill
 		if err := json.Unmarshal(bytes.TrimSpace(line), &k); err != nil {

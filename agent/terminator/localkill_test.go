@@ -11,6 +11,7 @@ import (
 	"path/filepath"
 	"slices"
 	"sync"
+	"syscall"
 	"testing"
 	"time"
 )
@@ -127,5 +128,17 @@ func TestUnreadableNoteOutlastsATakeover(t *testing.T) {
 	}
 	if err := notes.apply(end); err != nil || !slices.Equal(ended, []string{"alice"}) {
 		t.Errorf("once the note can be read, it ends %v: %v", ended, err)
+	}
+}
+
+func TestFailedReadIsNotTheEndOfTheNotes(t *testing.T) {
+	// A directory can be opened, but not read. Its entry gives it a size.
+	notes := newLocalKills(t.TempDir())
+	if err := os.MkdirAll(filepath.Join(notes.path, "entry"), 0o700); err != nil {
+		t.Fatal(err)
+	}
+
+	if err := notes.apply(func(localKill) error { return nil }); !errors.Is(err, syscall.EISDIR) {
+		t.Errorf("the error is: %v", err)
 	}
 }
