@@ -13,7 +13,7 @@
 # make packages     packages for Debian and Red Hat, and archives for users, in dist/ (VERSION=1.2.3 sets the version)
 # make image        the packages, and a container image as an OCI archive, in dist/ (needs podman)
 # make soak         the tests that need long: a partition of minutes, hundreds of rounds, 200 and 1,000 nodes, a bad week (three hours)
-# make mutants      removes one promise at a time from the code: a test must notice (half an hour)
+# make mutants      removes one promise at a time from the code: a test must notice (an hour or two)
 # make kernels      the BPF programs, a deadline and a kill on each kernel series of Debian (minutes; SERIES=6.12 chooses)
 # make vm           the service under a real systemd, in virtual machines with kernels 6.1 and 6.12, and on arm64 (over an hour)
 # make kubernetes   the commands of the Kubernetes guide, on a real cluster in virtual machines (micromamba, half an hour)
