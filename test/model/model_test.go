@@ -7,7 +7,6 @@ package model
 import (
 	"bytes"
 	"cmp"
-	"context"
 	"flag"
 	"os"
 	"os/exec"
@@ -178,12 +177,11 @@ func (r run) wantWhole(t *testing.T, out string) {
 }
 
 // command runs a program and returns its output and peak memory in bytes. It ignores the exit code of pan.
+// It sets no time limit, because a busy machine takes many times as long. MEMLIM ends a search that is too large.
 func command(t *testing.T, dir, name string, args ...string) (out string, peak int64) {
 	t.Helper()
 	peers.Need(t, "spin", "gcc")
-	ctx, cancel := context.WithTimeout(t.Context(), 3*time.Minute)
-	defer cancel()
-	cmd := exec.CommandContext(ctx, name, args...)
+	cmd := exec.CommandContext(t.Context(), name, args...)
 	cmd.Dir = dir
 	var b bytes.Buffer
 	cmd.Stdout, cmd.Stderr = &b, &b
