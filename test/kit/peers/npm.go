@@ -4,21 +4,16 @@ package peers
 
 import (
 	"bytes"
-	"context"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"syscall"
 	"testing"
-	"time"
 
 	"golang.org/x/sys/unix"
 
 	"github.com/curfew-proxy/curfew/test/kit"
 )
-
-// installTime limits the installation of packages.
-const installTime = 2 * time.Minute
 
 // InstallNPM runs npm ci and the build script in a directory if its package files have changed.
 func InstallNPM(t testing.TB, dir string) {
@@ -55,11 +50,10 @@ func InstallNPM(t testing.TB, dir string) {
 	}
 }
 
+// npm runs npm for as long as a busy machine needs. It gives up on a silent registry by itself.
 func npm(t testing.TB, dir string, args ...string) {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(context.Background(), installTime)
-	defer cancel()
-	cmd := exec.CommandContext(ctx, "npm", args...)
+	cmd := exec.CommandContext(t.Context(), "npm", args...)
 	cmd.Dir = dir
 	var out []byte
 	err := kit.Outside(func() (err error) { out, err = cmd.CombinedOutput(); return err })
