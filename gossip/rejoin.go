@@ -123,7 +123,7 @@ func (c *Cluster) joinAll(ctx context.Context, peers []mesh.Peer) (answered []st
 	return answered
 }
 
-// join exchanges the lists of members with a peer. It takes at most twice streamTimeout.
+// join exchanges the lists of members with a peer. A silent peer takes twice streamTimeout at most.
 func (c *Cluster) join(ctx context.Context, p mesh.Peer) bool {
 	if ctx.Err() != nil {
 		return false

@@ -9,18 +9,18 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"net"
 	"sync"
 	"time"
 
 	"github.com/curfew-proxy/curfew/gossip/mesh"
+	"github.com/curfew-proxy/curfew/internal/stall"
 )
 
 // Limits of requests.
 const (
-	maxRequest   = 2 << 20 // bytes of a request, and of a reply
-	maxServed    = 64      // at a time
-	serveTimeout = 30 * time.Second
+	maxRequest   = 2 << 20          // bytes of a request, and of a reply
+	maxServed    = 64               // at a time
+	serveTimeout = 30 * time.Second // without progress
 )
 
 // A request has a length of 4 bytes and the data. A reply has a status before that.
@@ -35,7 +35,7 @@ type RefusedError struct{ Text string }
 func (e *RefusedError) Error() string { return e.Text }
 
 // Request sends a request to a member and waits for the reply. The error is ErrNoMember, a *RefusedError, or one of the
-// network.
+// network. The transfer moves the timeouts that package stall has put into ctx.
 func (c *Cluster) Request(ctx context.Context, to string, data []byte) ([]byte, error) {
 	peer, err := c.peer(to)
 	if err != nil {
@@ -46,19 +46,22 @@ func (c *Cluster) Request(ctx context.Context, to string, data []byte) ([]byte, 
 	}
 	conn, err := c.cfg.Carrier.Dial(ctx, peer, mesh.KindApplication)
 	if err != nil {
+		if errors.Is(err, context.Canceled) { // that can be a timeout of package stall
+			err = cmp.Or(context.Cause(ctx), err)
+		}
 		return nil, fmt.Errorf("request to %s: %w", to, err)
 	}
 	defer conn.Close()
 	defer context.AfterFunc(ctx, func() { _ = conn.SetDeadline(time.Unix(1, 0)) })() // interrupts exchange
-	reply, err := exchange(conn, data)
+	reply, err := exchange(stall.Watch(ctx, conn), data)
 	var refused *RefusedError
 	if err == nil || errors.As(err, &refused) {
 		return reply, err
 	}
-	return nil, fmt.Errorf("request to %s: %w", to, cmp.Or(ctx.Err(), err))
+	return nil, fmt.Errorf("request to %s: %w", to, cmp.Or(context.Cause(ctx), err))
 }
 
-func exchange(conn net.Conn, data []byte) ([]byte, error) {
+func exchange(conn io.ReadWriter, data []byte) ([]byte, error) {
 	if err := writeFrame(conn, nil, data); err != nil {
 		return nil, err
 	}
@@ -114,7 +117,7 @@ func (c *Cluster) accept(ctx context.Context) {
 			case s.Kind == mesh.KindMembership:
 				c.rest.stir()
 				select {
-				case c.wire.streams <- s.Conn:
+				case c.wire.streams <- stall.Conn(s.Conn):
 				case <-ctx.Done():
 					_ = s.Conn.Close()
 				}
@@ -135,9 +138,13 @@ func (c *Cluster) accept(ctx context.Context) {
 
 func (c *Cluster) serve(ctx context.Context, s mesh.Stream) {
 	defer s.Conn.Close()
+
+	ctx, cancel := stall.WithTimeout(ctx, serveTimeout)
+	defer cancel()
 	defer context.AfterFunc(ctx, func() { _ = s.Conn.SetDeadline(time.Unix(1, 0)) })()
-	_ = s.Conn.SetDeadline(time.Now().Add(serveTimeout)) // fails only on a closed stream
-	request, err := readFrame(s.Conn, maxRequest)
+	conn := stall.Watch(ctx, s.Conn)
+
+	request, err := readFrame(conn, maxRequest)
 	if err != nil {
 		return // the other node has gone, or the request is invalid
 	}
@@ -149,5 +156,5 @@ func (c *Cluster) serve(ctx context.Context, s mesh.Stream) {
 	if err != nil {
 		status, reply = statusError, []byte(err.Error())
 	}
-	_ = writeFrame(s.Conn, []byte{status}, reply) // the other node notices an incomplete reply
+	_ = writeFrame(conn, []byte{status}, reply) // the other node notices an incomplete reply
 }

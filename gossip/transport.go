@@ -14,6 +14,7 @@ import (
 	"github.com/hashicorp/memberlist"
 
 	"github.com/curfew-proxy/curfew/gossip/mesh"
+	"github.com/curfew-proxy/curfew/internal/stall"
 )
 
 // transport implements memberlist.NodeAwareTransport with a carrier.
@@ -163,7 +164,12 @@ func (t *transport) DialAddressTimeout(a memberlist.Address, timeout time.Durati
 	}
 	ctx, cancel := context.WithTimeout(t.ctx, timeout)
 	defer cancel()
-	return t.cluster.cfg.Carrier.Dial(ctx, mesh.Peer{Name: a.Name, Addr: a.Addr}, mesh.KindMembership)
+
+	conn, err := t.cluster.cfg.Carrier.Dial(ctx, mesh.Peer{Name: a.Name, Addr: a.Addr}, mesh.KindMembership)
+	if err != nil {
+		return nil, err
+	}
+	return stall.Conn(conn), nil // the list of a large cluster takes seconds on a long line
 }
 
 func (t *transport) PacketCh() <-chan *memberlist.Packet { return t.packets }

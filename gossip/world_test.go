@@ -22,6 +22,7 @@ type world struct {
 	t     *testing.T
 	net   *memnet.Network
 	nodes map[string]*node
+	slow  bool // see slowCarrier
 }
 
 // node is a member of a world, and its own Handler.
@@ -77,6 +78,9 @@ func (w *world) startOn(i int, carrier *memnet.Node, change ...func(*Config)) *n
 		}
 	}
 	cfg.Carrier = n.carrier
+	if w.slow {
+		cfg.Carrier = slowCarrier{n.carrier}
+	}
 	if n.Cluster, err = New(cfg); err != nil {
 		w.t.Fatal(err)
 	}

@@ -15,7 +15,7 @@ import (
 const MaxAnswer = maxChunk
 
 // Ask calls Config.Answer of another node, and returns the answer. The request may be as long as an answer, but
-// earlier releases take only 60 KiB. Ask waits for at most 10 seconds.
+// earlier releases take only 60 KiB. Ask gives up after 10 seconds without progress.
 func (e *Engine) Ask(ctx context.Context, node string, request []byte) ([]byte, error) {
 	p := e.peer(node)
 	if p == nil {

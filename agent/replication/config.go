@@ -161,8 +161,8 @@ const (
 
 	syncEvery      = time.Second // or twice that
 	syncSpacing    = 50 * time.Millisecond
-	digestTimeout  = 3 * time.Second // for the first request of a comparison
-	requestTimeout = 10 * time.Second
+	digestTimeout  = 3 * time.Second  // for the first request of a comparison
+	requestTimeout = 10 * time.Second // both count only time without progress: see package stall
 
 	// KillTimeout is how long Kill and Resolve wait for other nodes by default.
 	KillTimeout = 5 * time.Second

@@ -138,7 +138,7 @@ func (e *Engine) servePullCutoffs(body []byte) (proto.Message, error) {
 		}
 	}
 	covered := len(m.Hashes)
-	state, n := e.pack(list, maxChunk)
+	state, n := e.pack(list, catchUpSize)
 	if n < len(list) {
 		covered = at[n]
 	}

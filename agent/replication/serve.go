@@ -94,7 +94,7 @@ func (e *Engine) serveDigest(ctx context.Context, p *peer, body []byte) (proto.M
 	}
 	give := documents.without(d.Documents)
 	var packed int
-	reply.State, packed = e.pack(give, maxChunk/4) // the rest follows when this node begins a comparison
+	reply.State, packed = e.pack(give, catchUpSize) // the rest follows when this node begins a comparison
 	reply.Partial = packed < len(give)
 	if e.cfg.Table.Fold() != theirs {
 		if reply.Busy = e.bulks.Load() > 0 || e.takesFromOther(p) || !e.serving.take(p.name, e.cfg.Clock); !reply.Busy {
@@ -160,7 +160,7 @@ func (e *Engine) servePull(body []byte) (proto.Message, error) {
 		return nil, err
 	}
 	list := e.recordItems(ids)
-	state, n := e.pack(list, maxChunk)
+	state, n := e.pack(list, catchUpSize)
 	covered := len(ids)
 	if n < len(list) {
 		first, _ := decodeRecord(list[n].body) // recordItems has encoded it

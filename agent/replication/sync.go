@@ -16,6 +16,7 @@ import (
 
 	"github.com/curfew-proxy/curfew/agent/replication/wire"
 	"github.com/curfew-proxy/curfew/agent/session"
+	"github.com/curfew-proxy/curfew/internal/stall"
 )
 
 // Comparisons (anti-entropy) find changes that outboxes and gossip have missed. A node begins one every second or two with a random
@@ -100,7 +101,7 @@ func (e *Engine) syncWith(ctx context.Context, p *peer, timeout time.Duration) {
 	p.appeared = false // before the comparison, because it can be set again meanwhile
 	p.mu.Unlock()
 	began := e.cfg.Clock.Boot()
-	first, cancel := context.WithTimeout(ctx, timeout)
+	first, cancel := stall.WithTimeout(ctx, timeout)
 	done, err := e.cfg.Comparing(first, p.name, due)
 	cancel()
 	if err == nil {
@@ -151,7 +152,7 @@ func (e *Engine) round(ctx context.Context, p *peer, timeout time.Duration) erro
 	fold := e.cfg.Table.Fold()
 	request := &wire.Digest{Buckets: foldMessage(&fold), Documents: ours.hashes(), Cutoffs: foldMessage(&cutoffs.fold), State: clocks}
 	reply := &wire.DigestReply{}
-	first, cancel := context.WithTimeout(ctx, timeout)
+	first, cancel := stall.WithTimeout(ctx, timeout)
 	defer cancel()
 	if err := e.request(first, p, wire.Kind_DIGEST, request, reply); err != nil {
 		return err
@@ -279,8 +280,9 @@ func (e *Engine) pull(ctx context.Context, p *peer, want []session.ID) (left err
 // pullAll fetches a number of items from a peer. ask returns the request for a range of them, and got is called with the number of
 // items in each reply. pullAll returns errLeft if some could not be applied.
 func (e *Engine) pullAll(ctx context.Context, p *peer, want int, kind wire.Kind, ask func(from, to int) proto.Message, got func(n int)) (left error) {
+	atOnce := pullAtOnce
 	for from := 0; from < want; {
-		n := min(want-from, pullAtOnce)
+		n := min(want-from, atOnce)
 		reply := &wire.Carrier{}
 		if err := e.request(ctx, p, kind, ask(from, from+n), reply); err != nil {
 			return err
@@ -296,6 +298,7 @@ func (e *Engine) pullAll(ctx context.Context, p *peer, want int, kind wire.Kind,
 		}
 		got(covered)
 		from += covered
+		atOnce = min(covered+covered/8+1, pullAtOnce) // the peer encodes all, also those that do not fit
 	}
 	return left
 }
@@ -316,7 +319,7 @@ func (e *Engine) pushRecords(ctx context.Context, p *peer, give []session.ID) er
 // push sends items in requests.
 func (e *Engine) push(ctx context.Context, p *peer, items []item) error {
 	for len(items) > 0 {
-		state, n := e.pack(items, maxChunk)
+		state, n := e.pack(items, catchUpSize)
 		reply := &wire.Carrier{}
 		if err := e.request(ctx, p, wire.Kind_PUSH, &wire.Carrier{State: state}, reply); err != nil {
 			return err
@@ -361,7 +364,7 @@ func (e *Engine) recordItems(ids []session.ID) []item {
 
 // request sends a request and reads its reply.
 func (e *Engine) request(ctx context.Context, p *peer, kind wire.Kind, request, reply proto.Message) error {
-	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
+	ctx, cancel := stall.WithTimeout(ctx, requestTimeout)
 	defer cancel()
 	b, err := e.cfg.Network.Request(ctx, p.name, encode(kind, request))
 	if err != nil {

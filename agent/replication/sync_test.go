@@ -85,7 +85,7 @@ func TestServeInChunks(t *testing.T) {
 			c := &wire.Carrier{}
 			serve(t, e, "n1", wire.Kind_PULL, &wire.IDs{Ids: joinIDs(ids)}, c)
 			st, err := decodeState(c.State)
-			if err != nil || len(st.items) != int(c.Covered) || c.Covered == 0 || rounds > 3 {
+			if err != nil || len(st.items) != int(c.Covered) || c.Covered == 0 || rounds > 9 || len(c.State) > catchUpSize {
 				t.Fatalf("round %d: %d items of %d, %v", rounds, len(st.items), c.Covered, err)
 			}
 			got += len(st.items)

@@ -27,6 +27,10 @@ const (
 	maxChunk   = 1 << 20  // size of one request or reply; a single longer item is sent anyway
 	maxRequest = maxChunk + maxMessage
 
+	// catchUpSize is how much of its records a node sends at once. On a long line that takes five seconds, and members
+	// of earlier releases give up after ten.
+	catchUpSize = 256 << 10
+
 	maxItems   = 16_384 // in a message
 	maxOrigins = 4_096  // in a dictionary
 	maxIDs     = 65_536 // in a request or reply

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/curfew-proxy/curfew/agent/internal/roster"
+	"github.com/curfew-proxy/curfew/internal/stall"
 )
 
 // A node sends each change to all reachable nodes before it answers the client. Behind that, it compares the digests of
@@ -128,7 +129,7 @@ func (d *Directory) Run(ctx context.Context) error {
 
 // compare fetches the records of a client that a node has and this one lacks.
 func (d *Directory) compare(ctx context.Context, node roster.Member, client string) (refused error) {
-	ctx, cancel := context.WithTimeout(ctx, compareTimeout)
+	ctx, cancel := stall.WithTimeout(ctx, compareTimeout)
 	defer cancel()
 	theirs, err := d.ask(ctx, node, request{Digest: client})
 	if err != nil {

@@ -11,6 +11,7 @@ import (
 
 	"github.com/curfew-proxy/curfew/agent/internal/roster"
 	"github.com/curfew-proxy/curfew/internal/listing"
+	"github.com/curfew-proxy/curfew/internal/stall"
 )
 
 // Question declares what nodes ask each other: a request of type Q, and an answer of type A. Both travel as JSON,
@@ -20,7 +21,8 @@ type Question[Q, A any] struct {
 	Topic string
 	Kind  Kind
 
-	// Timeout limits the wait for another member. With zero, only the context and the network's 10 seconds do.
+	// Timeout limits the wait for another member while nothing moves: see package stall. With zero, only the context and
+	// the network's 10 seconds do.
 	Timeout time.Duration
 	// Check rejects an answer of another member, which may be stolen. That member then counts as silent. Optional.
 	Check func(A) error
@@ -94,7 +96,7 @@ func (q Question[Q, A]) askSelf(ctx context.Context, f *Fanout, request Q) (none
 func (q Question[Q, A]) askOther(ctx context.Context, f *Fanout, id roster.ID, body []byte) (answer A, _ error) {
 	if q.Timeout > 0 {
 		var cancel context.CancelFunc
-		ctx, cancel = context.WithTimeout(ctx, q.Timeout)
+		ctx, cancel = stall.WithTimeout(ctx, q.Timeout)
 		defer cancel()
 	}
 

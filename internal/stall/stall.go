@@ -1,0 +1,97 @@
+// SPDX-License-Identifier: Apache-2.0
+
+// Package stall has timeouts for transfers that end when nothing moves, and not after a fixed time. The same timeout
+// then suits a short answer on a local network and a long one on a slow line.
+package stall
+
+import (
+	"context"
+	"io"
+	"slices"
+	"sync"
+	"time"
+)
+
+const (
+	// slowestRate is the number of bytes that earn a second. So a hostile peer gains nothing by sending single bytes.
+	// A connection with a round trip of 300 ms and 1 % loss carries about five times as much.
+	slowestRate = 8 << 10
+	// piece is how much is written at once. Only a finished write shows progress.
+	piece = 16 << 10
+)
+
+type watchKey struct{}
+
+// watch is a deadline that moves.
+type watch struct {
+	outer *watch // of a parent context, or nil
+	apply func(deadline time.Time)
+
+	mu       sync.Mutex
+	timeout  time.Duration
+	deadline time.Time // zero: none
+}
+
+// WithTimeout is like context.WithTimeout, but the bytes that pass through Watch move the deadline, to the timeout from
+// now at most. When it passes, context.Cause is context.DeadlineExceeded. A deadline of the parent stays as it is.
+func WithTimeout(parent context.Context, timeout time.Duration) (context.Context, context.CancelFunc) {
+	ctx, cancel := context.WithCancelCause(parent)
+	timer := time.AfterFunc(timeout, func() { cancel(context.DeadlineExceeded) })
+
+	w := &watch{timeout: timeout, deadline: time.Now().Add(timeout)}
+	w.outer, _ = parent.Value(watchKey{}).(*watch)
+	w.apply = func(deadline time.Time) { timer.Reset(time.Until(deadline)) }
+
+	return context.WithValue(ctx, watchKey{}, w), func() {
+		timer.Stop()
+		cancel(nil)
+	}
+}
+
+func (w *watch) moved(bytes int) {
+	if w == nil {
+		return
+	}
+	w.outer.moved(bytes)
+
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if w.deadline.IsZero() {
+		return
+	}
+
+	earned := time.Duration(bytes) * time.Second / slowestRate
+	left := min(time.Until(w.deadline)+earned, w.timeout)
+	w.deadline = time.Now().Add(left)
+	w.apply(w.deadline)
+}
+
+// Watch returns a stream that reports its progress to all timeouts of ctx. The caller must interrupt the stream when
+// ctx is done.
+func Watch(ctx context.Context, stream io.ReadWriter) io.ReadWriter {
+	w, _ := ctx.Value(watchKey{}).(*watch)
+	return watched{stream, w}
+}
+
+type watched struct {
+	stream io.ReadWriter
+	watch  *watch
+}
+
+func (s watched) Read(p []byte) (int, error) {
+	n, err := s.stream.Read(p)
+	s.watch.moved(n)
+	return n, err
+}
+
+func (s watched) Write(p []byte) (written int, _ error) {
+	for part := range slices.Chunk(p, piece) {
+		n, err := s.stream.Write(part)
+		written += n
+		if err != nil {
+			return written, err
+		}
+		s.watch.moved(n)
+	}
+	return written, nil
+}
