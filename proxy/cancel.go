@@ -212,11 +212,15 @@ func (r *relay) firstCancel(ctx, patient context.Context, cancel wire.Cancel) (c
 	return 0, err
 }
 
+func (c *conn) cancelTimeout() time.Duration {
+	return max(c.service.Upstream.Timeout, session.CancelTimeout)
+}
+
 // runCancel calls cancel when places has room.
 func (c *conn) runCancel(ctx context.Context, places chan struct{}, cancel wire.Cancel,
 	server wire.Server) (cancelled int, err error) {
 	defer c.recoverTo(&err)
-	timeout := max(c.service.Upstream.Timeout, session.CancelTimeout)
+	timeout := c.cancelTimeout()
 	select {
 	case places <- struct{}{}:
 		defer func() { <-places }()

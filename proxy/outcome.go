@@ -115,6 +115,9 @@ func (r *relay) awaitServer(ctx context.Context) bool {
 			if x.err == nil || r.isResetDue() {
 				return true
 			}
+			if x.listed.Load() && !isClosed(x.server.heard) {
+				r.proxy.cfg.Statements.CancelFailed(statements.KeyOf(r.record), x.err)
+			}
 			tried = nil
 		case <-x.server.heard:
 			return true
@@ -173,6 +176,9 @@ func (r *relay) runningEntry(outcome error) statements.Entry {
 	e.Count = x.running
 	e.Awaited = !x.listed.Load() || outcome == errSlowCancel
 	e.SetOutcome(outcome)
+	if outcome == errSlowCancel {
+		e.CancelUntil = time.Now().Add(2 * r.cancelTimeout()) // it may wait for a place first
+	}
 	return e
 }
 

@@ -91,8 +91,9 @@ func (l *List) loadLocked(key string, tried session.Instant) {
 	case it == nil:
 	case e.NotVisible:
 		l.dropLocked(it)
-	case it.Awaited && e.Awaited: // see Renew
+	case it.Awaited && e.Awaited: // see Renew and CancelFailed
 		it.Until = e.Until
+		it.CancelUntil = e.CancelUntil
 		return
 	default:
 		it.learn(e.Entry)

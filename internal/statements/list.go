@@ -5,6 +5,7 @@
 //
 //	list.go   the entries and their limits
 //	retry.go  further attempts to stop them, and their expiry
+//	slow.go   cancels that take longer than the report of their connection's end
 //	await.go  entries whose relays wait for the server's answer
 //	clear.go  entries that an administrator has checked
 //	files.go  a file for each entry, which other proxy processes read
@@ -55,6 +56,8 @@ type Entry struct {
 	Target json.RawMessage `json:"target,omitempty"`
 	// Awaited says that the relay still reads the server's connection, and will update the entry.
 	Awaited bool `json:"awaited,omitempty"`
+	// CancelUntil is set while the first cancel is under way, to the time at which its relay gives up.
+	CancelUntil time.Time `json:"cancel_until,omitzero"`
 	// NotVisible says that the entry is only a warning: see ErrNotVisible.
 	NotVisible bool `json:"not_visible,omitempty"`
 	// ClearedBy is set for the change Cleared. Why then has the administrator's reason.
@@ -140,6 +143,7 @@ type List struct {
 	items     map[string]*item
 	perPerson map[person]int
 	ended     map[string]time.Time // keys, for rememberEnd
+	stopped   []*stoppedEntry      // likewise
 	gap       gap
 }
 
@@ -157,7 +161,7 @@ type item struct {
 	Entry
 	saved   bool            // it has a file
 	tried   session.Instant // when the last attempt began
-	attempt *attempt        // nil unless one is under way
+	attempt chan struct{}   // nil unless one is under way; closed at its end
 	pause   time.Duration
 	due     time.Time
 
@@ -204,19 +208,19 @@ func (l *List) listIfEnding(e Entry) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 
-	if l.takeEnding(e.Key) {
+	if _, found := l.takeEnding(e.Key); found {
 		l.addLocked(e, 0)
 	}
 }
 
-// takeEnding forgets an entry of Begin, and reports whether there was one.
-func (l *List) takeEnding(key string) bool {
+// takeEnding forgets an entry of Begin, and returns it.
+func (l *List) takeEnding(key string) (_ Entry, found bool) {
 	l.endingMu.Lock()
 	defer l.endingMu.Unlock()
 
-	_, found := l.ending[key]
+	e, found := l.ending[key]
 	delete(l.ending, key)
-	return found
+	return e, found
 }
 
 // Add lists statements whose end an attempt has not shown. That attempt began at tried. The relay's own entry
@@ -232,7 +236,9 @@ func (l *List) Add(e Entry, tried session.Instant) {
 }
 
 func (l *List) addLocked(e Entry, tried session.Instant) {
-	l.takeEnding(e.Key)
+	if begun, _ := l.takeEnding(e.Key); e.Why == WhyUnreported {
+		e.CancelUntil = begun.CancelUntil
+	}
 	if _, over := l.ended[e.Key]; over {
 		return
 	}
@@ -274,6 +280,7 @@ func (e *Entry) limits() (inAll, perPerson int) {
 
 func (it *item) learn(e Entry) {
 	it.Awaited = e.Awaited
+	it.CancelUntil = e.CancelUntil
 	it.Target = e.Target
 	it.ServerID = e.ServerID
 	it.Why = e.Why
@@ -347,6 +354,7 @@ func (l *List) endLocked(key string, cancelled int) {
 	case it == nil, it.NotVisible: // the terminator takes the report of that outcome for an end
 	case cancelled > 0:
 		l.removeLocked(it, Stopped)
+		l.stopped = append(l.stopped, &stoppedEntry{it.Entry, l.cfg.Clock.Boot(), cancelled})
 	default:
 		l.removeLocked(it, Ended)
 	}

@@ -40,12 +40,6 @@ func Explain(err error) string {
 	return err.Error() + "; look for the statement at the server, and end it there"
 }
 
-// attempt is one call of Config.Stop.
-type attempt struct {
-	done      chan struct{}
-	cancelled int
-}
-
 // Stop tries again to stop the selected entries whose last attempt began before since. It waits until ctx is done at
 // most, and returns the selected entries that may run, the oldest first. It calls which without a lock.
 func (l *List) Stop(ctx context.Context, since session.Instant,
@@ -58,24 +52,35 @@ func (l *List) Stop(ctx context.Context, since session.Instant,
 	selected := slices.DeleteFunc(l.entries(), func(e Entry) bool { return !selects(e) })
 
 	for range 2 { // the first round can meet attempts that began too early
-		for _, a := range l.tryAgain(ctx, selected, since) {
+		for _, done := range l.tryAgain(ctx, selected, since) {
 			select {
-			case <-a.done:
-				cancelled += a.cancelled
+			case <-done:
 			case <-ctx.Done():
 			}
 		}
 	}
+	if since != 0 {
+		l.awaitFirstCancels(ctx, selected)
+	}
 
+	running = l.stillRunning(selected)
+	if since != 0 {
+		cancelled = l.countStopped(since, selects)
+	}
+	return cancelled, running
+}
+
+func (l *List) stillRunning(entries []Entry) (running []api.RunningStatement) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	for _, e := range selected {
+
+	for _, e := range entries {
 		if it := l.items[e.Key]; it != nil && !it.NotVisible {
 			running = append(running, it.RunningStatement)
 		}
 	}
 	slices.SortFunc(running, func(a, b api.RunningStatement) int { return a.Since.Compare(b.Since) })
-	return cancelled, running
+	return running
 }
 
 // NotVisible returns the selected entries with ErrNotVisible. Call it after Stop, which can add some.
@@ -126,7 +131,7 @@ func (l *List) entries() (all []Entry) {
 }
 
 // tryAgain returns the attempts to wait for.
-func (l *List) tryAgain(ctx context.Context, entries []Entry, since session.Instant) (attempts []*attempt) {
+func (l *List) tryAgain(ctx context.Context, entries []Entry, since session.Instant) (attempts []chan struct{}) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 
@@ -151,7 +156,7 @@ func (l *List) beginLocked(ctx context.Context, it *item) {
 		return
 	}
 
-	it.attempt = &attempt{done: make(chan struct{})}
+	it.attempt = make(chan struct{})
 	it.tried = l.cfg.Clock.Boot()
 	l.findOwner(&it.Entry)
 	e := it.Entry
@@ -165,11 +170,9 @@ func (l *List) finish(it *item, cancelled int, err error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 
-	a := it.attempt
+	defer close(it.attempt)
 	it.attempt = nil
-	defer close(a.done)
 	if err == nil {
-		a.cancelled = cancelled
 		l.endLocked(it.Key, cancelled)
 		return
 	}
@@ -237,6 +240,7 @@ func (l *List) tick(ctx context.Context) {
 
 	now := time.Now()
 	maps.DeleteFunc(l.ended, func(_ string, at time.Time) bool { return now.Sub(at) > rememberEnd })
+	l.stopped = slices.DeleteFunc(l.stopped, func(s *stoppedEntry) bool { return l.ended[s.Key].IsZero() })
 	if l.retired.Load() {
 		return
 	}

@@ -29,7 +29,7 @@ var (
 var mutants = slices.Concat(verdicts,
 	basics, afterTheEnd, tunnels, browserMutants, webSettings, overHTTP, emergency, shortCuts,
 	idleAndHung, behindBalancer, acrossUpgrades, certificateMutants, duringFaults, atTheEdges, orderMutants, accountMutants,
-	connectorMutants, newsMutants, pauseMutants, drillMutants, grantMutants,
+	connectorMutants, newsMutants, pauseMutants, drillMutants, grantMutants, distanceMutants,
 	roleMutants(), memberMutants(), quorumMutants, statementMutants, processMutants, removedProviderMutants)
 
 var basics = []mutant{

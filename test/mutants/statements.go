@@ -5,7 +5,7 @@ package main
 // statementMutants has the promises that a statement is over only when its server says so, and that nobody else is hit.
 var statementMutants = []mutant{
 	{"statements: an accepted cancel counts as the end", "proxy/internal/postgres/cancel.go",
-		"if s.Ended(reactionTimeout) {", "if true {", inPackage("./test/databases", "/postgres$/KillOfAStubborn")},
+		"if s.Ended(max(", "if true || s.Ended(max(", inPackage("./test/databases", "/postgres$/KillOfAStubborn")},
 	{"statements: a crash forgets busy connections", "internal/statements/slots.go",
 		"s.state().Store(slotBusy)", "s.state().Store(slotIdle)", inPackage("./internal/statements", "Crash")},
 	{"statements: an overflow is dropped", "internal/statements/list.go",

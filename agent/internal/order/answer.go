@@ -15,14 +15,22 @@ import (
 	"github.com/curfew-proxy/curfew/internal/logins"
 )
 
-// answer is what one node has done about a question.
-type answer struct {
+// statementsAnswer is the part of an answer that is about the statements on its node.
+type statementsAnswer struct {
 	Cancelled int                    `json:"cancelled,omitempty"` // by a new attempt
 	MayRun    int                    `json:"may_run,omitempty"`   // all of the people's statements on the node
 	Running   []api.RunningStatement `json:"running,omitempty"`
 	// NotVisible counts the statements with that outcome, and NotVisibleList has the newest.
 	NotVisible     int                    `json:"not_visible,omitempty"`
 	NotVisibleList []api.RunningStatement `json:"not_visible_list,omitempty"`
+	// Cancelling says that an attempt to stop some of MayRun is under way. Earlier releases do not send it.
+	Cancelling bool `json:"cancelling,omitempty"`
+}
+
+// answer is what one node has done about a question.
+type answer struct {
+	statementsAnswer
+
 	// Unknown says that the node has lost its knowledge of earlier statements.
 	Unknown bool `json:"unknown,omitempty"`
 	// Cut is the result for Revoked or Request.Connection. It is nil if the node does not have that connection.
@@ -44,12 +52,12 @@ type answer struct {
 	silent bool
 }
 
-func (a *answer) add(s api.RunningStatement) {
+func (a *statementsAnswer) add(s api.RunningStatement) {
 	a.MayRun += max(s.Count, 1)
 	a.Running = newest(append(a.Running, s), maxRunning)
 }
 
-func (a *answer) addNotVisible(s api.RunningStatement) {
+func (a *statementsAnswer) addNotVisible(s api.RunningStatement) {
 	a.NotVisible += max(s.Count, 1)
 	a.NotVisibleList = newest(append(a.NotVisibleList, s), maxRunning)
 }

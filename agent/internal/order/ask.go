@@ -43,6 +43,8 @@ type question struct {
 	GoneConnectors bool   `json:"gone_connectors,omitempty"`
 	// OnlyReport forbids a new attempt to stop statements.
 	OnlyReport bool `json:"only_report,omitempty"`
+	// OnlyStatements is for a node whose last answer had Cancelling.
+	OnlyStatements bool `json:"only_statements,omitempty"`
 	// ListProcesses asks only for the processes that Request selects, also those of live sessions.
 	ListProcesses bool `json:"list_processes,omitempty"`
 	// Matched has the first sessions that a dry run has found on all nodes.
@@ -59,6 +61,13 @@ type question struct {
 
 func (q question) isAboutPeople() bool {
 	return q.Request.Connection == 0 && q.Connector == "" && !q.GoneConnectors && q.Revoked == nil
+}
+
+func (q question) kind() fanout.Question[question, answer] {
+	if q.Revoked != nil {
+		return askAboutRevocation
+	}
+	return askAboutOrder
 }
 
 func (r *run) question() question {
@@ -80,14 +89,13 @@ func (x *Executor) answer(ctx context.Context, q question) (a answer) {
 	if q.ListProcesses {
 		return answer{Processes: x.processesFor(ctx, q, began)}
 	}
+	if q.OnlyStatements {
+		return answer{statementsAnswer: x.statementsFor(ctx, q, began)}
+	}
 
 	processes := make(chan logins.Report, 1)
 	go func() { processes <- x.processesFor(ctx, q, began) }()
 
-	retryBefore := began
-	if q.OnlyReport {
-		retryBefore = 0
-	}
 	if q.Request.Connection != 0 {
 		a.Cut = x.cutConnection(ctx, q.Request)
 	}
@@ -100,15 +108,7 @@ func (x *Executor) answer(ctx context.Context, q question) (a answer) {
 		}
 	}
 
-	isMeant := x.statementsOf(q)
-	cancelled, running := x.Terminator.StopStatements(ctx, retryBefore, isMeant)
-	a.Cancelled = cancelled
-	for _, s := range running {
-		a.add(s)
-	}
-	for _, s := range x.Terminator.Statements.NotVisible(isMeant) {
-		a.addNotVisible(s)
-	}
+	a.statementsAnswer = x.statementsFor(ctx, q, began)
 	anyStatement := q.isAboutPeople() || q.Revoked != nil
 	a.Unknown = anyStatement && !x.Terminator.Statements.UnknownUntil().IsZero()
 
@@ -151,6 +151,7 @@ func (r *run) stopStatements(ctx context.Context, all answers) {
 			latest.put(reply.Member, reply.Answer)
 		}
 	}
+	r.awaitAllCancels(ctx, q, latest)
 	r.answerForStopped(q, latest)
 
 	for _, a := range latest {
@@ -160,10 +161,7 @@ func (r *run) stopStatements(ctx context.Context, all answers) {
 
 // ask gives the other members the time of the request, and the time that it takes to cancel statements.
 func (x *Executor) ask(ctx context.Context, members []roster.Member, q question) iter.Seq[fanout.Reply[answer]] {
-	timed := askAboutOrder
-	if q.Revoked != nil {
-		timed = askAboutRevocation
-	}
+	timed := q.kind()
 	timed.Timeout = cmp.Or(q.Request.Timeout.Duration(), askTimeout) + session.CancelTimeout
 	return timed.Ask(ctx, x.Fanout, members, q)
 }

@@ -70,7 +70,7 @@ func (r *run) findConnection(ctx context.Context) (owner roster.Member, found an
 	members := r.Fanout.Members.Named(r.Request.Node)
 	if hasMember(members, r.self.ID) {
 		if a := r.answer(ctx, r.question()); a.found() {
-			return r.self, a, nil
+			return r.self, r.awaitCancels(ctx, r.self, r.question(), a), nil
 		}
 	}
 	members = slices.DeleteFunc(members, func(m roster.Member) bool { return m.ID == r.self.ID })
@@ -78,7 +78,7 @@ func (r *run) findConnection(ctx context.Context) (owner roster.Member, found an
 	for reply := range r.ask(ctx, members, r.question()) {
 		switch {
 		case reply.Answer.found():
-			return reply.Member, reply.Answer, nil
+			return reply.Member, r.awaitCancels(ctx, reply.Member, r.question(), reply.Answer), nil
 		case reply.Silent():
 			unsure = append(unsure, inState(reply.Member, api.KillSilent))
 		case reply.TooOld() && r.Request.Connection < minUniqueID:

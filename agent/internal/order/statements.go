@@ -5,6 +5,7 @@
 package order
 
 import (
+	"context"
 	"slices"
 	"strings"
 	"sync"
@@ -20,6 +21,27 @@ type statementFilter = func(*session.Session, api.RunningStatement) bool
 type person struct{ issuer, subject string }
 
 func personOf(i *session.Identity) person { return person{i.Issuer, i.Subject} }
+
+// statementsFor stops and reports the statements of this node.
+func (x *Executor) statementsFor(ctx context.Context, q question, began session.Instant) (a statementsAnswer) {
+	retryBefore := began
+	if q.OnlyReport {
+		retryBefore = 0
+	}
+
+	isMeant := x.statementsOf(q)
+	cancelled, running := x.Terminator.StopStatements(ctx, retryBefore, isMeant)
+	a.Cancelled = cancelled
+	a.Cancelling = len(running) > 0 && x.Terminator.Statements.Cancelling(running)
+
+	for _, s := range running {
+		a.add(s)
+	}
+	for _, s := range x.Terminator.Statements.NotVisible(isMeant) {
+		a.addNotVisible(s)
+	}
+	return a
+}
 
 // statementsOf returns the filter of an order. A statement belongs to its person. So an order means all statements of
 // the people whose sessions it has ended or names, and those whose own session it selects.

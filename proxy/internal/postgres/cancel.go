@@ -229,6 +229,7 @@ func (c *cancellation) endOrRequest(ctx context.Context, s wire.Server) (int, er
 // request sends cancel requests until the server shows the end of the statements.
 func (c *cancellation) request(ctx context.Context, s wire.Server, rounds int) error {
 	for range rounds {
+		began := time.Now()
 		if err := sendCancel(ctx, s, c.backend); err != nil {
 			return err
 		}
@@ -242,7 +243,9 @@ func (c *cancellation) request(ctx context.Context, s wire.Server, rounds int) e
 		if !c.owesAnswer && !c.backend.Pooled {
 			s.CloseWrite() // a backend that has finished then exits
 		}
-		if s.Ended(reactionTimeout) {
+
+		// The request has taken two round trips or more. A far server needs as long to repeat an answer that was lost.
+		if s.Ended(max(reactionTimeout, time.Since(began))) {
 			c.answered = true
 			return nil
 		}

@@ -76,11 +76,13 @@ const exitTimeout = 600 * time.Millisecond
 
 // AwaitExit repeats look until that says gone. It returns false if that takes too long.
 func AwaitExit(look func() (gone bool, err error)) (gone bool, err error) {
+	gone, err = look() // the first look orders the exit; at a far server, it alone takes longer than exitTimeout
+
 	until := time.Now().Add(exitTimeout)
-	for pause := time.Millisecond / 2; ; pause = min(2*pause, exitTimeout/10) {
-		if gone, err = look(); gone || err != nil || time.Now().After(until) {
-			return gone, err
-		}
+	for pause := time.Millisecond / 2; !gone && err == nil && time.Now().Before(until); {
 		time.Sleep(pause)
+		pause = min(2*pause, exitTimeout/10)
+		gone, err = look()
 	}
+	return gone, err
 }

@@ -1,0 +1,60 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package statements
+
+import (
+	"errors"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/curfew-proxy/curfew/agent/api"
+)
+
+// withSlowCancel returns a list after the terminator has given up on a first cancel of alice.
+func withSlowCancel() *rig {
+	r := newRig("")
+	e := entry("a", "alice")
+	e.CancelUntil = time.Now().Add(time.Minute)
+	r.Begin(e)
+
+	unreported := entry("a", "alice")
+	unreported.Why = WhyUnreported
+	unreported.Target = nil
+	r.Add(unreported, 5)
+	return r
+}
+
+func TestOnlyItsOwnOrderWaitsForASlowCancel(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := withSlowCancel()
+		time.AfterFunc(3*time.Second, func() { r.End("a", 1) })
+
+		r.wantKill(t, "bob", 5, 0, 0)
+		r.wantKill(t, "alice", 0, 0, 1) // a dry run
+		r.wantKill(t, "alice", 5, 1, 0)
+	})
+}
+
+func TestACancelBetweenTwoQuestionsCountsOnce(t *testing.T) {
+	r := withSlowCancel()
+	r.End("a", 1)
+
+	r.wantKill(t, "bob", 5, 0, 0)
+	r.wantKill(t, "alice", clock{}.Boot()+1, 0, 0) // a later order
+	r.wantKill(t, "alice", 5, 1, 0)
+	r.wantKill(t, "alice", 5, 0, 0)
+}
+
+func TestNobodyWaitsForACancelThatHasFailed(t *testing.T) {
+	r := withSlowCancel()
+	running := []api.RunningStatement{entry("a", "alice").RunningStatement}
+	if !r.Cancelling(running) {
+		t.Fatal("the cancel is not under way")
+	}
+
+	r.CancelFailed("a", errors.New("refused"))
+	if r.Cancelling(running) {
+		t.Error("the cancel is still under way")
+	}
+}

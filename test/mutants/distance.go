@@ -1,0 +1,15 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package main
+
+// distanceMutants has the promises for long and slow lines.
+var distanceMutants = []mutant{
+	{"distance: an order does not wait for a slow cancel", "agent/internal/order/ask.go",
+		"r.awaitAllCancels(ctx, q, latest)", "", inPackage("./agent/internal/order", "WaitsForCancels")},
+	{"distance: a request has a fixed time", "gossip/request.go",
+		"exchange(stall.Watch(ctx, conn), data)", "exchange(conn, data)", inPackage("./gossip", "SlowStreams")},
+	{"distance: the list of members has a fixed time", "gossip/transport.go",
+		"return stall.Conn(conn), nil", "_ = stall.Conn\n\treturn conn, nil", inPackage("./gossip", "SlowStreams")},
+	{"distance: single bytes keep a request alive", "internal/stall/stall.go",
+		"left := min(", "left := max(", inPackage("./internal/stall", "RealProgress")},
+}
