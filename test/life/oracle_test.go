@@ -34,6 +34,9 @@ const shortRun = "certificate,balancer-by-name,join,rename-host,power-cut"
 const (
 	lastRelease   = "3a7f41c9e7deb085ebccf10293b6f8a12a5b0625"
 	changesAtSite = 16 // then a new site begins, because some changes happen only once
+
+	// farSitesAtOnce is for -line. There a change takes minutes, nearly all of them waiting.
+	farSitesAtOnce = 4
 )
 
 func TestMain(m *testing.M) { harness.Main(m) }
@@ -53,13 +56,24 @@ func TestLife(t *testing.T) {
 		return
 	}
 
+	sites := uint64(1)
+	if harness.RoundTrip() > 0 {
+		sites = farSitesAtOnce
+	}
+
+	var playing sync.WaitGroup
 	until := time.Now().Add(harness.Duration())
-	for next, skipped := harness.Seed(), false; time.Now().Before(until) && !skipped; next++ {
-		t.Run(fmt.Sprint("seed ", next), func(t *testing.T) {
-			defer func() { skipped = t.Skipped() }()
-			playRandom(t, results, next, until)
+	for i := range sites {
+		playing.Go(func() {
+			for next, skipped := harness.Seed()+i, false; time.Now().Before(until) && !skipped; next += sites {
+				t.Run(fmt.Sprint("seed ", next), func(t *testing.T) {
+					defer func() { skipped = t.Skipped() }()
+					playRandom(t, results, next, until)
+				})
+			}
 		})
 	}
+	playing.Wait()
 }
 
 func playSeries(t *testing.T, results *tally, seed uint64, names []string) {

@@ -46,7 +46,7 @@ func (e *episode) stepUp(s step) error {
 		return errSkipped
 	}
 	if b, ok := e.devices[l].(*browser); ok {
-		e.copies = append(e.copies, &browser{e.site, maps.Clone(b.cookies)})
+		e.copies = append(e.copies, &browser{site: e.site, cookies: maps.Clone(b.cookies)})
 	}
 	return e.authenticate(s, l, stepUp, visitor{})
 }

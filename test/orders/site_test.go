@@ -64,6 +64,7 @@ func startSite(t *testing.T, nodes int) *site {
 	s.must(os.WriteFile(filepath.Join(dir, "keys"), s.provider.Keys(), 0o600))
 	s.must(os.WriteFile(filepath.Join(dir, "token"), []byte(bearerToken), 0o600))
 	for i, host := range s.Net.Hosts {
+		harness.LengthenLoopback(t, host)
 		s.startServers(host)
 		c := harness.Config{Gateway: gateway, Host: host, Services: services,
 			Extra: fmt.Sprintf(settings, s.provider.URL, dir)}
@@ -80,6 +81,10 @@ func startSite(t *testing.T, nodes int) *site {
 		n := &harness.Node{Agent: harness.Start(t, c), Host: host}
 		n.Args = nil
 		s.Nodes = append(s.Nodes, n)
+
+		if i == 0 && harness.RoundTrip() > 0 {
+			n.CreateCrowd(t, 500) // so that each new node has to catch up
+		}
 	}
 	s.waitJoined()
 	s.must(s.play([]step{{action: "sign in"}}).err) // the agents learn that the provider reports auth_time

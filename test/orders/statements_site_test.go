@@ -5,7 +5,6 @@ package orders
 import (
 	"encoding/json"
 	"fmt"
-	"net"
 	"os"
 	"path/filepath"
 	"slices"
@@ -97,6 +96,7 @@ func startDatabaseSite(t *testing.T) *databaseSite {
 	s.must(os.WriteFile(filepath.Join(s.dir, "keys"), s.provider.Keys(), 0o600))
 	s.must(os.WriteFile(filepath.Join(s.dir, "token"), []byte(bearerToken), 0o600))
 	s.startDatabases()
+	harness.LengthenLoopback(t, nil, s.secondHops()...)
 
 	for i := range s.configs {
 		s.configs[i].Extra = fmt.Sprintf(databaseSettings, machineIssuer, s.dir) + harness.OwnCluster(t)
@@ -120,6 +120,19 @@ func startDatabaseSite(t *testing.T) *databaseSite {
 	s.connector.Start(t)
 	s.waitConnector()
 	return s
+}
+
+// secondHops returns the addresses that -line spares, so that it lies only once between an agent and a server.
+func (s *databaseSite) secondHops() (addresses []string) {
+	for _, v := range s.services {
+		switch {
+		case v.pooled:
+			addresses = append(addresses, v.server.AdminAddr)
+		case v.far, v.slow, v.balanced:
+			addresses = append(addresses, v.upstream.Addr)
+		}
+	}
+	return addresses
 }
 
 func (s *databaseSite) configWith(node int, allow string) harness.Config {
@@ -157,6 +170,8 @@ func (s *databaseSite) startDatabases() {
 		if !far {
 			s.addDetours("postgres", pg)
 			s.addDetours("mariadb", maria)
+			s.addOverseas("postgres", pg)
+			s.addOverseas("mariadb", maria)
 		}
 	}
 
@@ -208,7 +223,7 @@ func (s *databaseSite) startDatabase(v *databaseService, d *dialect,
 func (s *databaseSite) connectJudge(db *database) {
 	for _, client := range []*sqlClient{&db.observer, &db.gatekeeper} {
 		harness.Eventually(s.t, "the judge's login", func() error {
-			conn, err := net.Dial("tcp", db.server.AdminAddr)
+			conn, err := harness.DialNear(db.server.AdminAddr)
 			s.must(err)
 			s.t.Cleanup(func() { conn.Close() })
 

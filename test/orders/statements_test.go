@@ -51,14 +51,20 @@ func TestStatements(t *testing.T) {
 		}
 	}()
 	for played := uint64(0); more(played) && s.counts[countFailed] < maxFailedRounds; played++ {
-		s.playRound(harness.Seed()+played, (*round).setScene)
+		seed := harness.Seed() + played
+		if harness.RoundTrip() > 0 && seed%2 == 0 { // the few rounds of a slow run may have no ordinary order
+			s.playRound(seed, (*round).setPlainScene)
+		} else {
+			s.playRound(seed, (*round).setScene)
+		}
 	}
 	if !timed {
 		s.playEverydayScenes()
+		s.killOverseas()
 		s.killManyOverASlowLine()
 	}
 
-	// An attempt that takes over a second is "not over". A busy machine explains a few of those.
+	// An attempt that takes longer than its order is "not over". A busy machine explains a few of those.
 	if s.counts[countLate] > 2+s.counts[countAtOnce]/10 {
 		t.Errorf("%d ordinary orders had to be repeated", s.counts[countLate])
 	}

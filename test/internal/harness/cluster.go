@@ -80,6 +80,10 @@ func NewNetwork(t testing.TB, hosts int) *network.Network {
 		t.Fatal(err)
 	}
 	t.Cleanup(n.Close)
+
+	if RoundTrip() > 0 {
+		LongLine(RoundTrip()).Spread(t, n)
+	}
 	return n
 }
 

@@ -20,6 +20,7 @@ var (
 	programFlag  = flag.String("program", "", "test another curfew: its absolute path, or a commit")
 	seedFlag     = flag.Uint64("seed", 1, "of an oracle's first episode; each further one has the next; 0: a random one")
 	durationFlag = flag.Duration("duration", 0, "how long an oracle begins new episodes; 0: its usual short run")
+	lineFlag     = flag.Duration("line", 0, "put a slow, lossy line with this round trip between all hosts")
 )
 
 // Program returns the path of the curfew under test: that of the flag -program, or else Binary.
@@ -56,3 +57,6 @@ var Seed = sync.OnceValue(func() uint64 {
 
 // Duration returns the value of the flag -duration, or 0.
 func Duration() time.Duration { return *durationFlag }
+
+// RoundTrip returns the value of the flag -line, or 0. See LongLine.
+func RoundTrip() time.Duration { return *lineFlag }

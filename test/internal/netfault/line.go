@@ -5,7 +5,6 @@
 package netfault
 
 import (
-	"bytes"
 	"encoding/binary"
 	"errors"
 	"fmt"
@@ -59,15 +58,12 @@ func NewLine(t testing.TB, roundTrip time.Duration) *Line {
 	if err != nil {
 		t.Fatal(err)
 	}
+
+	schedule := func(packet []byte) (time.Time, bool) {
+		return time.Now().Add(roundTrip / 2), l.pauses.Load() == 0 && !l.isForgotten(packet)
+	}
 	for i := range ends {
-		queue := make(chan packet, 10_000)
-		carrying.Go(func() { l.receive(ends[i], queue, roundTrip/2) })
-		carrying.Go(func() {
-			for p := range queue {
-				time.Sleep(time.Until(p.due))
-				_, _ = ends[1-i].Write(p.data) // fails at the end of the test
-			}
-		})
+		carrying.Go(func() { carry(ends[1-i], ends[i], schedule) })
 	}
 	return l
 }
@@ -141,26 +137,8 @@ func (l *Line) PowerCut(t testing.TB, kill func()) (resume func()) {
 	return resume
 }
 
-type packet struct {
-	data []byte
-	due  time.Time
-}
-
 // lineMTU is that of jumbo frames, which save the test time.
 const lineMTU = 9000
-
-func (l *Line) receive(from *os.File, queue chan<- packet, delay time.Duration) {
-	defer close(queue)
-	for buf := make([]byte, lineMTU); ; {
-		n, err := from.Read(buf)
-		if err != nil {
-			return
-		}
-		if l.pauses.Load() == 0 && !l.isForgotten(buf[:n]) {
-			queue <- packet{bytes.Clone(buf[:n]), time.Now().Add(delay)}
-		}
-	}
-}
 
 func openTUN(ip net.IP) (*os.File, error) {
 	tun := &netlink.Tuntap{LinkAttrs: netlink.LinkAttrs{Name: fmt.Sprint("line", ip[2])}, Mode: netlink.TUNTAP_MODE_TUN,
