@@ -37,7 +37,7 @@ type Engine struct {
 	raising     *raising
 	cutoffCache cutoffCache
 	serving     servingToken
-	taking      atomic.Pointer[peer]         // while this node fetches many sessions from one peer: that peer; or nil
+	taking      atomic.Bool                  // this node exchanges many sessions with one peer
 	working     atomic.Int32                 // batches that are being applied, and reports that are being made
 	bulks       atomic.Int32                 // being sent or served: a comparison would fetch the same ends one by one
 	unstored    atomic.Pointer[storeFailure] // the last one; or nil

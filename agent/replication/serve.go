@@ -97,7 +97,7 @@ func (e *Engine) serveDigest(ctx context.Context, p *peer, body []byte) (proto.M
 	reply.State, packed = e.pack(give, catchUpSize) // the rest follows when this node begins a comparison
 	reply.Partial = packed < len(give)
 	if e.cfg.Table.Fold() != theirs {
-		if reply.Busy = e.bulks.Load() > 0 || e.takesFromOther(p) || !e.serving.take(p.name, e.cfg.Clock); !reply.Busy {
+		if reply.Busy = e.bulks.Load() > 0 || e.taking.Load() || !e.serving.take(p.name, e.cfg.Clock); !reply.Busy {
 			reply.Leaves = e.leaves(&theirs)
 		}
 	}
@@ -174,7 +174,7 @@ func (e *Engine) servePush(ctx context.Context, p *peer, body []byte) (proto.Mes
 	if err := decode(body, m); err != nil {
 		return nil, err
 	}
-	if len(body) > muchAtOnce && e.takesFromOther(p) {
+	if len(body) > muchAtOnce && e.taking.Load() {
 		return &wire.Carrier{Busy: true}, nil
 	}
 	n, err := e.adopt(ctx, p, m.State)
@@ -219,16 +219,12 @@ func (e *Engine) serveResolve(ctx context.Context, body []byte) (proto.Message, 
 	return &wire.IDs{Ids: joinIDs(ids)}, nil
 }
 
-// While a node fetches many sessions from one member, it refuses leaves and large pushes from others, which would send the same.
+// While a node exchanges many sessions with one member, it refuses leaves and large pushes from all. Another comparison
+// would send the same sessions again, also one that this member begins.
 const (
 	manyLeaves = 1 << 10 // different leaves
 	muchAtOnce = 64 << 10
 )
-
-func (e *Engine) takesFromOther(p *peer) bool {
-	from := e.taking.Load()
-	return from != nil && from != p
-}
 
 // servingToken lets only one node at a time fetch sessions from this node.
 type servingToken struct {

@@ -190,8 +190,8 @@ func (e *Engine) reconcile(ctx context.Context, p *peer, theirs map[byte]*[leave
 	if len(differ) == 0 {
 		return nil
 	}
-	if len(differ) > manyLeaves && e.taking.CompareAndSwap(nil, p) {
-		defer e.taking.Store(nil)
+	if len(differ) > manyLeaves && e.taking.CompareAndSwap(false, true) {
+		defer e.taking.Store(false)
 	}
 	set := make(map[uint16]bool, len(differ))
 	for _, l := range differ {

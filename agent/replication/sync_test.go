@@ -144,7 +144,7 @@ func TestServeSummariesInChunks(t *testing.T) {
 	})
 }
 
-// While a node fetches many sessions from one member, it refuses large pushes from others. It accepts small ones,
+// While a node fetches many sessions from one member, it refuses large pushes. It accepts small ones,
 // because these can be ends of sessions.
 func TestTakingManyFromOne(t *testing.T) {
 	simulate(t, func(t *testing.T) {
@@ -152,7 +152,7 @@ func TestTakingManyFromOne(t *testing.T) {
 		s.ready(t)
 		n0, n1 := s.nodes["n0"], s.nodes["n1"]
 		eventually(t, time.Second, "the other's clock", func() bool { _, _, ok := n0.engine.cfg.Timebase.Offset(n1.engine.self); return ok })
-		n0.engine.taking.Store(n0.engine.peer("n2"))
+		n0.engine.taking.Store(true)
 		n0.store.takes(0)
 		n1.store.takes(0)
 		s.parts(map[string]int{"n0": 1}) // nothing is told by packets
@@ -180,7 +180,7 @@ func TestTakingManyFromOne(t *testing.T) {
 		if serve(t, n0.engine, "n1", wire.Kind_DIGEST, &wire.Digest{}, r); !r.Busy {
 			t.Error("a round begins with another")
 		}
-		n0.engine.taking.Store(nil)
+		n0.engine.taking.Store(false)
 		if push(ids) || n0.table.Count() != len(ids) {
 			t.Errorf("afterwards %d of %d", n0.table.Count(), len(ids))
 		}
