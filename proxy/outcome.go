@@ -76,6 +76,9 @@ func (r *relay) findOutcome(listening, patient context.Context) {
 		err = errResetLost
 	}
 	r.listOutcome(cancelled, err)
+	if x.listed.Load() && patient.Err() != nil {
+		cancelled = 0 // an order gets that count from the list
+	}
 	x.report(cancelled, err)
 
 	if isSlow && mayRun(err) {

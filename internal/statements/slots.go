@@ -243,7 +243,11 @@ func (l *List) readSlotFileLocked(path string, alsoLive bool) {
 		it := l.items[c.Key]
 		wanted := it == nil && dead || it != nil && it.secondHand()
 		if wanted && state == slotBusy {
-			l.addLocked(c.entry(), 0)
+			e := c.entry()
+			if !dead {
+				e.CancelUntil = it.CancelUntil
+			}
+			l.addLocked(e, 0)
 		} else if wanted {
 			l.endLocked(c.Key, 0)
 		}

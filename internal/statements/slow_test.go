@@ -12,9 +12,15 @@ import (
 )
 
 // withSlowCancel returns a list after the terminator has given up on a first cancel of alice.
-func withSlowCancel() *rig {
-	r := newRig("")
+func withSlowCancel(t *testing.T) *rig {
+	r := newRig(t.TempDir())
 	e := entry("a", "alice")
+	slot, err := r.Watch(e) // the list completes the entry from there
+	if err != nil {
+		t.Fatal(err)
+	}
+	slot.SetBusy(true)
+
 	e.CancelUntil = time.Now().Add(time.Minute)
 	r.Begin(e)
 
@@ -27,7 +33,7 @@ func withSlowCancel() *rig {
 
 func TestOnlyItsOwnOrderWaitsForASlowCancel(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		r := withSlowCancel()
+		r := withSlowCancel(t)
 		time.AfterFunc(3*time.Second, func() { r.End("a", 1) })
 
 		r.wantKill(t, "bob", 5, 0, 0)
@@ -37,7 +43,7 @@ func TestOnlyItsOwnOrderWaitsForASlowCancel(t *testing.T) {
 }
 
 func TestACancelBetweenTwoQuestionsCountsOnce(t *testing.T) {
-	r := withSlowCancel()
+	r := withSlowCancel(t)
 	r.End("a", 1)
 
 	r.wantKill(t, "bob", 5, 0, 0)
@@ -47,7 +53,7 @@ func TestACancelBetweenTwoQuestionsCountsOnce(t *testing.T) {
 }
 
 func TestNobodyWaitsForACancelThatHasFailed(t *testing.T) {
-	r := withSlowCancel()
+	r := withSlowCancel(t)
 	running := []api.RunningStatement{entry("a", "alice").RunningStatement}
 	if !r.Cancelling(running) {
 		t.Fatal("the cancel is not under way")
