@@ -12,7 +12,7 @@
 # make clean        removes what builds and tests have made or downloaded, except Debian's packages
 # make packages     packages for Debian and Red Hat, and archives for users, in dist/ (VERSION=1.2.3 sets the version)
 # make image        the packages, and a container image as an OCI archive, in dist/ (needs podman)
-# make soak         the tests that need long: a partition of minutes, hundreds of rounds, 200 and 1,000 nodes, a bad week (three hours)
+# make soak         the tests that need long: a partition of minutes, hundreds of rounds, 200 and 1,000 nodes, a bad week (hours)
 # make mutants      removes one promise at a time from the code: a test must notice (an hour or two)
 # make kernels      the BPF programs, a deadline and a kill on each kernel series of Debian (minutes; SERIES=6.12 chooses)
 # make vm           the service under a real systemd, in virtual machines with kernels 6.1 and 6.12, and on arm64 (over an hour)
@@ -137,6 +137,9 @@ soak: build
 	$(GO) test ./test/ontime -run 'Simulation|RealAgents' -seed $$(date +%s) -duration 30m -v -count=1 -timeout 80m
 	$(GO) test ./test/tunnels -run 'Direct|APause' -seed $$(date +%s) -duration 30m -pause 30m -v -count=1 -timeout 50m
 	$(GO) test ./test/life -seed $$(date +%s) -duration 30m -v -count=1 -timeout 50m
+	$(GO) test ./test/orders -run ThreeAgents -line 300ms -seed 0 -duration 10m -v -count=1 -timeout 40m
+	$(GO) test ./test/orders -run 'TestStatements$$' -line 300ms -seed 0 -duration 10m -v -count=1 -timeout 40m
+	$(GO) test ./test/life -line 300ms -seed 0 -duration 10m -v -count=1 -timeout 40m
 	$(GO) test ./test/requests -seed $$(date +%s) -duration 15m -v -count=1 -timeout 50m
 	$(GO) test ./test/model -large -v -count=1 -timeout 30m
 	$(GO) test ./test/zero -batches 50 -seed 0 -v -count=1 -timeout 60m

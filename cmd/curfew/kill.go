@@ -113,7 +113,7 @@ func (f *killFlags) add(cmd *cobra.Command) {
 	flags.BoolVar(&f.req.SpareProcesses, "spare-processes", false, "for maintenance: let people's jobs on SSH hosts go on")
 	flags.BoolVar(&f.req.DryRun, "dry-run", false, "only show what would end")
 	flags.DurationVar(&f.wait, "wait", 0,
-		"how long other nodes may take to answer, and processes to exit (default 5s and 1ms a session)")
+		"how long to wait for other nodes, statements and processes (default 5s and 1ms a session)")
 	flags.BoolVar(&f.req.NoWait, "no-wait", false, "do not wait for other nodes of the cluster")
 	cmd.MarkFlagsMutuallyExclusive("wait", "no-wait")
 	flags.BoolVar(&f.req.Lock, "lock", false, "also lock out the subject, the group or the user of the session")
