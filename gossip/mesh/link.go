@@ -98,7 +98,7 @@ func (m *Mesh) dial(ctx context.Context, addr, want string) (*link, error) {
 	if err != nil {
 		return nil, fmt.Errorf("own certificate: %w", err)
 	}
-	conn, err := m.transport.Dial(ctx, at, m.clientTLS(own), m.quicConfig())
+	conn, err := m.transport.Dial(ctx, at, m.reportUntrusted(m.clientTLS(own), want), m.quicConfig())
 	if err != nil {
 		if err = dialError(err); errors.Is(err, errVersion) {
 			m.log.Warn("link refused", "addr", addr, "error", err)

@@ -57,7 +57,8 @@ type Refusal interface {
 	CloseReason() string // at most 500 bytes
 }
 
-// Config configures a Mesh. Only Join and Duplicate are optional. The functions are called from many goroutines.
+// Config configures a Mesh. Only Join, Duplicate, Untrusted and DistrustedBy are optional. The functions are
+// called from many goroutines.
 type Config struct {
 	Name   string // of this node, as in its certificate
 	Listen netip.AddrPort
@@ -73,8 +74,14 @@ type Config struct {
 	// Duplicate is called with the name of a node that refuses this one because another running process has this one's
 	// name. The claim is not verified.
 	Duplicate func(by string)
-	Log       *slog.Logger
-	Count     func(event string)
+	// Untrusted is called if Trust refuses the certificates that were shown at the address of a peer. It must not block.
+	Untrusted func(peer string, chain []*x509.Certificate)
+	// DistrustedBy is called if a host has dialled for a link, and has refused this node's certificate. Any stranger
+	// can cause that, with any address.
+	DistrustedBy func(netip.Addr)
+
+	Log   *slog.Logger
+	Count func(event string)
 }
 
 // Mesh connects this node to others. All methods are safe for concurrent use.
@@ -95,6 +102,9 @@ type Mesh struct {
 
 	refused   func(reason string)
 	duplicate func(by string) // or nil
+
+	untrusted    func(peer string, chain []*x509.Certificate) // or nil
+	distrustedBy func(netip.Addr)                             // or nil
 
 	socket    *net.UDPConn
 	transport *quic.Transport
@@ -139,6 +149,7 @@ func New(cfg Config) (*Mesh, error) {
 	m := &Mesh{
 		name: cfg.Name, boot: binary.BigEndian.Uint64(boot[:]), trust: cfg.Trust,
 		log: cfg.Log, count: cfg.Count, join: cfg.Join, refused: cfg.Refused, duplicate: cfg.Duplicate,
+		untrusted: cfg.Untrusted, distrustedBy: cfg.DistrustedBy,
 		socket:   socket,
 		joinRate: rate.NewLimiter(joinRate, joinBurst),
 		packets:  make(chan Packet, packetBacklog), streams: make(chan Stream, streamBacklog),

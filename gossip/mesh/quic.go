@@ -64,6 +64,8 @@ var errTooMany = errors.New("too many connections")
 type attempt struct {
 	own     atomic.Pointer[tls.Certificate] // the certificate that this node sent
 	settled atomic.Bool
+
+	wantsLink atomic.Bool // and not to join
 }
 
 type attemptKey struct{}
@@ -84,7 +86,7 @@ func (m *Mesh) newTransport(key *quic.StatelessResetKey) *quic.Transport {
 }
 
 // admit limits the incoming connections without a hello, and counts those that fail.
-func (m *Mesh) admit(ctx context.Context, _ *quic.ClientInfo) (context.Context, error) {
+func (m *Mesh) admit(ctx context.Context, client *quic.ClientInfo) (context.Context, error) {
 	if m.pending.Add(1) > maxPending {
 		m.pending.Add(-1)
 		m.count(EventConnRefused)
@@ -92,7 +94,10 @@ func (m *Mesh) admit(ctx context.Context, _ *quic.ClientInfo) (context.Context, 
 	}
 	a := new(attempt)
 	ctx = context.WithValue(ctx, attemptKey{}, a)
-	context.AfterFunc(ctx, func() { m.settle(a, EventHandshakeFailed) })
+	context.AfterFunc(ctx, func() {
+		m.settle(a, EventHandshakeFailed)
+		m.reportDistrust(a, client.RemoteAddr, context.Cause(ctx))
+	})
 	return ctx, nil
 }
 
@@ -161,6 +166,7 @@ func (m *Mesh) showCertificate(info *tls.ClientHelloInfo) (*tls.Certificate, err
 	}
 	if a, ok := info.Context().Value(attemptKey{}).(*attempt); ok {
 		a.own.Store(cert)
+		a.wantsLink.Store(slices.Contains(info.SupportedProtos, protocolMesh))
 	}
 	return cert, nil
 }

@@ -233,6 +233,7 @@ func (i *Identity) Changed() <-chan struct{} {
 type Status struct {
 	Authority bool
 	Expires   time.Time // of the node certificate
+	Expired   bool      // Expires has passed
 	// Overdue is set when the renewal of the node certificate has failed for a week.
 	Overdue        bool
 	GatewayExpires time.Time // zero: there is no such certificate
@@ -245,6 +246,7 @@ func (i *Identity) Status() Status {
 		return Status{}
 	}
 	status := Status{Authority: s.RootKey.PrivateKey != nil, Expires: s.Own.NotAfter, Overdue: age(s.Own, i.cfg.Now()) > overdue}
+	status.Expired = i.cfg.Now().After(status.Expires)
 	if s.Gateway.Certificate != nil {
 		status.GatewayExpires = s.Gateway.NotAfter
 	}
