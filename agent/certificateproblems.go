@@ -15,7 +15,7 @@ import (
 // problems reports certificates that clients or other nodes will refuse.
 func (c *certificates) problems() (list []api.Problem) {
 	const about, hint = "certificate", "start an authority; if all are lost for good, see: curfew nodes"
-	if c.gateway.Authorities() == nil {
+	if c.gateway.Authorities() == nil && !c.usesIssued() { // an issued one lacks them only outside its lifetime
 		list = append(list, api.Problem{About: about, Text: "the root authority of the gateway's certificate is not known, so psql and others cannot check it",
 			Hint: "append the root to the file in tls.certificate"})
 	}
@@ -27,11 +27,14 @@ func (c *certificates) problems() (list []api.Problem) {
 			Hint: "delete agent-key.pem in the state directory, and restart; users must then confirm a new fingerprint"})
 	}
 	s := c.node.Status()
+	if s.Expired && !s.Authority {
+		return list // no authority can renew them: see cluster.Node.Expired
+	}
 	if s.Overdue {
 		list = append(list, api.Problem{About: about, Hint: hint,
 			Text: fmt.Sprintf("this node's certificate has not been renewed for over a week, and expires on %s: no authority of the cluster answers", s.Expires.Format(time.DateOnly))})
 	}
-	if !s.GatewayExpires.IsZero() && s.GatewayExpires.Sub(c.clock.Wall()) < gatewayWarning {
+	if c.usesIssued() && !s.GatewayExpires.IsZero() && s.GatewayExpires.Sub(c.clock.Wall()) < gatewayWarning {
 		list = append(list, api.Problem{About: about, Hint: hint,
 			Text: fmt.Sprintf("the gateway's certificate expires on %s, and clients will refuse it then: no authority of the cluster answers", s.GatewayExpires.Format(time.DateTime))})
 	}

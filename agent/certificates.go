@@ -116,6 +116,9 @@ const (
 func (c *certificates) renew(ctx context.Context, node *cluster.Node, m *metrics.Metrics, publish func()) error {
 	var warned time.Time
 	renew := time.After(renewRetry)
+	if s := c.node.Status(); s.Expired && s.Authority {
+		renew = time.After(0) // it needs no link for that, and gets none before
+	}
 	for {
 		changed := c.node.Changed()
 		if c.usesIssued() && !c.node.Gateway().Leaf.Equal(c.gateway.Chain()[0]) {

@@ -294,6 +294,9 @@ type KillResult struct {
 	Untracked []string `json:"untracked_services,omitempty"`
 	// RemovedMayServe names the removed nodes whose end nobody has confirmed. No order reaches them.
 	RemovedMayServe []string `json:"removed_may_serve,omitempty"`
+	// SecondCluster has the names or addresses of hosts that seem to be in another cluster since one side was rebuilt.
+	// No order reaches them. The list is unverified.
+	SecondCluster []string `json:"second_cluster,omitempty"`
 	// Verdict says whether access is over. A dry run has none.
 	//
 	// It is nil from agents of earlier releases: see Judged.
@@ -377,6 +380,8 @@ type Problem struct {
 	About string `json:"about"` // the part that has it, such as "cluster" or "provider corp"
 	Text  string `json:"text"`  // what is wrong, for people
 	Hint  string `json:"hint"`  // what to do about it
+	// Unverified means that a stranger can cause the report. It changes no exit code.
+	Unverified bool `json:"unverified,omitempty"`
 }
 
 func (p Problem) String() string { return p.About + ": " + p.Text }

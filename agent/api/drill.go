@@ -88,7 +88,7 @@ func JudgeDrill(nodes []DrilledNode, kill Verdict) Verdict {
 		isKnown := slices.ContainsFunc(problems, func(q OrderProblem) bool {
 			return q.Kind == p.Kind && q.Node == p.Node && q.NodeID == p.NodeID
 		})
-		if !isKnown && (kill.failsFor(p) || p.Kind == ProblemRemovedNode) {
+		if !isKnown && (kill.failsFor(p) || p.Kind == ProblemRemovedNode || p.Kind == ProblemSecondCluster) {
 			problems = append(problems, p)
 		}
 	}

@@ -22,6 +22,7 @@ const (
 
 	ProblemNotAwaited       ProblemKind = "not-awaited"            // the caller did not want to wait for this member
 	ProblemRemovedNode      ProblemKind = "removed-node-may-serve" // a removed node has not confirmed that it has stopped
+	ProblemSecondCluster    ProblemKind = "second-cluster"         // a rebuilt host seems to have begun its own cluster
 	ProblemStatementsUnseen ProblemKind = "statements-unseen"      // a silent member may have left statements
 	ProblemProcessesUnseen  ProblemKind = "processes-unseen"       // a stopped or silent member may have processes
 	ProblemProcessesSpared  ProblemKind = "processes-spared"       // shared processes go on because of a setting
@@ -74,6 +75,8 @@ var problemRules = []problemRule{
 
 	{ProblemRemovedNode, warns, "removed from the cluster, but may still serve users: ",
 		"no order reaches a removed node: stop its agent, or switch the host off; see: curfew status"},
+	{ProblemSecondCluster, warns, "unverified: a rebuilt host may have begun a second cluster, so this order may miss ",
+		"see: curfew status"},
 	{ProblemStatementsUnseen, warns, "database statements were not checked on silent nodes: ",
 		"look for the user's statements at those nodes' databases: see docs/guides/stolen-laptop.md"},
 	{ProblemStatementsUnknown, warns, "database statements from before a power cut or a crash are unknown on ",

@@ -66,6 +66,9 @@ func Judge(req KillRequest, res KillResult) Verdict {
 	for _, name := range res.RemovedMayServe {
 		problems = append(problems, ProblemRemovedNode.at(name))
 	}
+	for _, host := range res.SecondCluster {
+		problems = append(problems, ProblemSecondCluster.at(host))
+	}
 	for _, name := range res.StatementsUnknownOn {
 		problems = append(problems, ProblemStatementsUnknown.at(name))
 	}

@@ -23,6 +23,9 @@ func (n *Node) CatchingUp() *api.Problem {
 	if _, _, err := n.admission(); !errors.Is(err, errNotReady) {
 		return nil
 	}
+	if p := n.Expired(); p != nil {
+		return p
+	}
 
 	unmet, needed := n.standing.Progress().Missing()
 	needed = max(needed, n.engine.MissingComparisons())

@@ -52,6 +52,7 @@ func (n *Node) membersChanged() {
 		}
 		if m.State == roster.Alive {
 			n.standing.ForgetLease(m.ID)
+			n.noteAlive(m)
 		}
 		n.cfg.Log.Info("member", "name", m.Name, "id", m.ID, "addr", m.Addr, "state", m.State)
 		state := "is " + string(m.State)

@@ -26,6 +26,8 @@
 //	kill.go       the sessions of a kill on other nodes; orders.go has its cutoffs
 //	lookup.go     whether this node may serve
 //	copy.go       nodes that were copied from another one
+//	second.go     rebuilt members that have begun a second cluster
+//	expired.go    a member whose certificate has expired
 //	strict.go     services that need a majority
 //	handover.go   staying a member in an upgrade; replaced.go does so after a crash of the proxy process
 package cluster
@@ -78,6 +80,10 @@ type Node struct {
 
 	waiting   atomic.Bool // to join
 	hasServed bool        // before its proxy process was replaced; set by Join
+
+	// Signs of a second cluster.
+	taken   signs[place]
+	callers signs[netip.Addr]
 
 	// For upgrades.
 	inherited Standing      // of the old process
@@ -213,7 +219,8 @@ func (n *Node) connectParts() {
 
 func (n *Node) newMesh() (Carrier, error) {
 	m, err := mesh.New(mesh.Config{
-		Name: string(n.self()), Listen: n.cfg.Listen, Trust: n.cfg.Identity, ResetKey: n.cfg.Identity.ResetKey(),
+		Name: string(n.self()), Listen: n.cfg.Listen, ResetKey: n.cfg.Identity.ResetKey(),
+		Trust: waitingTrust{n.cfg.Identity, &n.waiting}, Untrusted: n.noteUntrusted, DistrustedBy: n.noteDistrust,
 		Join: n.admit, Refused: n.refused, Duplicate: n.noteDuplicate, Log: n.cfg.Log, Count: n.count("mesh"),
 	})
 	if err != nil {

@@ -172,6 +172,14 @@ func (n *Node) startStrictTimer(elapsed time.Duration) {
 	}
 }
 
+// Suspended returns the strict services that refuse connections for lack of a majority. A nil Node has none.
+func (n *Node) Suspended() []string {
+	if n == nil {
+		return nil
+	}
+	return n.strict.suspended()
+}
+
 // strictKeys returns the servicename.Key of each strict service.
 func (c Config) strictKeys() (keys []string) {
 	if c.StrictKeys != nil {

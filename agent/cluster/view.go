@@ -89,11 +89,16 @@ func (n *Node) Nodes() api.ClusterInfo {
 		info.Nodes = append(info.Nodes, node)
 	}
 	info.Nodes = append(info.Nodes, n.removedNodes()...)
-	if info.Removed == "" {
+	if p := n.Expired(); p != nil {
+		info.LostHint = p.Text + "; " + p.Hint
+	} else if info.Removed == "" {
 		if len(statuses) < len(members) {
 			info.LostHint = n.LostHint()
 		}
 		info.Warnings = append(warnings(info, n.removalHint), n.standing.Warnings()...)
+		for _, p := range n.SecondClusterProblems() {
+			info.Warnings = append(info.Warnings, p.Text+"; "+p.Hint)
+		}
 		if n.cfg.Table.Suspending() {
 			info.Warnings = append(info.Warnings, "this node hears too few members, so it refuses sessions that may have "+
 				"timed out, and cannot end them: start the other nodes, or remove all that are lost")
@@ -165,6 +170,11 @@ func warnings(info api.ClusterInfo, removalHint func(node string) string) (list 
 		}
 		if x.State == api.NodeLeft && !x.Passed {
 			list = append(list, fmt.Sprintf("%s is stopped, and kills exit with 3 until it runs again; %s",
+				x.Name, removalHint(roster.ID(x.ID).Short())))
+		}
+		isSuccessor := func(y api.NodeInfo) bool { return y.State == api.NodeAlive && strings.EqualFold(y.Name, x.Name) }
+		if x.Passed && slices.ContainsFunc(info.Nodes, isSuccessor) && !isSuccessor(x) { // no other hint names it
+			list = append(list, fmt.Sprintf("%s has joined again, and its old ID is still a member; %s",
 				x.Name, removalHint(roster.ID(x.ID).Short())))
 		}
 		if len(x.Disagrees) > 0 {

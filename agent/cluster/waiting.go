@@ -3,10 +3,12 @@
 package cluster
 
 import (
+	"crypto/tls"
 	"errors"
 	"io/fs"
 	"os"
 	"path/filepath"
+	"sync/atomic"
 
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/agent/atomicfile"
@@ -64,4 +66,17 @@ func (n *Node) stopWaiting() error {
 	err := atomicfile.Write(filepath.Join(n.cfg.Dir, waitingFile), nil)
 	n.waiting.Store(err != nil)
 	return err
+}
+
+// waitingTrust shows other nodes no certificate while this one waits. They would take its root for a second cluster.
+type waitingTrust struct {
+	*pki.Identity
+	waiting *atomic.Bool
+}
+
+func (t waitingTrust) Certificate() (*tls.Certificate, error) {
+	if t.waiting.Load() {
+		return nil, errWaiting
+	}
+	return t.Identity.Certificate()
 }

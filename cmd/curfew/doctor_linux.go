@@ -117,11 +117,12 @@ func judgeAll(list []agent.Finding) error {
 // checkClock says whether the wall clock is synchronized: tokens of providers are valid only for a certain time. It is no failure if the
 // kernel does not know, as in many virtual machines.
 func checkClock() agent.Finding {
-	f := agent.Finding{Name: "clock", OK: true, Detail: "synchronized"}
+	f := agent.Finding{Name: "clock", OK: true, Detail: "synchronized",
+		Hint: "with chrony, set `makestep 1 -1`, or sessions end at wrong times after a pause of this host"}
 	if state, err := unix.Adjtimex(&unix.Timex{}); err != nil || state == unix.TIME_ERROR {
 		f.Untested = true
 		f.Detail = "the kernel knows of no time service"
-		f.Hint = "run a time service, such as chrony, unless another system sets the clock"
+		f.Hint = "run a time service, such as chrony, unless another system sets the clock; " + f.Hint
 	}
 	return f
 }
@@ -134,8 +135,11 @@ func (a *app) examineAgent(ctx context.Context) (list, warnings []agent.Finding)
 		return []agent.Finding{notChecked(err)}, nil
 	}
 	for _, p := range status.Problems {
-		if !strings.HasPrefix(p.About, api.AboutUpstream) { // they are tested now
-			list = append(list, agent.Finding{Name: p.About, Detail: p.Text, Hint: p.Hint})
+		f := agent.Finding{Name: p.About, Detail: p.Text, Hint: p.Hint}
+		if p.Unverified {
+			warnings = append(warnings, f)
+		} else if !strings.HasPrefix(p.About, api.AboutUpstream) { // they are tested now
+			list = append(list, f)
 		}
 	}
 	for _, p := range status.Limitations {

@@ -15,6 +15,10 @@ var quorumMutants = []mutant{
 	withoutMajority("connector"),
 	{"a removed node counts as stopped without witnesses", "agent/cluster/former.go",
 		"if n.confirm.PassesOver(ctx, id) {", "if true {", []string{"./test/sim", "-run", "TestRemovalWarnsOfAHostThat"}},
+	{"an order does not warn of a second cluster", "agent/internal/order/record.go",
+		"r.SecondCluster != nil &&", "false &&", []string{"./test/cluster", "-run", "TestBothSidesReportASecondCluster"}},
+	{"a node that waits to join looks like a second cluster", "agent/cluster/waiting.go",
+		"if t.waiting.Load() {", "if false {", []string{"./test/cluster", "-run", "TestAdvisedSettingPrevents"}},
 	{"a repeated removal is confirmed without a write", "gossip/pki/removal.go",
 		" && !i.removed.unstored", "", []string{"./test/sim", "-run", "TestRemovalOnAFailedDisk"}},
 }

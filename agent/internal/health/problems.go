@@ -15,10 +15,13 @@ import (
 	"github.com/curfew-proxy/curfew/agent/audit"
 	"github.com/curfew-proxy/curfew/agent/config"
 	"github.com/curfew-proxy/curfew/agent/identity/saml"
+	"github.com/curfew-proxy/curfew/internal/listing"
 )
 
 // HintConnector is the hint if a connector does not reach an upstream.
 const HintConnector = "check the server, and that the connector allows this address"
+
+const hintMajority = "bring the missing members back, or remove those that are lost; see: curfew nodes"
 
 // problemList collects problems.
 type problemList []api.Problem
@@ -42,6 +45,10 @@ func (m *Monitor) servingProblems() (list problemList, ready bool) {
 	if d := m.Drain(); d != nil {
 		list = append(list, drainProblem(d))
 	}
+	if p := m.Cluster.Expired(); p != nil {
+		ready = len(list) == 0 && m.Cluster.Ready() == nil
+		return append(list, *p), ready
+	}
 	if p := m.Cluster.CatchingUp(); p != nil {
 		return append(list, *p), false
 	}
@@ -60,6 +67,15 @@ func (m *Monitor) servingProblems() (list problemList, ready bool) {
 
 // clusterProblems returns the problems that each member sees for itself. So this node does not publish them.
 func (m *Monitor) clusterProblems() (list problemList) {
+	if m.Cluster.Expired() != nil {
+		return nil // its view of the others is out of date
+	}
+
+	list = m.Cluster.SecondClusterProblems()
+	if names := m.Cluster.Suspended(); len(names) > 0 {
+		list.add("cluster", "no majority answers, so strict services refuse connections: "+listing.FirstFew(names, ", "),
+			hintMajority)
+	}
 	if silent := m.Cluster.Silent(); len(silent) > 0 {
 		list.add("cluster", "no answer from "+strings.Join(silent, ", "), "start them again; "+m.Cluster.LostHint())
 	}
@@ -81,10 +97,10 @@ func (m *Monitor) clusterProblems() (list problemList) {
 func (m *Monitor) partProblems() (list problemList) {
 	c := m.Settings()
 
-	if m.Table.Suspending() {
+	if m.Table.Suspending() && m.Cluster.Expired() == nil {
 		list.add("cluster",
 			"this node refuses sessions that may have timed out, though it still lists them as live (no-news)",
-			"bring the missing members back, or remove them; see: curfew nodes")
+			hintMajority)
 	}
 	if n := m.Table.SuspendedByClock(); n > 0 {
 		list.add("clock",

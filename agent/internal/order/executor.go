@@ -68,6 +68,8 @@ type Config struct {
 	HasConnector func(name string) bool
 	// RemovedMayServe returns api.KillResult.RemovedMayServe.
 	RemovedMayServe func() []string
+	// SecondCluster returns api.KillResult.SecondCluster.
+	SecondCluster func() []string
 	// Reauthenticate returns the kinds of ends after which people must authenticate again.
 	Reauthenticate func() []string
 	// RecordRemoval is needed for a Removal.

@@ -30,6 +30,9 @@ func (r *run) conclude(failure error) Result {
 	if r.RemovedMayServe != nil && !foundConnection {
 		r.result.RemovedMayServe = r.RemovedMayServe()
 	}
+	if r.SecondCluster != nil && !foundConnection {
+		r.result.SecondCluster = r.SecondCluster()
+	}
 	r.judge()
 	if r.Drill {
 		return Result{KillResult: r.result, EndedHere: len(r.ended), Err: failure}
