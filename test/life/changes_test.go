@@ -34,6 +34,9 @@ var changes = []change{
 	{name: "rename-host", do: (*site).renameHost, cuts: true},
 	{name: "readdress", do: (*site).readdressHost, cuts: true},
 	{name: "rebuild", when: hasMember, do: (*site).rebuildMember, cuts: true, warns: true},
+	{name: "rebuild-first", when: hasMember, do: (*site).rebuildFirst, cuts: true, warns: true},
+	{name: "second-cluster", when: hasMember, do: (*site).splitFirst, cuts: true, warns: true},
+	{name: "late-return", when: hasMember, do: (*site).returnLate, cuts: true, warns: true},
 	{name: "lose-member", when: hasMember, do: (*site).loseMember, cuts: true, warns: true},
 	{name: "retire", when: hasMember, do: (*site).retireMember, cuts: true, warns: true},
 

@@ -22,6 +22,7 @@ func (s *site) foundCluster() {
 	s.mayHaveCut = true
 	s.backup = "" // it lacks the cluster's keys
 	s.followHints()
+	gw.setWaitToJoin(true)
 }
 
 func (n *node) isInCluster() bool { return n.config()["cluster"] != nil }
@@ -136,14 +137,17 @@ func (s *site) readdressHost() {
 }
 
 // member is a line of curfew nodes.
-type member struct{ ID, Name string }
+type member struct{ ID, Name, Role string }
+
+func (n *node) asMember() *member {
+	var listed struct{ Nodes []member }
+	n.site.check(json.Unmarshal([]byte(n.run("curfew nodes -o json").stdout), &listed))
+	return &listed.Nodes[0] // the node itself
+}
 
 // lose switches a member off for good, and waits until that is noticed. The hints must lead to its removal.
 func (s *site) lose(n *node) {
-	var listed struct{ Nodes []member }
-	s.check(json.Unmarshal([]byte(n.must("curfew nodes -o json").stdout), &listed))
-	s.lost = &listed.Nodes[0] // the node itself
-
+	s.lost = n.asMember()
 	n.losePower()
 	s.first().awaitProblem("no answer from " + n.name)
 }

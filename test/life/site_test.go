@@ -57,7 +57,7 @@ type site struct {
 	url       string
 	port      string
 	login     string  // the command that setup has printed for users
-	nodes     []*node // the first one is never rebuilt or retired
+	nodes     []*node // the first one is never retired
 	joined    int     // nodes that have ever joined
 	lost      *member // will not come back; nil once it is removed
 	connector *node
