@@ -83,7 +83,7 @@ func startSite(t *testing.T, nodes int) *site {
 		s.Nodes = append(s.Nodes, n)
 
 		if i == 0 && harness.RoundTrip() > 0 {
-			n.CreateCrowd(t, 500) // so that each new node has to catch up
+			n.CreateCrowd(t, 1500) // more than one message can carry to a new node
 		}
 	}
 	s.waitJoined()

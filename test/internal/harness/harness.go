@@ -335,6 +335,12 @@ const SlowHandshakes = "limits: {handshake_timeout: 1m}\n"
 // Eventually waits until f returns nil. The pauses between calls grow with the time, because f can start processes.
 func Eventually(t testing.TB, what string, f func() error) {
 	t.Helper()
+
+	limit := Timeout
+	if RoundTrip() > 0 {
+		limit *= 3 // a new node fetches megabytes over that line
+	}
+
 	for began := time.Now(); ; {
 		asked := time.Now()
 		err := f()
@@ -342,8 +348,8 @@ func Eventually(t testing.TB, what string, f func() error) {
 			return
 		}
 		waited := time.Since(began)
-		if waited > Timeout {
-			t.Fatalf("waited %v for %s: %v", Timeout, what, err)
+		if waited > limit {
+			t.Fatalf("waited %v for %s: %v", limit, what, err)
 		}
 		pause := min(10*time.Millisecond+waited/10, 500*time.Millisecond)
 		time.Sleep(max(pause, kit.RestAfter(time.Since(asked))))
