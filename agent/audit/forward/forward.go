@@ -147,17 +147,31 @@ func (q *queue) run(ctx context.Context, log *slog.Logger) {
 
 // deliver sends a batch, and tries again until the receiver has it. It returns false if ctx is done before.
 func (q *queue) deliver(ctx context.Context, batch []api.AuditRecord, log *slog.Logger) bool {
-	for wait := firstRetry; ; wait = min(2*wait, maxRetry) {
+	wait := firstRetry
+	for atOnce := len(batch); len(batch) > 0; {
+		part := batch[:min(len(batch), atOnce)]
+		began := time.Now()
 		attempt, cancel := context.WithTimeout(ctx, sendTimeout)
-		err := q.to.send(attempt, batch)
+		err := q.to.send(attempt, part)
 		cancel()
-		if err == nil || ctx.Err() != nil {
-			return err == nil
+
+		switch {
+		case err == nil:
+			batch = batch[len(part):]
+			continue
+		case ctx.Err() != nil:
+			return false
+		case time.Since(began) >= sendTimeout: // long records may be too much for a slow line
+			atOnce = max(1, len(part)/4)
 		}
-		if q.report(err, log); !sleep(ctx, wait) {
+
+		q.report(err, log)
+		if !sleep(ctx, wait) {
 			return false
 		}
+		wait = min(2*wait, maxRetry)
 	}
+	return true
 }
 
 // report notes the outcome of an attempt, and logs changes.

@@ -13,11 +13,13 @@ import (
 	"net"
 	"net/http"
 	"net/http/httptest"
+	"reflect"
 	"strconv"
 	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/curfew-proxy/curfew/agent/api"
@@ -141,4 +143,33 @@ func TestLongRecordDoesNotHoldUpSyslog(t *testing.T) {
 			t.Fatalf("the %s message: %q, %v", want, m, err)
 		}
 	}
+}
+
+// slowReceiver takes three seconds for each record.
+type slowReceiver struct{ got []api.AuditRecord }
+
+func (*slowReceiver) String() string { return "far away" }
+func (*slowReceiver) close()         {}
+
+func (r *slowReceiver) send(ctx context.Context, records []api.AuditRecord) error {
+	if sleep(ctx, time.Duration(len(records))*3*time.Second) {
+		r.got = append(r.got, records...)
+	}
+	return ctx.Err()
+}
+
+func TestALongBatchCrossesASlowLine(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var batch []api.AuditRecord
+		for i := range maxBatch {
+			batch = append(batch, api.AuditRecord{By: fmt.Sprint(i)})
+		}
+		ctx, cancel := context.WithTimeout(t.Context(), time.Hour)
+		defer cancel()
+
+		far := &slowReceiver{}
+		if !(&queue{to: far}).deliver(ctx, batch, slog.New(slog.DiscardHandler)) || !reflect.DeepEqual(far.got, batch) {
+			t.Errorf("%d records have arrived", len(far.got))
+		}
+	})
 }
