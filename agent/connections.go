@@ -15,7 +15,8 @@ import (
 
 // askAboutConnections carries the queries of package control. That package is also part of the users' program, so it
 // does not import the cluster's packages, and encodes the queries itself.
-var askAboutConnections = fanout.Raw{Kind: fanout.KindConnections, Timeout: 3 * time.Second}
+var askAboutConnections = fanout.Raw{Kind: fanout.KindConnections, Timeout: 3 * time.Second,
+	WhileMoving: 8 * time.Second} // a command waits ten, and should still get the other nodes' lists
 
 // offerConnections lets operators list the connections of all nodes, and lets other nodes list those of this one.
 func (p *proxyProcess) offerConnections(c *control.Config) {

@@ -17,7 +17,7 @@ const askTimeout = 3 * time.Second
 
 // Question returns the question about provisioned users, for one type of request. All share one handler.
 func Question[Request, Reply any]() fanout.Question[Request, Reply] {
-	return fanout.Question[Request, Reply]{Kind: fanout.KindSCIM, Timeout: askTimeout}
+	return fanout.Question[Request, Reply]{Kind: fanout.KindSCIM, Timeout: askTimeout, WhileMoving: time.Minute}
 }
 
 // ask asks one member about records. A member of a release without them has none.

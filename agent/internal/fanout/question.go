@@ -21,9 +21,10 @@ type Question[Q, A any] struct {
 	Topic string
 	Kind  Kind
 
-	// Timeout limits the wait for another member while nothing moves: see package stall. With zero, only the context and
-	// the network's 10 seconds do.
+	// Timeout limits the wait for another member. With zero, only the context and the network's limit do.
 	Timeout time.Duration
+	// WhileMoving takes the place of Timeout while a long request or answer crosses a slow line. Optional.
+	WhileMoving time.Duration
 	// Check rejects an answer of another member, which may be stolen. That member then counts as silent. Optional.
 	Check func(A) error
 	// Shorten is called while an answer is longer than MaxAnswer: see listing.FitJSON. Optional.
@@ -95,6 +96,11 @@ func (q Question[Q, A]) askSelf(ctx context.Context, f *Fanout, request Q) (none
 
 func (q Question[Q, A]) askOther(ctx context.Context, f *Fanout, id roster.ID, body []byte) (answer A, _ error) {
 	if q.Timeout > 0 {
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithTimeout(ctx, max(q.Timeout, q.WhileMoving))
+		defer cancel()
+	}
+	if q.WhileMoving > 0 {
 		var cancel context.CancelFunc
 		ctx, cancel = stall.WithTimeout(ctx, q.Timeout)
 		defer cancel()
