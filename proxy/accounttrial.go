@@ -10,6 +10,7 @@ import (
 	"slices"
 
 	"github.com/curfew-proxy/curfew/agent/session"
+	"github.com/curfew-proxy/curfew/internal/stall"
 	"github.com/curfew-proxy/curfew/proxy/internal/proxyheader"
 	"github.com/curfew-proxy/curfew/proxy/internal/wire"
 )
@@ -86,6 +87,8 @@ func (p *Proxy) dialForTrial(ctx context.Context, s *service) (wire.Conn, error)
 	if err != nil {
 		return nil, err
 	}
+	stall.Step(ctx)
+
 	if s.Upstream.ProxyProtocol {
 		err = proxyheader.Header{Source: addrPortOf(l.LocalAddr()), Destination: addrPortOf(l.RemoteAddr())}.Write(l)
 	}

@@ -5,6 +5,7 @@ package control
 import (
 	"context"
 	"net/http"
+	"time"
 
 	"github.com/curfew-proxy/curfew/agent/api"
 )
@@ -18,5 +19,7 @@ func (s *Server) checks(r *http.Request) (any, error) {
 
 // Checks has the agent try the files and servers that its configuration names, from inside its sandbox.
 func (c *Client) Checks(ctx context.Context) (list []api.Check, err error) {
-	return list, c.get(ctx, "/v1/checks", nil, &list)
+	ctx, cancel := context.WithTimeout(ctx, time.Minute) // logins at far servers take long
+	defer cancel()
+	return list, c.roundTrip(ctx, http.MethodGet, "/v1/checks", nil, &list)
 }

@@ -38,8 +38,7 @@ func WithTimeout(parent context.Context, timeout time.Duration) (context.Context
 	ctx, cancel := context.WithCancelCause(parent)
 	timer := time.AfterFunc(timeout, func() { cancel(context.DeadlineExceeded) })
 
-	w := &watch{timeout: timeout, deadline: time.Now().Add(timeout)}
-	w.outer, _ = parent.Value(watchKey{}).(*watch)
+	w := &watch{outer: watchOf(parent), timeout: timeout, deadline: time.Now().Add(timeout)}
 	w.apply = func(deadline time.Time) { timer.Reset(time.Until(deadline)) }
 
 	return context.WithValue(ctx, watchKey{}, w), func() {
@@ -48,11 +47,21 @@ func WithTimeout(parent context.Context, timeout time.Duration) (context.Context
 	}
 }
 
-func (w *watch) moved(bytes int) {
+// Step lets all timeouts of ctx begin anew, after progress that has no size, such as a new connection.
+func Step(ctx context.Context) { watchOf(ctx).earn(time.Hour) }
+
+func watchOf(ctx context.Context) *watch {
+	w, _ := ctx.Value(watchKey{}).(*watch)
+	return w
+}
+
+func (w *watch) moved(bytes int) { w.earn(time.Duration(bytes) * time.Second / slowestRate) }
+
+func (w *watch) earn(earned time.Duration) {
 	if w == nil {
 		return
 	}
-	w.outer.moved(bytes)
+	w.outer.earn(earned)
 
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -60,7 +69,6 @@ func (w *watch) moved(bytes int) {
 		return
 	}
 
-	earned := time.Duration(bytes) * time.Second / slowestRate
 	left := min(time.Until(w.deadline)+earned, w.timeout)
 	w.deadline = time.Now().Add(left)
 	w.apply(w.deadline)
@@ -69,8 +77,7 @@ func (w *watch) moved(bytes int) {
 // Watch returns a stream that reports its progress to all timeouts of ctx. The caller must interrupt the stream when
 // ctx is done.
 func Watch(ctx context.Context, stream io.ReadWriter) io.ReadWriter {
-	w, _ := ctx.Value(watchKey{}).(*watch)
-	return watched{stream, w}
+	return watched{stream, watchOf(ctx)}
 }
 
 type watched struct {

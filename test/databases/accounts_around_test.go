@@ -15,8 +15,10 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/curfew-proxy/curfew/agent/api"
+	"github.com/curfew-proxy/curfew/test/internal/harness"
 	"github.com/curfew-proxy/curfew/test/kit/peers"
 	"github.com/curfew-proxy/curfew/test/kit/probe"
 )
@@ -193,6 +195,12 @@ func testDoctorSeesARepairAtOnce(t *testing.T, f *accountFixture) {
 	repair()
 	f.agent.wantFindings(t, map[string]string{"db/reader": "", "db/owner": ""})
 	f.interns[0].wantAccount(t, reader)
+}
+
+func testDoctorWaitsForAFarServer(t *testing.T, f *accountFixture) {
+	s := f.trusted
+	s.upstream = peers.SlowLine(t, f.db.TLSAddr, 300*time.Millisecond)
+	f.startAgent(t, harness.Config{}, s).wantFindings(t, map[string]string{"db/reader": "", "db/owner": ""})
 }
 
 func testDoctorFindsAWayAround(t *testing.T, f *accountFixture) {

@@ -89,6 +89,7 @@ var accountChecks = []struct {
 	{"UntrustedAuthorityDoesNotBlockTheGateway", "mysql mariadb", testUntrustedAuthorityDoesNotBlockTheGateway},
 	{"DoctorFindsAWayAround", "", testDoctorFindsAWayAround},
 	{"DoctorSeesARepairAtOnce", "mariadb", testDoctorSeesARepairAtOnce},
+	{"DoctorWaitsForAFarServer", "mariadb postgres", testDoctorWaitsForAFarServer},
 	{"StoredPasswords", "mysql mariadb postgres", testStoredPasswords},
 }
 

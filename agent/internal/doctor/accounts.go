@@ -9,27 +9,33 @@ import (
 	"context"
 	"crypto/tls"
 	"errors"
+	"fmt"
 	"net"
 	"slices"
 	"strings"
 	"sync"
+	"time"
 
 	"golang.org/x/sync/errgroup"
 
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/agent/config"
 	"github.com/curfew-proxy/curfew/agent/session"
+	"github.com/curfew-proxy/curfew/internal/stall"
 )
 
 // loginsAtOnce stays below the unauthenticated connections from which sshd drops new ones.
 const loginsAtOnce = 8
+
+// longestTrials limits trials that keep making connections. One account takes about twenty round trips.
+const longestTrials = 45 * time.Second
 
 // doctor is the user in the certificates of checks.
 var doctor = &session.Session{Identity: session.Identity{Subject: "doctor", Issuer: session.MethodControl}}
 
 // checkAccounts logs in as each account, and checks the servers of SSH services.
 func (d *Doctor) checkAccounts(ctx context.Context) []api.Check {
-	ctx, cancel := context.WithTimeout(ctx, checkTimeout)
+	ctx, cancel := context.WithTimeout(ctx, longestTrials)
 	defer cancel()
 	var services []config.Service
 	for _, s := range d.Settings().Services {
@@ -42,7 +48,11 @@ func (d *Doctor) checkAccounts(ctx context.Context) []api.Check {
 		if s.Protocol == config.ProtocolSSH {
 			check = d.checkSSH
 		}
-		all.Go(func() { checks[i] = check(ctx, &s) })
+		all.Go(func() {
+			ctx, cancel := stall.WithTimeout(ctx, checkTimeout)
+			defer cancel()
+			checks[i] = check(ctx, &s)
+		})
 	}
 	all.Wait()
 	return slices.Concat(checks...)
@@ -106,6 +116,10 @@ func (d *Doctor) checkAccount(ctx context.Context, s *config.Service, a config.A
 		remedy, err = d.TrySSH(ctx, s, a.Name, doctor)
 	} else {
 		remedy, err = d.TryAccount(ctx, s.Name, a.Name, doctor)
+	}
+
+	if err != nil && ctx.Err() != nil {
+		err = fmt.Errorf("no answer in time: %w", err)
 	}
 	return judgeLogin(s, a, remedy, err)
 }

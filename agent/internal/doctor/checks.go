@@ -22,7 +22,7 @@ import (
 	"github.com/curfew-proxy/curfew/agent/sandbox"
 )
 
-// checkTimeout limits all checks together. It is shorter than the time that clients wait for an answer.
+// checkTimeout is how long a check waits for its server.
 const checkTimeout = 6 * time.Second
 
 // check tries one thing that the proxy process needs.
