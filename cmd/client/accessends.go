@@ -34,7 +34,9 @@ func AccessEnds(ctx context.Context, agent *Agent, service string) (ends []api.A
 		node = node.via(node.toService(service))
 		path += "?service=" + url.QueryEscape(agent.Store.loadCluster().nameForNodes(service, agent.Named()))
 	}
-	defer node.http.CloseIdleConnections()
+	if node != agent {
+		defer node.http.CloseIdleConnections()
+	}
 
 	err = node.do(ctx, http.MethodGet, path, nil, &ends)
 	if e, ok := errors.AsType[*api.Error](err); ok && (e.Code == api.CodeNotFound || e.Code == api.CodeInternal) {

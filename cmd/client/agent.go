@@ -16,6 +16,7 @@ import (
 	"net/http"
 	"net/url"
 	"os"
+	"reflect"
 	"strings"
 	"sync/atomic"
 	"time"
@@ -190,6 +191,9 @@ func (a *Agent) clone(cert *tls.Certificate) *Agent {
 
 // SignedIn returns a copy of a that sends requests with the key in the store. It also trusts the agent as the store says now, because the
 // user can have confirmed a new fingerprint. The error is an *api.Error with a hint if there is no key.
+//
+// If a has that key and that trust already, the result is a itself. So a command can send all its requests on one
+// connection.
 func (a *Agent) SignedIn() (*Agent, error) {
 	cert, err := a.Store.LoadKey()
 	if err != nil {
@@ -198,6 +202,11 @@ func (a *Agent) SignedIn() (*Agent, error) {
 	now := *a
 	if k, err := a.Store.loadAgent(); err == nil {
 		now.Trust = k.Trust
+	}
+
+	hasKey := a.cert != nil && bytes.Equal(a.cert.Certificate[0], cert.Certificate[0])
+	if hasKey && reflect.DeepEqual(now.Trust, a.Trust) {
+		return a, nil
 	}
 	return now.withCert(cert), nil
 }

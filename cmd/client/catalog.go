@@ -3,6 +3,7 @@
 package client
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -10,6 +11,7 @@ import (
 	"net/http"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"time"
 
 	"github.com/curfew-proxy/curfew/agent/api"
@@ -153,6 +155,10 @@ func (a *Agent) remember(v *clusterView) {
 
 // atProvider returns a copy of a whose requests go to a node with a provider; with any, if the name is empty.
 func (a *Agent) atProvider(ctx context.Context, name string) (*Agent, error) {
+	var chosen atomic.Pointer[route]
+	chosen.Store(cmp.Or(a.route, new(a.toNodes(anyNode))))
+	a = a.via(func(v *clusterView) []Address { return (*chosen.Load())(v) })
+
 	info, err := a.Info(ctx)
 	if e, ok := errors.AsType[*api.Error](err); ok && e.Code == api.CodeUnreachable {
 		return nil, err // the sign-in reports all other errors
@@ -176,12 +182,18 @@ func (a *Agent) atProvider(ctx context.Context, name string) (*Agent, error) {
 		a.remember(next)
 	}
 	hasProvider := func(p api.ProviderInfo) bool { return name == "" || p.Name == name }
-	return a.via(a.toNodes(func(n api.CatalogNode) bool {
+	toProvider := a.toNodes(func(n api.CatalogNode) bool {
 		if n.Name == info.Name {
 			return slices.ContainsFunc(info.Providers, hasProvider)
 		}
 		return slices.Contains(n.Providers, name) || name == "" && len(n.Providers) > 0
-	})), nil
+	})
+
+	chosen.Store(&toProvider)
+	if at, _ := a.reached.Load().(Address); !slices.Contains(toProvider(a.Store.loadCluster()), at) {
+		a.http.CloseIdleConnections() // otherwise the sign-in goes on over this connection
+	}
+	return a, nil
 }
 
 // providerOf returns the name of the provider with an issuer, or "".

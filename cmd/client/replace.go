@@ -9,25 +9,15 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
+	"sync"
 	"time"
 
 	"github.com/curfew-proxy/curfew/agent/api"
 )
 
-// keep stores the result of a sign-in, and then calls Config.AfterSignIn.
+// keep replaces the session and the key in the store, and then calls Config.AfterSignIn. If the key is new, it ends the
+// session of the old key, because the user cannot sign out of it without the key. The log says if that fails.
 func (a *Agent) keep(ctx context.Context, key *Key, sess api.Session) error {
-	if err := a.replaceSession(ctx, key, sess); err != nil {
-		return err
-	}
-	if a.afterSignIn != nil && *a.afterSignIn != nil {
-		(*a.afterSignIn)(ctx, a.Address)
-	}
-	return nil
-}
-
-// replaceSession replaces the session and the key in the store. If the key is new, it then ends the session of the old
-// key, because the user cannot sign out of it without the key. The log says if that fails.
-func (a *Agent) replaceSession(ctx context.Context, key *Key, sess api.Session) error {
 	oldKey, err := a.Store.LoadKey()
 	had := err == nil
 	isExtension := had && bytes.Equal(oldKey.Certificate[0], key.cert.Raw)
@@ -35,15 +25,37 @@ func (a *Agent) replaceSession(ctx context.Context, key *Key, sess api.Session) 
 	if err := a.Store.SaveLogin(key, sess); err != nil {
 		return err
 	}
+
 	// With the catalog, the client can use other nodes. After an error, the next command fetches it.
 	_, _ = a.fetchCatalog(ctx)
-	if at := a.reached.Load(); !a.knowsAuthorities && at == a.Address { // they may have changed since the last sign-in
-		a.keepAuthorities(ctx)
-	}
+
+	// Each of the other steps needs a connection of its own, so they run at the same time.
 	if had && !isExtension {
-		a.endReplaced(ctx, oldKey, old)
+		wait := a.inParallel(func(b *Agent) { b.endReplaced(ctx, oldKey, old) })
+		defer wait()
+	}
+	if at := a.reached.Load(); !a.knowsAuthorities && at == a.Address { // they may have changed since the last sign-in
+		wait := a.inParallel(func(b *Agent) { b.keepAuthorities(ctx) })
+		defer wait()
+	}
+	if a.afterSignIn != nil && *a.afterSignIn != nil {
+		(*a.afterSignIn)(ctx, a.Address)
 	}
 	return nil
+}
+
+// inParallel starts a step with a copy of a. Wait writes its messages, because the log is not safe for concurrent use.
+func (a *Agent) inParallel(step func(*Agent)) (wait func()) {
+	var messages bytes.Buffer
+	b := a.clone(a.cert)
+	b.log = &messages
+
+	var running sync.WaitGroup
+	running.Go(func() { step(b) })
+	return func() {
+		running.Wait()
+		_, _ = messages.WriteTo(a.log) // there is no other place for them
+	}
 }
 
 // endReplaced ends the session of a key that is no longer in the store.

@@ -36,6 +36,8 @@ func (a *Agent) toNodes(keep func(api.CatalogNode) bool) route {
 	}
 }
 
+func anyNode(api.CatalogNode) bool { return true }
+
 // toService returns the route to the nodes of a service.
 func (a *Agent) toService(name string) route {
 	return func(v *clusterView) []Address {

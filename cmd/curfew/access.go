@@ -9,6 +9,7 @@ import (
 	"maps"
 	"slices"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/curfew-proxy/curfew/agent/api"
@@ -21,6 +22,30 @@ import (
 
 // access returns how the user reaches each service, also those that are closed now.
 func (a *app) access(ctx context.Context, agent *client.Agent) ([]client.Access, error) {
+	return accessWith(ctx, agent, askUp(ctx, agent))
+}
+
+// askUp starts to ask `curfew up` for its ports, which takes as long as a request to the agent. The result waits for
+// the answer, and returns nil without one.
+func askUp(ctx context.Context, agent *client.Agent) func() *client.Up {
+	answer := sync.OnceValue(func() *client.Up {
+		up, _ := runningUp(ctx, agent) // without an answer, its ports are of no use
+		return up
+	})
+	go answer() // ends within upAskTimeout
+	return answer
+}
+
+// withOneConnection returns an agent whose requests share a connection. Without a key, the first request says so.
+func withOneConnection(agent *client.Agent) *client.Agent {
+	if signedIn, err := agent.SignedIn(); err == nil {
+		return signedIn
+	}
+	return agent
+}
+
+// accessWith is access with the result of askUp.
+func accessWith(ctx context.Context, agent *client.Agent, up func() *client.Up) ([]client.Access, error) {
 	signedIn, err := agent.SignedIn()
 	if err != nil {
 		return nil, withExitCode(err)
@@ -29,8 +54,7 @@ func (a *app) access(ctx context.Context, agent *client.Agent) ([]client.Access,
 	if err != nil {
 		return nil, err
 	}
-	up, _ := runningUp(ctx, agent) // without an answer, its ports are of no use
-	return withInstalledNames(agent, agent.Access(services, up)), nil
+	return withInstalledNames(agent, agent.Access(services, up())), nil
 }
 
 // accessTo returns how the user reaches one service. If the session has ended, the error has the reason.
@@ -40,6 +64,9 @@ func (a *app) accessTo(ctx context.Context, host, service string) (client.Access
 		return client.Access{}, err
 	}
 	a.noteDefaultAgent(host, agent)
+	agent = withOneConnection(agent)
+	up := askUp(ctx, agent)
+
 	if err := signedInNow(ctx, agent); err != nil {
 		return client.Access{}, err
 	}
@@ -54,8 +81,7 @@ func (a *app) accessTo(ctx context.Context, host, service string) (client.Access
 	if err != nil {
 		return client.Access{}, err
 	}
-	up, _ := runningUp(ctx, agent) // without an answer, its ports are of no use
-	return withInstalledNames(agent, agent.Access([]api.Service{s}, up))[0], nil
+	return withInstalledNames(agent, agent.Access([]api.Service{s}, up()))[0], nil
 }
 
 // signedInNow returns an error with the reason if the user's session has ended.

@@ -124,6 +124,9 @@ func (a *app) ownSession(ctx context.Context, host string, report *statusReport)
 	if err != nil {
 		return err
 	}
+	agent = withOneConnection(agent)
+	up := askUp(ctx, agent)
+
 	s, err := client.Status(ctx, agent)
 	if err != nil {
 		return withExitCode(err)
@@ -143,7 +146,7 @@ func (a *app) ownSession(ctx context.Context, host string, report *statusReport)
 	if report.Ends, err = client.AccessEnds(ctx, agent, ""); err != nil {
 		return withExitCode(err)
 	}
-	services, err := a.access(ctx, agent)
+	services, err := accessWith(ctx, agent, up)
 	a.warnOfAddressesInStatus(ctx, agent, services)
 	for _, s := range services {
 		switch {
