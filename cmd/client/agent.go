@@ -160,7 +160,7 @@ func newAgent(addr Address, trust Trust, store *Store, roots *x509.CertPool, cer
 		Timeout: answerTimeout,
 		Transport: &http.Transport{
 			DialTLSContext: func(ctx context.Context, _, _ string) (net.Conn, error) {
-				r := a.toNodes(func(api.CatalogNode) bool { return true })
+				r := a.toAnyNode
 				if a.route != nil {
 					r = *a.route
 				}

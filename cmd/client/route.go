@@ -38,6 +38,20 @@ func (a *Agent) toNodes(keep func(api.CatalogNode) bool) route {
 
 func anyNode(api.CatalogNode) bool { return true }
 
+// toAnyNode is the route of most requests.
+func (a *Agent) toAnyNode(v *clusterView) []Address { return a.retiredLast(v, a.toNodes(anyNode)(v)) }
+
+// retiredLast moves the address of the first sign-in to the end of a list, if no present member has it or has answered
+// there. Its host may be gone, and each connection would wait for it. A sign-in still tries it first, and so notices
+// when it leads to an agent again.
+func (a *Agent) retiredLast(v *clusterView, list []Address) []Address {
+	i := slices.Index(list, a.Address)
+	if i < 0 || v.nodesAt(a.Address) != nil {
+		return list
+	}
+	return append(slices.Delete(list, i, i+1), a.Address)
+}
+
 // toService returns the route to the nodes of a service.
 func (a *Agent) toService(name string) route {
 	return func(v *clusterView) []Address {
@@ -58,7 +72,7 @@ func (a *Agent) toService(name string) route {
 		if len(list) == 0 {
 			return a.toNamed(v)
 		}
-		return list
+		return a.retiredLast(v, list)
 	}
 }
 
