@@ -181,3 +181,24 @@ func TestCancelledRequestsLeaveTheConnectionUsable(t *testing.T) {
 		t.Error("the next request is refused")
 	}
 }
+
+// A far browser sends that much in one round trip.
+func TestUploadNeedsNoWindowUpdateForThreeMiB(t *testing.T) {
+	r, _ := webRig(t, eventStream)
+	b := r.stalledBrowser(t)
+
+	frame, err := b.frames.ReadFrame()
+	if err != nil {
+		t.Fatal(err)
+	}
+	ofStream, _ := frame.(*http2.SettingsFrame).Value(http2.SettingInitialWindowSize)
+	for frame.Header().Type != http2.FrameWindowUpdate {
+		if frame, err = b.frames.ReadFrame(); err != nil {
+			t.Fatal(err)
+		}
+	}
+
+	if window := min(ofStream, frame.(*http2.WindowUpdateFrame).Increment); window < 3<<20 {
+		t.Errorf("the window has %d bytes", window)
+	}
+}

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package h2limit limits the HTTP/2 streams that no handler serves. It reads only the headers of frames, and knows no
-// session.
+// Package h2limit limits the HTTP/2 streams that no handler serves, and the data that no handler has read. It reads
+// only the headers of frames and the updates of windows, and knows no session.
 //
 // net/http answers some requests itself, such as those with a forbidden header. No handler can count them, and a client
 // that does not take the answers keeps hundreds of them in memory on each connection.
@@ -27,13 +27,15 @@ const (
 
 // The framing of RFC 9113, sections 3.4, 4.1 and 6.
 const (
-	prefaceLength = 24
-	headerLength  = 9
+	prefaceLength   = 24
+	headerLength    = 9
+	incrementLength = 4
 
-	typeData      = 0
-	typeHeaders   = 1
-	typeRSTStream = 3
-	typeGoAway    = 7
+	typeData         = 0
+	typeHeaders      = 1
+	typeRSTStream    = 3
+	typeGoAway       = 7
+	typeWindowUpdate = 8
 
 	flagEndStream = 1
 )
@@ -54,6 +56,7 @@ type Conn struct {
 	handlers  int
 	unsent    []func() // from EndUnflushed, the oldest first
 	goingAway bool     // the server ignores new streams
+	bodies    bodies
 }
 
 // New returns a Conn for a connection from which nothing has been read. Each handler must call Begin and End.
@@ -82,6 +85,7 @@ func (c *Conn) EndUnflushed(sent func()) {
 func (c *Conn) Close() error {
 	c.change(func() {
 		clear(c.open)
+		c.bodies.close()
 		c.goingAway = true
 	})
 	return c.Conn.Close()
@@ -110,6 +114,8 @@ func (c *Conn) Read(p []byte) (int, error) {
 		c.change(func() { delete(c.open, h.stream) })
 	case complete && h.kind == typeHeaders && !c.awaitRoom(h.stream):
 		return 0, errUnserved
+	case complete && h.kind == typeData && !c.awaitMemory(h.length):
+		return 0, net.ErrClosed
 	}
 	return n, err
 }
@@ -152,6 +158,8 @@ func (c *Conn) Write(p []byte) (int, error) {
 		switch h, complete := c.out.advance(rest[:n]); {
 		case complete && h.kind == typeGoAway:
 			c.change(func() { c.goingAway = true })
+		case complete && h.kind == typeWindowUpdate && h.stream == 0:
+			c.change(func() { c.bodies.windowUpdated(h.increment) })
 		case complete && h.endsStream():
 			c.change(func() { delete(c.open, h.stream) })
 		}
@@ -163,6 +171,8 @@ func (c *Conn) Write(p []byte) (int, error) {
 type frameHeader struct {
 	kind, flags byte
 	stream      uint32
+	length      int
+	increment   int // only of a WINDOW_UPDATE
 }
 
 func (h frameHeader) endsStream() bool {
@@ -172,7 +182,7 @@ func (h frameHeader) endsStream() bool {
 // frames follows one direction of a connection. Its parts are the headers of frames, and what lies between them.
 type frames struct {
 	skip   int // bytes before the next header
-	header [headerLength]byte
+	header [headerLength + incrementLength]byte
 	filled int // bytes of header
 }
 
@@ -181,7 +191,15 @@ func (f *frames) partLeft() int {
 	if f.skip > 0 {
 		return f.skip
 	}
-	return headerLength - f.filled
+	return f.wanted() - f.filled
+}
+
+// wanted returns the length of the present header. The increment of a WINDOW_UPDATE counts as a part of it.
+func (f *frames) wanted() int {
+	if f.filled >= headerLength && [4]byte(f.header[:]) == [4]byte{0, 0, incrementLength, typeWindowUpdate} {
+		return len(f.header)
+	}
+	return headerLength
 }
 
 // advance takes at most partLeft bytes. It returns true if they complete a header.
@@ -191,10 +209,13 @@ func (f *frames) advance(p []byte) (_ frameHeader, complete bool) {
 		return frameHeader{}, false
 	}
 	f.filled += copy(f.header[f.filled:], p)
-	if f.filled < headerLength {
+	if f.filled < f.wanted() {
 		return frameHeader{}, false
 	}
 	h := &f.header
-	f.skip, f.filled = int(h[0])<<16|int(h[1])<<8|int(h[2]), 0
-	return frameHeader{kind: h[3], flags: h[4], stream: binary.BigEndian.Uint32(h[5:]) &^ (1 << 31)}, true
+	length := int(h[0])<<16 | int(h[1])<<8 | int(h[2])
+	f.skip = headerLength + length - f.filled
+	f.filled = 0
+	return frameHeader{kind: h[3], flags: h[4], stream: binary.BigEndian.Uint32(h[5:]) &^ (1 << 31),
+		length: length, increment: int(binary.BigEndian.Uint32(h[headerLength:]))}, true
 }

@@ -53,6 +53,16 @@ func (b *budgets) give(p person, size int) {
 	}
 }
 
+// reserveBuffer lets a connection fill its receiveBuffer. It returns nil for a stranger, and if the budget is too small.
+// Uploads have budgets of their own, so that they never cause the refusal of a request.
+func (b *budgets) reserveBuffer(owner *person) (release func()) {
+	const size = receiveBuffer - freeBuffer
+	if owner == nil || !b.take(*owner, size) {
+		return nil
+	}
+	return func() { b.give(*owner, size) }
+}
+
 // memoryOf estimates the bytes that a request can hold. The header counts twice, because the application gets a copy.
 func memoryOf(r *http.Request) int {
 	header := len(r.Method) + len(r.Host) + len(r.RequestURI)

@@ -16,7 +16,9 @@ import (
 const (
 	maxStreams    = 250
 	maxFrame      = 16 << 10
-	receiveBuffer = 1 << 20 // for the bodies of all requests; one of them can take half
+	receiveBuffer = 4<<20 - 1               // for the bodies of all requests; net/http allows no more
+	streamBuffer  = receiveBuffer - 512<<10 // so that a stalled upload leaves room for others
+	freeBuffer    = 1 << 20                 // the part of receiveBuffer that needs no budget
 )
 
 // enableHTTP2 lets a server speak HTTP/2 on an http2Conn. It offers no extended CONNECT, so browsers open an HTTP/1.1
@@ -26,7 +28,7 @@ func enableHTTP2(s *http.Server) {
 	s.Protocols.SetHTTP1(true)
 	s.Protocols.SetUnencryptedHTTP2(true)
 	s.HTTP2 = &http.HTTP2Config{MaxConcurrentStreams: maxStreams, MaxReadFrameSize: maxFrame,
-		MaxReceiveBufferPerConnection: receiveBuffer, MaxReceiveBufferPerStream: receiveBuffer / 2}
+		MaxReceiveBufferPerConnection: receiveBuffer, MaxReceiveBufferPerStream: streamBuffer}
 }
 
 // http2Conn is a conn that has negotiated HTTP/2. It hides the TLS: net/http speaks HTTP/2 only on a bare *tls.Conn, or
@@ -95,9 +97,10 @@ func growStack() {
 func (c *conn) http2() bool { return c.state.NegotiatedProtocol == "h2" }
 
 // forServer returns the connection as the HTTP server must get it.
-func (c *conn) forServer() net.Conn {
+func (c *conn) forServer(uploads *budgets) net.Conn {
 	if c.http2() {
 		c.streams = h2limit.New(&http2Conn{Conn: c})
+		c.streams.LimitBodies(freeBuffer, func() func() { return uploads.reserveBuffer(c.owner.Load()) })
 		return c.streams
 	}
 	return c

@@ -50,6 +50,7 @@ type Server struct {
 	next    atomic.Pointer[Server] // takes new connections after WindDown; or nil
 	retired atomic.Bool            // see CloseAfterRequests
 	budgets budgets
+	uploads budgets // see reserveBuffer
 }
 
 const (
@@ -107,7 +108,7 @@ func (s *Server) Take(tls *tls.Conn, tcp *net.TCPConn, g Gateway) {
 
 func (s *Server) take(c *conn) {
 	select {
-	case s.conns <- c.forServer():
+	case s.conns <- c.forServer(&s.uploads):
 	case <-s.done:
 		if next := s.next.Load(); next != nil {
 			next.take(c)
