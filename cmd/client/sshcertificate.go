@@ -48,7 +48,8 @@ func (s *Store) SSHKeyPath(host string) string {
 	return s.Path(filepath.Join(sshCertificateDir, host))
 }
 
-// SSHAccounts returns the user's accounts at a host, as last stored by SSHCertificate or SetSSHAccounts.
+// SSHAccounts returns the user's accounts at a host, as last stored by SSHCertificate or SetSSHAccounts. The result
+// is nil only if they are unknown.
 func (s *Store) SSHAccounts(host string) []string {
 	if !serviceName().MatchString(host) {
 		return nil
@@ -64,10 +65,10 @@ func (s *Store) SetSSHAccounts(host string, accounts []string) error {
 	if !serviceName().MatchString(host) {
 		return fmt.Errorf("%q is not the name of a service", host)
 	}
-	if slices.Equal(accounts, s.SSHAccounts(host)) {
+	if stored := s.SSHAccounts(host); stored != nil && slices.Equal(accounts, stored) {
 		return nil
 	}
-	return s.writeJSON(sshAccountsFile(host), accounts)
+	return s.writeJSON(sshAccountsFile(host), append([]string{}, accounts...))
 }
 
 // Accounts returns the accounts that the rules gave the session when the tunnel was opened.
@@ -107,6 +108,29 @@ func (a *Agent) SSHCertificateAs(ctx context.Context, service, host, account str
 
 	withAccounts := api.Service{Name: service, Accounts: &[]string{}}
 	return newTunnel(signedIn, withAccounts, io.Discard).sshCertificate(ctx, host, account)
+}
+
+// AskEarly starts a request to a service's node, while the caller still looks the service up. The caller must then call
+// wait, which returns the error of the request. Holds is false if the request must be repeated, because it has relied
+// on a session or a catalog that was out of date.
+func (a *Agent) AskEarly(service string, request func() error) (wait func() (holds bool, err error)) {
+	session, _ := a.Store.LoadSession() // without one, the request fails
+	known := a.Store.loadCluster()
+	answer := make(chan error, 1)
+	go func() { answer <- request() }()
+
+	return func() (bool, error) {
+		err := <-answer
+		if now, _ := a.Store.LoadSession(); now.ID != session.ID {
+			return false, err
+		}
+
+		v := a.Store.loadCluster()
+		was, _ := known.find(service, a.Named())
+		is, _ := v.find(service, a.Named())
+		sameServer := was.Name == is.Name && was.Server == is.Server && slices.Equal(was.Nodes, is.Nodes)
+		return v == known || err == nil && sameServer, err
+	}
 }
 
 func (t *Tunnel) sshCertificate(ctx context.Context, host, account string) (cert api.SSHCertificate, err error) {

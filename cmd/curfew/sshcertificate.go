@@ -19,7 +19,7 @@ import (
 
 func (a *app) newSSHCertificateCmd() *cobra.Command {
 	var host, storedFor, account string
-	var match, login, prepare bool
+	var match, login, prepare, cached bool
 	cmd := &cobra.Command{
 		Use:   "ssh-certificate SERVICE",
 		Short: "Get the certificate with which ssh logs in at a service",
@@ -45,8 +45,16 @@ It is 4 if your session has ended.`,
 				return a.checkStoredCertificate(host, name, storedFor)
 			case c.Flags().Changed("account") && account == "":
 				return usage("--account is empty: name one of the accounts that curfew status shows")
+			case cached && prepare && len(a.storedSSHAccounts(host, name)) > 0:
+				return nil
 			case prepare:
 				return a.prepareSSHLogin(c.Context(), host, name, browser)
+			case cached && match && account != "":
+				return a.prepareAndCertify(c.Context(), host, name, account, browser)
+			case cached:
+				return usage("--cached needs --prepare, or --match and --account")
+			case login && account != "":
+				return usage("with --account, --login needs --cached")
 			case match && account != "":
 				return a.certifyRemoteUser(c.Context(), host, name, account)
 			case match:
@@ -62,10 +70,11 @@ It is 4 if your session has ended.`,
 	cmd.Flags().BoolVar(&login, "login", false, "with --match or --prepare: at a terminal, sign in if that is needed")
 	cmd.Flags().StringVar(&account, "account", "", "certify only this account; with --match, it is UID:USER")
 	cmd.Flags().BoolVar(&prepare, "prepare", false, "for ssh's Match exec: only look up your accounts")
+	cmd.Flags().BoolVar(&cached, "cached", false,
+		"for ssh's Match exec: --prepare takes stored accounts, and --account looks them up")
 	cmd.Flags().StringVar(&storedFor, "stored-for", "",
 		"for ssh's Match exec: only check that the stored certificate is for `UID:USER`")
 	cmd.MarkFlagsMutuallyExclusive("account", "prepare", "stored-for")
-	cmd.MarkFlagsMutuallyExclusive("account", "login")
 	return cmd
 }
 

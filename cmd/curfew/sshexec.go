@@ -77,6 +77,32 @@ func (a *app) certifyRemoteUser(ctx context.Context, agentFlag, host, remote str
 	return withExitCode(err)
 }
 
+// prepareAndCertify is the second command if the first has taken the stored accounts. It does the work of both at the
+// same time, which saves three round trips. After a sign-in or a change of the accounts, it certifies again.
+func (a *app) prepareAndCertify(ctx context.Context, agentFlag, host, remote string, browser func(string) error) error {
+	stored := a.storedSSHAccounts(agentFlag, host)
+	if stored != nil && len(stored) == 0 { // so the first command has just looked them up
+		return errQuiet
+	}
+	agent, service, err := a.agentForMatch(ctx, agentFlag, host)
+	if err != nil {
+		return err
+	}
+
+	certify := func() error { return a.certifyRemoteUser(ctx, agentFlag, host, remote) }
+	wait := agent.AskEarly(service, certify)
+	refusal := a.prepareSSHLogin(ctx, agentFlag, host, browser)
+	holds, err := wait()
+
+	switch {
+	case refusal != nil:
+		return refusal
+	case holds && !errors.Is(err, errQuiet) && slices.Equal(stored, agent.Store.SSHAccounts(host)):
+		return err
+	}
+	return certify()
+}
+
 // laterRemoteUser returns the other account that ssh may choose after it has run the command, or "". Until it reads a
 // User in the settings below Curfew's, it has the local user's name for the remote one.
 func laterRemoteUser(agent *client.Agent, host, remote string) string {
@@ -113,6 +139,19 @@ func (a *app) sshCertificateForMatch(ctx context.Context, agentFlag, host string
 	return withExitCode(err)
 }
 
+// storedSSHAccounts returns nil if the accounts at a host are unknown.
+func (a *app) storedSSHAccounts(agentFlag, host string) []string {
+	if target, _, err := a.sshTarget(agentFlag, host); err != nil || target != agentFlag { // as in agentForMatch
+		return nil
+	}
+
+	cfg, err := a.clientConfig(cmp.Or(agentFlag, os.Getenv(agentEnv)))
+	if err != nil {
+		return nil // the ProxyCommand reports it
+	}
+	return client.OpenStore(cfg.Home, cfg.Agent).SSHAccounts(host)
+}
+
 // checkStoredCertificate returns errQuiet unless the remote user is among the stored accounts of a host. It asks no
 // agent. For the form of remote, see remoteUserTokens.
 func (a *app) checkStoredCertificate(agentFlag, host, remote string) error {
@@ -120,12 +159,8 @@ func (a *app) checkStoredCertificate(agentFlag, host, remote string) error {
 	if !ok {
 		return usage("--stored-for needs UID:USER, such as 1000:deploy")
 	}
-	cfg, err := a.clientConfig(cmp.Or(agentFlag, os.Getenv(agentEnv)))
-	if err != nil {
-		return errQuiet // the ProxyCommand reports it
-	}
 
-	accounts := client.OpenStore(cfg.Home, cfg.Agent).SSHAccounts(host)
+	accounts := a.storedSSHAccounts(agentFlag, host)
 	anyUser := uid == unknownUID && len(accounts) > 0
 	if anyUser || slices.Contains(accounts, user) {
 		return nil

@@ -63,8 +63,9 @@ func newSSHLogin(program string, agent *client.Agent, host string, services ...c
 		CertificateFile: pathOfHost(agent.Store.SSHCertificatePath),
 	}
 
-	l.prepareExec = command + " --login --prepare " + quoteForMatch(host)
-	l.certifyExec = command + " --match --account=" + quoteForMatch(remoteUserTokens) + " " + quoteForMatch(host)
+	l.prepareExec = command + " --login --prepare " + quoteForMatch(host) + " --cached"
+	l.certifyExec = command + " --match --account=" + quoteForMatch(remoteUserTokens) + " " + quoteForMatch(host) +
+		" --cached --login"
 	tokens := strings.NewReplacer("\x00", host, "\x01", "%r")
 	l.accountFile = tokens.Replace(path(agent.Store.SSHAccountCertificatePath("\x00", "\x01")))
 

@@ -22,7 +22,7 @@ import (
 
 const (
 	farRoundTrip = 150 * time.Millisecond
-	farRuns      = 3
+	farRuns      = 5
 	uploadBytes  = 32_000_000
 )
 
@@ -70,7 +70,7 @@ func benchmarkFarDatabase(b *testing.B, protocol string, db peers.Database, tunn
 	public := listen(b)
 	forwardTo(b, public, db.Addr)
 	u.count("trips-direct", at(public.Addr().String(), direct))
-	u.report("trips", u.far.leastTime(at(u.far.up()["db"], tunnelled))-u.near.leastTime(at(u.near.up()["db"], tunnelled)))
+	u.countEach("trips", at(u.far.up()["db"], tunnelled), at(u.near.up()["db"], tunnelled))
 }
 
 func benchmarkFarSSH(b *testing.B) {
@@ -98,7 +98,9 @@ func benchmarkFarSSH(b *testing.B) {
 		"-oStrictModes=no", "-oPidFile=none", "-oSetEnv=HOME="+dir)
 	peers.Start(b, sshd).WaitDial(b, address)
 
-	const ssh = "ssh -F config -oBatchMode=yes -oStrictHostKeyChecking=accept-new -oUserKnownHostsFile=known_hosts "
+	// The default key exchange has the same round trips, but computes for longer than one takes.
+	const ssh = "ssh -F config -oBatchMode=yes -oKexAlgorithms=curve25519-sha256 " +
+		"-oStrictHostKeyChecking=accept-new -oUserKnownHostsFile=known_hosts "
 	u.prepare("curfew ssh-config >config")
 	u.count("trips-direct", ssh+"-i "+dir+"/key ssh://root@"+address+" true")
 	u.count("trips", ssh+"prod true")
@@ -120,11 +122,14 @@ func benchmarkFarUpload(b *testing.B) {
 
 	l := newFarUser(b, service("app", upstream.Addr().String(), "protocol: http", "host: app.test", trust)).far
 	must(b, os.WriteFile(l.Home+"/file", make([]byte, uploadBytes), 0o600))
-	for unit, address := range map[string]string{"MB/s": l.site.Gateway, "MB/s-direct": upstream.Addr().String()} {
-		took := l.leastTime(fmt.Sprintf("curl -sSk --http2 --cert curfew/*/cert.pem --key curfew/*/key.pem -T file "+
+	upload := func(address string) {
+		l.mustRun(fmt.Sprintf("curl -sSk --http2 --cert curfew/*/cert.pem --key curfew/*/key.pem -T file "+
 			"-w ' %%{http_version}' --connect-to ::%s https://app.test/ | grep -x '%d 2'", address, uploadBytes))
-		b.ReportMetric(uploadBytes/1e6/took.Seconds(), unit)
 	}
+
+	proxied, direct := leastTimes(func() { upload(l.site.Gateway) }, func() { upload(upstream.Addr().String()) })
+	b.ReportMetric(uploadBytes/1e6/proxied.Seconds(), "MB/s")
+	b.ReportMetric(uploadBytes/1e6/direct.Seconds(), "MB/s-direct")
 }
 
 // farUser has a laptop behind a long line, and one behind a line without delay.
@@ -174,12 +179,11 @@ func (u *farUser) prepare(line string) {
 	u.near.mustRun(line)
 }
 
-func (u *farUser) count(unit, line string) {
-	u.report(unit, u.far.leastTime(line)-u.near.leastTime(line))
-}
+func (u *farUser) count(unit, line string) { u.countEach(unit, line, line) }
 
-func (u *farUser) report(unit string, delay time.Duration) {
-	u.b.ReportMetric(float64(delay)/float64(farRoundTrip), unit)
+func (u *farUser) countEach(unit, farLine, nearLine string) {
+	far, near := leastTimes(func() { u.far.mustRun(farLine) }, func() { u.near.mustRun(nearLine) })
+	u.b.ReportMetric(float64(far-near)/float64(farRoundTrip), unit)
 }
 
 // mustRun gives a line to a shell in the laptop's home directory.
@@ -190,12 +194,15 @@ func (l *laptop) mustRun(line string) {
 	}
 }
 
-func (l *laptop) leastTime(line string) time.Duration {
-	var times []time.Duration
+// leastTimes runs two jobs in turns, so that both meet the same load.
+func leastTimes(first, second func()) (time.Duration, time.Duration) {
+	var times [2][]time.Duration
 	for range farRuns {
-		began := time.Now()
-		l.mustRun(line)
-		times = append(times, time.Since(began))
+		for i, job := range []func(){first, second} {
+			began := time.Now()
+			job()
+			times[i] = append(times[i], time.Since(began))
+		}
 	}
-	return slices.Min(times)
+	return slices.Min(times[0]), slices.Min(times[1])
 }
