@@ -20,9 +20,10 @@ import (
 	"time"
 
 	"github.com/curfew-proxy/curfew/agent/api"
+	"github.com/curfew-proxy/curfew/internal/stall"
 )
 
-// Limits of a client.
+// Limits of a client. The times are those without progress.
 const (
 	queryTimeout  = 10 * time.Second
 	auditTimeout  = time.Minute
@@ -56,7 +57,7 @@ func NewRemoteClient(host string, transport http.RoundTripper) *Client {
 
 // Me returns the caller with the roles at this agent. It gives up soon, so it also shows whether the agent answers.
 func (c *Client) Me(ctx context.Context) (me api.Caller, err error) {
-	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
+	ctx, cancel := stall.WithHTTPTimeout(ctx, probeTimeout)
 	defer cancel()
 	return me, c.roundTrip(ctx, http.MethodGet, "/v1/me", nil, &me)
 }
@@ -102,7 +103,7 @@ func (c *Client) FindConnections(ctx context.Context, f Filter) (list []api.Conn
 }
 
 func find[T any](ctx context.Context, c *Client, path string, f Filter) (list []T, total int, err error) {
-	ctx, cancel := context.WithTimeout(ctx, queryTimeout)
+	ctx, cancel := stall.WithHTTPTimeout(ctx, queryTimeout)
 	defer cancel()
 	q := url.Values{"filter": {f.Text}, "sort": {f.Sort}, "limit": {strconv.Itoa(f.Limit)}}
 	resp, err := c.send(ctx, http.MethodGet, path+"?"+q.Encode(), nil)
@@ -141,7 +142,7 @@ func (c *Client) Audit(ctx context.Context, q api.AuditQuery) (res api.AuditResu
 	if !q.Since.IsZero() {
 		v.Set("since", q.Since.Format(time.RFC3339))
 	}
-	ctx, cancel := context.WithTimeout(ctx, auditTimeout)
+	ctx, cancel := stall.WithHTTPTimeout(ctx, auditTimeout)
 	defer cancel()
 	err = c.roundTrip(ctx, http.MethodGet, "/v1/audit?"+v.Encode(), nil, &res)
 	res.KeepNode(q.Node)
@@ -225,7 +226,7 @@ func (c *Client) events(ctx context.Context, since uint64, follow bool, each fun
 }
 
 func (c *Client) get(ctx context.Context, path string, q url.Values, into any) error {
-	ctx, cancel := context.WithTimeout(ctx, queryTimeout)
+	ctx, cancel := stall.WithHTTPTimeout(ctx, queryTimeout)
 	defer cancel()
 	return c.roundTrip(ctx, http.MethodGet, path+"?"+q.Encode(), nil, into)
 }
@@ -236,7 +237,7 @@ func (c *Client) post(ctx context.Context, path string, body, into any) error {
 	if _, err := c.Me(ctx); err != nil {
 		return err
 	}
-	ctx, cancel := context.WithTimeout(ctx, changeTimeout)
+	ctx, cancel := stall.WithHTTPTimeout(ctx, changeTimeout)
 	defer cancel()
 	b, err := json.Marshal(body)
 	if err != nil {
@@ -268,6 +269,7 @@ func (c *Client) send(ctx context.Context, method, path string, body []byte) (*h
 	if err != nil {
 		return nil, c.explain(err)
 	}
+	resp.Body = stall.Body(ctx, resp.Body)
 	if resp.StatusCode == http.StatusOK {
 		return resp, nil
 	}

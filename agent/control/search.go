@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/curfew-proxy/curfew/agent/api"
+	"github.com/curfew-proxy/curfew/internal/stall"
 )
 
 // defaultPage is the size of a page if the request has no limit.
@@ -113,7 +114,7 @@ func (c *Client) search(ctx context.Context, path string, q api.AuditSearch, int
 		}
 	}
 
-	ctx, cancel := context.WithTimeout(ctx, auditTimeout)
+	ctx, cancel := stall.WithHTTPTimeout(ctx, auditTimeout)
 	defer cancel()
 	return c.roundTrip(ctx, http.MethodGet, path+"?"+v.Encode(), nil, into)
 }

@@ -22,11 +22,12 @@ import (
 	"time"
 
 	"github.com/curfew-proxy/curfew/agent/api"
+	"github.com/curfew-proxy/curfew/internal/stall"
 )
 
 // Limits on answers of the agent.
 const (
-	answerTimeout = 30 * time.Second
+	answerTimeout = 30 * time.Second // without progress
 	maxAnswer     = 4 << 20
 )
 
@@ -157,7 +158,6 @@ func newAgent(addr Address, trust Trust, store *Store, roots *x509.CertPool, cer
 	a := &Agent{Address: addr, Trust: trust, Store: store, roots: roots, cert: cert, log: io.Discard,
 		reached: new(atomic.Value)}
 	a.http = &http.Client{
-		Timeout: answerTimeout,
 		Transport: &http.Transport{
 			DialTLSContext: func(ctx context.Context, _, _ string) (net.Conn, error) {
 				r := a.toAnyNode
@@ -233,7 +233,9 @@ func (a *Agent) do(ctx context.Context, method, path string, in, out any) error 
 	}
 	path, query, _ := strings.Cut(path, "?")
 	u := url.URL{Scheme: "https", Host: a.Address.String(), Path: path, RawQuery: query}
-	req, err := http.NewRequestWithContext(ctx, method, u.String(), body)
+	asking, cancel := stall.WithHTTPTimeout(ctx, answerTimeout)
+	defer cancel()
+	req, err := http.NewRequestWithContext(asking, method, u.String(), body)
 	if err != nil {
 		return fmt.Errorf("make request: %w", err)
 	}
@@ -242,6 +244,9 @@ func (a *Agent) do(ctx context.Context, method, path string, in, out any) error 
 	}
 	resp, err := a.http.Do(req)
 	if err != nil {
+		if errors.Is(context.Cause(ctx), context.DeadlineExceeded) { // also of package stall
+			return context.DeadlineExceeded
+		}
 		if ctx.Err() != nil {
 			return ctx.Err()
 		}
@@ -249,6 +254,7 @@ func (a *Agent) do(ctx context.Context, method, path string, in, out any) error 
 	}
 	defer resp.Body.Close()
 
+	resp.Body = stall.Body(asking, resp.Body)
 	err = readAnswer(a.Address, resp, out)
 	if e, ok := errors.AsType[*api.Error](err); ok && e.Code == api.CodeUnknownKey {
 		return a.doubtUnknownKey(ctx, err)

@@ -16,6 +16,7 @@ import (
 
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/internal/sshpenalty"
+	"github.com/curfew-proxy/curfew/internal/stall"
 	"github.com/curfew-proxy/curfew/internal/tcpstate"
 )
 
@@ -200,7 +201,7 @@ func awaitPump(ctx context.Context, result <-chan copied, giveUp <-chan time.Tim
 
 // explainBreak returns the error for a broken connection. HalfClosed says that one side had ended its stream in order.
 func (t *Tunnel) explainBreak(ctx context.Context, watched *watchedTunnel, cause *brokenError, halfClosed bool) error {
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), explainTimeout)
+	ctx, cancel := stall.WithHTTPTimeout(context.WithoutCancel(ctx), explainTimeout)
 	defer cancel()
 
 	// Databases do not wait for the other side.

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/curfew-proxy/curfew/agent/api"
+	"github.com/curfew-proxy/curfew/internal/stall"
 )
 
 // FindMember returns the agent of cfg as a member of a cluster that the user knows by another address. It returns nil
@@ -73,7 +74,7 @@ func (a *Agent) knowsSession(ctx context.Context) bool {
 	if err != nil {
 		return false
 	}
-	ctx, cancel := context.WithTimeout(ctx, memberTimeout)
+	ctx, cancel := stall.WithHTTPTimeout(ctx, memberTimeout)
 	defer cancel()
 	if !a.Store.loadCluster().lists(a.member) { // it may be new
 		first := signedIn.clone(signedIn.cert)
@@ -89,7 +90,7 @@ func (a *Agent) knowsSession(ctx context.Context) bool {
 const memberTimeout = 4 * time.Second
 
 func (a *Agent) knowsKey(ctx context.Context) bool {
-	ctx, cancel := context.WithTimeout(ctx, memberTimeout)
+	ctx, cancel := stall.WithHTTPTimeout(ctx, memberTimeout)
 	defer cancel()
 	return a.do(ctx, http.MethodGet, api.PathSession, nil, new(api.Session)) == nil
 }

@@ -8,6 +8,7 @@ import (
 	"sync"
 
 	"github.com/curfew-proxy/curfew/agent/api"
+	"github.com/curfew-proxy/curfew/internal/stall"
 )
 
 // OtherSessions returns the members at which the user has signed in separately, as earlier releases required. Those in
@@ -84,7 +85,7 @@ func (v *clusterView) mayHaveNode(t Trust) bool {
 
 // clusterID asks for the agent's cluster. The answer is empty without one, and from an earlier release.
 func (a *Agent) clusterID(ctx context.Context) (string, error) {
-	ctx, cancel := context.WithTimeout(ctx, memberTimeout)
+	ctx, cancel := stall.WithHTTPTimeout(ctx, memberTimeout)
 	defer cancel()
 	info, err := a.Info(ctx)
 	return info.Cluster, err
@@ -96,7 +97,7 @@ func (a *Agent) standsAlone(ctx context.Context) bool {
 	if err != nil {
 		return false
 	}
-	ctx, cancel := context.WithTimeout(ctx, memberTimeout)
+	ctx, cancel := stall.WithHTTPTimeout(ctx, memberTimeout)
 	defer cancel()
 	v, err := signedIn.fetchCatalog(ctx)
 	return err == nil && v.Node != "" && v.Cluster == "" // an earlier release names no node

@@ -12,6 +12,7 @@ import (
 
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/agent/session"
+	"github.com/curfew-proxy/curfew/internal/stall"
 )
 
 // destination is where the report about a tunnel must go, and with which key.
@@ -74,7 +75,7 @@ func reportLost(ctx context.Context, to *watchedTunnel, tunnels []*watchedTunnel
 		},
 		GotFirstResponseByte: func() { answered.Store(true) },
 	})
-	ctx, cancel := context.WithTimeout(ctx, explainTimeout)
+	ctx, cancel := stall.WithHTTPTimeout(ctx, explainTimeout)
 	defer cancel()
 
 	err := node.do(ctx, http.MethodPost, api.PathLostTunnels, lost, &struct{}{})

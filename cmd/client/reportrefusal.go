@@ -9,9 +9,10 @@ import (
 	"time"
 
 	"github.com/curfew-proxy/curfew/agent/api"
+	"github.com/curfew-proxy/curfew/internal/stall"
 )
 
-// reportTimeout limits how long ReportRefusal delays the message for the user.
+// reportTimeout limits how long a silent agent delays the message for the user.
 const reportTimeout = 2 * time.Second
 
 // ReportRefusal tells the agent that the user has asked for a service, if err says that the catalog does not allow it.
@@ -28,7 +29,7 @@ func (a *Agent) ReportRefusal(ctx context.Context, service string, err error) {
 	}
 	defer signedIn.http.CloseIdleConnections()
 
-	ctx, cancel := context.WithTimeout(ctx, reportTimeout)
+	ctx, cancel := stall.WithHTTPTimeout(ctx, reportTimeout)
 	defer cancel()
 	report := api.RefusalReport{Service: service}
 	_ = signedIn.do(ctx, http.MethodPost, api.PathRefusal, report, &struct{}{}) // an older agent has no such path

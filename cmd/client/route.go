@@ -14,6 +14,7 @@ import (
 
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/cmd/internal/dialer"
+	"github.com/curfew-proxy/curfew/internal/stall"
 	"github.com/curfew-proxy/curfew/internal/tunnelhello"
 )
 
@@ -103,7 +104,7 @@ func (a *Agent) dial(ctx context.Context, r route, service string, wrap func(net
 
 	// The catalog may be out of date. The nodes of the route are the first to know of their own changes, but another
 	// node must vouch for a new key.
-	asking, cancel := context.WithTimeout(ctx, explainTimeout)
+	asking, cancel := stall.WithHTTPTimeout(ctx, explainTimeout)
 	defer cancel()
 	nodes := a.via(r)
 	if isDistrust(err) {

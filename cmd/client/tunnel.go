@@ -16,6 +16,7 @@ import (
 	"github.com/curfew-proxy/curfew/agent/session"
 	"github.com/curfew-proxy/curfew/internal/endtext"
 	"github.com/curfew-proxy/curfew/internal/filler"
+	"github.com/curfew-proxy/curfew/internal/stall"
 )
 
 // ALPN is the protocol of a tunnel whose TLS server name is its service. All agents accept that.
@@ -97,7 +98,7 @@ func (t *Tunnel) serveOne(ctx context.Context, socket net.Conn, d *delivery, sha
 	defer release()
 	conn, err := t.dialToCarry(ctx, shared)
 	if err != nil {
-		explainCtx, cancel := context.WithTimeout(ctx, explainTimeout)
+		explainCtx, cancel := stall.WithHTTPTimeout(ctx, explainTimeout)
 		defer cancel()
 		err = t.explain(explainCtx, err, nil)
 		d.notServed(local, orStopLimit(ctx, err))

@@ -18,6 +18,7 @@ import (
 	"github.com/curfew-proxy/curfew/cmd/text"
 	"github.com/curfew-proxy/curfew/internal/endtext"
 	"github.com/curfew-proxy/curfew/internal/listing"
+	"github.com/curfew-proxy/curfew/internal/stall"
 )
 
 // access returns how the user reaches each service, also those that are closed now.
@@ -195,7 +196,7 @@ func (a *app) serviceStatus(ctx context.Context, host, service string) error {
 	if err != nil {
 		return err
 	}
-	asking, cancel := context.WithTimeout(ctx, endsPatience)
+	asking, cancel := stall.WithHTTPTimeout(ctx, endsPatience)
 	defer cancel()
 	ends, _ := client.AccessEnds(asking, agent, service) // the ways also matter while the service's node is off
 

@@ -22,6 +22,7 @@ import (
 	"github.com/curfew-proxy/curfew/internal/lazy"
 	"github.com/curfew-proxy/curfew/internal/listing"
 	"github.com/curfew-proxy/curfew/internal/shell"
+	"github.com/curfew-proxy/curfew/internal/stall"
 )
 
 // sshFileMark begins each file of ssh-config --install. Files without it are never replaced or removed.
@@ -149,7 +150,7 @@ func (a *app) refreshSSHFile(ctx context.Context, address client.Address) {
 		return
 	}
 
-	ctx, cancel := context.WithTimeout(ctx, sshRefreshTimeout)
+	ctx, cancel := stall.WithHTTPTimeout(ctx, sshRefreshTimeout)
 	defer cancel()
 	now, err := a.rewriteSSHFile(ctx, address, old)
 	if err != nil {
