@@ -13,9 +13,10 @@ import (
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/agent/control"
 	"github.com/curfew-proxy/curfew/internal/lazy"
+	"github.com/curfew-proxy/curfew/internal/stall"
 )
 
-// completionTimeout limits how long the shell waits for an agent.
+// completionTimeout limits how long the shell waits for a silent agent.
 const completionTimeout = 2 * time.Second
 
 // maxCompletedSessions is how many sessions are read for the names of their users.
@@ -59,7 +60,7 @@ func (a *app) addCompletions(cmd *cobra.Command) {
 // complete offers nothing after an error, because the shell has no place for it.
 func complete(source nameSource) cobra.CompletionFunc {
 	return func(c *cobra.Command, _ []string, word string) ([]cobra.Completion, cobra.ShellCompDirective) {
-		ctx, cancel := context.WithTimeout(control.Polling(c.Context()), completionTimeout)
+		ctx, cancel := stall.WithHTTPTimeout(control.Polling(c.Context()), completionTimeout)
 		defer cancel()
 
 		names, _ := source(ctx, c, word)
