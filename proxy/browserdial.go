@@ -69,9 +69,13 @@ func (b *browser) dialFor(ctx context.Context, c *conn) (*upstreamConn, error) {
 	if l.route != nil {
 		up.Conn, up.viaConnector = newConnectorStream(l), true
 	}
+	far := c.far
 	up.closed = func(rest *delivery) {
 		b.releaseAfter(rest, release)
 		b.forget(up)
+		if up.cause().reason == session.ReasonDestroyed || b.sockets.isDropped() {
+			far.repeatReset()
+		}
 	}
 	if config := c.service.Upstream.TLS; config != nil {
 		conn := tls.Client(up.Conn, config)

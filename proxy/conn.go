@@ -61,6 +61,7 @@ type conn struct {
 	mu       sync.Mutex
 	upstream *net.TCPConn    // nil until dialled
 	server   netip.AddrPort  // the peer of upstream
+	far      *farEnds        // nil unless that peer is far away
 	route    *ConnectorRoute // behind that peer, if it is a connector
 	flow     *flow           // owns both sockets; or nil
 	pumps    *relay          // relays with two goroutines; or nil
@@ -368,6 +369,7 @@ func (c *conn) dialled(l *link) {
 	}
 	l.owner, c.route = c, l.route
 	c.upstream, c.server, c.cancel = tcp, addrPortOf(tcp.RemoteAddr()), nil
+	c.far = farEndsOf(l)
 	if c.cause != nil {
 		reset(tcp)
 	}

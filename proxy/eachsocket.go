@@ -121,6 +121,12 @@ func (s *socketSet) dropDeliveries() {
 	}
 }
 
+func (s *socketSet) isDropped() bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.dropped
+}
+
 // each implements session.Connection.EachSocket.
 func (s *socketSet) each(use func(fd int) error) error {
 	s.mu.Lock()

@@ -63,11 +63,7 @@ func dialFrom(local, server netip.AddrPort) (net.Conn, error) {
 		Deadline: time.Now().Add(session.CancelTimeout)}
 	dialer.SetMultipathTCP(false)
 	dialer.Control = func(_, _ string, socket syscall.RawConn) (err error) {
-		port := int(local.Port())
-		_ = socket.Control(func(fd uintptr) { // the socket is open
-			err = errors.Join(unix.SetsockoptInt(int(fd), unix.SOL_IP, unix.IP_BIND_ADDRESS_NO_PORT, 1),
-				unix.SetsockoptInt(int(fd), unix.SOL_IP, unix.IP_LOCAL_PORT_RANGE, port<<16|port))
-		})
+		_ = socket.Control(func(fd uintptr) { err = allowOnlyPort(int(fd), local.Port()) }) // the socket is open
 		return err
 	}
 	conn, err := dialer.Dial("tcp", server.String())
@@ -78,4 +74,10 @@ func dialFrom(local, server netip.AddrPort) (net.Conn, error) {
 	}
 	dialer.LocalAddr, dialer.Control = net.TCPAddrFromAddrPort(local), nil
 	return dialer.Dial("tcp", server.String())
+}
+
+// allowOnlyPort makes connect choose this local port.
+func allowOnlyPort(fd int, port uint16) error {
+	return errors.Join(unix.SetsockoptInt(fd, unix.SOL_IP, unix.IP_BIND_ADDRESS_NO_PORT, 1),
+		unix.SetsockoptInt(fd, unix.SOL_IP, unix.IP_LOCAL_PORT_RANGE, int(port)<<16|int(port)))
 }

@@ -195,5 +195,10 @@ func (r *relay) finish() {
 	r.freePlace()
 	r.cancellation.finish()
 	r.repeatLostReset()
+
+	inOrder := r.written[upstreamEnd].Load() && r.written[clientEnd].Load() && end.err == nil
+	if !inOrder && end.reason != session.ReasonUpstreamClosed {
+		r.far.repeatReset()
+	}
 	r.leave()
 }

@@ -10,6 +10,8 @@ var distanceMutants = []mutant{
 		"exchange(stall.Watch(ctx, conn), data)", "exchange(conn, data)", inPackage("./gossip", "SlowStreams")},
 	{"distance: the list of members has a fixed time", "gossip/transport.go",
 		"return stall.Conn(conn), nil", "_ = stall.Conn\n\treturn conn, nil", inPackage("./gossip", "SlowStreams")},
+	{"distance: a lost reset is not repeated", "proxy/relay.go",
+		"r.far.repeatReset()", "", inPackage("./test/e2e", "LostReset/tcp")},
 	{"distance: single bytes keep a request alive", "internal/stall/stall.go",
 		"left := min(", "left := max(", inPackage("./internal/stall", "RealProgress")},
 }
