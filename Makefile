@@ -99,6 +99,7 @@ bench: beside
 	$(COMPARE) -turns 1 ./test/upgrade Upgrade
 	$(COMPARE) -turns 1 ./test/ontime RulesAboutTime
 	$(COMPARE) -turns 1 ./test/tunnels 'Stdio|ManyServices' -benchtime 5x
+	$(COMPARE) -turns 1 ./test/tunnels FarUser
 	$(GO) test ./test/ontime -run '^$$' -bench RulesWithGrants -benchtime 1x
 	$(GO) test ./bpf -run '^$$' -bench Kill -benchtime 1x
 	$(GO) test ./agent/session -run '^$$' -bench Growth -benchtime 5x -timeout 20m

@@ -5,6 +5,7 @@ package life
 import (
 	"fmt"
 	"strings"
+	"time"
 
 	"github.com/curfew-proxy/curfew/test/internal/harness"
 	"github.com/curfew-proxy/curfew/test/kit"
@@ -39,7 +40,7 @@ backend curfew
     balance leastconn
     option httpchk GET /readyz
     timeout check 30s
-    default-server send-proxy-v2 check check-ssl verify none inter 1s fall 2 rise 2
+    default-server send-proxy-v2 check check-ssl verify none inter %dms fall 2 rise 2
 `
 
 func (s *site) addPlainBalancer() { s.addBalancer(false) }
@@ -90,7 +91,8 @@ func (s *site) updateBalancer() {
 	}
 
 	var config strings.Builder
-	fmt.Fprintf(&config, balancerConfig, s.port, condition, s.net.SwitchAddr())
+	interval := max(time.Second, 10*harness.RoundTrip()) // as the guide on several sites says
+	fmt.Fprintf(&config, balancerConfig, s.port, condition, s.net.SwitchAddr(), interval.Milliseconds())
 	for _, n := range s.gateways() {
 		fmt.Fprintf(&config, "    server %s %s\n", n.name, n.gatewayAddress())
 	}
