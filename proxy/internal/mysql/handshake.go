@@ -52,7 +52,7 @@ type greeting struct {
 
 // fallbackGreeting stands for a server that has never answered. It has only the capabilities that all servers have.
 var fallbackGreeting = greeting{
-	version: "8.0.0", capabilities: 0x000aa28f, collation: utf8mb4, status: 2, plugin: nativePassword,
+	version: "8.0.0", capabilities: 0x000fa28f, collation: utf8mb4, status: 2, plugin: nativePassword,
 }
 
 // parseGreeting reads the first packet of a server. If that is an error, it returns a *reported.

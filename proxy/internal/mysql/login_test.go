@@ -152,6 +152,26 @@ func TestStrangersHoldFewConnections(t *testing.T) {
 	})
 }
 
+// A pool opens all its connections at once, and keeps what their greetings say about the server.
+func TestFirstClientsGetTheGreetingOfAFarServer(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		service := NewService(Config{})
+		dial := func(context.Context) (wire.Conn, error) {
+			time.Sleep(2 * spareTimeout)
+			return &wiretest.Conn{In: turns(hello)}, nil
+		}
+
+		for range 2 * maxSpares {
+			go func() {
+				if g, _ := service.greetStranger(dial); g.version != serverGreeting.version {
+					t.Errorf("a client is greeted with %+v", g)
+				}
+			}()
+		}
+		time.Sleep(time.Minute)
+	})
+}
+
 // FuzzLogin checks that messages keep their parts, and that no bytes of either side upset a login.
 func FuzzLogin(f *testing.F) {
 	f.Add(packets(1, responseWith(basic, cachingSHA2, ""), "\x02"), hello+packets(2, string(fullAuth), ok), true)

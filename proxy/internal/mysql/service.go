@@ -25,6 +25,8 @@ const (
 	spareLife = 4 * time.Second
 	// spareTimeout is how long a client waits for a spare.
 	spareTimeout = time.Second
+	// firstTimeout takes its place until the server has greeted once, because fallbackGreeting is only a guess.
+	firstTimeout = 4 * time.Second
 	// firstAlias is far from the IDs of a server. All aliases fit into Java's int.
 	firstAlias = 1 << 30
 )
@@ -48,6 +50,7 @@ type Config struct {
 type Service struct {
 	cfg   Config
 	trust *trust
+	known chan struct{} // closed when last is set
 
 	mu       sync.Mutex
 	last     *greeting             // nil until the server has answered
@@ -60,7 +63,7 @@ type Service struct {
 
 // NewService returns a Service. It opens no connection.
 func NewService(c Config) *Service {
-	s := &Service{cfg: c, trust: newTrust(), killers: map[killerKey]*killer{}}
+	s := &Service{cfg: c, trust: newTrust(), known: make(chan struct{}), killers: map[killerKey]*killer{}}
 	if c.Before != nil { // the server's count of errors goes on
 		s.trust, s.cfg.Before = c.Before.trust, nil
 		s.trust.tryAgain()
@@ -76,11 +79,12 @@ type spare struct {
 
 // greetStranger returns a greeting, and the spare that it is from, or nil.
 func (s *Service) greetStranger(dial func(context.Context) (wire.Conn, error)) (greeting, *spare) {
+	ctx, cancel := context.WithTimeout(context.Background(), s.patience())
+	defer cancel()
+
 	sp, mayOpen := s.reserveSpare()
 	if mayOpen {
 		opened := make(chan *spare)
-		ctx, cancel := context.WithTimeout(context.Background(), spareTimeout)
-		defer cancel()
 		go func() { // a slow server must not see an interrupted login
 			sp := s.openSpare(ctx, dial)
 			select {
@@ -92,7 +96,13 @@ func (s *Service) greetStranger(dial func(context.Context) (wire.Conn, error)) (
 		case sp = <-opened:
 		case <-ctx.Done():
 		}
+	} else {
+		select {
+		case <-s.known: // by the spare of another client
+		case <-ctx.Done():
+		}
 	}
+
 	if sp != nil && !s.cfg.NamesUser {
 		return sp.greeting, sp
 	}
@@ -104,6 +114,15 @@ func (s *Service) greetStranger(dial func(context.Context) (wire.Conn, error)) (
 	}
 	g.id, g.salt = firstAlias+rand.Uint32N(firstAlias), newSalt()
 	return g, nil
+}
+
+func (s *Service) patience() time.Duration {
+	select {
+	case <-s.known:
+		return spareTimeout
+	default:
+		return firstTimeout
+	}
 }
 
 // reserveSpare returns an unused spare, or whether the caller may open one.
@@ -146,6 +165,9 @@ func (s *Service) greeted(conn wire.Conn, timeout time.Duration) (*server, error
 	if err == nil {
 		s.mu.Lock()
 		defer s.mu.Unlock()
+		if s.last == nil {
+			close(s.known)
+		}
 		s.last = new(srv.greeting)
 	}
 	return srv, err
