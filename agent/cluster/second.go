@@ -145,9 +145,9 @@ func (n *Node) SecondClusterProblems() (list []api.Problem) {
 		list = append(list, api.Problem{About: "cluster", Unverified: true,
 			Text: "unverified: other hosts expect a member of another cluster here (" + listing.FirstFew(callers, ", ") +
 				"); if this host was rebuilt, it has begun a second cluster, which shares no kills and locks with the first",
-			Hint: fmt.Sprintf("first check the status on another member of your cluster, because a stranger can cause "+
-				"this message, which expires after %.0f minutes; only if that member reports a second cluster here, "+
-				"follow its hint, and start this agent with --join and a token from there", signLife.Minutes())})
+			Hint: fmt.Sprintf("first check the list of nodes on another member of your cluster, because a stranger can "+
+				"cause this message, which expires after %.0f minutes; only if this host is a member there and is not "+
+				"ready, start this agent with --join and a token from there", signLife.Minutes())})
 	}
 
 	for _, p := range n.takenPlaces() {

@@ -48,7 +48,7 @@ func (n *Node) readWaiting() error {
 var errWaiting = &api.Error{Code: api.CodeUnavailable,
 	Message: "this node waits to join a cluster, and serves nobody",
 	Hint: "restart it with a token from `curfew cluster token` on an authority; " +
-		"only if it is the first node, run: curfew cluster init"}
+		"only if no cluster exists yet, and never on a rebuilt host, run: curfew cluster init"}
 
 // Waiting returns an error while this node waits to join. A nil Node never does.
 func (n *Node) Waiting() error {
