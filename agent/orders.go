@@ -29,6 +29,7 @@ func (p *proxyProcess) setUpOrders() {
 		Fanout: p.fanout, Members: p.cluster, AllNodes: p.cluster.AllNodes, Announce: p.cluster.Announce,
 		OfStopped:       p.cluster.ByID().Leftovers,
 		RemovedMayServe: p.cluster.RemovedMayServe,
+		InHurry:         func() bool { return p.drained.Load() || p.handover.HoldsRequests() },
 		SecondCluster:   p.cluster.SecondCluster,
 		OfRemoved:       func() map[string][]byte { return p.cluster.LeftoversOfRemoved("") },
 		ServedBy:        func(node string) []string { return p.fleet.Get().ServedBy(node) },

@@ -58,6 +58,7 @@ type proxyProcess struct {
 	sshAccounts  sshAccounts
 
 	serving  atomic.Bool // all parts exist and run
+	drained  atomic.Bool // the time for the last connections is over
 	released bool        // the session file and the cluster are closed: another process has them
 
 	tunnelEnds tunnelends.Log

@@ -138,6 +138,7 @@ func (p *proxyProcess) drain(ctx context.Context) error {
 	lastOrders, giveUp := context.WithCancel(p.tasks.ctx)
 	defer giveUp()
 	context.AfterFunc(ctx, func() { time.AfterFunc(lastOrdersTime, giveUp) })
+	context.AfterFunc(ctx, func() { p.drained.Store(true) })
 
 	p.handover.AwaitOldProcesses(ctx)
 	if err := p.proxy.WindDown(ctx); err != nil {

@@ -18,8 +18,8 @@ import (
 	"github.com/curfew-proxy/curfew/test/kit"
 )
 
-// stall sends to a client that does not read, until all buffers are full.
-func stall(t *testing.T, r *rig) *session.Connection {
+// fillBuffers sends to a client that does not read, until all buffers are full.
+func fillBuffers(t *testing.T, r *rig) *session.Connection {
 	t.Helper()
 	var conn *session.Connection
 	last := uint64(0)
@@ -56,7 +56,7 @@ func TestStalledAbort(t *testing.T) {
 		failed := make(chan error, 1)
 		r := w.rig(t, endless(failed))
 		c := w.open(r)
-		stall(t, r).Relay.Abort()
+		fillBuffers(t, r).Relay.Abort()
 		if err := <-failed; !errors.Is(err, syscall.ECONNRESET) && !errors.Is(err, syscall.EPIPE) {
 			t.Errorf("the upstream sees %v", err)
 		}
@@ -78,7 +78,7 @@ func TestStalledDestroy(t *testing.T) {
 				failed := make(chan error, 1)
 				r := w.rig(t, endless(failed))
 				c := w.open(r)
-				stall(t, r)
+				fillBuffers(t, r)
 				victim := r.lastSocket(clientEnd)
 				if end == "upstream" {
 					victim = r.lastSocket(upstreamEnd)

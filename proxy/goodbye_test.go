@@ -104,7 +104,7 @@ func TestNoGoodbyeInAGap(t *testing.T) {
 		c.Services = []Service{{Name: "db", Listen: []string{r.addr("db")}, Upstream: Upstream{Address: to}}}
 	})
 	c := r.dial("db")
-	stall(t, r)
+	fillBuffers(t, r)
 	r.wantInterrupted()
 	if _, err := io.Copy(io.Discard, c); !probe.IsEnd(t, err) {
 		t.Error("the client's stream looks complete")

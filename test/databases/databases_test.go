@@ -50,6 +50,7 @@ var checks = []struct {
 	{"KillFromAnotherNode", "mysql", testKillFromAnotherNode},
 	{"KillAfterAnUpgrade", "mysql", testKillAfterAnUpgrade},
 	{"KillAfterACrash", "postgres mysql", testKillAfterACrash},
+	{"UpgradeDuringASlowCancel", "postgres", testUpgradeDuringASlowCancel},
 	{"KillOfAStubbornStatement", "postgres", testKillOfAStubbornStatement},
 	{"KillInPipeline", "postgres", testKillInPipeline},
 	{"KillOnTheSameServer", "mysql", testKillOnTheSameServer},

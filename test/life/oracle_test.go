@@ -91,7 +91,9 @@ func playSeries(t *testing.T, results *tally, seed uint64, names []string) {
 
 func playRandom(t *testing.T, results *tally, seed uint64, until time.Time) {
 	random := rand.New(rand.NewPCG(seed, 1)) // not the site's, so that -changes repeats the site's own choices
-	s := startSite(t, results, seed, seed%4 == 0)
+
+	outdated := seed%4 == 0 && harness.RoundTrip() == 0 // that release does not wait for a far database
+	s := startSite(t, results, seed, outdated)
 
 	for len(s.history) < changesAtSite && time.Now().Before(until) {
 		// Of two changes, the rarer one is played. So a site grows, and meets those with preconditions.

@@ -76,6 +76,14 @@ func (s *Switch) HoldRequests() (release func()) {
 	return s.openDoors
 }
 
+// HoldsRequests reports whether new requests wait.
+func (s *Switch) HoldsRequests() bool {
+	first := s.doorOf(Gateway) // see closeDoors
+	first.mu.Lock()
+	defer first.mu.Unlock()
+	return first.opened != nil
+}
+
 // door lets requests through, or holds them back. The zero value is open. It is safe for concurrent use.
 type door struct {
 	mu     sync.Mutex

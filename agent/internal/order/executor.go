@@ -79,6 +79,8 @@ type Config struct {
 	MayReadGrant     func(node, service, grant string) bool
 	ReviewGrants     func(holder session.Identity)
 	RecordRevocation func(res api.RevokeResult, by api.Caller, reason string) error
+	// InHurry reports whether a stop or a handover waits for the orders. They then wait for no slow cancel.
+	InHurry func() bool
 	// Count counts an order with a verdict.
 	Count func(kind string, over bool)
 	// ServedBy returns the services of any node.

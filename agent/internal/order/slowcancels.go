@@ -44,6 +44,10 @@ func (r *run) awaitCancels(ctx context.Context, m roster.Member, q question, a a
 
 	q.OnlyStatements = true
 	for a.Cancelling && ctx.Err() == nil {
+		if r.InHurry != nil && r.InHurry() {
+			break
+		}
+
 		q.Age = r.Clock.Boot().Sub(r.began)
 		later, err := q.kind().AskOne(ctx, r.Fanout, m.ID, q)
 		if err != nil {

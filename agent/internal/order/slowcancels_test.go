@@ -67,3 +67,17 @@ func TestAnOrderWaitsForCancelsWithinItsOwnTime(t *testing.T) {
 type runningClock struct{ wallClock }
 
 func (runningClock) Boot() session.Instant { return session.Instant(time.Now().UnixNano()) }
+
+func TestAStatementCountsOnceIfItsNodeStopsDuringTheWait(t *testing.T) {
+	left := api.RunningStatement{Connection: 7, Until: time.Now().Add(time.Hour)}
+	x := New(Config{Clock: wallClock{}, Table: new(session.Table),
+		OfStopped: stoppedMember("db", encodeLeftovers([]api.RunningStatement{left}, nil))})
+
+	var last answer
+	last.add(left)
+	all := answers{"db": last}
+	x.answerForStopped(question{Request: api.KillRequest{Connection: 7}}, all)
+	if got := all["db"].MayRun; got != 1 {
+		t.Errorf("%d statements may run", got)
+	}
+}

@@ -131,7 +131,14 @@ func (x *Executor) answerForStopped(q question, all answers) {
 	for id, published := range x.OfStopped() {
 		node := roster.Member{ID: id, Name: x.Fanout.Members.NameOf(id), State: roster.Stopped}
 		isMeant := x.leftoversOf(q, node.Name)
-		a := x.addLeftovers(all[node.ID], published, why, func(l leftover) bool { return l.Rest || isMeant(l) })
+
+		reported := map[uint64]bool{} // by a node that has stopped after its answer
+		for _, s := range all[node.ID].Running {
+			reported[s.Connection] = true
+		}
+		isNew := func(l leftover) bool { return l.Rest || (isMeant(l) && !reported[l.Connection]) }
+
+		a := x.addLeftovers(all[node.ID], published, why, isNew)
 		a.from = node
 		all[node.ID] = a
 	}
