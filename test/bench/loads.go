@@ -70,6 +70,8 @@ var relayLoads = []load{
 	{name: "tunnel", about: "curfew up and the agent, beside ssh -L and sshd with AES-128-GCM; CPU time of both ends",
 		peers: []string{ssh}, protocol: "tcp", tunnel: true, upstream: startEcho,
 		take: takeTunnel("tunnel: "), metrics: tunnelMetrics("tunnel: ", 0)},
+	{name: "tunnel-idle", about: "the memory of curfew up alone, for connections that have carried data each way (500 of each kind)",
+		protocol: "tcp", tunnel: true, upstream: startEcho, take: takeTunnelIdle, metrics: tunnelIdleMetrics()},
 	{name: "connector", about: "the agent and a connector, beside sshd and ssh -R. Only the agent's clients use TLS",
 		peers: []string{ssh}, protocol: "tcp", connector: true, upstream: startEcho,
 		take: takeTunnel("connector: "), metrics: tunnelMetrics("connector: ", 1)},
