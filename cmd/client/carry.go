@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/curfew-proxy/curfew/agent/api"
+	"github.com/curfew-proxy/curfew/cmd/internal/rawsocket"
 	"github.com/curfew-proxy/curfew/internal/sshpenalty"
 	"github.com/curfew-proxy/curfew/internal/stall"
 	"github.com/curfew-proxy/curfew/internal/tcpstate"
@@ -58,7 +59,13 @@ func (c requireCloseNotify) NetConn() net.Conn { return c.Conn }
 // seconds to make room for close_notify.
 type patientConn struct {
 	requireCloseNotify
-	dialled Address // set when the handshake is done
+	records *recordConn // below requireCloseNotify
+	dialled Address     // set when the handshake is done
+}
+
+func newPatientConn(socket net.Conn) net.Conn {
+	records := newRecordConn(rawsocket.Wrap(socket))
+	return &patientConn{requireCloseNotify: requireCloseNotify{records}, records: records}
 }
 
 func (patientConn) SetWriteDeadline(time.Time) error { return nil }
@@ -105,7 +112,7 @@ func (t *Tunnel) carry(ctx context.Context, conn *tls.Conn, local closeWriter) e
 		sent <- copied{local: read, remote: write}
 	}()
 	go func() {
-		read, write := pump(local, t.fromService(conn), &closed)
+		read, write := pump(local, withRecords(t.fromService(conn), conn), &closed)
 		received <- copied{local: write, remote: read}
 	}()
 	r := awaitPumps(ctx, sent, received, local)
@@ -292,24 +299,4 @@ func receiveRest(ctx context.Context, received <-chan copied, local io.Reader) c
 		}
 	}()
 	return awaitPump(ctx, received, nil)
-}
-
-// pump copies from src to dst until src ends. Then it sets closed, and closes dst for writing.
-func pump(dst, src closeWriter, closed *atomic.Bool) (readErr, writeErr error) {
-	buf := make([]byte, 32<<10)
-	for {
-		n, err := src.Read(buf)
-		if n > 0 {
-			if _, err := dst.Write(buf[:n]); err != nil {
-				return nil, err
-			}
-		}
-		if errors.Is(err, io.EOF) {
-			closed.Store(true) // first, because the other direction can fail as a result
-			return nil, dst.CloseWrite()
-		}
-		if err != nil {
-			return err, nil
-		}
-	}
 }

@@ -88,7 +88,7 @@ func TestResetAfterTheProgramHasClosed(t *testing.T) {
 			cfg := agent.Trust.tlsConfig(agent.Address, agent.roots, agent.cert)
 			cfg.ServerName, cfg.NextProtos = tunnel.service, []string{ALPN}
 			raw := &slowWriter{Conn: dial(t, agent.Address.String())}
-			conn := tls.Client(raw, cfg)
+			conn := tls.Client(newPatientConn(raw), cfg)
 			if err := conn.Handshake(); err != nil {
 				t.Fatal(err)
 			}

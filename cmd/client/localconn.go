@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/curfew-proxy/curfew/cmd/internal/portrefusal"
+	"github.com/curfew-proxy/curfew/cmd/internal/rawsocket"
 	"github.com/curfew-proxy/curfew/internal/tcpstate"
 )
 
@@ -26,6 +27,7 @@ type localConn struct {
 	cut  atomic.Bool   // the user has closed the port while the program held the connection
 
 	input      readAhead // of Conn
+	output     io.Writer // to Conn
 	linuxRules bool      // tcpstate knows the socket, and a reset keeps its input: see readAhead
 	probed     []byte    // what probe has read
 
@@ -71,7 +73,9 @@ func (s localState) busy() bool { return !s.reading && s.end == nil }
 var errLocalReset = errors.New("the program reset its connection")
 
 func newLocalConn(c net.Conn) *localConn {
-	return &localConn{Conn: c, deaf: make(chan struct{}), input: readAhead{conn: c}, linuxRules: tcpstate.Known}
+	raw := rawsocket.Wrap(c)
+	return &localConn{Conn: c, deaf: make(chan struct{}), input: readAhead{conn: raw}, output: raw,
+		linuxRules: tcpstate.Known}
 }
 
 func (c *localConn) snapshot() localState {
@@ -101,6 +105,13 @@ func (c *localConn) Read(p []byte) (int, error) {
 	return n, err
 }
 
+func (c *localConn) readArrived(p []byte) (int, error) {
+	if !tcpstate.HasInput(c.Conn) {
+		return 0, nil
+	}
+	return c.Read(p)
+}
+
 // Write never fails.
 func (c *localConn) Write(p []byte) (int, error) {
 	deaf := isClosed(c.deaf)
@@ -119,7 +130,7 @@ func (c *localConn) Write(p []byte) (int, error) {
 	c.writing.Lock()
 	defer c.writing.Unlock()
 	endSaved := !c.linuxRules && c.input.save() == io.EOF
-	if _, err := c.Conn.Write(p); err != nil {
+	if _, err := c.output.Write(p); err != nil {
 		complete := endSaved || c.linuxRules && errors.Is(err, syscall.EPIPE) // EPIPE follows a complete stream
 		c.mu.Lock()
 		c.state.reset = c.state.end == nil && !complete

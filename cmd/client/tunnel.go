@@ -73,10 +73,7 @@ func (t *Tunnel) Dial(ctx context.Context) (*tls.Conn, error) {
 
 // dialToCarry is Dial for a connection without write deadlines, which the agent keeps open while it is quiet.
 func (t *Tunnel) dialToCarry(ctx context.Context, shared sharing) (*tls.Conn, error) {
-	wrap := func(raw net.Conn) net.Conn {
-		return &patientConn{requireCloseNotify: requireCloseNotify{filler.Strip(raw)}}
-	}
-	return t.dial(ctx, wrap, shared, filler.ALPN)
+	return t.dial(ctx, newPatientConn, shared, filler.ALPN)
 }
 
 func (t *Tunnel) dial(ctx context.Context, wrap func(net.Conn) net.Conn, shared sharing,

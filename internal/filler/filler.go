@@ -30,7 +30,8 @@ const (
 // MinRead is the size of the smallest buffer for a read through Strip.
 const MinRead = headerSize
 
-// Strip returns a connection whose reads leave out fillers. Call it before the TLS handshake.
+// Strip returns a connection whose reads leave out fillers. Call it before the TLS handshake. A read never ends within
+// the header of a record.
 func Strip(conn net.Conn) net.Conn { return &stripped{Conn: conn} }
 
 type stripped struct {

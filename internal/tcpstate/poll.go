@@ -2,7 +2,10 @@
 
 package tcpstate
 
-import "net"
+import (
+	"net"
+	"syscall"
+)
 
 // readiness is the answer of poll(2), which all systems have.
 type readiness struct {
@@ -26,6 +29,19 @@ func control(conn net.Conn, f func(fd uintptr)) {
 func Readable(conn net.Conn) (readable bool) {
 	control(conn, func(fd uintptr) { readable = poll(fd).readable })
 	return readable
+}
+
+// HasInput reports whether a socket is known to have unread bytes. Unlike Readable, it never takes the socket's error.
+// It works on all systems, and also for Unix sockets, but does not look below a wrapper.
+func HasInput(conn net.Conn) (has bool) {
+	socket, ok := conn.(syscall.Conn)
+	if !ok {
+		return false
+	}
+	if raw, err := socket.SyscallConn(); err == nil {
+		_ = raw.Control(func(fd uintptr) { has = hasInput(fd) }) // fails on a closed socket only
+	}
+	return has
 }
 
 // Draining replaces Of on all systems, for a socket that will get no more writes. It has only the fields that

@@ -33,3 +33,8 @@ func unread(fd uintptr) int {
 	n, _, _ := unix.Recvfrom(int(fd), make([]byte, Backlog), unix.MSG_PEEK) // Go's sockets do not block
 	return max(n, 0)
 }
+
+func hasInput(fd uintptr) bool {
+	n, err := unix.IoctlGetInt(int(fd), fionRead)
+	return err == nil && n != 0
+}

@@ -17,7 +17,6 @@ const (
 	pollNval   = 0x0004
 	pollWrNorm = 0x0010
 	pollRdNorm = 0x0100
-	fionRead   = 0x4004667f
 )
 
 // pollFD is WSAPOLLFD.
@@ -44,3 +43,5 @@ func unread(fd uintptr) int {
 	_ = windows.WSAIoctl(windows.Handle(fd), fionRead, nil, 0, (*byte)(unsafe.Pointer(&n)), 4, &size, nil, 0)
 	return int(n)
 }
+
+func hasInput(fd uintptr) bool { return unread(fd) > 0 }

@@ -49,3 +49,6 @@ func setUserTimeout(tcp *net.TCPConn, timeout time.Duration) error {
 	})
 	return errors.Join(closed, err)
 }
+
+// fionRead is the ioctl FIONREAD.
+const fionRead = unix.SIOCINQ

@@ -13,3 +13,6 @@ import (
 func OfDescriptor(int) State { return State{} }
 
 func setUserTimeout(*net.TCPConn, time.Duration) error { return nil }
+
+// fionRead is the ioctl FIONREAD of Windows, macOS and the BSDs.
+const fionRead = 0x4004667f

@@ -32,6 +32,8 @@ var shortCuts = []mutant{
 		"outcomes = outcomes[n:]", "", []string{"./agent/terminator", "-run", "ManyCuts"}},
 	{"many cuts: records come before goodbyes", "proxy/loop.go",
 		"if len(l.calls) < maxCalls {", "if len(l.calls) >= 0 {", []string{"./proxy", "-run", "AllGoodbyes"}},
+	{"tunnel: a message that fills the small buffer waits for more", "cmd/client/records.go",
+		"d.records.noWait = true", "", []string{"./cmd/client", "-run", "FillsABuffer"}},
 	{"rest: no sweep is wanted for a deadline", "bpf/rest_linux.go",
 		"err == nil && wanted == 0 &&", "err == nil &&", []string{"./bpf", "-run", "SweepIsWanted"}},
 	{"chunks: large ones have no limit", "proxy/chunk.go",
