@@ -45,8 +45,8 @@ var (
 // delivery follows the connections of one local port. The zero value is for a port without a command. It is safe for
 // concurrent use.
 type delivery struct {
-	commandEnded chan struct{}   // closed when the command has ended; nil without a command
-	stopping     <-chan struct{} // without a command: closed when the user closes the port
+	commandEnded context.Context // done when the command has ended; nil without a command
+	stopping     context.Context // without a command: done when the user closes the port
 	patience     atomic.Int64    // a time.Duration; 0: deliveryPatience
 
 	mu     sync.Mutex // guards the fields below
@@ -55,17 +55,10 @@ type delivery struct {
 	seenAt time.Time
 }
 
-// await returns when the program has gone, and the connection need not wait any longer: with errDelivered or
-// errUnconfirmed. Remote is the connection to the agent.
+// await is for a connection whose program has gone, or whose port is closed. It returns when the connection need not
+// wait any longer: with errDelivered or errUnconfirmed. Remote is the connection to the agent.
 func (d *delivery) await(ctx context.Context, local *localConn, remote net.Conn) error {
-	select {
-	case <-local.deaf:
-	case <-d.commandEnded:
-	case <-d.stopping:
-	case <-ctx.Done():
-		return ctx.Err()
-	}
-	answeredHalfClose := local.snapshot().late > 0 && !isClosed(local.deaf)
+	answeredHalfClose := local.snapshot().late > 0 && !hasHappened(local.deaf)
 	tick := time.NewTicker(deliveryPoll) // there is no event for acknowledgements
 	defer tick.Stop()
 	var quiet time.Duration // in all: a child of the command can keep the connection, and use it now and then
@@ -112,7 +105,7 @@ func (d *delivery) connected(accepted time.Time) {
 
 // counts reports whether the user will be told if a connection that ends now has lost data.
 func (d *delivery) counts(local *localConn) bool {
-	return (d.commandEnded != nil || isClosed(d.stopping)) && !local.cut.Load()
+	return (d.commandEnded != nil || hasHappened(d.stopping)) && !local.cut.Load()
 }
 
 // notServed notes a connection that has failed before anything was read from it.
@@ -139,7 +132,7 @@ func (d *delivery) finished(local *localConn, framed bool, err error) {
 	case s.unanswered == 0 && !s.busy():
 		return
 	}
-	gone := isClosed(d.commandEnded) || local.closedByProgram()
+	gone := hasHappened(d.commandEnded) || local.closedByProgram()
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if gone {

@@ -40,7 +40,7 @@ func (t *Tunnel) serveLasting(ctx context.Context, listeners []net.Listener) err
 	told := newNotices(t.agent.Store, t.tell, t.tell)
 	port := newLocalPort(portConfig{
 		agent:          t.agent,
-		delivery:       &delivery{stopping: ctx.Done()},
+		delivery:       &delivery{stopping: ctx},
 		signedIn:       t.agent.SignedIn,
 		keepsOthersOut: func(now api.Service) bool { return private || isPrivate(now, false, t.AllowOtherUsers) },
 		allowOthers:    t.AllowOtherUsers,

@@ -23,8 +23,9 @@ import (
 // another one writes.
 type localConn struct {
 	net.Conn
-	deaf chan struct{} // closed when a write has failed
-	cut  atomic.Bool   // the user has closed the port while the program held the connection
+	deaf    context.Context // done when a write has failed
+	setDeaf func()
+	cut     atomic.Bool // the user has closed the port while the program held the connection
 
 	input      readAhead // of Conn
 	output     io.Writer // to Conn
@@ -74,7 +75,8 @@ var errLocalReset = errors.New("the program reset its connection")
 
 func newLocalConn(c net.Conn) *localConn {
 	raw := rawsocket.Wrap(c)
-	return &localConn{Conn: c, deaf: make(chan struct{}), input: readAhead{conn: raw}, output: raw,
+	deaf, setDeaf := context.WithCancel(context.Background())
+	return &localConn{Conn: c, deaf: deaf, setDeaf: setDeaf, input: readAhead{conn: raw}, output: raw,
 		linuxRules: tcpstate.Known}
 }
 
@@ -114,7 +116,7 @@ func (c *localConn) readArrived(p []byte) (int, error) {
 
 // Write never fails.
 func (c *localConn) Write(p []byte) (int, error) {
-	deaf := isClosed(c.deaf)
+	deaf := hasHappened(c.deaf)
 	c.mu.Lock()
 	c.state.heard = time.Now()
 	if c.state.end != nil {
@@ -135,7 +137,7 @@ func (c *localConn) Write(p []byte) (int, error) {
 		c.mu.Lock()
 		c.state.reset = c.state.end == nil && !complete
 		c.mu.Unlock()
-		close(c.deaf)
+		c.setDeaf()
 	}
 	return len(p), nil
 }

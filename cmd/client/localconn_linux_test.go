@@ -67,7 +67,7 @@ func TestUploadOutsideLinuxEndsAsTheProgramEndedIt(t *testing.T) {
 		resetOnClose(program, aborted)
 		_ = program.Close()
 		kit.Eventually(t, "the end to arrive", func() bool { return !tcpstate.Of(local.Conn).Established })
-		for !isClosed(local.deaf) {
+		for !hasHappened(local.deaf) {
 			_, _ = io.WriteString(local, "progress") // never fails
 		}
 

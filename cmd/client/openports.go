@@ -157,7 +157,7 @@ func (f *forwarder) openPort(ctx context.Context, s api.Service, listeners []net
 	private := f.ports.private[f.ports.key(s.Name)]
 	port := newLocalPort(portConfig{
 		agent:    f.agent,
-		delivery: &delivery{stopping: ctx.Done()},
+		delivery: &delivery{stopping: ctx},
 		signedIn: f.agent.SignedIn,
 		keepsOthersOut: func(now api.Service) bool {
 			return isPrivate(now, private, f.allowOthers)

@@ -47,8 +47,9 @@ func (t *Tunnel) Run(ctx context.Context, c Command) error {
 	if err != nil {
 		return fmt.Errorf("listen: %w", err)
 	}
-	d := &delivery{commandEnded: make(chan struct{})}
-	port := t.newPort(d, d.commandEnded, listeners)
+	commandEnded, setEnded := context.WithCancel(context.Background())
+	d := &delivery{commandEnded: commandEnded}
+	port := t.newPort(d, commandEnded.Done(), listeners)
 	serving, stop := context.WithCancel(ctx)
 	defer stop()
 	served := make(chan error, 1)
@@ -65,7 +66,7 @@ func (t *Tunnel) Run(ctx context.Context, c Command) error {
 	} else {
 		d.patience.Store(int64(failedPatience))
 	}
-	close(d.commandEnded)
+	setEnded()
 	port.drain()
 	serveErr := t.awaitServed(served, stop)
 	if _, ended := errors.AsType[*EndedError](serveErr); ended || serveErr != nil && err != nil {

@@ -29,7 +29,7 @@ func (t *Tunnel) ServeAll(ctx context.Context, listeners ...net.Listener) error 
 		return t.serveLasting(ctx, listeners)
 	}
 
-	d := &delivery{stopping: ctx.Done()}
+	d := &delivery{stopping: ctx}
 	port := t.newPort(d, ctx.Done(), listeners)
 	defer context.AfterFunc(ctx, port.drain)()
 
@@ -130,7 +130,7 @@ func (p *tunnelPort) report(used *Agent, err error) {
 	case err == nil:
 	case isOver:
 		p.stop()
-	case isClosed(p.delivery.stopping): // Serve returns a loss
+	case hasHappened(p.delivery.stopping): // Serve returns a loss
 	case isEnd: // the user has signed in again, so the hint would be wrong
 		p.tunnel.tell("a connection to " + p.tunnel.service + " has ended with your earlier session")
 	case !errors.Is(err, p.ctx.Err()): // a command can end before the reason is known

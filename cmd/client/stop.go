@@ -6,7 +6,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"sync"
 	"time"
 )
 
@@ -44,20 +43,15 @@ func orStopLimit(ctx context.Context, err error) error {
 // does not tell that, await ends the connection as soon as the program is silent.
 func (d *delivery) cutIfHeld(ctx context.Context, local *localConn) (_ context.Context, release func()) {
 	ctx, cancel := context.WithCancel(ctx)
-	var watching sync.WaitGroup
-	watching.Go(func() {
-		select {
-		case <-ctx.Done():
-		case <-d.stopping:
-			if local.heldByProgram() {
-				local.cut.Store(true)
-				cancel()
-			}
+	unwatch := afterAny(func() {
+		if ctx.Err() == nil && local.heldByProgram() {
+			local.cut.Store(true)
+			cancel()
 		}
-	})
+	}, d.stopping)
 	return ctx, func() {
 		cancel()
-		watching.Wait()
+		unwatch()
 	}
 }
 

@@ -103,10 +103,8 @@ func (t *Tunnel) serveOne(ctx context.Context, socket net.Conn, d *delivery, sha
 		return err
 	}
 	carrying, stop := context.WithCancelCause(ctx)
-	var awaiting sync.WaitGroup
-	defer awaiting.Wait()
+	defer afterAny(func() { stop(d.await(carrying, local, conn)) }, local.deaf, d.commandEnded, d.stopping)()
 	defer stop(nil)
-	awaiting.Go(func() { stop(d.await(carrying, local, conn)) })
 	err = t.carry(carrying, conn, local)
 	stopped := err != nil && err == carrying.Err()
 	if stopped && ctx.Err() == nil {
