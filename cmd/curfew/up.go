@@ -254,6 +254,7 @@ func (a *app) upForeground(ctx context.Context, host string, users upUsers) erro
 	logger := log.New(a.err, "", log.LstdFlags)
 	show := func(message string) { logger.Print(text.Clean(message)) }
 	defer a.noteSlowStop(ctx.Done())()
+	defer limitGarbage()()
 	err = client.RunUp(ctx, client.UpConfig{Home: home, Agent: agent, Ready: a.printUp,
 		AllowOtherUsers: users.others, OnlyMe: users.onlyMe, Log: show,
 		Notify: func(message string) {
