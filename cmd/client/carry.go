@@ -104,7 +104,7 @@ func (t *Tunnel) carry(ctx context.Context, conn *tls.Conn, local closeWriter) e
 	var closed atomic.Bool // one side has ended its stream in order
 	var sentAll atomic.Bool
 	go func() {
-		read, write := pump(conn, local, &closed)
+		read, write := pump(batched{conn}, local, &closed)
 		if read == nil && write == nil {
 			resetOnClose(conn, false)
 			sentAll.Store(true)

@@ -3,10 +3,12 @@
 package client
 
 import (
+	"bufio"
 	"crypto/tls"
 	"encoding/binary"
 	"io"
 	"net"
+	"sync"
 
 	"github.com/curfew-proxy/curfew/internal/filler"
 )
@@ -24,6 +26,9 @@ type recordConn struct {
 	input []byte             // the unread part of small or large
 	err   error              // follows input
 	left  int                // unread bytes of the present record
+
+	writing sync.Mutex    // held during each write, because a read of crypto/tls can send an alert; guards batch
+	batch   *bufio.Writer // see batched; nil between its writes
 }
 
 func newRecordConn(socket net.Conn) *recordConn {
