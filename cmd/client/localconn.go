@@ -108,7 +108,7 @@ func (c *localConn) Read(p []byte) (int, error) {
 }
 
 func (c *localConn) readArrived(p []byte) (int, error) {
-	if !tcpstate.HasInput(c.Conn) {
+	if !c.input.hasSaved() && !tcpstate.HasInput(c.Conn) {
 		return 0, nil
 	}
 	return c.Read(p)

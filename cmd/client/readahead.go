@@ -69,3 +69,10 @@ func (r *readAhead) save() error {
 	}
 	return r.end
 }
+
+// hasSaved reports whether a Read gets data that save has taken.
+func (r *readAhead) hasSaved() bool {
+	r.reading.Lock()
+	defer r.reading.Unlock()
+	return r.saved.Len() > 0
+}
