@@ -25,7 +25,7 @@ const (
 	spareLife = 4 * time.Second
 	// spareTimeout is how long a client waits for a spare.
 	spareTimeout = time.Second
-	// firstTimeout takes its place until the server has greeted once, because fallbackGreeting is only a guess.
+	// firstTimeout takes its place for the first attempt, because fallbackGreeting is only a guess.
 	firstTimeout = 4 * time.Second
 	// firstAlias is far from the IDs of a server. All aliases fit into Java's int.
 	firstAlias = 1 << 30
@@ -50,7 +50,9 @@ type Config struct {
 type Service struct {
 	cfg   Config
 	trust *trust
-	known chan struct{} // closed when last is set
+
+	tried    context.Context // done when the server has greeted once, or a spare has failed
+	setTried func()
 
 	mu       sync.Mutex
 	last     *greeting             // nil until the server has answered
@@ -63,7 +65,8 @@ type Service struct {
 
 // NewService returns a Service. It opens no connection.
 func NewService(c Config) *Service {
-	s := &Service{cfg: c, trust: newTrust(), known: make(chan struct{}), killers: map[killerKey]*killer{}}
+	s := &Service{cfg: c, trust: newTrust(), killers: map[killerKey]*killer{}}
+	s.tried, s.setTried = context.WithCancel(context.Background())
 	if c.Before != nil { // the server's count of errors goes on
 		s.trust, s.cfg.Before = c.Before.trust, nil
 		s.trust.tryAgain()
@@ -79,7 +82,11 @@ type spare struct {
 
 // greetStranger returns a greeting, and the spare that it is from, or nil.
 func (s *Service) greetStranger(dial func(context.Context) (wire.Conn, error)) (greeting, *spare) {
-	ctx, cancel := context.WithTimeout(context.Background(), s.patience())
+	timeout := spareTimeout
+	if s.tried.Err() == nil {
+		timeout = firstTimeout
+	}
+	ctx, cancel := context.WithTimeout(context.Background(), timeout)
 	defer cancel()
 
 	sp, mayOpen := s.reserveSpare()
@@ -98,7 +105,7 @@ func (s *Service) greetStranger(dial func(context.Context) (wire.Conn, error)) (
 		}
 	} else {
 		select {
-		case <-s.known: // by the spare of another client
+		case <-s.tried.Done(): // by the spare of another client
 		case <-ctx.Done():
 		}
 	}
@@ -114,15 +121,6 @@ func (s *Service) greetStranger(dial func(context.Context) (wire.Conn, error)) (
 	}
 	g.id, g.salt = firstAlias+rand.Uint32N(firstAlias), newSalt()
 	return g, nil
-}
-
-func (s *Service) patience() time.Duration {
-	select {
-	case <-s.known:
-		return spareTimeout
-	default:
-		return firstTimeout
-	}
 }
 
 // reserveSpare returns an unused spare, or whether the caller may open one.
@@ -150,6 +148,7 @@ func (s *Service) openSpare(ctx context.Context, dial func(context.Context) (wir
 		srv, err = s.greeted(conn, serverTimeout)
 	}
 	if err != nil {
+		s.setTried()
 		time.AfterFunc(spareTimeout, s.spareGone) // strangers must not flood a server that is full
 		return nil
 	}
@@ -165,10 +164,8 @@ func (s *Service) greeted(conn wire.Conn, timeout time.Duration) (*server, error
 	if err == nil {
 		s.mu.Lock()
 		defer s.mu.Unlock()
-		if s.last == nil {
-			close(s.known)
-		}
 		s.last = new(srv.greeting)
+		s.setTried()
 	}
 	return srv, err
 }
