@@ -15,7 +15,7 @@ import (
 // then resets whatever the upstream answers. The handshake never completes, so the server's program sees no new
 // connection: MySQL and sshd would count that against the gateway.
 
-// farRoundTrip is the least round trip of a far upstream. A nearer one could answer before the socket is closed.
+// farRoundTrip is the least round trip of a far upstream. A local network hardly loses packets.
 const farRoundTrip = 10 * time.Millisecond
 
 // repeatsAfter has the times after the end at which a reset is repeated.
@@ -52,6 +52,12 @@ func (e *farEnds) sendSYN() error {
 		return err
 	}
 	defer unix.Close(fd)
+
+	// The socket hears nothing, so the handshake does not complete even if this thread is held up.
+	dropAll := &unix.SockFprog{Len: 1, Filter: &unix.SockFilter{Code: unix.BPF_RET | unix.BPF_K}}
+	if err := unix.SetsockoptSockFprog(fd, unix.SOL_SOCKET, unix.SO_ATTACH_FILTER, dropAll); err != nil {
+		return err
+	}
 
 	if _, local := sockaddrOf(e.local); unix.Bind(fd, local) != nil {
 		if err := allowOnlyPort(fd, e.local.Port()); err != nil {
