@@ -3,6 +3,7 @@
 package proxy
 
 import (
+	"math"
 	"net"
 	"net/netip"
 	"time"
@@ -53,18 +54,24 @@ func (e *farEnds) sendSYN() error {
 	}
 	defer unix.Close(fd)
 
-	// The socket hears nothing, so the handshake does not complete even if this thread is held up.
-	dropAll := &unix.SockFprog{Len: 1, Filter: &unix.SockFilter{Code: unix.BPF_RET | unix.BPF_K}}
-	if err := unix.SetsockoptSockFprog(fd, unix.SOL_SOCKET, unix.SO_ATTACH_FILTER, dropAll); err != nil {
+	if err := ignoreAnswers(fd, family); err != nil {
 		return err
 	}
-
 	if _, local := sockaddrOf(e.local); unix.Bind(fd, local) != nil {
 		if err := allowOnlyPort(fd, e.local.Port()); err != nil {
 			return err
 		}
 	}
 	return unix.Connect(fd, server)
+}
+
+// ignoreAnswers keeps a handshake from completing if this thread is held up. No packet arrives from afar with the
+// highest TTL. A socket filter would need privileges on some kernels.
+func ignoreAnswers(fd, family int) error {
+	if family == unix.AF_INET6 {
+		return unix.SetsockoptInt(fd, unix.SOL_IPV6, unix.IPV6_MINHOPCOUNT, math.MaxUint8)
+	}
+	return unix.SetsockoptInt(fd, unix.SOL_IP, unix.IP_MINTTL, math.MaxUint8)
 }
 
 func sockaddrOf(a netip.AddrPort) (family int, _ unix.Sockaddr) {
