@@ -8,6 +8,8 @@ import (
 	"testing"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/curfew-proxy/curfew/test/kit"
 )
 
 // On loopback, the answer always comes before the socket is closed.
@@ -16,7 +18,7 @@ func TestARepeatedResetOpensNoConnection(t *testing.T) {
 		t.Run(address, func(t *testing.T) {
 			listener, err := net.Listen("tcp", address)
 			if err != nil {
-				t.Skip(err)
+				kit.Unavailable(t, err)
 			}
 			defer listener.Close()
 
