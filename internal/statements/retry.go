@@ -162,6 +162,9 @@ func (l *List) beginLocked(ctx context.Context, it *item) {
 	e := it.Entry
 	go func() {
 		cancelled, err := l.cfg.Stop(ctx, e)
+		if err == nil && cancelled == 0 {
+			l.yieldToFirstCancel(ctx, e)
+		}
 		l.finish(it, cancelled, err)
 	}()
 }

@@ -61,6 +61,15 @@ func (l *List) awaitFirstCancels(ctx context.Context, entries []Entry) {
 	}
 }
 
+// yieldToFirstCancel is for a retry that has found a statement gone. A first cancel that is still under way may be the
+// cause, so it gets a moment to report that. Otherwise, the statement would seem to have ended by itself.
+func (l *List) yieldToFirstCancel(ctx context.Context, e Entry) {
+	ctx, stop := context.WithTimeout(ctx, session.CancelTimeout/2)
+	defer stop()
+
+	l.awaitFirstCancels(ctx, []Entry{e})
+}
+
 func (l *List) anyInFirstCancel(entries []Entry) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
