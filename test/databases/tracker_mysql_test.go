@@ -33,9 +33,14 @@ const (
 	myLoad    = "LOAD DATA LOCAL INFILE 'f' INTO TABLE loaded"
 )
 
+// myLockRow blocks, because the administrator holds that row. SLEEP would not do: it ends by itself once the client has
+// gone, and MariaDB often takes two seconds to kill one sleeper among many.
+const myLockRow = "UPDATE held SET n = n + 1"
+
 var mysqlSchema = []string{
 	"SET GLOBAL local_infile = 1",
 	"CREATE TABLE loaded (n int)",
+	"CREATE TABLE held AS SELECT 0 AS n",
 	"CREATE PROCEDURE twice() BEGIN SELECT 2; " + myRows + "; END",
 	"CREATE PROCEDURE with_cursor(m text) BEGIN DECLARE n int; DECLARE c CURSOR FOR SELECT 7; " +
 		"OPEN c; FETCH c INTO n; SELECT m, n; CLOSE c; SELECT m, n; END",
@@ -66,6 +71,8 @@ var mysqlScripts = [][]string{
 func mysqlOracle(t *testing.T, f *fixture) trackerOracle {
 	admin := logInToMySQL(t, f.newClient(t, cell{ownPort, plainService}).as(peers.Admin), 0)
 	admin.play(mysqlSchema)
+	admin.play([]string{"BEGIN", myLockRow})
+
 	o := trackerOracle{view: "SELECT concat('blocked_clients:', count(*)) FROM information_schema.processlist " +
 		"WHERE user = 'alice' AND info IS NOT NULL"}
 	for i, options := range []uint64{
@@ -91,7 +98,7 @@ func playMySQL(t *testing.T, c *client, options uint64, steps []string, block bo
 	}
 	conn.play(steps)
 	if block {
-		conn.write(0, "\x03DO SLEEP(600)")
+		conn.write(0, "\x03"+myLockRow)
 	}
 }
 
