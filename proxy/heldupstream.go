@@ -12,6 +12,8 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/curfew-proxy/curfew/internal/statements"
 )
 
 // heldUpstream keeps the upstream's socket open during a cancel, also when the relay closes its own descriptor. It reads
@@ -44,7 +46,8 @@ const (
 )
 
 func (r *relay) holdUpstream() *heldUpstream {
-	h := &heldUpstream{formerUpstream: formerUpstream{conn: r.conn}, relay: r, heard: make(chan struct{}), fd: -1}
+	former := formerUpstream{conn: r.conn, key: statements.KeyOf(r.record), running: r.cancellation.running}
+	h := &heldUpstream{formerUpstream: former, relay: r, heard: make(chan struct{}), fd: -1}
 	if fd, err := r.dupUpstream(); err == nil {
 		h.fd = fd
 	}

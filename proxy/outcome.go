@@ -75,7 +75,7 @@ func (r *relay) findOutcome(listening, patient context.Context) {
 	if err == nil && !resetArrived {
 		err = errResetLost
 	}
-	r.listOutcome(cancelled, err)
+	cancelled = r.listOutcome(cancelled, err)
 	if x.listed.Load() && patient.Err() != nil {
 		cancelled = 0 // an order gets that count from the list
 	}
@@ -185,16 +185,18 @@ func (r *relay) runningEntry(outcome error) statements.Entry {
 	return e
 }
 
-func (r *relay) listOutcome(cancelled int, outcome error) {
+// listOutcome returns the number of cancelled statements, of which the list may know more.
+func (r *relay) listOutcome(cancelled int, outcome error) int {
 	x := &r.cancellation
 	switch list := r.proxy.cfg.Statements; {
 	case list == nil:
 	case outcome == nil:
-		list.End(statements.KeyOf(r.record), cancelled)
+		return list.End(statements.KeyOf(r.record), cancelled)
 	case x.listed.Load():
 		list.Update(r.runningEntry(outcome))
 	default:
 		list.Add(r.runningEntry(outcome), x.began)
 		x.listed.Store(true)
 	}
+	return cancelled
 }

@@ -79,7 +79,8 @@ func (p *Proxy) StopStatement(ctx context.Context, e statements.Entry) (cancelle
 	c := &conn{proxy: p, id: e.Connection, service: s, account: e.Account, owner: ownerOf(&e.Owner),
 		server: t.Peer, route: t.Route, source: t.Source, local: t.Destination}
 	stop := func(ctx context.Context, at wire.Server) (int, error) { return s.protocol.stop(s)(ctx, at, t.Backend) }
-	cancelled, err = c.runCancel(ctx, s.retries, stop, formerUpstream{conn: c, sessionOver: e.Owner.Ended != nil})
+	upstream := formerUpstream{conn: c, sessionOver: e.Owner.Ended != nil, key: e.Key, running: e.Count}
+	cancelled, err = c.runCancel(ctx, s.retries, stop, upstream)
 	return cancelled, orNotVisible(err, t.Closed)
 }
 
@@ -105,6 +106,14 @@ func (c *conn) noteRefusal(with *routes, result error) {
 type formerUpstream struct {
 	conn        *conn
 	sessionOver bool
+	key         string // in Config.Statements
+	running     int    // statements; 0 in a trial
+}
+
+func (u formerUpstream) NoteKill() {
+	if list := u.conn.proxy.cfg.Statements; list != nil && u.running > 0 {
+		list.NoteKill(u.key, u.running)
+	}
 }
 
 func (u formerUpstream) Dial(ctx context.Context) (wire.Conn, error) {

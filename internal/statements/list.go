@@ -6,6 +6,7 @@
 //	list.go   the entries and their limits
 //	retry.go  further attempts to stop them, and their expiry
 //	slow.go   cancels that take longer than the report of their connection's end
+//	count.go  which statements count as cancelled
 //	await.go  entries whose relays wait for the server's answer
 //	clear.go  entries that an administrator has checked
 //	files.go  a file for each entry, which other proxy processes read
@@ -138,12 +139,13 @@ type List struct {
 
 	endingMu sync.Mutex       // may be taken with mu held
 	ending   map[string]Entry // see Begin
+	kills    map[string]kill  // see NoteKill
 
 	mu        sync.Mutex // is held while files are used
 	items     map[string]*item
 	perPerson map[person]int
-	ended     map[string]time.Time // keys, for rememberEnd
-	stopped   []*stoppedEntry      // likewise
+	ended     map[string]time.Time     // keys, for rememberEnd
+	stopped   map[string]*stoppedEntry // likewise
 	gap       gap
 }
 
@@ -172,13 +174,14 @@ type item struct {
 func New(c Config) *List {
 	return &List{cfg: c, slots: slotFile{dirs: []string{c.SlotDir, c.Dir}, created: make(chan struct{})},
 		items: map[string]*item{}, perPerson: map[person]int{}, ended: map[string]time.Time{},
+		stopped: map[string]*stoppedEntry{}, kills: map[string]kill{},
 		ending: map[string]Entry{}, inserted: make(chan struct{}, 1)}
 }
 
 // Begin notes that the first cancel of a connection is under way. Add or End must follow. Most cancels succeed at once,
 // so the entry is listed only if an order asks for it meanwhile, or if another process takes the orders.
 //
-// Only this method never waits for the disk.
+// It never waits for the disk.
 func (l *List) Begin(e Entry) {
 	l.endingMu.Lock()
 	l.ending[e.Key] = e
@@ -228,6 +231,10 @@ func (l *List) takeEnding(key string) (_ Entry, found bool) {
 func (l *List) Add(e Entry, tried session.Instant) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
+
+	if _, over := l.ended[e.Key]; over && e.Why == WhyUnreported {
+		l.keepStoppedLocked(e) // the relay's report came too late for the terminator
+	}
 
 	if l.items[e.Key] == nil {
 		l.loadLocked(e.Key, tried) // an old process may know more
@@ -340,21 +347,28 @@ func (l *List) findOwner(e *Entry) {
 	e.User = e.Owner.Identity.Label()
 }
 
-// End notes that the server has shown the end of a connection's statements. They need not be listed yet.
-func (l *List) End(key string, cancelled int) {
+// End notes that the server has shown the end of a connection's statements. They need not be listed yet. It returns how
+// many were cancelled, by the caller or by another attempt.
+func (l *List) End(key string, cancelled int) int {
 	l.mu.Lock()
 	defer l.mu.Unlock()
+
 	l.endLocked(key, cancelled)
+	return l.killed(key)
 }
 
 func (l *List) endLocked(key string, cancelled int) {
+	if cancelled > 0 {
+		l.NoteKill(key, max(cancelled, l.killed(key)))
+	}
+
 	l.takeEnding(key)
 	l.ended[key] = time.Now()
 	switch it := l.items[key]; {
 	case it == nil, it.NotVisible: // the terminator takes the report of that outcome for an end
-	case cancelled > 0:
+	case l.killed(key) > 0:
 		l.removeLocked(it, Stopped)
-		l.stopped = append(l.stopped, &stoppedEntry{it.Entry, l.cfg.Clock.Boot(), cancelled})
+		l.keepStoppedLocked(it.Entry)
 	default:
 		l.removeLocked(it, Ended)
 	}

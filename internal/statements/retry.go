@@ -5,7 +5,6 @@ package statements
 import (
 	"context"
 	"errors"
-	"maps"
 	"slices"
 	"time"
 
@@ -162,9 +161,6 @@ func (l *List) beginLocked(ctx context.Context, it *item) {
 	e := it.Entry
 	go func() {
 		cancelled, err := l.cfg.Stop(ctx, e)
-		if err == nil && cancelled == 0 {
-			l.yieldToFirstCancel(ctx, e)
-		}
 		l.finish(it, cancelled, err)
 	}()
 }
@@ -242,8 +238,7 @@ func (l *List) tick(ctx context.Context) {
 	defer l.mu.Unlock()
 
 	now := time.Now()
-	maps.DeleteFunc(l.ended, func(_ string, at time.Time) bool { return now.Sub(at) > rememberEnd })
-	l.stopped = slices.DeleteFunc(l.stopped, func(s *stoppedEntry) bool { return l.ended[s.Key].IsZero() })
+	l.forgetEndsLocked(now)
 	if l.retired.Load() {
 		return
 	}

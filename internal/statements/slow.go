@@ -8,18 +8,10 @@ import (
 	"time"
 
 	"github.com/curfew-proxy/curfew/agent/api"
-	"github.com/curfew-proxy/curfew/agent/session"
 )
 
 // slowPoll is the pause between two looks at first cancels.
 const slowPoll = 20 * time.Millisecond
-
-// stoppedEntry is a listed entry whose statements were cancelled. It waits for an order to count it.
-type stoppedEntry struct {
-	Entry
-	at        session.Instant
-	cancelled int
-}
 
 // CancelFailed notes that the first cancel of a listed entry has failed, while its relay goes on listening.
 func (l *List) CancelFailed(key string, err error) {
@@ -61,15 +53,6 @@ func (l *List) awaitFirstCancels(ctx context.Context, entries []Entry) {
 	}
 }
 
-// yieldToFirstCancel is for a retry that has found a statement gone. A first cancel that is still under way may be the
-// cause, so it gets a moment to report that. Otherwise, the statement would seem to have ended by itself.
-func (l *List) yieldToFirstCancel(ctx context.Context, e Entry) {
-	ctx, stop := context.WithTimeout(ctx, session.CancelTimeout/2)
-	defer stop()
-
-	l.awaitFirstCancels(ctx, []Entry{e})
-}
-
 func (l *List) anyInFirstCancel(entries []Entry) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -78,22 +61,4 @@ func (l *List) anyInFirstCancel(entries []Entry) bool {
 		it := l.items[e.Key]
 		return it != nil && it.inFirstCancel()
 	})
-}
-
-// countStopped returns how many selected statements were cancelled since an instant, after they had been listed. Each
-// counts only once. It calls selects without a lock.
-func (l *List) countStopped(since session.Instant, selects func(Entry) bool) (cancelled int) {
-	l.mu.Lock()
-	all := slices.Clone(l.stopped)
-	l.mu.Unlock()
-
-	selected := slices.DeleteFunc(all, func(s *stoppedEntry) bool { return s.at < since || !selects(s.Entry) })
-
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	for _, s := range selected {
-		cancelled += s.cancelled
-		s.cancelled = 0
-	}
-	return cancelled
 }

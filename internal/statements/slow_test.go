@@ -3,7 +3,6 @@
 package statements
 
 import (
-	"context"
 	"errors"
 	"testing"
 	"testing/synctest"
@@ -51,34 +50,6 @@ func TestACancelBetweenTwoQuestionsCountsOnce(t *testing.T) {
 	r.wantKill(t, "alice", clock{}.Boot()+1, 0, 0) // a later order
 	r.wantKill(t, "alice", 5, 1, 0)
 	r.wantKill(t, "alice", 5, 0, 0)
-}
-
-func TestOnlyTheFirstCancelKnowsWhyAStatementIsGone(t *testing.T) {
-	for name, c := range map[string]struct {
-		answersAfter time.Duration
-		cancelled    int
-		change       Change
-	}{
-		"it is a little slower than the retry": {10 * time.Millisecond, 1, Stopped},
-		"it hangs":                             {30 * time.Second, 0, Ended},
-	} {
-		t.Run(name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
-				r := newRig("")
-				r.cfg.Stop = func(context.Context, Entry) (int, error) { return 0, nil }
-
-				e := entry("a", "alice")
-				e.CancelUntil = time.Now().Add(time.Minute)
-				r.Add(e, 4)
-
-				first := time.AfterFunc(c.answersAfter, func() { r.End("a", 1) })
-				defer first.Stop()
-
-				r.wantKill(t, "alice", 5, c.cancelled, 0)
-				r.wantChanges(t, Listed, c.change)
-			})
-		})
-	}
 }
 
 func TestNobodyWaitsForACancelThatHasFailed(t *testing.T) {

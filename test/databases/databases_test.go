@@ -55,6 +55,7 @@ var checks = []struct {
 	{"KillInPipeline", "postgres", testKillInPipeline},
 	{"KillOnTheSameServer", "mysql", testKillOnTheSameServer},
 	{"KillOnAFullServer", "mysql", testKillOnAFullServer},
+	{"KillManyFarAway", "mysql", testKillManyFarAway},
 	{"ThroughAConnector", "", testThroughAConnector},
 	{"LostConnectorWithoutCancelAs", "mysql", testLostConnectorWithoutCancelAs},
 	{"PassthroughAtAConnector", "postgres", testPassthroughAtAConnector},

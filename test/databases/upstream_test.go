@@ -9,6 +9,7 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
+	"time"
 
 	"github.com/curfew-proxy/curfew/test/internal/harness"
 	"github.com/curfew-proxy/curfew/test/kit/peers"
@@ -67,6 +68,25 @@ func testKillOnAFullServer(t *testing.T, f *fixture) {
 	}
 	admin.send(t, "SET GLOBAL max_connections = DEFAULT;")
 	admin.finish(t)
+	release(0)
+}
+
+// testKillManyFarAway has cancels that take turns on one login for so long that retries begin, and get between them.
+func testKillManyFarAway(t *testing.T, f *fixture) {
+	const writers = 10
+
+	s := service{name: "far", upstream: peers.SlowLine(t, f.db.Addr, 150*time.Millisecond)}
+	c := f.startAgent(t, harness.Config{}, s).newClient(t, cell{localPort, s})
+	release := f.blockWrites(t)
+	for range writers {
+		c.open(t, c.write)
+	}
+	f.waitAnswer(t, f.writers, fmt.Sprint("blocked_clients:", writers))
+
+	kill, res := c.agent.KillJSON(t, c.session, fmt.Sprint("--wait=", harness.Timeout))
+	if res.Code != 0 || kill.StatementsCancelled != writers {
+		t.Errorf("exit code %d and %q, want 0 and %d cancelled", res.Code, kill.Statements(), writers)
+	}
 	release(0)
 }
 

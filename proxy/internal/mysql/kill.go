@@ -223,7 +223,9 @@ func (s *Service) kill(ctx context.Context, k *killer, a *wire.Account, statemen
 		return errRestarted
 	}
 	_, err := k.conn.ExecContext(ctx, fmt.Sprintf(statement, v.ID))
-	if err != nil && errorNumber(err) == 0 {
+	if err == nil {
+		at.NoteKill() // within the turn: the next one may find the thread gone
+	} else if errorNumber(err) == 0 {
 		k.close()
 	}
 	return err

@@ -72,6 +72,8 @@ type Server interface {
 	CancelAs(ctx context.Context) (*Account, error)
 	// SessionOver reports whether the session of the connection has ended, so that all its statements may be stopped.
 	SessionOver() bool
+	// NoteKill notes that the server has accepted an order to end the statements. Another attempt may see their end.
+	NoteKill()
 
 	// Ended reports whether the server shows the end of the statements on their connection within a timeout.
 	Ended(timeout time.Duration) bool

@@ -1,0 +1,76 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package statements
+
+import (
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/curfew-proxy/curfew/agent/session"
+)
+
+// Whoever sees the end of a statement first need not be its cause: the first cancel, a retry and the listening relay
+// work side by side. So the cause is noted for the entry, and not only in the result of an attempt.
+
+// kill is a note that the agent has stopped the statements of a connection.
+type kill struct {
+	statements int
+	at         time.Time
+}
+
+// stoppedEntry is a listed entry whose statements were cancelled. It waits for an order to count it.
+type stoppedEntry struct {
+	Entry
+	at        session.Instant
+	cancelled int
+}
+
+// NoteKill notes that the server has accepted an order to end the statements of a connection. That is no evidence of
+// their end, but they count as cancelled once somebody sees it. NoteKill does not wait for the disk.
+func (l *List) NoteKill(key string, statements int) {
+	l.endingMu.Lock()
+	defer l.endingMu.Unlock()
+	l.kills[key] = kill{statements, time.Now()}
+}
+
+func (l *List) killed(key string) (statements int) {
+	l.endingMu.Lock()
+	defer l.endingMu.Unlock()
+	return l.kills[key].statements
+}
+
+// keepStoppedLocked keeps an entry that has ended for countStopped, if it was cancelled.
+func (l *List) keepStoppedLocked(e Entry) {
+	if cancelled := l.killed(e.Key); cancelled > 0 && l.stopped[e.Key] == nil {
+		l.stopped[e.Key] = &stoppedEntry{e, l.cfg.Clock.Boot(), cancelled}
+	}
+}
+
+// countStopped returns how many selected statements were cancelled since an instant, after they had been listed. Each
+// counts only once. It calls selects without a lock.
+func (l *List) countStopped(since session.Instant, selects func(Entry) bool) (cancelled int) {
+	l.mu.Lock()
+	all := slices.Collect(maps.Values(l.stopped))
+	l.mu.Unlock()
+
+	selected := slices.DeleteFunc(all, func(s *stoppedEntry) bool { return s.at < since || !selects(s.Entry) })
+
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	for _, s := range selected {
+		cancelled += s.cancelled
+		s.cancelled = 0
+	}
+	return cancelled
+}
+
+// forgetEndsLocked forgets what is older than rememberEnd, unless its entry is still listed.
+func (l *List) forgetEndsLocked(now time.Time) {
+	maps.DeleteFunc(l.ended, func(_ string, at time.Time) bool { return now.Sub(at) > rememberEnd })
+	maps.DeleteFunc(l.stopped, func(key string, _ *stoppedEntry) bool { return l.ended[key].IsZero() })
+
+	l.endingMu.Lock()
+	defer l.endingMu.Unlock()
+	maps.DeleteFunc(l.kills, func(key string, k kill) bool { return l.items[key] == nil && now.Sub(k.at) > rememberEnd })
+}

@@ -1,0 +1,52 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package statements
+
+import (
+	"context"
+	"testing"
+	"time"
+)
+
+func TestAKillCountsWhoeverSeesTheEnd(t *testing.T) {
+	r := newRig("")
+	r.Add(entry("a", "alice"), 5)
+	r.Add(entry("b", "bob"), 5)
+
+	r.NoteKill("a", 1)
+	r.wantKill(t, "alice", 5, 0, 1) // it is no evidence
+
+	r.cfg.Stop = func(context.Context, Entry) (int, error) { return 0, nil }
+	r.wantKill(t, "alice", 6, 1, 0)
+	r.wantKill(t, "bob", 6, 0, 0)
+
+	r.End("a", 1) // the first cancel reports at last
+	r.wantKill(t, "alice", 6, 0, 0)
+	r.wantChanges(t, Listed, Listed, Stopped, Ended)
+}
+
+func TestACancelCountsOnceIfTheTerminatorHasJustGivenUp(t *testing.T) {
+	r := newRig("")
+	unreported := entry("a", "alice")
+	unreported.Why = WhyUnreported
+
+	for _, cancelled := range []int{1, 0} {
+		r.End("a", 1)
+		r.Add(unreported, 5)
+		r.wantKill(t, "alice", 5, cancelled, 0)
+	}
+}
+
+func TestAKillIsRememberedWhileItsEntryIsListed(t *testing.T) {
+	r := newRig("")
+	r.Add(entry("listed", "alice"), 5)
+	r.NoteKill("listed", 1)
+	r.NoteKill("gone", 1)
+
+	r.forgetEndsLocked(time.Now().Add(2 * rememberEnd))
+	for key, want := range map[string]int{"listed": 1, "gone": 0} {
+		if got := r.End(key, 0); got != want {
+			t.Errorf("%s: %d cancelled, want %d", key, got, want)
+		}
+	}
+}
