@@ -10,8 +10,8 @@ import (
 	"github.com/curfew-proxy/curfew/agent/session"
 )
 
-// Whoever sees the end of a statement first need not be its cause: the first cancel, a retry and the listening relay
-// work side by side. So the cause is noted for the entry, and not only in the result of an attempt.
+// The first cancel and a retry can run at the same time. One may stop the statement, while the other only finds it gone.
+// So the list remembers each kill, and counts it when the statement ends.
 
 // kill is a note that the agent has stopped the statements of a connection.
 type kill struct {

@@ -224,7 +224,7 @@ func (s *Service) kill(ctx context.Context, k *killer, a *wire.Account, statemen
 	}
 	_, err := k.conn.ExecContext(ctx, fmt.Sprintf(statement, v.ID))
 	if err == nil {
-		at.NoteKill() // within the turn: the next one may find the thread gone
+		at.NoteKill() // before k.turn is unlocked, because the next attempt may find the thread gone
 	} else if errorNumber(err) == 0 {
 		k.close()
 	}
