@@ -8,6 +8,7 @@ import (
 	"errors"
 	"time"
 
+	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/agent/identity/openid"
 	"github.com/curfew-proxy/curfew/agent/identity/registry"
 	"github.com/curfew-proxy/curfew/agent/identity/tokenstore"
@@ -41,6 +42,20 @@ func (l *logins) callback(ctx context.Context, cb callbackRequest) (string, erro
 		lg.trial.fail(message)
 		return lg.redirect.withError(code, jose.Printable(message)), nil
 	}
+	// refuseAuthentication also says when to try again, if waiting helps.
+	refuseAuthentication := func(s openid.SignIn, event, code, message string) (string, error) {
+		retry := l.whenToRetry(lg, &s)
+		if retry == "" {
+			return refuse(s, event, code, message)
+		}
+
+		to, _ := refuse(s, event, code, message+"; "+retry)
+		if lg.redirect.trip != nil { // the next page would not trust a reason in its URL
+			return "", &api.Error{Code: api.CodeProviderFailed, Message: describeRefusal(code), Hint: retry}
+		}
+		return to, nil
+	}
+
 	var s openid.SignIn
 	if cb.err == "" && cb.code != "" {
 		// The browser may go away, but the answer can have tokens, which must be revoked then.
@@ -80,11 +95,11 @@ func (l *logins) callback(ctx context.Context, cb callbackRequest) (string, erro
 			return l.askAgain(lg, lg.requirement.withPrompt(l.now()), lg.request.Fallback)
 		}
 		log.Warn("sign-in is not fresh", "reason", reason)
-		return refuse(s, EventFreshRefused, refusedNotFresh, mustAuthenticateAgain+reason)
+		return refuseAuthentication(s, EventFreshRefused, refusedNotFresh, mustAuthenticateAgain+reason)
 	}
 	if err := lg.requirement.check(s.Identity, l.now()); err != nil {
 		log.Warn("sign-in is not what a service requires", "service", lg.requirement.service, "error", err)
-		return refuse(s, EventStepUpRefused, refusedStepUp, err.Error())
+		return refuseAuthentication(s, EventStepUpRefused, refusedStepUp, err.Error())
 	}
 	return l.issueCode(lg, s)
 }

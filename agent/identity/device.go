@@ -69,6 +69,7 @@ func (l *logins) beginDevice(ctx context.Context, key session.Key, source netip.
 	}
 	now := l.now()
 	lg.expires, lg.device = now.Add(a.Lifetime), &device{provider: devices, code: a.DeviceCode, interval: a.Interval, next: now.Add(a.Interval)}
+	lg.request.CodeVerifier = a.CodeVerifier
 	handle := l.cfg.newSecret()
 	if err := l.add(lg, secretOf(forPoll, handle)); err != nil {
 		return s, err
@@ -90,7 +91,7 @@ func (l *logins) pollDevice(ctx context.Context, key session.Key, handle string)
 	if lg.stage == exchanging { // only this goroutine changes the stage now
 		// The client may hang up, but the answer can have tokens.
 		pollCtx, cancel := context.WithTimeout(context.WithoutCancel(ctx), jose.Timeout)
-		s, err := lg.device.provider.PollDevice(pollCtx, lg.device.code)
+		s, err := lg.device.provider.PollDeviceWith(pollCtx, lg.device.code, lg.request.CodeVerifier)
 		cancel()
 		if pending, err := l.recordPoll(lg, s, err); pending != nil || err != nil {
 			return session.Session{}, pending, err

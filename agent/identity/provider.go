@@ -44,7 +44,7 @@ type deviceProvider interface {
 	Provider
 	AllowsDevice() bool // by the configuration
 	AuthorizeDevice(ctx context.Context) (openid.DeviceAuthorization, error)
-	PollDevice(ctx context.Context, deviceCode string) (openid.SignIn, error)
+	PollDeviceWith(ctx context.Context, deviceCode, codeVerifier string) (openid.SignIn, error)
 }
 
 // devicesOf returns p as a deviceProvider, and whether it may sign users in with a code.

@@ -86,6 +86,28 @@ func (l *logins) tooOld(lg *login, s *openid.SignIn, method string) (reason stri
 	return reason, since
 }
 
+// reuseOf returns how long after an authentication a provider may decline to authenticate the user again.
+func reuseOf(p Provider) time.Duration {
+	if p, ok := p.(*openid.Provider); ok {
+		return p.Reuse()
+	}
+	return 0
+}
+
+// whenToRetry returns advice for a user whose provider has reused an authentication because it was so recent.
+// Otherwise it returns "".
+func (l *logins) whenToRetry(lg *login, s *openid.SignIn) string {
+	reuse := reuseOf(lg.provider)
+	at := authenticatedAt(s)
+	over := at.Add(reuse + rounding)
+	if reuse == 0 || !lg.requirement.prompt || at.After(lg.since) || over.Before(lg.since) {
+		return ""
+	}
+
+	wait := max(over.Sub(l.now()).Round(time.Second), time.Second)
+	return fmt.Sprintf("the provider does not ask twice within %s, so try again in %s", reuse, wait)
+}
+
 // waitUntil waits for the second from which an authentication is good. A provider that needs no password, for example
 // with Kerberos, would otherwise authenticate the user within the second of the end.
 func (l *logins) waitUntil(ctx context.Context, since time.Time) {

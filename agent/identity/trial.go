@@ -139,8 +139,9 @@ func (l *logins) continueTrial(ctx context.Context, lg *login, s openid.SignIn) 
 	asked := lg.requirement.asked
 	if asked.IsZero() {
 		l.cfg.Tokens.Discard(tokenstore.Grant{Provider: lg.provider, Tokens: l.tryRefresh(ctx, lg, s)})
+		pause := max(trialPause, reuseOf(lg.provider)+rounding)
 		select {
-		case <-time.After(min(trialPause, authenticatedAt(&s).Add(trialPause).Sub(l.now()))):
+		case <-time.After(min(pause, authenticatedAt(&s).Add(pause).Sub(l.now()))):
 		case <-ctx.Done():
 		}
 		return l.askAgain(lg, lg.requirement.withPrompt(l.now()), lg.request.Fallback)

@@ -14,7 +14,7 @@ import (
 // What differs between providers is data in one table.
 func TestOnlyTheTableNamesProviders(t *testing.T) {
 	vendor := regexp.MustCompile(`(?i)\b(entra|okta|keycloak|auth0|ad ?fs|authentik|authelia|dex|gitlab|cognito|` +
-		`lemonldap|glewlwyd)\b|\bGoogle\b[^.]`)
+		`lemonldap|glewlwyd|gitea|zitadel|hydra)\b|\bGoogle\b[^.]`)
 	for _, dir := range []string{"agent", "cmd", "proxy"} {
 		err := filepath.WalkDir(filepath.Join("..", "..", dir), func(path string, _ fs.DirEntry, err error) error {
 			if err != nil || !strings.HasSuffix(path, ".go") || strings.HasSuffix(path, "_test.go") ||

@@ -83,6 +83,7 @@ want() { # GROUP
 		environments+=(
 			[tunnels/bin/mongod]="mongodb=8 kubernetes-client=1.34"
 			[openssh/bin/sshd]="openssh=10" # penalties came with 9.8
+			[gitea/bin/gitea]="gitea=1.25"
 		)
 		;;
 	soak)

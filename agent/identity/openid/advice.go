@@ -5,6 +5,7 @@ package openid
 import (
 	"context"
 	"fmt"
+	"time"
 
 	"github.com/curfew-proxy/curfew/agent/identity/internal/profile"
 	"github.com/curfew-proxy/curfew/agent/jose"
@@ -48,3 +49,6 @@ func AdviceFor(ctx context.Context, issuer string, online bool) (Advice, error) 
 
 // Untimed reports whether the provider is known to leave the time of an authentication out.
 func (p *Provider) Untimed() bool { return p.current.Load().profile.Untimed }
+
+// Reuse returns how long after an authentication the provider may decline to authenticate the user again.
+func (p *Provider) Reuse() time.Duration { return p.current.Load().profile.Reuse }

@@ -44,7 +44,7 @@ const withoutZeroAge = 1 << 8
 // hasZeroAge reports whether a request has max_age=0. Without it, prompt=login alone asks for an authentication. The
 // answer is checked in the same way.
 func (s *state) hasZeroAge(r AuthRequest) bool {
-	return r.Fresh && !s.profile.RefusesZeroAge && r.Fallback&withoutZeroAge == 0
+	return r.Fresh && !s.profile.RefusesZeroAge && !s.profile.ReuseAsAge && r.Fallback&withoutZeroAge == 0
 }
 
 // params returns the parameters of the authorization request (OpenID Connect Core 1.0, section 3.1.2.1).
@@ -72,8 +72,12 @@ func (p *Provider) AuthURL(r AuthRequest) (string, error) {
 	if err != nil {
 		return "", err
 	}
-	variants := s.variants()
-	v := variants[min(r.Fallback&^withoutZeroAge, len(variants)-1)] // a reload may have changed them
+
+	if r.Prompt && s.profile.ReuseAsAge && (r.MaxAge == 0 || r.MaxAge > s.profile.Reuse) {
+		r.MaxAge = s.profile.Reuse
+	}
+
+	v := s.variantFor(r.Fallback)
 	params := map[string]string{}
 	maps.Copy(params, v.parameters)
 	maps.Copy(params, s.cfg.Parameters)
@@ -141,6 +145,12 @@ func (s *state) variants() []variant {
 		}
 	}
 	return list
+}
+
+// variantFor returns the variant for a value of AuthRequest.Fallback.
+func (s *state) variantFor(fallback int) variant {
+	variants := s.variants()
+	return variants[min(fallback&^withoutZeroAge, len(variants)-1)] // a reload may have changed them
 }
 
 func (v variant) equal(other variant) bool {

@@ -4,8 +4,11 @@ package openid
 
 import (
 	"cmp"
+	"encoding/json"
 	"errors"
 	"fmt"
+	"maps"
+	"slices"
 	"strings"
 	"time"
 
@@ -105,11 +108,27 @@ func groupsOf(c jose.Claims, claim string) (list []string, present bool, err err
 			return nil, false, fmt.Errorf("claim %s %w", claim, errGroupsElsewhere)
 		}
 	}
-	if list, err = jose.Texts(claim, raw); err != nil {
+	if list, err = groupNames(claim, raw); err != nil {
 		return nil, false, err
 	}
 	if list, err = groups.Clean(list); err != nil {
 		return nil, false, fmt.Errorf("claim %s: %w", claim, err)
 	}
 	return list, raw != nil && string(raw) != "null", nil
+}
+
+// groupNames reads a name, a list of names, or an object with an object for each name. Other objects are errors,
+// because {"admin": false} must not make an administrator.
+func groupNames(claim string, raw json.RawMessage) ([]string, error) {
+	var byName map[string]map[string]json.RawMessage
+	if json.Unmarshal(raw, &byName) != nil {
+		return jose.Texts(claim, raw)
+	}
+
+	for _, details := range byName {
+		if details == nil {
+			return nil, fmt.Errorf("claim %s has a member that is null", claim)
+		}
+	}
+	return slices.Sorted(maps.Keys(byName)), nil
 }

@@ -11,6 +11,8 @@ import (
 	"strings"
 	"time"
 
+	"golang.org/x/oauth2"
+
 	"github.com/curfew-proxy/curfew/agent/jose"
 )
 
@@ -45,6 +47,7 @@ type DeviceAuthorization struct {
 	VerificationURIComplete string        `json:"verification_uri_complete"` // has the code in it; may be empty
 	Lifetime                time.Duration `json:"-"`
 	Interval                time.Duration `json:"-"` // between two calls of PollDevice
+	CodeVerifier            string        `json:"-"` // a secret, for PollDeviceWith; empty without PKCE
 }
 
 // deviceAnswer is the provider's answer at the start of a device flow.
@@ -71,8 +74,7 @@ func (p *Provider) AuthorizeDevice(ctx context.Context) (DeviceAuthorization, er
 	}
 	var a deviceAnswer
 	for _, v := range s.variants() {
-		a = deviceAnswer{}
-		err = s.authorizeDevice(ctx, v.scopes, &a)
+		err = s.authorizeDevice(ctx, v.scopes, s.profile.DevicePKCE, &a)
 		if code, ok := errors.AsType[errorCode](err); !ok || !s.mayBeAboutRequest(code) {
 			break
 		}
@@ -83,7 +85,8 @@ func (p *Provider) AuthorizeDevice(ctx context.Context) (DeviceAuthorization, er
 	return a.authorization()
 }
 
-func (s *state) authorizeDevice(ctx context.Context, scopes []string, a *deviceAnswer) error {
+func (s *state) authorizeDevice(ctx context.Context, scopes []string, withPKCE bool, a *deviceAnswer) error {
+	*a = deviceAnswer{}
 	form := url.Values{"client_id": {s.cfg.ClientID}, "scope": {strings.Join(scopes, " ")}}
 	form.Set("max_age", anyAge) // not part of RFC 8628, but providers that know it report auth_time only then
 	for name, value := range s.cfg.Parameters {
@@ -91,7 +94,18 @@ func (s *state) authorizeDevice(ctx context.Context, scopes []string, a *deviceA
 			form.Set(name, value)
 		}
 	}
+	if withPKCE { // not part of RFC 8628 either
+		a.CodeVerifier = oauth2.GenerateVerifier()
+		form.Set("code_challenge", oauth2.S256ChallengeFromVerifier(a.CodeVerifier))
+		form.Set("code_challenge_method", "S256")
+	}
+
 	err := s.post(ctx, s.document.DeviceAuthorization, form, a)
+	answer, refused := errors.AsType[*answerError](err)
+	if refused && !withPKCE && strings.Contains(answer.description, "code_challenge") {
+		return s.authorizeDevice(ctx, scopes, true, a)
+	}
+
 	// Beside a Basic header, some providers need the client ID in the form. Others take it for a second credential.
 	if errors.Is(err, errInvalidRequest) && s.clientAuth() == AuthSecretBasic {
 		form.Del("client_id")
@@ -128,15 +142,26 @@ func duration(seconds float64, limit time.Duration) time.Duration {
 	return time.Duration(max(0, min(seconds, limit.Seconds())) * float64(time.Second))
 }
 
-// PollDevice asks the provider once whether a user has entered the code, and signed in. With an error, the result can still have tokens,
-// which the caller must revoke.
+// PollDevice is PollDeviceWith for a DeviceAuthorization without a CodeVerifier.
 func (p *Provider) PollDevice(ctx context.Context, deviceCode string) (SignIn, error) {
+	return p.PollDeviceWith(ctx, deviceCode, "")
+}
+
+// PollDeviceWith asks the provider once whether a user has entered the code, and signed in. With an error, the result
+// can still have tokens, which the caller must revoke.
+func (p *Provider) PollDeviceWith(ctx context.Context, deviceCode, codeVerifier string) (SignIn, error) {
 	s, err := p.ready()
 	if err != nil {
 		return SignIn{}, fmt.Errorf("%w: %w", ErrNoAnswer, err)
 	}
+
+	form := url.Values{"grant_type": {grantDevice}, "device_code": {deviceCode}}
+	if codeVerifier != "" {
+		form.Set("code_verifier", codeVerifier)
+	}
+
 	requested := time.Now()
-	tokens, err := s.requestTokens(ctx, url.Values{"grant_type": {grantDevice}, "device_code": {deviceCode}})
+	tokens, err := s.requestTokens(ctx, form)
 	if answer, ok := errors.AsType[*answerError](err); err != nil && (!ok || answer.outage() || !answer.inJSON) {
 		err = fmt.Errorf("%w: %w", ErrNoAnswer, err)
 	}

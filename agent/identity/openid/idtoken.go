@@ -85,9 +85,9 @@ func checkNonce(c jose.Claims, want string) error {
 	return nil
 }
 
-// verifyRenewedIDToken checks the ID token of a refresh (OpenID Connect Core 1.0, section 12.2). If it has a nonce, that
-// must be the same as in the first ID token. Its auth_time may be later: some providers report the user's latest
-// authentication, which moves with each new one for another session.
+// verifyRenewedIDToken checks the ID token of a refresh (OpenID Connect Core 1.0, section 12.2). Its auth_time may be
+// later than in the first ID token, and its nonce may differ: some providers report those of the user's latest sign-in.
+// The token comes straight from the provider, so no nonce has to bind it to a browser.
 func (s *state) verifyRenewedIDToken(ctx context.Context, raw, accessToken string, first []byte) (jose.Claims, error) {
 	claims, err := s.verifyIDToken(ctx, raw, accessToken)
 	if err != nil {
@@ -97,12 +97,16 @@ func (s *state) verifyRenewedIDToken(ctx context.Context, raw, accessToken strin
 	if err != nil {
 		return nil, fmt.Errorf("ID token of the sign-in: %w", err)
 	}
-	if nonce, has := claims["nonce"]; has && !slices.Equal(nonce, before["nonce"]) {
-		return nil, errors.New("renewed ID token: claim nonce is not that of the sign-in")
-	}
 	now, err := claims.Instant("auth_time")
 	if then, _ := before.Instant("auth_time"); err != nil || !knownTime(now).IsZero() && now.Before(then) {
 		return nil, errors.New("renewed ID token: claim auth_time is not that of the sign-in, nor later")
+	}
+
+	// A session must not gain the second factor of another sign-in, nor lose its own.
+	if nonce, has := claims["nonce"]; has && !slices.Equal(nonce, before["nonce"]) {
+		for _, name := range []string{"acr", "amr", "auth_time"} {
+			delete(claims, name)
+		}
 	}
 	return claims, nil
 }

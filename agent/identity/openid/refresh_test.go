@@ -51,7 +51,7 @@ func TestConformanceRefresh(t *testing.T) {
 		{"no iat", func(c, _ object) { delete(c, "iat") }, "iat is missing"},
 		{"alg none", func(_, header object) { header["alg"] = "none" }, "algorithm"},
 		{"eight megabytes", set("name", strings.Repeat("a", 8<<20)), "refresh"},
-		{"of another sign-in", set("nonce", "another"), "nonce"},
+		{"of another sign-in", set("nonce", "another"), ""},
 	} {
 		t.Run(tc.module, func(t *testing.T) {
 			claims, header := f.Claims(), f.Key.Header()

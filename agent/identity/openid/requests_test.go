@@ -88,7 +88,7 @@ func requestsOf(t *testing.T, profile string) (lines []string) {
 
 	a, err := p.AuthorizeDevice(t.Context())
 	must(t, err)
-	_, err = p.PollDevice(t.Context(), a.DeviceCode)
+	_, err = p.PollDeviceWith(t.Context(), a.DeviceCode, a.CodeVerifier)
 	must(t, err)
 	return lines
 }

@@ -83,7 +83,7 @@ func TestAnswersToRevalidation(t *testing.T) {
 		"an ID token of somebody else":   {idToken(func(c object) { c["sub"] = "mallory" }), outage},
 		"an ID token of another issuer":  {idToken(func(c object) { c["iss"] = "https://else.example" }), outage},
 		"an ID token for another client": {idToken(func(c object) { c["aud"] = "them" }), outage},
-		"another nonce":                  {idToken(func(c object) { c["nonce"] = "another" }), outage},
+		"another nonce":                  {idToken(func(c object) { c["nonce"] = "another" }), confirmed},
 		"an expired ID token":            {idToken(func(c object) { c["exp"] = time.Now().Unix() - 5 }), outage},
 	} {
 		t.Run(name, func(t *testing.T) {

@@ -8,6 +8,7 @@ import (
 	"encoding/json"
 	"regexp"
 	"slices"
+	"time"
 )
 
 // Profile describes one product. Its zero values mean what the standards say. Do not modify a Profile.
@@ -29,6 +30,12 @@ type Profile struct {
 	DeniesScopes bool
 	// RefusesZeroAge means that the provider answers max_age=0 with an error.
 	RefusesZeroAge bool
+	// Reuse is how long after an authentication the provider may answer a request for another one with the same.
+	Reuse time.Duration
+	// ReuseAsAge means that prompt=login needs a positive max_age beside it. Its value is Reuse.
+	ReuseAsAge bool
+	// DevicePKCE means that a client can be set to need PKCE in the device flow, too.
+	DevicePKCE bool
 	// Untimed means that the provider may not know when it has authenticated a user, whatever it has said before.
 	Untimed bool
 

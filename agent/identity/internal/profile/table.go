@@ -2,9 +2,15 @@
 
 package profile
 
+import "time"
+
 const (
 	standard   = "standard"
 	secretPost = "client_secret_post"
+
+	// wayBack is the time that a browser gets from the password back to the authorization endpoint. If max_age is
+	// shorter than that way, the provider asks again.
+	wayBack = 10 * time.Second
 )
 
 var (
@@ -50,6 +56,7 @@ var table = []Profile{{
 }, {
 	Name:       "keycloak", // offline_access would make the refresh token outlive a logout
 	Document:   map[string]string{"token_endpoint": `/protocol/openid-connect/token"`},
+	DevicePKCE: true,
 	ForRefresh: "leave Use refresh tokens on, and keep SSO Session Idle above revalidate.every",
 	ForGroups:  "add a mapper of the type Group Membership for the claim groups, with Full group path off",
 }, {
@@ -71,6 +78,8 @@ var table = []Profile{{
 	Name:       "authentik",
 	Document:   map[string]string{"token_endpoint": `/application/o/token/"`},
 	Offline:    offline,
+	Reuse:      wayBack,
+	ReuseAsAge: true, // it takes max_age=0 for no limit, and obeys prompt=login once in a browser's session
 	ForRefresh: "add the scope mapping offline_access to the provider",
 	ForGroups:  "keep the scope mapping profile, which has the groups",
 	Caveat:     "version 2024.10 refreshes the tokens of a deactivated user; try it with a test account",
@@ -120,6 +129,7 @@ var table = []Profile{{
 		"end_session_endpoint": `/oauth2/logout"`},
 	Offline:     Offline{Scope: offline.Scope, Parameters: consent},
 	BareRefusal: true,
+	Reuse:       5 * time.Second,
 	ForRefresh:  "switch on the option Allow offline access",
 	ForGroups:   "export the attribute groups",
 	Caveat: "a refresh looks the user up only with the option Allow offline access; " +
@@ -133,4 +143,13 @@ var table = []Profile{{
 	ForRefresh:     "allow refresh tokens in the plugin and for the client",
 	ForGroups:      "add a property of the users to the plugin, as the mandatory claim groups",
 	Caveat:         "the provider goes on refreshing the tokens of a disabled user, so lock that user, too",
+}, {
+	Name:       "vault",
+	Document:   map[string]string{"token_endpoint": `/identity/oidc/provider/[^/]+/token"`},
+	Scopes:     []string{"groups"},
+	Reuse:      wayBack,
+	ReuseAsAge: true, // it refuses max_age=0, but only after the password
+	Logout:     NoLogout,
+	ForRefresh: "there are none, so shorten the agent's sessions.absolute_timeout",
+	ForGroups:  "make a scope groups whose template has the claim groups, and add it to scopes_supported",
 }}
