@@ -15,6 +15,7 @@ import (
 	"github.com/curfew-proxy/curfew/agent/identity"
 	"github.com/curfew-proxy/curfew/agent/identity/openid"
 	"github.com/curfew-proxy/curfew/agent/internal/catalog"
+	"github.com/curfew-proxy/curfew/agent/internal/outage"
 	"github.com/curfew-proxy/curfew/agent/session"
 )
 
@@ -123,8 +124,9 @@ func (v *revalidationReport) hint(c config.Provider) string {
 		return "SAML has no refresh tokens: " + otherwise
 	case c.Revalidate.Every == 0:
 		return "set revalidate.every"
-	case !c.DefaultScopes && !slices.Contains(c.Scopes, "offline_access"):
-		return "the agent needs a refresh token: delete scopes, or add offline_access if the provider has that scope"
+	case provider.ScopesForRefresh() != "":
+		return "the agent needs a refresh token; at the provider: " + provider.Advice().ForRefresh +
+			"; then set `" + provider.ScopesForRefresh() + "`"
 	}
 	hint := "the agent needs a refresh token; at the provider: " + provider.Advice().ForRefresh
 	if c.Revalidate.Grace == 0 {
@@ -152,7 +154,7 @@ func (v *revalidationReport) clientProblems() (list []api.Problem) {
 		if err := provider.DiscoveryError(); err != nil && provider.Ready() {
 			list = append(list, api.Problem{About: "provider " + provider.Name(),
 				Text: "the agent uses an earlier discovery document, which it loses in a restart: " + err.Error(),
-				Hint: "check issuer and discovery_url, and that this host reaches the provider"})
+				Hint: outage.Hint(err, "check issuer and discovery_url, and that this host reaches the provider")})
 		}
 		if err := provider.Problem(); err != nil {
 			text := err.Error() + "; sessions are not revalidated"

@@ -73,7 +73,7 @@ func (p *proxyProcess) reachProviders() error {
 	}
 	for until := time.Now().Add(providerPatience); slices.ContainsFunc(p.providers(), missing); {
 		if time.Now().After(until) {
-			p.log.Warn("a provider does not answer: nobody can sign in there until it does")
+			p.log.Warn("a provider is not ready: nobody can sign in there until it is")
 			break
 		}
 		time.Sleep(10 * time.Millisecond)

@@ -22,7 +22,7 @@ const againTimeout = 5 * time.Second
 // callbackRequest is what the provider sends back through the browser.
 type callbackRequest struct {
 	provider, code, state, iss, err string   // from the path and the query
-	description                     string   // of err; only for the log, because the browser can write it
+	description                     string   // of err; only for the log and for trials, because the browser can write it
 	browsers                        []string // from the binding cookies
 }
 
@@ -61,6 +61,8 @@ func (l *logins) callback(ctx context.Context, cb callbackRequest) (string, erro
 		// The browser may go away, but the answer can have tokens, which must be revoked then.
 		s, err = lg.provider.Exchange(context.WithoutCancel(ctx), lg.request, cb.code, cb.iss)
 	}
+	lg.trial.note(cb, err)
+
 	switch fallback, ok := fallbackOf(lg, cb.err, err); {
 	case ok:
 		log.Warn("provider refuses a request: the sign-in asks for less", "code", cb.err,

@@ -11,6 +11,7 @@ import (
 
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/agent/identity/openid"
+	"github.com/curfew-proxy/curfew/agent/internal/outage"
 	"github.com/curfew-proxy/curfew/agent/jose"
 	"github.com/curfew-proxy/curfew/agent/session"
 )
@@ -37,7 +38,7 @@ func (d *device) scheduleNext(now time.Time) {
 func (d *device) pending(now time.Time) *api.DevicePending {
 	p := &api.DevicePending{Interval: api.Seconds(max(time.Second, d.next.Sub(now)))}
 	if d.failures > 0 {
-		p.Problem = "the provider does not answer; it will be asked again"
+		p.Problem = "the provider has given no usable answer; it will be asked again"
 	}
 	return p
 }
@@ -65,7 +66,13 @@ func (l *logins) beginDevice(ctx context.Context, key session.Key, source netip.
 		if errors.Is(err, openid.ErrNoDeviceFlow) {
 			return s, errNoDeviceFlow(p)
 		}
-		return s, unavailable(p)
+		if errors.Is(err, openid.ErrNotReady) || outage.Is(err) {
+			return s, unavailable(p)
+		}
+		return s, &api.Error{Code: api.CodeProviderFailed,
+			Message: "the provider " + p.Name() + " has refused a sign-in with a code, or its answer is not valid",
+			Hint: "run `curfew login` where there is a browser; or ask the operator to read the agent's log, " +
+				"and to allow the device grant for the client"}
 	}
 	now := l.now()
 	lg.expires, lg.device = now.Add(a.Lifetime), &device{provider: devices, code: a.DeviceCode, interval: a.Interval, next: now.Add(a.Interval)}
@@ -156,7 +163,7 @@ func (l *logins) recordPoll(lg *login, s openid.SignIn, err error) (*api.DeviceP
 	case errors.Is(err, openid.ErrNoAnswer):
 		d.failures++
 		l.cfg.Count(EventDeviceUnanswered)
-		log.Warn("provider does not answer a poll", "error", err)
+		log.Warn("no usable answer to a poll", "error", err)
 	case errors.Is(err, openid.ErrSlowDown):
 		d.failures = 0
 		d.interval += slowDownStep

@@ -7,6 +7,7 @@ import (
 	"fmt"
 
 	"github.com/curfew-proxy/curfew/agent/api"
+	"github.com/curfew-proxy/curfew/agent/internal/outage"
 	"github.com/curfew-proxy/curfew/agent/session"
 )
 
@@ -34,6 +35,10 @@ var (
 )
 
 func unavailable(p Provider) error {
+	if !p.Ready() && outage.Refusal(p) != nil { // its text is not for strangers
+		return &api.Error{Code: api.CodeUnavailable, Hint: "tell the operator: `curfew status` on the agent's host says why",
+			Message: "the agent cannot use the answer or the certificate of the provider " + p.Name()}
+	}
 	return &api.Error{Code: api.CodeUnavailable, Message: fmt.Sprintf("the provider %s cannot be reached", p.Name()),
 		Hint: "try again in a few seconds; the agent's log says why it cannot"}
 }

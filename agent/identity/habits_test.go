@@ -5,6 +5,7 @@ package identity
 import (
 	"errors"
 	"net/http"
+	"net/netip"
 	"strings"
 	"testing"
 	"time"
@@ -85,6 +86,18 @@ func TestDeviceFlowWithPKCE(t *testing.T) {
 		_, pending, err := next.logins.pollDevice(t.Context(), alice, s.Login)
 		if err != nil || pending != nil || oauth2.S256ChallengeFromVerifier(verifier) != challenge {
 			t.Errorf("%s: %+v, %v; verifier %q for %q", profile, pending, err, verifier, challenge)
+		}
+	}
+}
+
+func TestRefusedDeviceFlowIsNoOutage(t *testing.T) {
+	for status, want := range map[int]string{400: "has refused", 403: "has refused", 503: "cannot be reached"} {
+		r, f := fakeRig(t)
+		f.Device = func(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(status) }
+
+		_, err := r.beginDevice(t.Context(), alice, netip.IPv6Loopback(), api.DeviceRequest{})
+		if err == nil || !strings.Contains(err.Error(), want) {
+			t.Errorf("%d: %v", status, err)
 		}
 	}
 }

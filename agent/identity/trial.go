@@ -14,6 +14,7 @@ import (
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/agent/identity/openid"
 	"github.com/curfew-proxy/curfew/agent/identity/tokenstore"
+	"github.com/curfew-proxy/curfew/agent/internal/outage"
 	"github.com/curfew-proxy/curfew/agent/jose"
 	"github.com/curfew-proxy/curfew/agent/page"
 	"github.com/curfew-proxy/curfew/agent/session"
@@ -41,6 +42,10 @@ type Trial struct {
 	Failure       string
 	UserInfoError error
 	AskedForLess  bool // the provider has refused a part of the first request
+	// These are about the latest answer with an error: the code and the text in a redirect, or the error of its code.
+	Refusal, Description string
+	ExchangeError        error
+	ScopesForGroups      string // see openid.Provider.ScopesForGroups
 
 	// ReportsTime and Reauthenticated are about the answer to the second request.
 	ReportsTime, Reauthenticated bool
@@ -70,6 +75,19 @@ func (t *trial) fail(message string) {
 	if t != nil {
 		t.update(func(found *Trial) { found.Done, found.Failure = true, message })
 	}
+}
+
+// note records the errors of a callback, unless t is nil.
+func (t *trial) note(cb callbackRequest, exchangeErr error) {
+	if t == nil || cb.err == "" && exchangeErr == nil {
+		return
+	}
+
+	t.update(func(found *Trial) {
+		found.Refusal = cb.err
+		found.Description = cb.description
+		found.ExchangeError = exchangeErr
+	})
 }
 
 // trials has the latest trials. It is safe for concurrent use.
@@ -103,6 +121,10 @@ func (h *Handler) BeginTrial(provider string) (id string, err error) {
 		return "", err
 	}
 	if p.WaitReady(); !p.Ready() {
+		if refusal := outage.Refusal(p); refusal != nil {
+			return "", &api.Error{Code: api.CodeUnavailable, Message: "provider " + p.Name() + ": " + refusal.Error(),
+				Hint: outage.Hint(refusal, outage.CheckSource)}
+		}
 		return "", unavailable(p)
 	}
 	var key session.Key
@@ -169,6 +191,9 @@ func (l *logins) tryRefresh(ctx context.Context, lg *login, s openid.SignIn) ope
 	lg.trial.update(func(found *Trial) {
 		found.User, found.UserInfoError, found.AskedForLess = &s.Identity, s.UserInfoError, lg.request.Fallback > 0
 		found.HasRefreshToken, found.RefreshError, found.Refreshed = has, err, refreshed
+		if p, ok := lg.provider.(*openid.Provider); ok {
+			found.ScopesForGroups = p.ScopesForGroups(lg.request)
+		}
 	})
 	if tokens.Empty() {
 		return s.Tokens

@@ -13,6 +13,8 @@ import (
 	"net/http"
 	"strings"
 	"time"
+
+	"github.com/curfew-proxy/curfew/agent/internal/outage"
 )
 
 // Limits of the client that NewHTTPClient returns. Package go-oidc and x/oauth2 set none.
@@ -98,7 +100,7 @@ func get(ctx context.Context, client *http.Client, url string) ([]byte, error) {
 	}
 	defer resp.Body.Close()
 	if resp.StatusCode != http.StatusOK {
-		return nil, fmt.Errorf("%s answered %d", url, resp.StatusCode)
+		return nil, fmt.Errorf("%s %w", url, outage.Status(resp.StatusCode))
 	}
 	body, err := io.ReadAll(resp.Body)
 	if err != nil {

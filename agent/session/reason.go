@@ -20,7 +20,7 @@ const (
 	ReasonCutoff      Reason = "cutoff"              // created before a cutoff; reserved
 	ReasonConflict    Reason = "conflict"            // the records of two nodes contradict each other
 	ReasonReplayed    Reason = "credential-replayed" // its token was also used with another client key
-	ReasonUnvalidated Reason = "not-revalidated"     // the provider did not answer for too long
+	ReasonUnvalidated Reason = "not-revalidated"     // the provider did not confirm it for too long
 	ReasonMaintenance Reason = "maintenance"         // an operator's kill that spares processes
 )
 

@@ -18,11 +18,13 @@ type Advice struct {
 	Caveat                string // what a refresh does not notice; may be empty
 	// The provider can report logouts by these ways.
 	BackChannel, FrontChannel bool
+	// ScopesForGroups is as Provider.ScopesForGroups for the default configuration. Only AdviceFor sets it.
+	ScopesForGroups string
 }
 
 func adviceOf(p *profile.Profile) Advice {
 	return Advice{p.Name, p.ForRefresh, p.ForGroups, p.Caveat,
-		p.Logout == profile.BackChannel, p.Logout == profile.FrontChannel}
+		p.Logout == profile.BackChannel, p.Logout == profile.FrontChannel, ""}
 }
 
 // Advice returns the advice of the provider's profile.
@@ -44,7 +46,12 @@ func AdviceFor(ctx context.Context, issuer string, online bool) (Advice, error) 
 	if err != nil {
 		return adviceOf(c.profileFor(nil)), fmt.Errorf("provider %s: %w", issuer, err)
 	}
-	return adviceOf(c.profileFor(&d)), nil
+
+	c.RequireRefreshToken = true // asks for the same scopes as revalidation, which is on by default
+	s := state{cfg: c, document: &d, profile: c.profileFor(&d)}
+	advice := adviceOf(s.profile)
+	advice.ScopesForGroups = s.scopesForGroups(0)
+	return advice, nil
 }
 
 // Untimed reports whether the provider is known to leave the time of an authentication out.

@@ -13,7 +13,7 @@ import (
 	"github.com/curfew-proxy/curfew/internal/lazy"
 )
 
-// Errors of Refresh. Any other error is an outage: it says nothing about the user or the client.
+// Errors of Refresh. Any other error says nothing about the user or the client.
 var (
 	// ErrGrantRevoked means that the provider refuses the user, or no longer accepts the refresh token.
 	ErrGrantRevoked = errors.New("the provider has revoked the grant")

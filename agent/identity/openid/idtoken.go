@@ -55,14 +55,14 @@ func (s *state) checkParties(c jose.Claims) error {
 	if iss != s.cfg.Issuer && "https://"+iss != s.cfg.Issuer { // go-oidc allows that for one issuer
 		return fmt.Errorf("claim iss is %q, want %q", iss, s.cfg.Issuer)
 	}
-	if err := c.CheckAudience(s.cfg.ClientID, s.cfg.TrustedAudiences); err != nil {
-		return err
-	}
-	azp, err := c.Text("azp")
+	audiences, err := c.Texts("aud")
 	if err != nil {
 		return err
 	}
-	audiences, err := c.Texts("aud")
+	if err := c.CheckAudience(s.cfg.ClientID, s.cfg.TrustedAudiences); err != nil {
+		return s.withAudiences(err, audiences)
+	}
+	azp, err := c.Text("azp")
 	if err != nil {
 		return err
 	}

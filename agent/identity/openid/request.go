@@ -16,6 +16,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/curfew-proxy/curfew/agent/internal/outage"
 	"github.com/curfew-proxy/curfew/agent/jose"
 )
 
@@ -43,12 +44,10 @@ func (e *answerError) Error() string {
 	return fmt.Sprintf("the provider answered %d: %s", e.status, cmp.Or(e.code, "no error code"))
 }
 
-func (e *answerError) Unwrap() error { return e.code }
+func (e *answerError) Unwrap() []error { return []error{e.code, outage.Status(e.status)} }
 
 // outage reports whether the status says that the provider cannot answer now.
-func (e *answerError) outage() bool {
-	return e.status >= http.StatusInternalServerError || e.status == http.StatusTooManyRequests
-}
+func (e *answerError) outage() bool { return outage.Is(e) }
 
 // errorWithStatusOK returns the error for a code in an answer with status 200, or nil without one.
 func errorWithStatusOK(code string) error {

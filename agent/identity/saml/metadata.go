@@ -16,6 +16,7 @@ import (
 	"github.com/crewjam/saml"
 	"golang.org/x/text/encoding/charmap"
 
+	"github.com/curfew-proxy/curfew/agent/internal/outage"
 	"github.com/curfew-proxy/curfew/agent/internal/textfile"
 	"github.com/curfew-proxy/curfew/agent/jose"
 )
@@ -120,7 +121,7 @@ func (s *state) fetchMetadata(ctx context.Context) (*saml.EntityDescriptor, erro
 	}
 	defer resp.Body.Close()
 	if resp.StatusCode != http.StatusOK {
-		return nil, fmt.Errorf("%s answered %d", s.cfg.MetadataURL, resp.StatusCode)
+		return nil, fmt.Errorf("%s %w", s.cfg.MetadataURL, outage.Status(resp.StatusCode))
 	}
 	document, err := io.ReadAll(resp.Body)
 	if err != nil {

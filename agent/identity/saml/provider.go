@@ -48,6 +48,7 @@ type Provider struct {
 	readSoon chan struct{} // wakes Run; has room for one
 	answers  answers
 	attempts attempts
+	readErr  atomic.Pointer[error] // of Run's latest attempt
 
 	mu      sync.Mutex // held to replace current
 	current atomic.Pointer[state]
@@ -211,7 +212,9 @@ func (p *Provider) Run(ctx context.Context) error { return p.run(ctx, firstRetry
 func (p *Provider) run(ctx context.Context, retry time.Duration) error {
 	for {
 		wait := refreshInterval
-		if err := p.refresh(ctx); err == nil {
+		err := p.refresh(ctx)
+		p.readErr.Store(&err)
+		if err == nil {
 			retry = firstRetry
 		} else if ctx.Err() == nil {
 			p.log.Warn("metadata of the provider not read", "error", err, "ready", p.Ready(), "retry_in", retry)
@@ -224,6 +227,14 @@ func (p *Provider) run(ctx context.Context, retry time.Duration) error {
 		case <-time.After(wait - rand.N(wait/4)):
 		}
 	}
+}
+
+// DiscoveryError returns the error of the latest attempt to read the metadata, or nil.
+func (p *Provider) DiscoveryError() error {
+	if err := p.readErr.Load(); err != nil {
+		return *err
+	}
+	return nil
 }
 
 // refresh reads the metadata. After an error the old keys stay.

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/curfew-proxy/curfew/agent/identity/openid"
+	"github.com/curfew-proxy/curfew/agent/internal/outage"
 	"github.com/curfew-proxy/curfew/agent/jose"
 	"github.com/curfew-proxy/curfew/agent/session"
 )
@@ -91,10 +92,12 @@ func (s *Store) userRefused(e *entry, began time.Time, err error) bool {
 func (s *Store) failed(ctx context.Context, log *slog.Logger, e *entry, err error) {
 	s.cfg.Count(EventRevalidateFailed)
 	silent := time.Since(e.confirmed).Round(time.Second)
-	message := "the provider has not answered for " + silent.String()
+	message := "no refresh has worked for " + silent.String() + "; the agent's log says why"
 	if errors.Is(err, openid.ErrClientRefused) || errors.Is(err, openid.ErrRequestRefused) {
 		s.cfg.Count(EventClientRefused)
 		message = "the provider refuses the agent's requests, and has not confirmed the session for " + silent.String()
+	} else if outage.Is(err) {
+		message = "the provider has not answered for " + silent.String()
 	}
 	log.Warn("session not revalidated", "error", err, "last_confirmed", silent)
 	if hasOneToken(e.Provider) && !s.cfg.Informed() {

@@ -109,7 +109,11 @@ func TestAnswersToRevalidation(t *testing.T) {
 				r.entries[session.ID{1}].confirmed = time.Now().Add(-2 * time.Hour)
 				r.Revalidate(t.Context(), all)
 				if len(s.ended) != 1 || s.ended[0].Reason != session.ReasonUnvalidated {
-					t.Errorf("after the grace time: ended %v", s.ended)
+					t.Fatalf("after the grace time: ended %v", s.ended)
+				}
+				isDown := name == "server error" || name == "unavailable"
+				if told := s.ended[0].Message; strings.Contains(told, "has not answered") != isDown {
+					t.Errorf("the user reads %q", told)
 				}
 			}
 		})

@@ -18,6 +18,7 @@ import (
 	"github.com/curfew-proxy/curfew/agent/identity"
 	"github.com/curfew-proxy/curfew/agent/identity/openid"
 	"github.com/curfew-proxy/curfew/agent/identity/registry"
+	"github.com/curfew-proxy/curfew/agent/internal/outage"
 	"github.com/curfew-proxy/curfew/agent/internal/scim"
 	"github.com/curfew-proxy/curfew/agent/session"
 )
@@ -63,9 +64,8 @@ func (ts *Trials) Trial(id string) (api.Trial, error) {
 	c := ts.Settings()
 	i := slices.IndexFunc(c.Providers, func(c config.Provider) bool { return c.Name == t.Provider })
 	if found.User == nil || i < 0 {
-		failed := api.Check{Name: "sign-in", Detail: cmp.Or(found.Failure, "the provider was removed"),
-			Hint: "check the client's ID, its secret or key, client_auth, and that the provider has the redirect URL " +
-				found.Provider.RedirectURL()}
+		failed := api.Check{Name: "sign-in", Detail: cmp.Or(found.Failure, "the provider was removed") + described(found),
+			Hint: failureHint(found)}
 		if i >= 0 && strings.Contains(failed.Detail, "require_refresh_token") {
 			failed.Hint = ts.RefreshHint(c.Providers[i])
 		}
@@ -85,6 +85,29 @@ func (ts *Trials) Trial(id string) (api.Trial, error) {
 	t.Checks = slices.Concat([]api.Check{r.signIn(), r.names(), r.groups()}, ts.checkAccess(c, *found.User),
 		[]api.Check{r.refresh(), r.reauthentication(), r.disabledUser()})
 	return t, nil
+}
+
+// described returns the provider's own words for a refusal, to be appended to a detail.
+func described(t identity.Trial) string {
+	if t.Description == "" {
+		return ""
+	}
+	return fmt.Sprintf(" (the provider says: %q)", t.Description)
+}
+
+// failureHint names the setting that helps a sign-in which has failed.
+func failureHint(t identity.Trial) string {
+	if line := openid.AudiencesFor(t.ExchangeError); line != "" {
+		return "if the other audiences are your own applications, set `" + line + "`"
+	}
+
+	refusal := fmt.Sprint(t.Refusal, t.Description, t.ExchangeError)
+	if strings.Contains(strings.ToLower(refusal), "scope") {
+		return "allow the client that scope at the provider, or set scopes to those that it may have; " +
+			"the least is `scopes: [openid]`"
+	}
+	return outage.Hint(t.ExchangeError, "check the client's ID, its secret or key, client_auth, "+
+		"and that the provider has the redirect URL "+t.Provider.RedirectURL())
 }
 
 // checkAccess says what the rules give to a user who connects from this host.
@@ -136,6 +159,9 @@ func (r *trialReport) signIn() api.Check {
 	}
 	if r.AskedForLess {
 		c.OK, c.Detail = false, c.Detail+"; the provider refused the first request, so the agent asked for less"
+		if r.Failure == "" { // otherwise the description is about the second request
+			c.Detail += described(r.Trial)
+		}
 		c.Hint = "at the provider: " + r.advice.ForRefresh + "; or set scopes"
 	} else if r.UserInfoError != nil {
 		c.Hint = fmt.Sprintf("only the claims of the ID token count (%v)", r.UserInfoError)
@@ -166,6 +192,8 @@ func (r *trialReport) groups() api.Check {
 	c := api.Check{Name: "groups", OK: len(r.User.Groups) > 0, Detail: listed(r.User.Groups)}
 	if !c.OK && r.advice.Profile == "" {
 		c.Hint = "if this user has groups, name their attribute in attributes.groups"
+	} else if !c.OK && r.ScopesForGroups != "" {
+		c.Hint = "if this user has groups, ask for their scope: set `" + r.ScopesForGroups + "`; or set groups_claim"
 	} else if !c.OK {
 		c.Hint = "if this user has groups, at the provider: " + r.advice.ForGroups + "; or set groups_claim"
 	}
@@ -196,7 +224,8 @@ func (r *trialReport) reauthentication() api.Check {
 	c := api.Check{Name: "authenticates again"}
 	switch {
 	case r.Failure != "":
-		c.Detail, c.Hint = r.Failure, "let the provider accept requests to authenticate again, and complete both sign-ins"
+		c.Detail = r.Failure + described(r.Trial)
+		c.Hint = "let the provider accept requests to authenticate again, and complete both sign-ins"
 	case !r.ReportsTime:
 		c.Detail = "unknown: the provider does not say when it authenticates users, so a kill may need no password"
 		c.Hint = "have it add the claim auth_time to ID tokens" + lock

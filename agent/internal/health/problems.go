@@ -15,6 +15,7 @@ import (
 	"github.com/curfew-proxy/curfew/agent/audit"
 	"github.com/curfew-proxy/curfew/agent/config"
 	"github.com/curfew-proxy/curfew/agent/identity/saml"
+	"github.com/curfew-proxy/curfew/agent/internal/outage"
 	"github.com/curfew-proxy/curfew/internal/listing"
 )
 
@@ -169,7 +170,11 @@ func (m *Monitor) serviceProblems(services []config.Service) (list problemList) 
 func (m *Monitor) providerProblems() (list problemList) {
 	for _, provider := range m.Providers() {
 		about := "provider " + provider.Name()
-		if !provider.Ready() {
+		switch refusal := outage.Refusal(provider); {
+		case provider.Ready():
+		case refusal != nil:
+			list.add(about, "nobody can sign in there: "+refusal.Error(), outage.Hint(refusal, outage.CheckSource))
+		default:
 			list.add(about, "it has not been reached, so nobody can sign in there",
 				"check its issuer, discovery_url or metadata, and that this host reaches it; the log has the error")
 		}
