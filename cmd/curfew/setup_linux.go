@@ -58,6 +58,8 @@ type setupResult struct {
 	// What to set at the provider.
 	ForRefresh string `json:"for_refresh_tokens"`
 	ForGroups  string `json:"for_groups"`
+	// ScopesForGroups is a line for the configuration, if the provider may send groups only for a further scope.
+	ScopesForGroups string `json:"scopes_for_groups,omitempty"`
 }
 
 func (a *app) newSetupCmd() *cobra.Command {
@@ -92,7 +94,7 @@ another node. See docs/guides/cluster.md, and for processes= docs/guides/ssh.md.
 	}
 	flags := cmd.Flags()
 	flags.StringVar(&s.url, "url", "", "how browsers and clients reach this host; default: https://HOSTNAME:8443")
-	flags.StringVar(&s.issuer, "issuer", "", "the issuer URL of the OpenID provider")
+	flags.StringVar(&s.issuer, "issuer", "", "the issuer URL of the OpenID provider, or its discovery URL")
 	flags.StringVar(&s.clientID, "client-id", "", "the ID of the client that is registered at the provider")
 	flags.StringVar(&s.secretFile, "client-secret-file", "", "a file with the client's secret; default: a public client")
 	flags.Var(serviceFlag{&s}, "service", "a service, once for each: "+serviceSyntax)
@@ -200,7 +202,7 @@ func (a *app) setUp(ctx context.Context, s *setup) error {
 func (a *app) printSetup(s *setup, started bool) error {
 	r := setupResult{Config: s.path, RedirectURL: s.redirectURL(), Started: started, Profile: s.advice.Profile,
 		BackChannelLogout: s.url + "/backchannel-logout/" + providerName,
-		ForRefresh:        s.advice.ForRefresh, ForGroups: s.advice.ForGroups}
+		ForRefresh:        s.advice.ForRefresh, ForGroups: s.advice.ForGroups, ScopesForGroups: s.advice.ScopesForGroups}
 	if s.advice.FrontChannel {
 		r.FrontChannelLogout = s.url + "/frontchannel-logout/" + providerName
 	}
@@ -218,6 +220,9 @@ func (a *app) printSetup(s *setup, started bool) error {
 	}
 	line("for refresh tokens", r.ForRefresh)
 	line("for groups", r.ForGroups)
+	if r.ScopesForGroups != "" {
+		line("if no groups arrive", "set `"+r.ScopesForGroups+"` in "+s.path)
+	}
 	fmt.Fprint(a.out, s.penaltySteps())
 	if !started {
 		fmt.Fprintf(a.out, "\nStart the agent:\n  curfew agent --config %s\n", shell.Quote(s.path))

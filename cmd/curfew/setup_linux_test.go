@@ -27,6 +27,12 @@ func providerCmd(ts *testscript.TestScript, _ bool, _ []string) {
 	mux.HandleFunc("/.well-known/openid-configuration", func(w http.ResponseWriter, _ *http.Request) {
 		fmt.Fprintf(w, `{"issuer": %q}`, server.URL)
 	})
+	mux.HandleFunc("/slash/", func(w http.ResponseWriter, _ *http.Request) {
+		fmt.Fprintf(w, `{"issuer": "%s/slash/", "scopes_supported": ["groups", "offline_access"]}`, server.URL)
+	})
+	untrusted := httptest.NewTLSServer(mux)
+	ts.Defer(untrusted.Close)
+	ts.Setenv("UNTRUSTED", untrusted.Listener.Addr().String())
 	ts.Defer(server.Close)
 	ts.Setenv("ISSUER", server.URL)
 	ts.Setenv("UPSTREAM", strings.TrimPrefix(server.URL, "http://"))

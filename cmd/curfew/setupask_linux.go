@@ -24,10 +24,11 @@ type question struct {
 	flag     string // that answers it
 	text     string
 	answer   *string
-	fallback string        // for an empty answer
-	optional bool          // an empty answer is right
-	hidden   bool          // the terminal does not show the answer
-	propose  func() string // replaces fallback if the question is asked; may be nil
+	fallback string              // for an empty answer
+	optional bool                // an empty answer is right
+	hidden   bool                // the terminal does not show the answer
+	propose  func() string       // replaces fallback if the question is asked; may be nil
+	tidy     func(string) string // corrects a pasted answer before its check; may be nil
 	check    func(context.Context, string) error
 }
 
@@ -38,8 +39,10 @@ func (a *app) answer(ctx context.Context, s *setup) error {
 	lacksProvider := s.token == "" && (s.issuer == "" || s.clientID == "")
 	ask := isTerminal(os.Stdin) && (lacksProvider || s.service.name == "" || s.service.upstream == "" || s.allow == "")
 	for _, q := range []question{
-		{flag: "url", text: "URL of this host for browsers and clients", answer: &s.url, fallback: "https://" + host + ":8443", check: checkURL},
-		{flag: "issuer", text: "Issuer URL of your OpenID provider", answer: &s.issuer, check: s.online(checkIssuer)},
+		{flag: "url", text: "URL of this host for browsers and clients", answer: &s.url, fallback: "https://" + host + ":8443",
+			tidy: tidyURL, check: checkURL},
+		{flag: "issuer", text: "Issuer URL of your OpenID provider", answer: &s.issuer,
+			tidy: tidyIssuer, check: s.online(s.checkIssuer)},
 		{flag: "client-id", text: "Client ID at the provider", answer: &s.clientID},
 		{flag: "client-secret-file", text: "Client secret (empty for a public client)", answer: &s.secret, optional: true, hidden: true},
 		{flag: "service", text: "Name of the first service", answer: &s.service.name},
@@ -78,6 +81,7 @@ func (a *app) answer(ctx context.Context, s *setup) error {
 	s.advice, _ = openid.AdviceFor(ctx, s.issuer, !s.offline) // checkIssuer has reported what is wrong
 	if s.offline {
 		fmt.Fprintln(a.err, "note: with --offline, only the issuer's URL shows the profile; the agent may find another")
+		fmt.Fprintf(a.err, "note: the provider must call itself exactly %s; a final slash counts\n", s.issuer)
 	}
 	return nil
 }
@@ -103,6 +107,10 @@ func (a *app) put(ctx context.Context, q question, in *bufio.Reader, ask bool) e
 			*q.answer = line
 		}
 		*q.answer = cmp.Or(*q.answer, q.fallback)
+		if q.tidy != nil && *q.answer != "" {
+			*q.answer = q.tidy(*q.answer)
+		}
+
 		var err error
 		switch {
 		case *q.answer == "" && !q.optional:

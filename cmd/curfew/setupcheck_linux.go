@@ -4,7 +4,9 @@ package main
 
 import (
 	"context"
+	"crypto/tls"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"io"
 	"net"
@@ -25,6 +27,24 @@ func (s *setup) online(check func(context.Context, string) error) func(context.C
 	return check
 }
 
+const discoveryPath = "/.well-known/openid-configuration"
+
+func withScheme(text string) string {
+	text = strings.TrimSpace(text)
+	if !strings.Contains(text, "://") {
+		return "https://" + text
+	}
+	return text
+}
+
+func tidyURL(text string) string { return strings.TrimSuffix(withScheme(text), "/") }
+
+// tidyIssuer also takes a discovery URL. That does not show whether the issuer ends in a slash: see checkIssuer.
+func tidyIssuer(text string) string {
+	issuer, _, _ := strings.Cut(text, discoveryPath)
+	return withScheme(issuer)
+}
+
 func checkURL(_ context.Context, text string) error {
 	u, err := url.Parse(text)
 	if err != nil || u.Scheme != "https" || u.Hostname() == "" || u.Path != "" || u.RawQuery != "" {
@@ -33,18 +53,23 @@ func checkURL(_ context.Context, text string) error {
 	return nil
 }
 
-// checkIssuer fetches the discovery document of an OpenID provider.
-func checkIssuer(ctx context.Context, issuer string) error {
+// checkIssuer fetches the discovery document of an OpenID provider. It adds or removes the issuer's final slash, as
+// the document says.
+func (s *setup) checkIssuer(ctx context.Context, issuer string) error {
 	ctx, cancel := context.WithTimeout(ctx, reachTimeout)
 	defer cancel()
-	page := strings.TrimSuffix(issuer, "/") + "/.well-known/openid-configuration"
+	page := strings.TrimSuffix(issuer, "/") + discoveryPath
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, page, nil)
 	if err != nil {
 		return err
 	}
 	resp, err := http.DefaultClient.Do(req)
+	if _, untrusted := errors.AsType[*tls.CertificateVerificationError](err); untrusted {
+		return hint(fmt.Errorf("this host refuses the provider's certificate: %w", err),
+			"if your own authority has issued it, repeat this with --offline, and add ca_file to the provider in %s", s.path)
+	}
 	if err != nil {
-		return hint(fmt.Errorf("reach the provider: %w", err), "this host must be able to open %s and trust its certificate", page)
+		return hint(fmt.Errorf("reach the provider: %w", err), "this host must be able to open %s", page)
 	}
 	defer resp.Body.Close()
 	var document struct{ Issuer string }
@@ -54,9 +79,11 @@ func checkIssuer(ctx context.Context, issuer string) error {
 	switch {
 	case resp.StatusCode != http.StatusOK || err != nil || document.Issuer == "":
 		return hint(fmt.Errorf("%s is no discovery document (%s)", page, resp.Status), "look for the issuer URL in the documentation of the provider")
-	case document.Issuer != issuer:
+	case strings.TrimSuffix(document.Issuer, "/") != strings.TrimSuffix(issuer, "/"):
 		return hint(fmt.Errorf("the provider calls itself %q, not %q", document.Issuer, issuer), "use exactly the URL that the provider calls itself")
 	}
+
+	s.issuer = document.Issuer
 	return nil
 }
 

@@ -68,6 +68,9 @@ func (s *setup) providerYAML(line func(format string, args ...any)) {
 		line("    # At the provider (profile %s):\n    #   for refresh tokens: %s\n    #   for groups: %s",
 			a.Profile, a.ForRefresh, a.ForGroups)
 	}
+	if scopes := s.advice.ScopesForGroups; scopes != "" {
+		line("    # If no groups arrive, ask for their scope:\n    # %s", scopes)
+	}
 	if s.advice.FrontChannel {
 		line("    front_channel_logout: true")
 	}
