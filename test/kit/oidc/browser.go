@@ -132,7 +132,10 @@ func (b *Browser) next(ctx context.Context, page Page) (*http.Request, error) {
 		return nil, fmt.Errorf("form: %w", err)
 	}
 	fields := url.Values{"login": {b.User}, "username": {b.User}, "user": {b.User},
-		"password": {"any"}}
+		"user_name": {b.User}, "password": {"any"}}
+	if strings.Contains(page.Body, `name="granted"`) {
+		fields.Set("granted", "true")
+	}
 	if strings.Contains(page.Body, `name="logout"`) {
 		fields.Set("logout", "yes")
 	}

@@ -1,0 +1,91 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package peers
+
+import (
+	"encoding/json"
+	"fmt"
+	"io"
+	"net/http"
+	"strings"
+	"testing"
+)
+
+const giteaSettings = `WORK_PATH = %s
+[server]
+HTTP_ADDR = 127.0.0.1
+HTTP_PORT = %d
+ROOT_URL = %s/
+DISABLE_SSH = true
+OFFLINE_MODE = true
+[database]
+DB_TYPE = sqlite3
+SQLITE_JOURNAL_MODE = WAL
+SQLITE_TIMEOUT = 30000
+[security]
+INSTALL_LOCK = true
+MIN_PASSWORD_LENGTH = 3
+[oauth2]
+JWT_SIGNING_ALGORITHM = ES256
+[cron.update_checker]
+ENABLED = false
+[log]
+LEVEL = Warn
+`
+
+// Gitea is a real OpenID provider. Its user alice has the password "any", and owns the organization dba.
+type Gitea struct {
+	Issuer   string
+	ClientID string `json:"client_id"`
+	Secret   string `json:"client_secret"`
+}
+
+// StartGitea runs a server with one client until the test ends.
+func StartGitea(t testing.TB, redirectURL string) *Gitea {
+	t.Helper()
+	program := Find(t, "/opt/curfew-test-gitea/bin/gitea")
+	port := FreePort(t)
+	g := &Gitea{Issuer: "http://" + loopback(port)}
+
+	d := newServerDir(t, "nobody") // it refuses to run as root
+	settings := d.write(t, "app.ini", fmt.Sprintf(giteaSettings, d.path, port, g.Issuer))
+	gitea := func(args ...string) []string {
+		return append([]string{"HOME=" + d.path, "USER=nobody", program, "--config", settings}, args...)
+	}
+	Start(t, d.command("env", gitea("web")...)).WaitDial(t, loopback(port))
+	d.run(t, "env", gitea("admin", "user", "create", "--admin", "--username", "boss", "--password", "any",
+		"--email", "boss@example.com")...)
+
+	g.call(t, http.MethodPost, "admin/users",
+		`{"username": "alice", "password": "any", "email": "alice@example.com", "must_change_password": false}`)
+	g.call(t, http.MethodPost, "admin/users/alice/orgs", `{"username": "dba"}`)
+	client := g.call(t, http.MethodPost, "user/applications/oauth2",
+		fmt.Sprintf(`{"name": "curfew", "confidential_client": true, "redirect_uris": [%q]}`, redirectURL))
+	if err := json.Unmarshal(client, g); err != nil {
+		t.Fatal(err)
+	}
+	return g
+}
+
+// call uses the API as an administrator.
+func (g *Gitea) call(t testing.TB, method, path, body string) []byte {
+	t.Helper()
+	req, err := http.NewRequestWithContext(t.Context(), method, g.Issuer+"/api/v1/"+path, strings.NewReader(body))
+	if err != nil {
+		t.Fatal(err)
+	}
+	req.SetBasicAuth("boss", "any")
+	req.Header.Set("Content-Type", "application/json")
+
+	resp, err := http.DefaultClient.Do(req)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer resp.Body.Close()
+
+	answer, err := io.ReadAll(resp.Body)
+	if err != nil || resp.StatusCode >= http.StatusMultipleChoices {
+		t.Fatalf("%s %s: %s, %v\n%s", method, path, resp.Status, err, answer)
+	}
+	return answer
+}
