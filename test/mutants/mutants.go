@@ -26,7 +26,7 @@ var (
 	inProviderLogout = []string{"./agent/identity/providerlogout"}
 )
 
-var mutants = slices.Concat(verdicts,
+var mutants = slices.Concat(verdicts, providerMutants,
 	basics, afterTheEnd, tunnels, browserMutants, webSettings, overHTTP, emergency, shortCuts,
 	idleAndHung, behindBalancer, acrossUpgrades, certificateMutants, duringFaults, atTheEdges, orderMutants, accountMutants,
 	connectorMutants, newsMutants, pauseMutants, drillMutants, grantMutants, distanceMutants,

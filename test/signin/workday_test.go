@@ -25,6 +25,8 @@ type workplace struct {
 	ignoresPrompt    time.Duration // see realProvider
 	// useBrowser gives a user a special browser, and returns its count of passwords. It may be nil.
 	useBrowser func(*sso.User) *int
+	// disable is nil unless a disabled user gets the grace time.
+	disable func(t testing.TB, user string)
 }
 
 func workplaceOf(start func(*testing.T, string) realProvider) func(*testing.T, string) workplace {
@@ -46,7 +48,7 @@ func withGlewlwyd(t *testing.T, callback string) workplace {
 
 func withGitea(t *testing.T, callback string) workplace {
 	p := peers.StartGitea(t, callback)
-	return workplace{issuer: p.Issuer, clientID: p.ClientID, secret: p.Secret}
+	return workplace{issuer: p.Issuer, clientID: p.ClientID, secret: p.Secret, disable: p.Disable}
 }
 
 // One browser makes two sessions and two extensions, and comes back after a kill and after a sign-out. The table in
@@ -131,6 +133,11 @@ func TestWorkdayAtEachProvider(t *testing.T) {
 				t.Fatalf("logout: %+v", r)
 			}
 			step("after the sign-out", first.MustLogin, c.again, first)
+
+			if p.disable != nil {
+				p.disable(t, "alice")
+				kit.Eventually(t, "a refusal", func() bool { return strings.Contains(a.Log(), "session not revalidated") })
+			}
 		})
 	}
 }

@@ -4,6 +4,7 @@ package openid_test
 
 import (
 	"encoding/json"
+	"net/http"
 	"reflect"
 	"strings"
 	"testing"
@@ -49,6 +50,18 @@ func TestGroupsAsKeysOfAnObject(t *testing.T) {
 		}
 		if have != want {
 			t.Errorf("%s: %q, %v; want %q", value, have, err, want)
+		}
+	}
+}
+
+func TestRefusalAtUserInfoCountsOnlyWhereTheProfileSaysSo(t *testing.T) {
+	for name, confirms := range map[string]bool{"gitea": false, "standard": true} {
+		f := imitate(t, products[name])
+		f.UserInfo = answerJSON(http.StatusForbidden, "{}")
+
+		_, _, err := refresh(t, f, f.Sign(t, with(f.Claims(), inDBA)))
+		if (err == nil) != confirms {
+			t.Errorf("%s: %v", name, err)
 		}
 	}
 }

@@ -72,6 +72,8 @@ var (
 		"glewlwyd": {document: object{"authorization_endpoint": "/api/oidc/auth", "jwks_uri": "/api/oidc/jwks",
 			"display_values_supported": []string{"page", "popup", "touch", "wap"},
 			"ui_locales_supported":     []string{"en", "fr", "nl", "de"}}, token: inDBA},
+		"gitea": {document: object{"token_endpoint": "/login/oauth/access_token", "jwks_uri": "/login/oauth/keys",
+			"scopes_supported": scopes("groups")}, userInfo: inDBA},
 		"vault": {document: object{"token_endpoint": "/v1/team/identity/oidc/provider/default/token",
 			"scopes_supported": []string{"groups", "openid"}}, request: "groups", token: inDBA},
 		"lemonldap": {document: object{"jwks_uri": "/oauth2/jwks", "userinfo_endpoint": "/oauth2/userinfo",

@@ -68,7 +68,7 @@ func (p *Provider) currentUser(ctx context.Context, s *state, t *Tokens, renewed
 		}
 	}
 	_, inToken, _ := s.groupsIn(r.token) // merge reports its error
-	needed := r.token == nil || t.Groups.needUserInfo(inToken)
+	needed := r.token == nil || t.Groups.needUserInfo(inToken) || s.profile.RefusesAtUserInfo
 	if err = p.userInfoPause.check(); err == nil {
 		r.userInfo, err = s.userInfo(ctx, t.Access, user.Subject)
 		p.userInfoPause.honour(err)

@@ -33,7 +33,7 @@ ENABLED = false
 LEVEL = Warn
 `
 
-// Gitea is a real OpenID provider. Its user alice has the password "any", and owns the organization dba.
+// Gitea is a real OpenID provider. Its user alice has the password "any".
 type Gitea struct {
 	Issuer   string
 	ClientID string `json:"client_id"`
@@ -58,13 +58,18 @@ func StartGitea(t testing.TB, redirectURL string) *Gitea {
 
 	g.call(t, http.MethodPost, "admin/users",
 		`{"username": "alice", "password": "any", "email": "alice@example.com", "must_change_password": false}`)
-	g.call(t, http.MethodPost, "admin/users/alice/orgs", `{"username": "dba"}`)
 	client := g.call(t, http.MethodPost, "user/applications/oauth2",
 		fmt.Sprintf(`{"name": "curfew", "confidential_client": true, "redirect_uris": [%q]}`, redirectURL))
 	if err := json.Unmarshal(client, g); err != nil {
 		t.Fatal(err)
 	}
 	return g
+}
+
+// Disable forbids a user to sign in.
+func (g *Gitea) Disable(t testing.TB, user string) {
+	t.Helper()
+	g.call(t, http.MethodPatch, "admin/users/"+user, fmt.Sprintf(`{"login_name": %q, "prohibit_login": true}`, user))
 }
 
 // call uses the API as an administrator.

@@ -49,6 +49,8 @@ type Profile struct {
 
 	// BareRefusal means that a refused user gets invalid_request without a description, with any status.
 	BareRefusal bool
+	// RefusesAtUserInfo means that the provider refreshes the tokens of a disabled user, and refuses only userinfo.
+	RefusesAtUserInfo bool
 	// OneToken means that the provider keeps one refresh token for each user and client: a sign-in replaces it.
 	OneToken bool
 

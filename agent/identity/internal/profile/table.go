@@ -144,6 +144,14 @@ var table = []Profile{{
 	ForGroups:      "add a property of the users to the plugin, as the mandatory claim groups",
 	Caveat:         "the provider goes on refreshing the tokens of a disabled user, so lock that user, too",
 }, {
+	Name:              "gitea",
+	Document:          map[string]string{"token_endpoint": `/login/oauth/access_token"`, "jwks_uri": `/login/oauth/keys"`},
+	RefusesAtUserInfo: true,
+	Logout:            NoLogout,
+	ForRefresh:        "no setting is needed",
+	ForGroups:         "add the users to organizations and teams",
+	Caveat:            "a disabled user also gets the grace time, unlike a deleted one",
+}, {
 	Name:       "vault",
 	Document:   map[string]string{"token_endpoint": `/identity/oidc/provider/[^/]+/token"`},
 	Scopes:     []string{"groups"},

@@ -1,0 +1,13 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package main
+
+// providerMutants has the promises about the habits of single providers.
+var providerMutants = []mutant{
+	{"providers: one profile's PKCE goes to all", "agent/identity/openid/device.go",
+		"s.profile.DevicePKCE", "true", inOpenID},
+	{"providers: a session gains the second factor of another", "agent/identity/openid/idtoken.go",
+		"delete(claims, name)", "_ = name", inOpenID},
+	{"providers: a refusal at userinfo confirms a session", "agent/identity/openid/refresh.go",
+		" || s.profile.RefusesAtUserInfo", "", inOpenID},
+}
