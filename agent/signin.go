@@ -90,7 +90,7 @@ func (p *proxyProcess) setUpSignIn() (err error) {
 		Sites: p.fleet.sites, Cluster: p.fleet, Continued: p.registry.Continued, AccessEnds: p.accessEnds,
 		KeepActive: p.keepActive, ServiceRefused: p.recordRefusal, LostTunnels: p.newLostTunnels().Report,
 		TunnelEnd: p.explainTunnelEnd, CatalogWithClosed: p.fleet.catalogWithClosed,
-		Endorsements: p.fleet.succession.Endorsements, GrantsOf: p.table.GrantsOf,
+		Endorsements: p.fleet.succession.Endorsements, GrantsOf: p.table.GrantsOf, WithActivity: p.table.WithActivity,
 		MaxAuthAge: func() time.Duration { return p.config.Load().Sessions.MaxAuthAge },
 		SignSSH:    p.sshAccounts.signerFor(""), SignSSHAs: p.sshAccounts.signerFor, Touch: p.touch, IsAdmin: p.usesDashboard})
 	return nil

@@ -102,13 +102,32 @@ type ConnectionInfo struct {
 	BytesFromClient   uint64         `json:"bytes_from_client"`
 	BytesFromUpstream uint64         `json:"bytes_from_upstream"`
 	Opened            time.Time      `json:"opened"`
-	LastActive        time.Time      `json:"last_active"`
+	LastActive        time.Time      `json:"last_active"` // the last data in either direction, also a heartbeat
 	// User is the name that lists show for Subject: the user name, the email address or the subject.
 	User string `json:"user,omitempty"`
 	// Issuer is the issuer of Subject. kill --local leaves it empty.
 	//
 	// So do older nodes.
 	Issuer string `json:"issuer,omitempty"`
+	// Activity is absent in the report of a kill, and from older nodes.
+	Activity *ConnectionActivity `json:"activity,omitempty"`
+}
+
+// ConnectionActivity is the use of a connection, as the idle timeout counts it.
+type ConnectionActivity struct {
+	Last time.Time `json:"last,omitzero"` // absent if there was none
+	// IdleLeft is how much longer that activity keeps the session from ending as idle.
+	IdleLeft Seconds `json:"idle_left_seconds,omitzero"`
+	// Ignored means that the service has `ignore_activity`.
+	Ignored bool `json:"ignored,omitempty"`
+}
+
+// KnownActivity returns Activity. For an older node, all data counts.
+func (c *ConnectionInfo) KnownActivity() ConnectionActivity {
+	if c.Activity == nil {
+		return ConnectionActivity{Last: c.LastActive}
+	}
+	return *c.Activity
 }
 
 // Types of events.

@@ -3,6 +3,7 @@
 package control
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"maps"
@@ -27,6 +28,7 @@ type use struct {
 	Sources      []netip.Addr   `json:"sources"`
 	FromClient   uint64         `json:"from_client"`
 	FromUpstream uint64         `json:"from_upstream"`
+	IdleLeft     api.Seconds    `json:"idle_left_seconds,omitzero"` // the longest of the connections
 }
 
 // usesOf sums up connections by session.
@@ -45,6 +47,7 @@ func usesOf(connections []api.ConnectionInfo) (uses []use) {
 		u.Sources = withSources(u.Sources, c.Source.Addr().Unmap())
 		u.FromClient += c.BytesFromClient
 		u.FromUpstream += c.BytesFromUpstream
+		u.IdleLeft = max(u.IdleLeft, c.KnownActivity().IdleLeft)
 	}
 	return uses
 }
@@ -79,6 +82,9 @@ func (u use) addTo(s *api.ClusterSession, node string) {
 	s.BytesFromClient += u.FromClient
 	s.BytesFromUpstream += u.FromUpstream
 	s.Nodes = append(s.Nodes, node)
+	if s.Ended == nil {
+		s.IdleLeft = max(s.IdleLeft, u.IdleLeft)
+	}
 }
 
 // answerUses answers a query with Sum in at most size bytes. It leaves out the last sessions if they do not fit.
@@ -138,6 +144,9 @@ func (s *Server) clusterSessions(r *http.Request) (any, error) {
 
 	for _, listed := range sessions {
 		slices.Sort(listed.Nodes)
+	}
+	if l.Soonest { // other nodes can have newer activity
+		slices.SortStableFunc(sessions, func(a, b api.ClusterSession) int { return cmp.Compare(a.EndsIn(), b.EndsIn()) })
 	}
 	res.Sessions = sessions
 	res.Total = total

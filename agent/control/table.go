@@ -71,6 +71,9 @@ func (v *TableView) Session(s session.Session, conns []*session.Connection) api.
 		info.BytesFromClient += c.Activity.BytesFromClient.Load()
 		info.BytesFromUpstream += c.Activity.BytesFromUpstream.Load()
 	}
+	if len(conns) > 0 {
+		s = v.Table.WithActivity(s)
+	}
 	now := v.Clock.Boot()
 	if s.Ended != nil {
 		info.State = api.StateEnded
@@ -89,7 +92,9 @@ func (v *TableView) Connections() []api.ConnectionInfo {
 	entries, _ := v.Table.List(session.List{Ended: true, InUse: true})
 	for _, e := range entries {
 		for _, c := range e.Conns {
-			list = append(list, v.Connection(e.Session, c))
+			info := v.Connection(e.Session, c)
+			info.Activity = v.activity(e.Session, c)
+			list = append(list, info)
 		}
 	}
 	return list
@@ -104,6 +109,21 @@ func (v *TableView) Connection(s session.Session, c *session.Connection) api.Con
 		BytesFromClient: c.Activity.BytesFromClient.Load(), BytesFromUpstream: c.Activity.BytesFromUpstream.Load(),
 		Opened: c.Opened, LastActive: v.lastActive(c), User: s.Identity.Label(), Issuer: s.Identity.Issuer,
 	}
+}
+
+func (v *TableView) activity(s session.Session, c *session.Connection) *api.ConnectionActivity {
+	a := &api.ConnectionActivity{Ignored: c.Activity.Ignored}
+	last := v.Table.ActivityOf(s, c)
+	if last == 0 {
+		return a
+	}
+
+	idle := v.Clock.Boot().Sub(last)
+	a.Last = v.Clock.Wall().Add(-idle)
+	if s.Ended == nil && !a.Ignored {
+		a.IdleLeft = api.Seconds(max(s.IdleTimeout-idle, 0))
+	}
+	return a
 }
 
 func (v *TableView) lastActive(c *session.Connection) time.Time {

@@ -207,6 +207,10 @@ func (h *Handler) token(r *http.Request, key session.Key) (int, any, error) {
 
 func (h *Handler) session(_ *http.Request, key session.Key) (int, any, error) {
 	s, err := h.logins.sessionOf(key)
+	if h.cfg.WithActivity != nil {
+		s = h.cfg.WithActivity(s)
+	}
+
 	described := h.describe(s)
 	if err == nil && s.Ended == nil && h.cfg.GrantsOf != nil {
 		described.Grants = api.GrantsInForce(h.cfg.GrantsOf(&s.Identity), h.cfg.Clock.Wall())

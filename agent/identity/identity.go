@@ -100,6 +100,8 @@ type Config struct {
 	// Confirmation returns the time until a session ends unless its provider confirms it, and whether the provider
 	// should have done so by now. Zero: no such limit. It may be nil.
 	Confirmation func(s *session.Session) (left time.Duration, overdue bool)
+	// WithActivity is the method of session.Table. It may be nil.
+	WithActivity func(session.Session) session.Session
 
 	SignSSH SSHSigner // nil: no service has accounts
 	// SignSSHAs returns the signer for one account. If it is nil, SignSSH certifies all accounts instead.

@@ -34,10 +34,15 @@ func (p place) compare(other place) int {
 // List returns the first sessions of a list, and the number of all that it selects. It copies only the sessions that it returns, because
 // dashboards ask every few seconds.
 func (t *Table) List(l List) (first []Entry, total int) {
+	var activity map[*entry]Instant
+	if l.Soonest {
+		activity = t.readActivity()
+	}
+
 	var places []place
 	users := t.resolveSelector(Selector{Subject: l.Subject})
 	for leaf := 0; leaf < len(t.leaves); leaf += leavesAtOnce {
-		places, total = t.placesOf(l, &users, leaf, places, total)
+		places, total = t.placesOf(l, &users, activity, leaf, places, total)
 	}
 	slices.SortFunc(places, place.compare)
 	t.mu.Lock()
@@ -51,7 +56,8 @@ func (t *Table) List(l List) (first []Entry, total int) {
 }
 
 // placesOf adds the places of the selected sessions of some leaves. With a limit, it keeps places sorted and drops the last ones.
-func (t *Table) placesOf(l List, users *resolvedSelector, leaf int, places []place, total int) ([]place, int) {
+func (t *Table) placesOf(l List, users *resolvedSelector, activity map[*entry]Instant, leaf int, places []place,
+	total int) ([]place, int) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	for _, e := range t.leaves[leaf : leaf+leavesAtOnce] {
@@ -60,7 +66,7 @@ func (t *Table) placesOf(l List, users *resolvedSelector, leaf int, places []pla
 				continue
 			}
 			total++
-			p := l.placeOf(e, t)
+			p := l.placeOf(e, t, activity[e])
 			if l.Limit == 0 {
 				places = append(places, p)
 			} else if at, _ := slices.BinarySearchFunc(places, p, place.compare); at < l.Limit {
@@ -71,12 +77,15 @@ func (t *Table) placesOf(l List, users *resolvedSelector, leaf int, places []pla
 	return places, total
 }
 
-func (l List) placeOf(e *entry, t *Table) place {
+// placeOf takes the last activity of the entry's connections, or zero.
+func (l List) placeOf(e *entry, t *Table, active Instant) place {
 	switch {
 	case !l.Soonest:
 		return place{-e.created, e.id}
 	case e.ended != nil:
 		return place{0, e.id}
+	case active != 0 && active > e.lastActive:
+		return place{int64(min(e.until, active.Add(e.idle+t.grace))), e.id}
 	}
 	return place{int64(e.endsAt(t.grace)), e.id}
 }

@@ -27,7 +27,8 @@ func (a *app) newConnectionsCmd() *cobra.Command {
 		Use:   "connections",
 		Short: "List the live connections of the cluster, oldest first",
 		Long: `List the live connections of the cluster, oldest first. SENT and RECEIVED count the bytes
-of the client. To end one: curfew kill --connection ID
+of the client. ACTIVE is the last activity that counts for the idle timeout, so it leaves
+out heartbeats. To end one: curfew kill --connection ID
 
 The list has all connections of this node, and those of other nodes that are among the
 oldest 1,000. A warning says if some are missing.
@@ -57,7 +58,7 @@ var connectionColumns = []string{"SESSION", "WHO", "SERVICE", "FROM", "TO", "OPE
 
 func connectionCells(c api.ConnectionInfo, names namesakes.Index) []string {
 	return []string{c.Session.Short(), names.User(c), c.Service, c.Source.String(),
-		address(c.Upstream.Tuple.Remote), text.Ago(c.Opened), text.Ago(c.LastActive),
+		address(c.Upstream.Tuple.Remote), text.Ago(c.Opened), text.Activity(c.KnownActivity()),
 		text.Bytes(c.BytesFromClient), text.Bytes(c.BytesFromUpstream), strconv.FormatUint(c.ID, 10)}
 }
 

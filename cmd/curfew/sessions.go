@@ -168,6 +168,7 @@ func (a *app) showSession(ctx context.Context, s api.SessionInfo) error {
 		if c.Node != found.self {
 			s.BytesFromClient += c.BytesFromClient
 			s.BytesFromUpstream += c.BytesFromUpstream
+			s.IdleLeft = max(s.IdleLeft, c.KnownActivity().IdleLeft)
 		}
 	}
 	a.printSession(s)

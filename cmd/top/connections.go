@@ -73,7 +73,7 @@ func (m *model) connectionTable() *table {
 		}
 		r := m.connectionRates.perSecond[connectionID{c.Node, c.ID}]
 		cells := []string{who, c.Service, rate(r.in), rate(r.out),
-			text.Bytes(c.BytesFromClient + c.BytesFromUpstream), text.Ago(c.Opened), text.Ago(c.LastActive),
+			text.Bytes(c.BytesFromClient + c.BytesFromUpstream), text.Ago(c.Opened), text.Activity(c.KnownActivity()),
 			c.Source.String()}
 		if inCluster {
 			cells = slices.Insert(cells, nodeColumn, c.Node)

@@ -48,13 +48,22 @@ export function showConnections(found, filter, mayKill) {
 
 const secondsSince = (time) => (Date.now() - new Date(time)) / 1000;
 
+// lastActivity says when a connection has last put off the idle timeout. For an older node, all data counts.
+function lastActivity(c) {
+  const { last, ignored } = c.activity ?? { last: c.last_active };
+  if (ignored) return "ignored";
+  if (!last) return "never";
+
+  const quiet = secondsSince(last);
+  return quiet < 2 ? "now" : `${duration(quiet)} ago`;
+}
+
 function row(c, name, mayKill) {
-  const quiet = secondsSince(c.last_active);
   return element("tr", {},
     element("td", {}, name, element("small", {}, c.source)),
     element("td", {}, element("span", { className: "chip" }, c.service), element("small", {}, `on ${c.node}`)),
     element("td", {}, duration(secondsSince(c.opened))),
-    element("td", {}, quiet < 2 ? "now" : `${duration(quiet)} ago`),
+    element("td", {}, lastActivity(c)),
     element("td", { className: "number" }, bytes(c.bytes_from_client)),
     element("td", { className: "number" }, bytes(c.bytes_from_upstream)),
     element("td", { className: "number action" }, mayKill ? cutButton(c, name, () => loadConnections(true)) : ""));
