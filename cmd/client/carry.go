@@ -60,12 +60,16 @@ func (c requireCloseNotify) NetConn() net.Conn { return c.Conn }
 type patientConn struct {
 	requireCloseNotify
 	records *recordConn // below requireCloseNotify
-	dialled Address     // set when the handshake is done
+	began   time.Time
+
+	// These are set when the handshake is done.
+	dialled   Address
+	handshake time.Duration // about one round trip
 }
 
 func newPatientConn(socket net.Conn) net.Conn {
 	records := newRecordConn(rawsocket.Wrap(socket))
-	return &patientConn{requireCloseNotify: requireCloseNotify{records}, records: records}
+	return &patientConn{requireCloseNotify: requireCloseNotify{records}, records: records, began: time.Now()}
 }
 
 func (patientConn) SetWriteDeadline(time.Time) error { return nil }
@@ -89,7 +93,10 @@ func (c copied) broken() bool { return c.remote != nil && !errors.Is(c.remote, o
 // cut short, it resets conn, so that the service does not take the stream for complete. The caller must close local,
 // which also stops reads from it. An error of the agent's side has the reason if the session has ended. One of the
 // local side is a *localError.
-func (t *Tunnel) carry(ctx context.Context, conn *tls.Conn, local closeWriter) error {
+//
+// If the agent is slow to give the reason, carry first calls endEarly with the result so far. That must show the end to
+// the user's program.
+func (t *Tunnel) carry(ctx context.Context, conn *tls.Conn, local closeWriter, endEarly func(error)) error {
 	defer conn.NetConn().Close() // conn.Close would send close_notify
 	// Where awaitDelivery cannot wait, a reset would drop data. There, a cut stream only lacks its close_notify.
 	resetOnClose(conn, tcpstate.Known)
@@ -136,7 +143,7 @@ func (t *Tunnel) carry(ctx context.Context, conn *tls.Conn, local closeWriter) e
 		return t.turnedAway()
 	case r.broken():
 		broken := &brokenError{r.remote, hasBacklog(conn, local, r.remote)}
-		return t.explainBreak(ctx, watched, broken, closed.Load())
+		return t.explainBreak(ctx, watched, broken, closed.Load(), endEarly)
 	case ctx.Err() != nil:
 		return ctx.Err()
 	case r.local != nil:
@@ -207,12 +214,50 @@ func awaitPump(ctx context.Context, result <-chan copied, giveUp <-chan time.Tim
 }
 
 // explainBreak returns the error for a broken connection. HalfClosed says that one side had ended its stream in order.
-func (t *Tunnel) explainBreak(ctx context.Context, watched *watchedTunnel, cause *brokenError, halfClosed bool) error {
+func (t *Tunnel) explainBreak(ctx context.Context, watched *watchedTunnel, cause *brokenError, halfClosed bool,
+	endEarly func(error)) error {
+	// Databases do not wait for the other side.
+	isUsualEnd := halfClosed && programsFor(t.settings.Protocol).framed && !cause.backlog && !isOutOfReach(cause)
+
+	// A proxy that hangs sends no alert: its kernel resets the connection.
+	if alertIn(cause) != "" || isOutOfReach(cause) {
+		return t.askAboutBreak(ctx, watched, cause, isUsualEnd)
+	}
+
+	waiting, cancel := stall.WithTimeout(context.WithoutCancel(ctx), reasonPatience(watched.conn))
+	defer cancel()
+	explained := make(chan error, 1)
+	go func() { explained <- t.askAboutBreak(waiting, watched, cause, isUsualEnd) }()
+
+	select {
+	case err := <-explained:
+		return err
+	case <-waiting.Done():
+	}
+
+	if isUsualEnd {
+		endEarly(nil)
+	} else {
+		endEarly(cause)
+	}
+	return <-explained // an agent that is only busy still decides the message and the exit code
+}
+
+// reasonPatience returns how long an agent may be silent before a program sees the end without the reason. On a long
+// line, it allows for a lost packet.
+func reasonPatience(conn *tls.Conn) time.Duration {
+	patience := 750 * time.Millisecond
+	if socket, ok := conn.NetConn().(*patientConn); ok {
+		patience += 4 * socket.handshake
+	}
+	return patience
+}
+
+// askAboutBreak makes the requests of explainBreak. It reports their progress to ctx, but goes on when that is done.
+func (t *Tunnel) askAboutBreak(ctx context.Context, watched *watchedTunnel, cause *brokenError, isUsualEnd bool) error {
 	ctx, cancel := stall.WithHTTPTimeout(context.WithoutCancel(ctx), explainTimeout)
 	defer cancel()
 
-	// Databases do not wait for the other side.
-	isUsualEnd := halfClosed && programsFor(t.settings.Protocol).framed && !cause.backlog && !isOutOfReach(cause)
 	suspect := watched
 	if isUsualEnd && alertIn(cause) == "" || watched.lost.Load() {
 		suspect = nil

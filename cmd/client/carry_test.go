@@ -94,7 +94,8 @@ func TestResetAfterTheProgramHasClosed(t *testing.T) {
 			}
 			raw.release = make(chan struct{})
 			defer close(raw.release)
-			if err := tunnel.carry(t.Context(), conn, stdio{strings.NewReader(""), io.Discard}); (err != nil) != wantError {
+			local := stdio{strings.NewReader(""), io.Discard}
+			if err := tunnel.carry(t.Context(), conn, local, local.endEarly); (err != nil) != wantError {
 				t.Errorf("the tunnel reports %v", err)
 			}
 		})

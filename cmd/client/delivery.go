@@ -49,6 +49,8 @@ type delivery struct {
 	stopping     context.Context // without a command: done when the user closes the port
 	patience     atomic.Int64    // a time.Duration; 0: deliveryPatience
 
+	awaitingReason atomic.Int32 // the number of ended connections that the agent has yet to explain
+
 	mu     sync.Mutex // guards the fields below
 	unseen error      // the first loss that the command could not notice
 	seen   error      // a loss that the command could notice; nil if it has connected again since

@@ -11,6 +11,7 @@ import (
 	"fmt"
 	"net"
 	"slices"
+	"time"
 
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/cmd/internal/dialer"
@@ -176,6 +177,7 @@ func (a *Agent) dialWith(ctx context.Context, v *clusterView, r route, service s
 	}
 	if socket, ok := got.Conn.NetConn().(*patientConn); ok {
 		socket.dialled = addresses[got.Target]
+		socket.handshake = time.Since(socket.began)
 	}
 	return got.Conn, false, nil
 }

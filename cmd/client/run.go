@@ -68,7 +68,7 @@ func (t *Tunnel) Run(ctx context.Context, c Command) error {
 	}
 	setEnded()
 	port.drain()
-	serveErr := t.awaitServed(served, stop)
+	serveErr := t.awaitServed(d, served, stop)
 	if _, ended := errors.AsType[*EndedError](serveErr); ended || serveErr != nil && err != nil {
 		return serveErr
 	}
@@ -79,7 +79,7 @@ func (t *Tunnel) Run(ctx context.Context, c Command) error {
 const slowDelivery = 3 * time.Second
 
 // awaitServed returns the result of serve. A signal makes it call stop.
-func (t *Tunnel) awaitServed(served <-chan error, stop func()) error {
+func (t *Tunnel) awaitServed(d *delivery, served <-chan error, stop func()) error {
 	signals := make(chan os.Signal, 1)
 	signal.Notify(signals, passedOn...)
 	defer signal.Stop(signals)
@@ -91,7 +91,9 @@ func (t *Tunnel) awaitServed(served <-chan error, stop func()) error {
 		case <-signals:
 			stop()
 		case <-slow:
-			t.say(errors.New("still delivering what the command has sent; Ctrl-C gives up"))
+			if d.awaitingReason.Load() == 0 {
+				t.say(errors.New("still delivering what the command has sent; Ctrl-C gives up"))
+			}
 		}
 	}
 }

@@ -21,7 +21,8 @@ func (t *Tunnel) Stdio(ctx context.Context, in io.Reader, out io.Writer) error {
 	if err != nil {
 		return err
 	}
-	return t.carry(ctx, conn, stdio{in, out})
+	local := stdio{in, out}
+	return t.carry(ctx, conn, local, local.endEarly)
 }
 
 type stdio struct {
@@ -36,6 +37,9 @@ func (s stdio) CloseWrite() error {
 	}
 	return nil
 }
+
+// endEarly is for carry. Pipes have no reset, so only the caller's error shows that the stream was cut.
+func (s stdio) endEarly(error) { _ = s.CloseWrite() }
 
 // StdioConfig describes one connection through standard input and output, as for ssh's ProxyCommand.
 type StdioConfig struct {
@@ -60,7 +64,7 @@ func ConnectStdio(ctx context.Context, cfg StdioConfig) error {
 		}
 	}
 	if err == nil {
-		err = t.carry(ctx, conn, p)
+		err = t.carry(ctx, conn, p, p.endEarly)
 	}
 	if err != nil && ctx.Err() == nil && !p.answered.Load() {
 		p.refuseSSH(cfg.Agent.sshRefusal(err))

@@ -105,7 +105,15 @@ func (t *Tunnel) serveOne(ctx context.Context, socket net.Conn, d *delivery, sha
 	carrying, stop := context.WithCancelCause(ctx)
 	defer afterAny(func() { stop(d.await(carrying, local, conn)) }, local.deaf, d.commandEnded, d.stopping)()
 	defer stop(nil)
-	err = t.carry(carrying, conn, local)
+
+	endedEarly := false
+	err = t.carry(carrying, conn, local, func(soFar error) {
+		endedEarly = true
+		d.awaitingReason.Add(1)
+		d.finished(local, framed, orStopLimit(ctx, soFar))
+		t.agent.closeBroken(carrying, local, t.settings.Protocol, soFar)
+	})
+
 	stopped := err != nil && err == carrying.Err()
 	if stopped && ctx.Err() == nil {
 		err = context.Cause(carrying)
@@ -113,11 +121,15 @@ func (t *Tunnel) serveOne(ctx context.Context, socket net.Conn, d *delivery, sha
 	if _, own := err.(*localError); own || errors.Is(err, errDelivered) { // the program knows its own errors
 		err = nil
 	}
-	d.finished(local, framed, orStopLimit(ctx, err))
-	if err != nil && !stopped && ctx.Err() == nil {
-		t.agent.closeBroken(carrying, local, t.settings.Protocol, err)
-	} else if err == nil && !stopped {
-		resetOnClose(socket, false)
+	if endedEarly {
+		d.awaitingReason.Add(-1)
+	} else {
+		d.finished(local, framed, orStopLimit(ctx, err))
+		if err != nil && !stopped && ctx.Err() == nil {
+			t.agent.closeBroken(carrying, local, t.settings.Protocol, err)
+		} else if err == nil && !stopped {
+			resetOnClose(socket, false)
+		}
 	}
 	broken, unexplained := err.(*brokenError)
 	if s := local.snapshot(); unexplained && !broken.backlog && s.endsWithGoodbye(framed) && s.late <= goodbyeBytes {
