@@ -12,7 +12,6 @@ import (
 	"strings"
 
 	"github.com/curfew-proxy/curfew/cmd/client"
-	"github.com/curfew-proxy/curfew/cmd/internal/sshinclude"
 )
 
 // This file has the commands of ssh's Match exec. They take a host name from ssh, as the ProxyCommand does. That runs
@@ -56,20 +55,19 @@ func (a *app) certifyRemoteUser(ctx context.Context, agentFlag, host, remote str
 	if !ok {
 		return usage("with --match, --account needs UID:USER, such as 1000:deploy")
 	}
-	if err := a.checkStoredCertificate(agentFlag, host, remote); err != nil {
-		return err
+	accounts := a.accountsToCertify(agentFlag, host, uid, name)
+	if len(accounts) == 0 {
+		return errQuiet
 	}
 	agent, service, err := a.agentForMatch(ctx, agentFlag, host)
 	if err != nil {
 		return err
 	}
 
-	if uid == unknownUID {
-		name = "" // the program chooses its user later
-	}
-	_, err = agent.SSHCertificateAs(ctx, service, host, name)
-	if later := laterRemoteUser(agent, host, name); err == nil && later != "" {
-		_, err = agent.SSHCertificateAs(ctx, service, host, later)
+	for _, account := range accounts {
+		if _, err = agent.SSHCertificateAs(ctx, service, host, account); err != nil {
+			break
+		}
 	}
 	if errors.Is(err, client.ErrNoAccounts) {
 		return errQuiet
@@ -103,23 +101,32 @@ func (a *app) prepareAndCertify(ctx context.Context, agentFlag, host, remote str
 	return certify()
 }
 
-// laterRemoteUser returns the other account that ssh may choose after it has run the command, or "". Until it reads a
-// User in the settings below Curfew's, it has the local user's name for the remote one.
-func laterRemoteUser(agent *client.Agent, host, remote string) string {
+// accountsToCertify returns the stored accounts of a host under which ssh may log in. The empty name stands for all.
+func (a *app) accountsToCertify(agentFlag, host, uid, remote string) []string {
+	stored := a.storedSSHAccounts(agentFlag, host)
+	if uid == unknownUID && len(stored) > 0 {
+		return []string{""} // the program chooses its user later
+	}
+
+	later := a.laterRemoteUser(agentFlag, host, remote)
+	return slices.DeleteFunc(stored, func(account string) bool { return account != remote && account != later })
+}
+
+// laterRemoteUser returns the user that ssh may choose after it has run the command, or "". Until it reads a User in
+// the settings below Curfew's, it has the local user's name for the remote one.
+//
+// "Match final" would know the user. But it makes ssh read all settings twice, which changes them for other hosts, too.
+func (a *app) laterRemoteUser(agentFlag, host, remote string) string {
 	local, err := user.Current()
 	if err != nil || !strings.HasSuffix(`\`+strings.ToLower(local.Username), `\`+strings.ToLower(remote)) {
 		return "" // Windows has DOMAIN\NAME
 	}
-	dir, err := sshDir()
+	cfg, err := a.clientConfig(cmp.Or(agentFlag, os.Getenv(agentEnv)))
 	if err != nil {
 		return ""
 	}
 
-	later := sshinclude.ReadOwn(dir, sshFilePath(dir, agent.Address)).User(host, host+"."+agent.Address.Label())
-	if later == remote || !slices.Contains(agent.Store.SSHAccounts(host), later) {
-		return ""
-	}
-	return later
+	return laterUser(host, host+"."+cfg.Agent.Label())
 }
 
 // sshCertificateForMatch is the first command in the settings of earlier releases. It certifies all accounts.
@@ -160,9 +167,7 @@ func (a *app) checkStoredCertificate(agentFlag, host, remote string) error {
 		return usage("--stored-for needs UID:USER, such as 1000:deploy")
 	}
 
-	accounts := a.storedSSHAccounts(agentFlag, host)
-	anyUser := uid == unknownUID && len(accounts) > 0
-	if anyUser || slices.Contains(accounts, user) {
+	if len(a.accountsToCertify(agentFlag, host, uid, user)) > 0 {
 		return nil
 	}
 	return errQuiet

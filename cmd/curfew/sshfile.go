@@ -208,17 +208,29 @@ func (a *app) warnOfIncluded(config *sshinclude.Config, file sshFile) {
 	own := file.ownSettings()
 	for _, host := range file.hosts() {
 		isOwnHost := !strings.Contains(host, "*") && own.Mention(host) != ""
-		if place := own.Route(host); isOwnHost && place != "" && config.Overlaps([]string{host}) == nil {
+		if place := own.Route(host); isOwnHost && place != "" && config.Overlaps([]string{host}, ownUserApplies) == nil {
 			a.warnf("%s is also about %s; see docs/guides/clients.md#your-own-settings", place, host)
 		}
 	}
+}
+
+// ownUserApplies reports whether the user's own settings choose among the accounts of a host.
+func ownUserApplies(host string) bool { return laterUser(host) != "" }
+
+// laterUser is sshinclude.Own.LaterUser for the user's files.
+func laterUser(hosts ...string) string {
+	dir, err := sshDir()
+	if err != nil {
+		return ""
+	}
+	return sshinclude.ReadOwn(dir, "").LaterUser(hosts...)
 }
 
 // warnOfOverlaps names the user's own lines that lose against the included files.
 func (a *app) warnOfOverlaps(config *sshinclude.Config, hosts []string) {
 	var earlier []string
 	warned := map[int]bool{}
-	for _, o := range config.Overlaps(hosts) {
+	for _, o := range config.Overlaps(hosts, ownUserApplies) {
 		switch {
 		case warned[o.Number]:
 		case o.Earlier:

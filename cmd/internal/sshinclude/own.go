@@ -28,6 +28,7 @@ type ownLine struct {
 	setting
 	file  string
 	hosts []string // the patterns of its block, in lower case
+	ours  bool     // its block gets a certificate from Curfew
 }
 
 // ReadOwn reads the settings in dir, which is ~/.ssh, and those of the system, with all included files but skip. Files
@@ -52,16 +53,18 @@ func (o *Own) read(file, base string, hosts []string) {
 	}
 	o.files++
 
+	ours := false
 	for _, s := range settings(readRegular(file)) {
 		switch {
 		case s.beginsBlock():
 			hosts = s.hostPatterns()
+			ours = strings.Contains(strings.Join(s.values, " "), " ssh-certificate --agent ")
 		case s.keyword == "include":
 			for _, included := range o.find(base, s.values) {
 				o.read(included, base, hosts)
 			}
 		default:
-			o.lines = append(o.lines, ownLine{s, file, hosts})
+			o.lines = append(o.lines, ownLine{s, file, hosts, ours})
 		}
 	}
 }
@@ -96,7 +99,8 @@ func (o *Own) find(base string, paths []string) (files []string) {
 
 // hostPatterns returns the hosts to which the block of a Host or Match line can apply.
 func (s setting) hostPatterns() []string {
-	words := strings.Fields(strings.ToLower(strings.ReplaceAll(strings.Join(s.values, " "), "=", " ")))
+	// A quoted value can have spaces, as in Curfew's patterns for Windows.
+	words := strings.FieldsFunc(strings.ToLower(strings.Join(s.values, "=")), func(r rune) bool { return r == '=' })
 	if s.keyword == "host" {
 		return words
 	}
@@ -144,11 +148,19 @@ func (o *Own) Mention(name string) string {
 	return ""
 }
 
-// User returns the first User for one of the names of a host, or "".
-func (o *Own) User(hosts ...string) string {
+// LaterUser returns the first User for one of the names of a host, if ssh reads it only after Curfew's block with the
+// certificate. Otherwise it returns "". ReadOwn must not have skipped that block.
+func (o *Own) LaterUser(hosts ...string) string {
+	isLater := false
 	for _, l := range o.lines {
-		if l.keyword == "user" && len(l.values) > 0 && slices.ContainsFunc(hosts, l.appliesTo) {
+		switch {
+		case len(l.values) == 0 || !slices.ContainsFunc(hosts, l.appliesTo):
+		case l.keyword == "certificatefile" && l.ours:
+			isLater = true
+		case l.keyword == "user" && isLater:
 			return l.values[0]
+		case l.keyword == "user":
+			return ""
 		}
 	}
 	return ""

@@ -109,8 +109,24 @@ func TestFilesThatAreLeftAlone(t *testing.T) {
 func TestOverlaps(t *testing.T) {
 	c := Config{content: "Host mine\n User a\nHost *\n" + Line + "\n User b\nHost prod\n User c\nHost old\n" +
 		" ProxyCommand curfew connect --stdio old\nHost ssh.* !ssh.b\n HostName x\nHost quiet\n ForwardAgent yes\n"}
-	got := fmt.Sprint(c.Overlaps([]string{"mine", "prod", "old", "ssh.a", "ssh.b", "quiet"}))
+	got := fmt.Sprint(c.Overlaps([]string{"mine", "prod", "old", "ssh.a", "ssh.b", "quiet"}, func(string) bool { return false }))
 	if want := "[{7 prod false} {9 old true} {11 ssh.a false}]"; got != want {
 		t.Errorf("got %s, want %s", got, want)
+	}
+}
+
+func TestLaterUserInPatterns(t *testing.T) {
+	const block = `Match host "ssh.*,!ssh.*.*,!* *,!*'*" exec "curfew ssh-certificate --agent gw %h"` +
+		"\n CertificateFile x\n"
+	dir := t.TempDir()
+	settings := "Host ssh.one\n User only\n" + block + "Host *\n User deploy\n"
+	if err := os.WriteFile(filepath.Join(dir, "config"), []byte(settings), 0o600); err != nil {
+		t.Fatal(err)
+	}
+
+	for host, want := range map[string]string{"ssh.two": "deploy", "ssh.one": "", "ssh.example.com": ""} {
+		if got := ReadOwn(dir, "").LaterUser(host); got != want {
+			t.Errorf("%s: got %q, want %q", host, got, want)
+		}
 	}
 }

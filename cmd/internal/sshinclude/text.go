@@ -124,8 +124,9 @@ type Overlap struct {
 }
 
 // Overlaps returns the first line for each of some hosts that says how to reach it, or as whom. It leaves out the lines
-// above the Include, which win, and the blocks for all hosts, which are meant as defaults.
-func (c *Config) Overlaps(hosts []string) (list []Overlap) {
+// above the Include, which win, and the blocks for all hosts, which are meant as defaults. It also leaves out a User
+// that applies, because the included files have none.
+func (c *Config) Overlaps(hosts []string, userApplies func(host string) bool) (list []Overlap) {
 	all := settings(c.content)
 	include := slices.IndexFunc(all, func(s setting) bool {
 		isOurs := func(value string) bool { return strings.HasSuffix(value, pattern) }
@@ -137,6 +138,9 @@ func (c *Config) Overlaps(hosts []string) (list []Overlap) {
 		for _, s := range all[include+1:] {
 			if s.beginsBlock() {
 				applies = s.keyword == "host" && names(s.values, host)
+			}
+			if applies && s.keyword == "user" && userApplies(host) {
+				continue
 			}
 			if applies && slices.Contains([]string{"user", "hostname", "proxycommand", "proxyjump"}, s.keyword) {
 				earlier := slices.Equal(s.values[:min(len(s.values), 2)], []string{"curfew", "connect"})
