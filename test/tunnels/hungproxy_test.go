@@ -21,7 +21,7 @@ import (
 // never learn the reason.
 func TestProgramsSeeTheEndWhileTheProxyHangs(t *testing.T) {
 	t.Parallel()
-	site := newSite(t, service("echo", peers.StartEcho(t), "absolute_timeout: 4s"), "")
+	site := newSite(t, service("echo", peers.StartEcho(t)), "sessions: {idle_timeout: 6s}")
 	proxy := site.ProxyPID(t)
 	l := newLaptop(t, site, nil)
 	up, ports := l.startUp()
@@ -45,7 +45,7 @@ func TestProgramsSeeTheEndWhileTheProxyHangs(t *testing.T) {
 
 	harness.Signal(t, proxy, syscall.SIGCONT)
 	for _, client := range []*peers.Process{up, piped, command} {
-		awaitOutput(t, client, "may not last longer")
+		awaitOutput(t, client, "run `curfew login`")
 	}
 }
 
