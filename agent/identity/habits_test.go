@@ -55,7 +55,9 @@ func TestReusedAuthenticationIsRefusedWithATimeToRetry(t *testing.T) {
 
 // The verifier also outlives an upgrade.
 func TestDeviceFlowWithPKCE(t *testing.T) {
-	for profile, description := range map[string]string{"keycloak": "", "standard": "no code_challenge_method"} {
+	const description = "Missing parameter: code_challenge_method"
+
+	for _, profile := range []string{"keycloak", "standard"} {
 		d := startDevices(t)
 		fakeprovider.Reconfigure(t, d.openid, func(c *openid.Config) { c.Profile = profile })
 

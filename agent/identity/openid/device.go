@@ -74,7 +74,7 @@ func (p *Provider) AuthorizeDevice(ctx context.Context) (DeviceAuthorization, er
 	}
 	var a deviceAnswer
 	for _, v := range s.variants() {
-		err = s.authorizeDevice(ctx, v.scopes, s.profile.DevicePKCE, &a)
+		err = s.authorizeDevice(ctx, v.scopes, false, &a)
 		if code, ok := errors.AsType[errorCode](err); !ok || !s.mayBeAboutRequest(code) {
 			break
 		}

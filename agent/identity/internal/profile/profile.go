@@ -34,8 +34,6 @@ type Profile struct {
 	Reuse time.Duration
 	// ReuseAsAge means that prompt=login needs a positive max_age beside it. Its value is Reuse.
 	ReuseAsAge bool
-	// DevicePKCE means that a client can be set to need PKCE in the device flow, too.
-	DevicePKCE bool
 	// Untimed means that the provider may not know when it has authenticated a user, whatever it has said before.
 	Untimed bool
 

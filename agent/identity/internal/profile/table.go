@@ -56,7 +56,6 @@ var table = []Profile{{
 }, {
 	Name:       "keycloak", // offline_access would make the refresh token outlive a logout
 	Document:   map[string]string{"token_endpoint": `/protocol/openid-connect/token"`},
-	DevicePKCE: true,
 	ForRefresh: "leave Use refresh tokens on, and keep SSO Session Idle above revalidate.every",
 	ForGroups:  "add a mapper of the type Group Membership for the claim groups, with Full group path off",
 }, {
