@@ -36,8 +36,8 @@ go mod tidy -diff
 (cd packaging/nfpm && go mod tidy -diff)
 (cd test/internal/tools && go mod tidy -diff)
 
-step "programs of the database tests"
-pyflakes3 test/databases/programs/*.py
+step "programs of the tests"
+pyflakes3 test/{databases,tunnels}/programs/*.py
 classes=$(mktemp -d)
 trap 'rm -rf "$classes"' EXIT
 javac -Xlint:all -Werror -d "$classes" test/databases/programs/*.java

@@ -12,6 +12,7 @@
 #	main        also the rest for make test
 #	long        also the rest for make test-long
 #	soak        also JupyterLab
+#	record      long, and the programs whose traffic proxy/testdata/traffic has
 #	race        a C compiler, for the race detector
 #	generate    linters, and compilers for the BPF programs and the cluster's messages (the committed files are from Debian 12)
 #	bench       main, nginx for comparison, and the load generators of PostgreSQL and Redis
@@ -89,6 +90,17 @@ want() { # GROUP
 	soak)
 		want long
 		environments+=([jupyter/bin/jupyter-lab]="jupyterlab=4")
+		;;
+	record)
+		want long
+		packages+=(
+			[/usr/lib/rabbitmq/bin/rabbitmq-server]=rabbitmq-server [amqp-consume]=amqp-tools
+			[/usr/sbin/nats-server]=nats-server [/usr/lib/*/libnats.so]=libnats-dev
+			[/usr/sbin/xrdp]=xrdp [xfreerdp]=freerdp2-x11 [freerdp-shadow-cli]=freerdp2-shadow-x11 [xterm]=xterm
+			[/usr/lib/python3/dist-packages/pika/__init__.py]=python3-pika
+			[/usr/lib/python3/dist-packages/grpc/__init__.py]=python3-grpcio
+			[/usr/lib/python3/dist-packages/paho/mqtt/client.py]=python3-paho-mqtt
+		)
 		;;
 	race) packages+=([gcc]=gcc [/usr/include/stdio.h]=libc6-dev) ;;
 	generate)
