@@ -31,7 +31,8 @@ func newMeter(c *conn, keepAlives bool) *meter {
 	m.download.Rate = downloadRate
 	m.download.Restart(time.Duration(m.clock.Coarse()))
 	if !keepAlives {
-		m.heartbeats = new(heartbeat.Detector)
+		isDatabase := c.service.protocol.handlers != nil
+		m.heartbeats = &heartbeat.Detector{NoReceipts: isDatabase}
 	}
 	m.activity.Follow(!keepAlives)
 	return m
@@ -71,7 +72,7 @@ func (m *meter) fromUpstream(n int) {
 	now := time.Duration(m.clock.Coarse())
 	m.download.Restart(time.Duration(m.activity.LastUse()))
 	sustained := m.download.Add(now, n)
-	if m.heartbeats != nil && m.isAnswer(now) || sustained {
+	if m.heartbeats != nil && m.isAnswer(now, n) || sustained {
 		m.activity.NoteUse()
 	}
 }
@@ -89,10 +90,10 @@ func (m *meter) isRequest(now time.Duration, n int) bool {
 }
 
 // isAnswer notes data of the upstream, and reports whether it is use.
-func (m *meter) isAnswer(now time.Duration) bool {
+func (m *meter) isAnswer(now time.Duration, n int) bool {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if m.heartbeats.FromServer(now) {
+	if m.heartbeats.FromServer(now, n) {
 		return false
 	}
 	use := m.waiting || m.activity.Both

@@ -11,6 +11,7 @@ import (
 	"os/exec"
 	"regexp"
 	"strings"
+	"syscall"
 	"testing"
 
 	"github.com/curfew-proxy/curfew/test/kit"
@@ -62,10 +63,17 @@ func startServer(t testing.TB, program, args string) (string, *peers.Process) {
 	return "127.0.0.1:" + port, p
 }
 
-// startMosquitto returns the service of a broker that has retained the message "ajar".
+// startMosquitto returns the service of a broker that has retained the message "ajar". Its topic "events" gets
+// messages at irregular times.
 func startMosquitto(t testing.TB) string {
 	address, _ := startServer(t, "/usr/sbin/mosquitto", "-p PORT")
 	must(t, exec.Command(peers.Find(t, "mosquitto_pub"), "-L", "mqtt://"+address+"/sensors/gate", "-r", "-m", "ajar").Run())
+
+	events := exec.Command("bash", "-c", `for ((i = 0; ; i++)); do echo event; sleep $((1 + i % 3)); done |
+		mosquitto_pub -L mqtt://`+address+`/events -q 1 -l`)
+	events.SysProcAttr = &syscall.SysProcAttr{Cloneflags: syscall.CLONE_NEWPID}
+	peers.Start(t, events)
+
 	return guideService(t, "mqtt", address)
 }
 

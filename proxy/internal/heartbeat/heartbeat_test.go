@@ -41,7 +41,7 @@ func TestOnlyRegularSmallMessagesAreHeartbeats(t *testing.T) {
 			if !d.FromClient(now, size) && i >= 10 {
 				uses++
 			}
-			d.FromServer(now + time.Millisecond)
+			d.FromServer(now+time.Millisecond, size)
 		}
 		if c.use && uses < 80 || !c.use && uses > 0 {
 			t.Errorf("%s: %d of 100 messages are use", name, uses)
@@ -54,7 +54,7 @@ func TestPingsAfterEqualSilences(t *testing.T) {
 	var d Detector
 	for i, now := 0, time.Hour; i < 10; i++ {
 		now += time.Duration(i*7%29) * second
-		d.FromServer(now)
+		d.FromServer(now, 100)
 		now += 30 * second
 		if !d.FromClient(now, 39) && i >= 3 {
 			t.Errorf("ping %d is use", i)

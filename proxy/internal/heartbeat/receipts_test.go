@@ -1,0 +1,112 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package heartbeat
+
+import (
+	"math/rand/v2"
+	"slices"
+	"testing"
+	"time"
+)
+
+// The recordings in proxy/testdata/traffic have real receipts. These tests try all sizes that could be taken for one.
+
+// How connections begin. The sizes of the server are negative.
+var (
+	shortLogin = []int{10, -3}
+	longLogin  = []int{56, -6}
+	banner     = []int{-322, 171, -6}
+	tlsLogin   = []int{517, -1303, 64, 78, -28}
+)
+
+// exchanger shows messages to a Detector, and counts those that are use.
+type exchanger struct {
+	Detector
+	now  time.Duration
+	uses int
+}
+
+func (e *exchanger) after(pause time.Duration, sizes ...int) {
+	e.now += pause
+	for _, size := range sizes {
+		if size < 0 {
+			e.FromServer(e.now, -size)
+		} else if !e.FromClient(e.now, size) {
+			e.uses++
+		}
+	}
+}
+
+func TestWhichScriptsLookLikeReceipts(t *testing.T) {
+	random := rand.New(rand.NewPCG(1, 0))
+	aWhile := func() time.Duration { return second + time.Duration(random.Int64N(int64(time.Minute))) }
+
+	whole := func(e *exchanger) { e.after(aWhile(), -100) }
+	early := func(e *exchanger) {
+		e.after(0, -60)
+		e.after(aWhile(), -100)
+	}
+	pieces := func(e *exchanger) {
+		for range 3 {
+			e.after(aWhile(), -2000)
+		}
+	}
+	quick := func(e *exchanger) {
+		e.after(time.Millisecond, -5000)
+		e.after(second)
+	}
+	pondered := func(e *exchanger) {
+		pieces(e)
+		e.after(receiptTime + aWhile())
+	}
+
+	for name, c := range map[string]struct {
+		login   []int
+		answers []func(*exchanger)
+		hidden  []int // the sizes of the requests that some of these answers hide
+	}{
+		"no login":           {nil, []func(*exchanger){whole, early, pieces}, nil},
+		"a short login":      {shortLogin, []func(*exchanger){whole, early, pieces}, nil},
+		"a banner":           {banner, []func(*exchanger){whole, early, pieces}, nil},
+		"a long login":       {longLogin, []func(*exchanger){whole, early, pieces}, []int{4}},
+		"TLS":                {tlsLogin, []func(*exchanger){whole, early}, []int{26, 33, 43, 50}},
+		"TLS, large answers": {tlsLogin, []func(*exchanger){pieces}, []int{26, 33, 35, 43, 48, 50}},
+		"TLS, other times":   {tlsLogin, []func(*exchanger){quick, pondered}, nil},
+	} {
+		for i, answer := range c.answers {
+			var hidden []int
+			for size := 1; size <= 300; size++ {
+				e := new(exchanger)
+				e.after(time.Hour, c.login...)
+				for range 50 {
+					e.after(0, size)
+					answer(e)
+				}
+
+				if e.uses < 25 {
+					hidden = append(hidden, size)
+				}
+			}
+
+			if !slices.Equal(hidden, c.hidden) {
+				t.Errorf("%s, answer %d: requests of %v bytes are no use, want %v", name, i, hidden, c.hidden)
+			}
+		}
+	}
+}
+
+// A consumer that answers an event is at work, also if its answer is as long as several receipts.
+func TestAnswerBesideAReceiptIsUse(t *testing.T) {
+	for size := mqttAck + 1; size <= 300; size++ {
+		e := new(exchanger)
+		e.after(time.Hour, longLogin...)
+		e.uses = 0
+
+		e.after(time.Minute, -500, mqttAck)
+		e.after(time.Minute, -500, mqttAck, size)
+		e.after(time.Hour, -500, mqttAck+size)
+		if e.uses != 2 {
+			t.Errorf("%d of 2 answers with %d bytes are use", e.uses, size)
+		}
+	}
+}

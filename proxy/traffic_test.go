@@ -1,0 +1,170 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package proxy
+
+import (
+	"cmp"
+	"fmt"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/curfew-proxy/curfew/agent/session"
+	"github.com/curfew-proxy/curfew/proxy/internal/ssh"
+	"github.com/curfew-proxy/curfew/proxy/internal/wire"
+)
+
+const (
+	recordingTime     = 20 * time.Minute
+	replayIdleTimeout = 3 * time.Minute
+)
+
+// looksUsed has the forgotten clients whose sessions stay, and why. docs/guides/timeouts.md names them, too.
+var looksUsed = map[string]string{
+	"forgotten-mongodb-changes": "it asks for more each second, like a job",
+	"forgotten-nats-jetstream":  "its receipts are ordinary messages of any size",
+}
+
+// TestRecordedTraffic replays real clients; see testdata/traffic/README.md. A used one must never be idle. A forgotten
+// one must have no activity at all in the second half, because rare activity is enough to turn a long timeout off.
+func TestRecordedTraffic(t *testing.T) {
+	files, _ := filepath.Glob("testdata/traffic/*.txt") // fails only for a bad pattern
+	if len(files) == 0 {
+		t.Fatal("there are no recordings")
+	}
+
+	var forgotten, ended, used, kept int
+	for _, file := range files {
+		name := strings.TrimSuffix(filepath.Base(file), ".txt")
+		service := Service{Protocol: ProtocolTCP}
+		if strings.Contains(name, "-ssh-") {
+			service.Protocol = ProtocolSSH
+		}
+
+		longest, last := replay(t, readTraffic(t, file), session.MethodBrowser, service)
+		stays := longest < replayIdleTimeout
+		ends := last > recordingTime/2
+
+		isUsed := strings.HasPrefix(name, "used-")
+		switch mustStay := isUsed || looksUsed[name] != ""; {
+		case mustStay && !stays:
+			t.Errorf("%s was idle for %v", name, longest)
+		case !mustStay && !ends:
+			t.Errorf("%s was still active after %v", name, recordingTime-last)
+		}
+
+		if isUsed {
+			used++
+		} else {
+			forgotten++
+		}
+		if isUsed && stays {
+			kept++
+		}
+		if !isUsed && ends {
+			ended++
+		}
+	}
+	t.Logf("%d of %d forgotten clients become idle; %d of %d clients in use stay", ended, forgotten, kept, used)
+}
+
+func TestWhereReceiptsAreActivity(t *testing.T) {
+	reads := readTraffic(t, "testdata/traffic/forgotten-amqp-consume.txt") // it has no heartbeats
+
+	for name, c := range map[string]struct {
+		method  string
+		service Service
+	}{
+		"a machine":          {method: session.MethodToken},
+		"sessions create":    {method: session.MethodControl},
+		"count_keepalives":   {session.MethodBrowser, Service{CountKeepAlives: true}},
+		"an opaque database": {session.MethodBrowser, Service{Protocol: ProtocolPostgres}},
+	} {
+		if longest, _ := replay(t, reads, c.method, c.service); longest >= replayIdleTimeout {
+			t.Errorf("%s: idle for %v", name, longest)
+		}
+	}
+}
+
+// recordedRead is a line of a recording.
+type recordedRead struct {
+	milliseconds int
+	connection   int
+	size         int // negative for the server
+}
+
+func readTraffic(t *testing.T, file string) (reads []recordedRead) {
+	content, err := os.ReadFile(file)
+	if err != nil {
+		t.Fatal(err)
+	}
+
+	for line := range strings.Lines(string(content)) {
+		var r recordedRead
+		if _, err := fmt.Sscan(line, &r.milliseconds, &r.connection, &r.size); err != nil {
+			t.Fatalf("%s: %q: %v", file, line, err)
+		}
+		if r.milliseconds < int(recordingTime.Milliseconds()) {
+			reads = append(reads, r)
+		}
+	}
+	return reads
+}
+
+// replay returns the longest time for which a session with this traffic was idle, and how long it is idle at the end.
+func replay(t *testing.T, reads []recordedRead, method string, s Service) (longest, last time.Duration) {
+	synctest.Test(t, func(*testing.T) { // the tracker of SSH reads the time itself
+		clock := new(steppedClock)
+		proxy := &Proxy{cfg: Config{Clock: clock}}
+		service := &service{Service: s, protocol: protocols[cmp.Or(s.Protocol, ProtocolTCP)]}
+		relays := map[int]*relay{}
+		trackers := map[int]*ssh.Tracker{}
+
+		advance := func(to time.Duration) {
+			step := to - time.Duration(clock.Coarse())
+			time.Sleep(step)
+			clock.step(step)
+
+			last = to
+			for _, r := range relays {
+				active := r.record.Activity.Latest(clock.Coarse(), replayIdleTimeout)
+				last = min(last, clock.Coarse().Sub(active))
+			}
+			longest = max(longest, last)
+		}
+
+		for _, read := range reads {
+			advance(time.Duration(read.milliseconds) * time.Millisecond)
+
+			r := relays[read.connection]
+			if r == nil {
+				r = &relay{conn: &conn{proxy: proxy, service: service, record: new(session.Connection)}}
+				r.session = new(session.Session)
+				r.session.Method = method
+				r.record.Activity.Now = clock.Coarse
+				r.note = r.notes()
+				relays[read.connection] = r
+				trackers[read.connection] = ssh.NewTracker()
+			}
+
+			note := r.note[clientEnd]
+			track := trackers[read.connection].FromClient
+			if read.size < 0 {
+				note = r.note[upstreamEnd]
+				track = trackers[read.connection].FromServer
+			}
+
+			size := max(read.size, -read.size)
+			if s.Protocol != ProtocolSSH {
+				note(size)
+			} else if track(make([]byte, size)).Use == wire.Work {
+				r.record.Activity.NoteUse()
+			}
+		}
+		advance(recordingTime)
+	})
+	return longest, last
+}
