@@ -126,7 +126,7 @@ func (v *revalidationReport) hint(c config.Provider) string {
 		return "set revalidate.every"
 	case provider.ScopesForRefresh() != "":
 		return "the agent needs a refresh token; at the provider: " + provider.Advice().ForRefresh +
-			"; then set `" + provider.ScopesForRefresh() + "`"
+			"; then, if it has that scope, set `" + provider.ScopesForRefresh() + "`"
 	}
 	hint := "the agent needs a refresh token; at the provider: " + provider.Advice().ForRefresh
 	if c.Revalidate.Grace == 0 {

@@ -105,7 +105,7 @@ func (l *logins) whenToRetry(lg *login, s *openid.SignIn) string {
 	}
 
 	wait := max(over.Sub(l.now()).Round(time.Second), time.Second)
-	return fmt.Sprintf("the provider does not ask twice within %s, so try again in %s", reuse, wait)
+	return "the provider does not ask twice so soon; try again in " + wait.String()
 }
 
 // waitUntil waits for the second from which an authentication is good. A provider that needs no password, for example

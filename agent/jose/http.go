@@ -11,6 +11,7 @@ import (
 	"fmt"
 	"io"
 	"net/http"
+	"net/url"
 	"strings"
 	"time"
 
@@ -42,6 +43,7 @@ func NewHTTPClient(ca []byte) (*http.Client, error) {
 	transport.IdleConnTimeout = idleTimeout
 	transport.MaxIdleConnsPerHost = 32 // a policy engine gets its questions in bursts
 	transport.MaxResponseHeaderBytes = maxHeader
+	transport.OnProxyConnectResponse = checkProxyAnswer
 	return &http.Client{
 		Transport: limitBody{transport},
 		Timeout:   Timeout,
@@ -49,6 +51,14 @@ func NewHTTPClient(ca []byte) (*http.Client, error) {
 			return fmt.Errorf("the answer is a redirect where none belongs: to %s", req.URL.Host)
 		},
 	}, nil
+}
+
+// checkProxyAnswer keeps the status of a proxy's answer, which says whether the server behind it is down.
+func checkProxyAnswer(_ context.Context, _ *url.URL, _ *http.Request, answer *http.Response) error {
+	if answer.StatusCode != http.StatusOK {
+		return fmt.Errorf("the proxy %w", outage.Status(answer.StatusCode))
+	}
+	return nil
 }
 
 type limitBody struct{ next *http.Transport }

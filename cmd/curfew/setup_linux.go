@@ -26,6 +26,7 @@ import (
 // setup is what the command setup needs to know: from flags, or by asking.
 type setup struct {
 	url, issuer, clientID string
+	discoveryURL          string // empty: the usual one
 	secretFile            string
 	secret                string // of the client; empty: a public client
 	service               firstService

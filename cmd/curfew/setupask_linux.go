@@ -42,7 +42,7 @@ func (a *app) answer(ctx context.Context, s *setup) error {
 		{flag: "url", text: "URL of this host for browsers and clients", answer: &s.url, fallback: "https://" + host + ":8443",
 			tidy: tidyURL, check: checkURL},
 		{flag: "issuer", text: "Issuer URL of your OpenID provider", answer: &s.issuer,
-			tidy: tidyIssuer, check: s.online(s.checkIssuer)},
+			tidy: s.tidyIssuer, check: s.online(s.checkIssuer)},
 		{flag: "client-id", text: "Client ID at the provider", answer: &s.clientID},
 		{flag: "client-secret-file", text: "Client secret (empty for a public client)", answer: &s.secret, optional: true, hidden: true},
 		{flag: "service", text: "Name of the first service", answer: &s.service.name},

@@ -3,6 +3,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"crypto/tls"
 	"encoding/json"
@@ -29,20 +30,21 @@ func (s *setup) online(check func(context.Context, string) error) func(context.C
 
 const discoveryPath = "/.well-known/openid-configuration"
 
-func withScheme(text string) string {
-	text = strings.TrimSpace(text)
-	if !strings.Contains(text, "://") {
-		return "https://" + text
-	}
-	return text
-}
-
-func tidyURL(text string) string { return strings.TrimSuffix(withScheme(text), "/") }
+func tidyURL(text string) string { return strings.TrimSuffix(strings.TrimSpace(text), "/") }
 
 // tidyIssuer also takes a discovery URL. That does not show whether the issuer ends in a slash: see checkIssuer.
-func tidyIssuer(text string) string {
-	issuer, _, _ := strings.Cut(text, discoveryPath)
-	return withScheme(issuer)
+func (s *setup) tidyIssuer(text string) string {
+	text = strings.TrimSpace(text)
+	if !strings.Contains(text, "://") {
+		text = "https://" + text
+	}
+
+	issuer, rest, _ := strings.Cut(text, discoveryPath)
+	s.discoveryURL = ""
+	if strings.HasPrefix(rest, "?") { // a query can choose other keys
+		s.discoveryURL = text
+	}
+	return issuer
 }
 
 func checkURL(_ context.Context, text string) error {
@@ -58,7 +60,7 @@ func checkURL(_ context.Context, text string) error {
 func (s *setup) checkIssuer(ctx context.Context, issuer string) error {
 	ctx, cancel := context.WithTimeout(ctx, reachTimeout)
 	defer cancel()
-	page := strings.TrimSuffix(issuer, "/") + discoveryPath
+	page := cmp.Or(s.discoveryURL, strings.TrimSuffix(issuer, "/")+discoveryPath)
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, page, nil)
 	if err != nil {
 		return err
@@ -66,7 +68,8 @@ func (s *setup) checkIssuer(ctx context.Context, issuer string) error {
 	resp, err := http.DefaultClient.Do(req)
 	if _, untrusted := errors.AsType[*tls.CertificateVerificationError](err); untrusted {
 		return hint(fmt.Errorf("this host refuses the provider's certificate: %w", err),
-			"if your own authority has issued it, repeat this with --offline, and add ca_file to the provider in %s", s.path)
+			"if your own authority has issued it, repeat this with its file in the variable SSL_CERT_FILE; "+
+				"then name that file in the provider's ca_file in %s, and reload", s.path)
 	}
 	if err != nil {
 		return hint(fmt.Errorf("reach the provider: %w", err), "this host must be able to open %s", page)

@@ -61,6 +61,9 @@ func (s *setup) yaml() string {
 
 func (s *setup) providerYAML(line func(format string, args ...any)) {
 	line("providers:\n  - name: %s\n    issuer: %s\n    client_id: %s", providerName, quote(s.issuer), quote(s.clientID))
+	if s.discoveryURL != "" {
+		line("    discovery_url: %s", quote(s.discoveryURL))
+	}
 	if s.secret != "" {
 		line("    client_secret_file: %s", secretName)
 	}

@@ -6,11 +6,13 @@ package signin
 
 import (
 	"cmp"
+	"encoding/json"
 	"fmt"
 	"strings"
 	"testing"
 	"time"
 
+	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/test/internal/glewlwyd"
 	"github.com/curfew-proxy/curfew/test/internal/harness"
 	"github.com/curfew-proxy/curfew/test/internal/sso"
@@ -100,11 +102,8 @@ func TestWorkdayAtEachProvider(t *testing.T) {
 					t.Errorf("%s: %d passwords, want %d", what, have, want)
 				}
 
-				waitRevalidations(t, a, len(live)+1)
 				for _, u := range live {
-					if r := u.Curfew(t, "status"); r.Code != 0 || strings.Contains(a.Log(), "session not revalidated") {
-						t.Fatalf("%s: a session is not revalidated: %+v", what, r)
-					}
+					awaitConfirmation(t, u)
 				}
 			}
 			extend := func(t testing.TB) {
@@ -135,9 +134,29 @@ func TestWorkdayAtEachProvider(t *testing.T) {
 			step("after the sign-out", first.MustLogin, c.again, first)
 
 			if p.disable != nil {
+				refusals := func() int { return strings.Count(a.Log(), "session not revalidated") }
+				before := refusals()
 				p.disable(t, "alice")
-				kit.Eventually(t, "a refusal", func() bool { return strings.Contains(a.Log(), "session not revalidated") })
+				kit.Eventually(t, "a refusal", func() bool { return refusals() > before })
 			}
 		})
 	}
+}
+
+// awaitConfirmation waits until the provider has confirmed a user's session anew.
+func awaitConfirmation(t *testing.T, u *sso.User) {
+	t.Helper()
+	const whenConfirmed = time.Second + time.Hour // revalidate.every and the default grace time
+
+	began := time.Now()
+	kit.Eventually(t, "a revalidation", func() bool {
+		waited := time.Since(began)
+		r := u.Curfew(t, "status", "-o", "json")
+
+		var status struct{ Session api.Session }
+		if err := json.Unmarshal([]byte(r.Stdout), &status); err != nil || r.Code != 0 {
+			t.Fatalf("status: %v, %+v", err, r)
+		}
+		return whenConfirmed-status.Session.ConfirmedLeft.Duration() < waited
+	})
 }

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/curfew-proxy/curfew/agent/identity/internal/groups"
+	"github.com/curfew-proxy/curfew/agent/identity/internal/profile"
 	"github.com/curfew-proxy/curfew/agent/jose"
 	"github.com/curfew-proxy/curfew/agent/session"
 )
@@ -117,18 +118,12 @@ func groupsOf(c jose.Claims, claim string) (list []string, present bool, err err
 	return list, raw != nil && string(raw) != "null", nil
 }
 
-// groupNames reads a name, a list of names, or an object with an object for each name. Other objects are errors,
-// because {"admin": false} must not make an administrator.
+// groupNames reads a name or a list of names. From a claim whose name says so, it also reads the keys of an object.
+// Elsewhere an object is an error, because {"admin": false} must not make an administrator.
 func groupNames(claim string, raw json.RawMessage) ([]string, error) {
-	var byName map[string]map[string]json.RawMessage
-	if json.Unmarshal(raw, &byName) != nil {
+	var byName map[string]map[string]string
+	if !profile.HasGroupsAsKeys(claim) || json.Unmarshal(raw, &byName) != nil {
 		return jose.Texts(claim, raw)
-	}
-
-	for _, details := range byName {
-		if details == nil {
-			return nil, fmt.Errorf("claim %s has a member that is null", claim)
-		}
 	}
 	return slices.Sorted(maps.Keys(byName)), nil
 }

@@ -34,7 +34,7 @@ const (
 
 var (
 	// ErrNoAnswer means that the provider does not answer, or not in a way that means anything.
-	ErrNoAnswer = errors.New("the provider does not answer")
+	ErrNoAnswer = errors.New("no usable answer")
 	// ErrNoDeviceFlow means that the provider has no device flow.
 	ErrNoDeviceFlow = errors.New("the provider has no device_authorization_endpoint")
 )

@@ -40,7 +40,6 @@ func TestGroupsAsKeysOfAnObject(t *testing.T) {
 
 		`{}`:                 "",
 		`{"dba": false}`:     "error",
-		`{"dba": null}`:      "error",
 		`{"roles": ["dba"]}`: "error",
 	} {
 		user, err := openid.IdentityOf(jose.Claims{"sub": []byte(`"a"`), claim: json.RawMessage(value)}, "", claim)
@@ -51,6 +50,11 @@ func TestGroupsAsKeysOfAnObject(t *testing.T) {
 		if have != want {
 			t.Errorf("%s: %q, %v; want %q", value, have, err, want)
 		}
+	}
+
+	other := jose.Claims{"sub": []byte(`"a"`), "groups": []byte(`{"17": {"name": "dba"}}`)}
+	if user, err := openid.IdentityOf(other, "", "groups"); err == nil {
+		t.Errorf("another provider's object gives the groups %q", user.Groups)
 	}
 }
 

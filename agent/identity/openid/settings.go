@@ -37,9 +37,6 @@ func (p *Provider) ScopesForRefresh() string {
 	if scope == "" || len(s.cfg.Scopes) == 0 || slices.Contains(s.cfg.Scopes, scope) {
 		return ""
 	}
-	if s.profile.Offline.IfListed && (s.document == nil || !s.document.lists(scope)) {
-		return ""
-	}
 	return scopesWith(s.cfg.Scopes, scope)
 }
 

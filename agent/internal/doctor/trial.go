@@ -21,6 +21,7 @@ import (
 	"github.com/curfew-proxy/curfew/agent/internal/outage"
 	"github.com/curfew-proxy/curfew/agent/internal/scim"
 	"github.com/curfew-proxy/curfew/agent/session"
+	"github.com/curfew-proxy/curfew/internal/lazy"
 )
 
 // maxListed is how many groups or services a check names.
@@ -95,14 +96,19 @@ func described(t identity.Trial) string {
 	return fmt.Sprintf(" (the provider says: %q)", t.Description)
 }
 
+var aboutScopes = lazy.Regexp(`(?i)[ _]scope`) // as a word, not in a URL
+
 // failureHint names the setting that helps a sign-in which has failed.
 func failureHint(t identity.Trial) string {
 	if line := openid.AudiencesFor(t.ExchangeError); line != "" {
 		return "if the other audiences are your own applications, set `" + line + "`"
 	}
 
-	refusal := fmt.Sprint(t.Refusal, t.Description, t.ExchangeError)
-	if strings.Contains(strings.ToLower(refusal), "scope") {
+	if outage.Is(t.ExchangeError) {
+		return "check that the provider runs and that this host reaches it, and try again"
+	}
+
+	if aboutScopes().MatchString(fmt.Sprintln(t.Refusal, t.Description, t.ExchangeError)) {
 		return "allow the client that scope at the provider, or set scopes to those that it may have; " +
 			"the least is `scopes: [openid]`"
 	}
@@ -193,7 +199,8 @@ func (r *trialReport) groups() api.Check {
 	if !c.OK && r.advice.Profile == "" {
 		c.Hint = "if this user has groups, name their attribute in attributes.groups"
 	} else if !c.OK && r.ScopesForGroups != "" {
-		c.Hint = "if this user has groups, ask for their scope: set `" + r.ScopesForGroups + "`; or set groups_claim"
+		c.Hint = "if this user has groups, ask for their scope: set `" + r.ScopesForGroups + "`; or, at the provider: " +
+			r.advice.ForGroups + "; or set groups_claim"
 	} else if !c.OK {
 		c.Hint = "if this user has groups, at the provider: " + r.advice.ForGroups + "; or set groups_claim"
 	}

@@ -2,7 +2,10 @@
 
 package profile
 
-import "time"
+import (
+	"strings"
+	"time"
+)
 
 const (
 	standard   = "standard"
@@ -160,3 +163,9 @@ var table = []Profile{{
 	ForRefresh: "there are none, so shorten the agent's sessions.absolute_timeout",
 	ForGroups:  "make a scope groups whose template has the claim groups, and add it to scopes_supported",
 }}
+
+// HasGroupsAsKeys reports whether a claim, or a JSON pointer to it, is an object with a key for each group. Zitadel has
+// one such claim for the client's project, and one for each project by its ID.
+func HasGroupsAsKeys(claim string) bool {
+	return strings.Contains(claim, "urn:zitadel:iam:org:project:") && strings.HasSuffix(claim, ":roles")
+}

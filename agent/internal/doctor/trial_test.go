@@ -1,0 +1,20 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package doctor
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+
+	"github.com/curfew-proxy/curfew/agent/identity"
+	"github.com/curfew-proxy/curfew/agent/internal/outage"
+)
+
+func TestOutageInATrialBlamesNoSetting(t *testing.T) {
+	down := fmt.Errorf("https://localhost/telescope/token %w", outage.Status(503))
+
+	if hint := failureHint(identity.Trial{ExchangeError: down}); !strings.Contains(hint, "that the provider runs") {
+		t.Errorf("hint %q", hint)
+	}
+}
