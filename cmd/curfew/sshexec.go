@@ -108,25 +108,25 @@ func (a *app) accountsToCertify(agentFlag, host, uid, remote string) []string {
 		return []string{""} // the program chooses its user later
 	}
 
-	later := a.laterRemoteUser(agentFlag, host, remote)
-	return slices.DeleteFunc(stored, func(account string) bool { return account != remote && account != later })
+	wanted := append(a.laterRemoteUsers(agentFlag, host, remote), remote)
+	return slices.DeleteFunc(stored, func(account string) bool { return !slices.Contains(wanted, account) })
 }
 
-// laterRemoteUser returns the user that ssh may choose after it has run the command, or "". Until it reads a User in
+// laterRemoteUsers returns the users that ssh may choose after it has run the command. Until it reads a User in
 // the settings below Curfew's, it has the local user's name for the remote one.
 //
 // "Match final" would know the user. But it makes ssh read all settings twice, which changes them for other hosts, too.
-func (a *app) laterRemoteUser(agentFlag, host, remote string) string {
+func (a *app) laterRemoteUsers(agentFlag, host, remote string) []string {
 	local, err := user.Current()
 	if err != nil || !strings.HasSuffix(`\`+strings.ToLower(local.Username), `\`+strings.ToLower(remote)) {
-		return "" // Windows has DOMAIN\NAME
+		return nil // Windows has DOMAIN\NAME
 	}
 	cfg, err := a.clientConfig(cmp.Or(agentFlag, os.Getenv(agentEnv)))
 	if err != nil {
-		return ""
+		return nil
 	}
 
-	return laterUser(host, host+"."+cfg.Agent.Label())
+	return laterUsers(host, host+"."+cfg.Agent.Label())
 }
 
 // sshCertificateForMatch is the first command in the settings of earlier releases. It certifies all accounts.

@@ -215,15 +215,15 @@ func (a *app) warnOfIncluded(config *sshinclude.Config, file sshFile) {
 }
 
 // ownUserApplies reports whether the user's own settings choose among the accounts of a host.
-func ownUserApplies(host string) bool { return laterUser(host) != "" }
+func ownUserApplies(host string) bool { return len(laterUsers(host)) > 0 }
 
-// laterUser is sshinclude.Own.LaterUser for the user's files.
-func laterUser(hosts ...string) string {
+// laterUsers is sshinclude.Own.LaterUsers for the user's files.
+func laterUsers(host string, aliases ...string) []string {
 	dir, err := sshDir()
 	if err != nil {
-		return ""
+		return nil
 	}
-	return sshinclude.ReadOwn(dir, "").LaterUser(hosts...)
+	return sshinclude.ReadOwn(dir, "").LaterUsers(host, aliases...)
 }
 
 // warnOfOverlaps names the user's own lines that lose against the included files.

@@ -29,6 +29,7 @@ type ownLine struct {
 	file  string
 	hosts []string // the patterns of its block, in lower case
 	ours  bool     // its block gets a certificate from Curfew
+	maybe bool     // its block has further conditions
 }
 
 // ReadOwn reads the settings in dir, which is ~/.ssh, and those of the system, with all included files but skip. Files
@@ -53,18 +54,19 @@ func (o *Own) read(file, base string, hosts []string) {
 	}
 	o.files++
 
-	ours := false
+	var ours, maybe bool
 	for _, s := range settings(readRegular(file)) {
 		switch {
 		case s.beginsBlock():
 			hosts = s.hostPatterns()
 			ours = strings.Contains(strings.Join(s.values, " "), " ssh-certificate --agent ")
+			maybe = s.hasConditions()
 		case s.keyword == "include":
 			for _, included := range o.find(base, s.values) {
 				o.read(included, base, hosts)
 			}
 		default:
-			o.lines = append(o.lines, ownLine{s, file, hosts, ours})
+			o.lines = append(o.lines, ownLine{s, file, hosts, ours, maybe})
 		}
 	}
 }
@@ -112,6 +114,12 @@ func (s setting) hostPatterns() []string {
 	return strings.Split(words[i+1], ",")
 }
 
+// hasConditions reports whether a Host or Match line tests more than hostPatterns.
+func (s setting) hasConditions() bool {
+	onlyHost := len(s.values) == 2 && slices.Contains([]string{"host", "originalhost"}, strings.ToLower(s.values[0]))
+	return s.keyword == "match" && !onlyHost
+}
+
 func (l ownLine) appliesTo(host string) bool {
 	patterns := slices.Clone(l.hosts)
 	if slices.Contains(patterns, "*") {
@@ -148,22 +156,27 @@ func (o *Own) Mention(name string) string {
 	return ""
 }
 
-// LaterUser returns the first User for one of the names of a host, if ssh reads it only after Curfew's block with the
-// certificate. Otherwise it returns "". ReadOwn must not have skipped that block.
-func (o *Own) LaterUser(hosts ...string) string {
+// LaterUsers returns each User that can win for a host or its aliases, if ssh reads them only after Curfew's block with
+// the certificate. ReadOwn must not have skipped that block.
+func (o *Own) LaterUsers(host string, aliases ...string) (users []string) {
 	isLater := false
 	for _, l := range o.lines {
+		applies := l.appliesTo(host) || slices.ContainsFunc(aliases, l.appliesTo)
+
 		switch {
-		case len(l.values) == 0 || !slices.ContainsFunc(hosts, l.appliesTo):
+		case len(l.values) == 0 || !applies:
 		case l.keyword == "certificatefile" && l.ours:
 			isLater = true
-		case l.keyword == "user" && isLater:
-			return l.values[0]
-		case l.keyword == "user":
-			return ""
+		case l.keyword != "user":
+		case !isLater:
+			return nil
+		case l.appliesTo(host) && !l.maybe:
+			return append(users, l.values[0])
+		default:
+			users = append(users, l.values[0])
 		}
 	}
-	return ""
+	return users
 }
 
 // Covers reports whether a name or pattern of the included files applies to a host. Their star stands for one label.

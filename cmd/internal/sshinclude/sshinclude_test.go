@@ -125,7 +125,7 @@ func TestLaterUserInPatterns(t *testing.T) {
 	}
 
 	for host, want := range map[string]string{"ssh.two": "deploy", "ssh.one": "", "ssh.example.com": ""} {
-		if got := ReadOwn(dir, "").LaterUser(host); got != want {
+		if got := strings.Join(ReadOwn(dir, "").LaterUsers(host), " "); got != want {
 			t.Errorf("%s: got %q, want %q", host, got, want)
 		}
 	}
