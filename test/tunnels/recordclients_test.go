@@ -49,12 +49,18 @@ func recordKubectl(r *recorder) {
 	r.record("used-curl-slow-requests", server, "curl -s --cacert $CA https://127.0.0.1:$PORT/slow#[1-999]")
 }
 
+// nodeWatch watches the key "bulk" with the HTTP/2 client that grpc-js uses.
+const nodeWatch = `require("http2").connect("http://127.0.0.1:" + process.env.PORT)
+	.request({":method": "POST", ":path": "/etcdserverpb.Watch/Watch", "content-type": "application/grpc"})
+	.resume().write("\0\0\0\0\x08\n\x06\n\x04bulk")`
+
 func recordGRPC(r *recorder) {
 	server, _ := startServer(r, "etcd", "--listen-client-urls http://127.0.0.1:PORT --unsafe-no-fsync"+
 		" --listen-peer-urls http://127.0.0.1:0 --advertise-client-urls http://127.0.0.1:PORT")
 	const etcdctl = "etcdctl --dial-timeout 1m --command-timeout 1m --endpoints 127.0.0.1:$PORT "
 	r.run(server, "every 40 "+etcdctl+"put rare open")
 	r.run(server, "every 2 "+etcdctl+"put busy open")
+	r.run(server, "every 2 "+etcdctl+"put bulk "+strings.Repeat("x", 500))
 	r.run(server, "every 40 seq 8 | $CLIENT grpc_put")
 
 	r.record("forgotten-grpc-watch", server, etcdctl+"watch --rev 1 rare")
@@ -63,6 +69,7 @@ func recordGRPC(r *recorder) {
 	r.record("forgotten-grpc-watch-busy", server, etcdctl+"watch busy")
 	r.record("forgotten-grpc-watch-bursts", server, etcdctl+"watch bursts")
 	r.record("forgotten-grpc-watch-python", server, "$CLIENT grpc_watch")
+	r.record("forgotten-grpc-watch-node", server, "node -e '"+nodeWatch+"'")
 	r.record("used-grpc-busy-shell", server, "{ echo watch busy; every 60 echo progress; } | "+etcdctl+"watch -i")
 	r.record("used-grpc-python", server, "every 60 echo | $CLIENT grpc_get")
 }

@@ -2,8 +2,8 @@
 
 package heartbeat
 
-// receiptKind describes a receipt of some protocol. Each further kind hides the use of scripts whose requests all have
-// its size, so add one only together with a recording in proxy/testdata/traffic.
+// receiptKind describes a receipt of some protocol. Each further kind hides the use of programs whose messages all have
+// its size, so add one only for a real client, and only for connections that show its protocol.
 type receiptKind struct {
 	size     int
 	confirms int // the least data that makes a client send it
@@ -15,16 +15,18 @@ const (
 	tls12    = 29 // the same with AES-GCM
 	minHello = 90 // of either side in TLS
 
-	windowUpdate = 13      // HTTP/2 has one for the connection, and one for each stream
-	windowStep   = 4 << 10 // Go's client updates a window after this much data, and others after more
-	ping         = 17      // of HTTP/2, and also its answer
+	windowUpdate   = 13       // HTTP/2 has one for the connection, and one for each stream
+	windowStep     = 4 << 10  // Go's client updates a window after this much data
+	nodeWindowStep = 32 << 10 // the same for Node
+	ping           = 17       // of HTTP/2, and also its answer
 
 	mqttMinConnect = 14
-	mqttAck        = 4 // PUBACK, PUBREC and PUBCOMP
+	mqttAck        = 4 // PUBACK, PUBREC and PUBCOMP; also the shortest CONNACK
+	mqttSubAck     = 6 // for one topic in version 5; earlier ones have a byte less
 
-	amqpHeader      = 8
-	amqpAck         = 21 // basic.ack of AMQP 0-9-1
-	amqpMinDelivery = 46
+	amqpOpen   = 13 // channel.open of AMQP 0-9-1
+	amqpOpenOK = 16
+	amqpAck    = 21
 
 	rdpConfirm  = 19 // the server's first message, before TLS begins
 	rdpFrameAck = 45 // in the graphics pipeline
@@ -33,34 +35,44 @@ const (
 	vncReceipt = 10 // a request for the next update, or TigerVNC's answer to a fence
 )
 
-var (
-	mqttKinds = []receiptKind{{size: mqttAck}}
-	amqpKinds = []receiptKind{{amqpAck, amqpMinDelivery}}
-	rdpKinds  = []receiptKind{{size: rdpFrameAck + tls13}, {size: rdpFrameAck + tls12}}
-	vncKinds  = []receiptKind{{size: vncReceipt}, {size: 2 * vncReceipt}}
-
-	// TLS hides which of these protocols it carries.
-	tlsKinds = []receiptKind{
-		{size: mqttAck + tls13},
-		{size: mqttAck + tls12},
-		{amqpAck + tls13, amqpMinDelivery + tls13},
-		{amqpAck + tls12, amqpMinDelivery + tls12},
-		{windowUpdate + tls13, windowStep / 2}, // the two windows can take turns
-		{2*windowUpdate + tls13, windowStep},
-	}
-
-	// grpcKinds has the receipts of gRPC, by what a record adds.
-	grpcKinds = [...][]receiptKind{0: grpcKindsWith(0), tls13: grpcKindsWith(tls13), tls12: grpcKindsWith(tls12)}
+// The server's last turn in which a protocol can show its start-up. Two of them can belong to TLS.
+const (
+	mqttStartUp = 4
+	amqpStartUp = 7
 )
 
-func grpcKindsWith(record int) (kinds []receiptKind) {
+// The two windows of HTTP/2 can take turns, so a single update confirms half a step.
+var (
+	plainKinds = []receiptKind{{size: mqttAck}, {windowUpdate, nodeWindowStep / 2}, {2 * windowUpdate, nodeWindowStep}}
+	tlsKinds   = []receiptKind{
+		{windowUpdate + tls13, windowStep / 2},
+		{2*windowUpdate + tls13, windowStep},
+		{2*windowUpdate + 2*tls13, windowStep},
+	}
+	rdpKinds = []receiptKind{{size: rdpFrameAck + tls13}, {size: rdpFrameAck + tls12}}
+	vncKinds = []receiptKind{{size: vncReceipt}, {size: 2 * vncReceipt}}
+)
+
+// wrappedKinds has the receipts of the protocols that can come with or without TLS.
+type wrappedKinds struct {
+	record           int // what TLS adds to each message
+	mqtt, amqp, grpc []receiptKind
+}
+
+var wrappings = []*wrappedKinds{wrap(0), wrap(tls13), wrap(tls12)}
+
+func wrap(record int) *wrappedKinds {
+	w := &wrappedKinds{record: record}
+	w.mqtt = append([]receiptKind{{size: mqttAck + record}}, tlsKinds...) // HTTP/2 can begin with the same sizes
+	w.amqp = []receiptKind{{size: amqpAck + record}}
+
 	for _, updates := range []int{windowUpdate + record, 2*windowUpdate + record} {
-		kinds = append(kinds,
+		w.grpc = append(w.grpc,
 			receiptKind{size: updates},
 			receiptKind{size: updates + ping},
 			receiptKind{size: updates + ping + record}) // the ping has a record of its own
 	}
-	return kinds
+	return w
 }
 
 // kindsByGreetings returns the receipts that a connection can have, by the size of each side's first message. That of
@@ -69,28 +81,34 @@ func kindsByGreetings(client, server int) []receiptKind {
 	switch {
 	case client == 0 && server == vncVersion:
 		return vncKinds
-	case client == amqpHeader:
-		return amqpKinds
 	case client > 0 && server == rdpConfirm:
 		return rdpKinds
 	case client >= minHello && server >= minHello:
 		return tlsKinds
 	case client >= mqttMinConnect:
-		return mqttKinds
+		return plainKinds
 	}
 	return nil
 }
 
-// kindsByPing returns the receipts of gRPC if a message and its answer show that protocol, or else nil. To measure the
-// line, gRPC adds a ping to its window updates.
-func kindsByPing(message, answer int) []receiptKind {
-	record := answer - ping
-	updates := message - answer
+// kindsByExchange returns the receipts of the protocol that a later message and its answer show, or nil. Turn counts the
+// server's turns from 1, and greeting is the size of the client's first message.
+func kindsByExchange(greeting, turn, message, answer int) []receiptKind {
+	for _, w := range wrappings {
+		if w.record > 0 && greeting < minHello {
+			break
+		}
 
-	isPing := record == 0 || record == tls13 || record == tls12
-	hasUpdates := updates == windowUpdate || updates == 2*windowUpdate
-	if isPing && hasUpdates {
-		return grpcKinds[record]
+		asked := message - w.record
+		answered := answer - w.record
+		switch {
+		case answered == ping && (asked == windowUpdate+ping || asked == 2*windowUpdate+ping):
+			return w.grpc // it adds a ping to its window updates, to measure the line
+		case turn <= amqpStartUp && asked == amqpOpen && answered == amqpOpenOK:
+			return w.amqp
+		case turn <= mqttStartUp && w.record > 0 && answered >= mqttAck && answered <= mqttSubAck:
+			return w.mqtt
+		}
 	}
 	return nil
 }

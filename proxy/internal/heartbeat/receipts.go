@@ -16,8 +16,8 @@ const (
 
 // receiptFinder finds the receipts with which a client automatically confirms the events of a watch.
 //
-// By its time alone, a receipt looks like the next request of a script that has waited for a slow answer. So it must
-// also have the exact size of a receipt, in a protocol that fits the connection.
+// By its time alone, a receipt looks like a key in a busy terminal, or like the next request of a script that has waited
+// for a slow answer. So it must also have the exact size of a receipt, in a protocol that fits the connection.
 type receiptFinder struct {
 	greeting int           // the size of the client's first message
 	kinds    []receiptKind // that fit the connection
@@ -26,51 +26,63 @@ type receiptFinder struct {
 	until time.Duration // a receipt can come until then
 
 	// Each side sends until the other takes its turn.
-	sent     int // by the client in its present turn
-	received int // from the server in its last turn
-	sinceUse int // from the server since the client's last use
+	turns       int // of the server
+	sent        int // bytes of the client in its present turn
+	received    int // bytes of the server in its last turn
+	earlier     int // the same for the turn before, while a far client can still confirm them
+	unconfirmed int // bytes of the server since the client's last use, less receiptKind.confirms for each receipt
 
 	size  int // of the last single receipt
-	event int // the size of the smallest event that has had one
+	event int // the least data that has had a single receipt, but at most windowStep
 }
 
 // fromServer notes n bytes of the server.
 func (f *receiptFinder) fromServer(now time.Duration, n int) {
-	if f.received == 0 {
-		f.kinds = kindsByGreetings(f.greeting, n)
-	}
-
-	if f.sent > 0 {
-		if kinds := kindsByPing(f.sent, n); kinds != nil {
-			f.kinds = kinds
-		}
-		f.sent = 0
-		f.received = 0
+	if f.turns == 0 || f.sent > 0 {
+		f.beginServerTurn(n)
 	}
 	f.received += n
-	f.sinceUse += n
+	f.unconfirmed += n
 
+	if now >= f.until {
+		f.earlier = 0
+	}
 	if now-f.spoke > answerTime {
 		f.until = now + receiptTime
 	}
 }
 
+// beginServerTurn also learns the protocol from the turn's first n bytes.
+func (f *receiptFinder) beginServerTurn(n int) {
+	f.turns++
+	if f.turns == 1 {
+		f.kinds = kindsByGreetings(f.greeting, n)
+	} else if kinds := kindsByExchange(f.greeting, f.turns, f.sent, n); kinds != nil {
+		f.kinds = kinds
+	}
+
+	f.sent = 0
+	f.earlier = f.received
+	f.received = 0
+}
+
 // fromClient notes n bytes of the client, and reports whether they are receipts.
 func (f *receiptFinder) fromClient(now time.Duration, n int) bool {
-	f.greeting = cmp.Or(f.greeting, n)
+	if f.turns == 0 {
+		f.greeting += n
+	}
 	f.sent += n
 
-	continues := f.sent > n && f.sinceUse > 0
+	inTime := now < f.until
+	continues := f.sent > n && f.unconfirmed > 0
 	switch {
-	case continues && f.isReceipt(f.sent): // its second part; gRPC can put a ping off for seconds
-	case now >= f.until:
-		return false
-	case f.isReceipt(n):
+	case inTime && f.takeReceipt(n):
 		f.size = n
-		if f.received > n && (f.event == 0 || f.received < f.event) {
-			f.event = f.received
+		if f.received > n {
+			f.event = min(f.received, cmp.Or(f.event, windowStep))
 		}
-	case f.event > 0 && n%f.size == 0 && n/f.size <= f.received/f.event: // one for each event of a burst
+	case inTime && f.isBurst(n):
+	case continues && f.takeReceipt(f.sent): // its second part; gRPC can put a ping off for seconds
 	default:
 		return false
 	}
@@ -79,17 +91,30 @@ func (f *receiptFinder) fromClient(now time.Duration, n int) bool {
 	return true
 }
 
-func (f *receiptFinder) isReceipt(size int) bool {
+// takeReceipt reports whether a receipt of this size is due, and notes the data that it confirms.
+func (f *receiptFinder) takeReceipt(size int) bool {
 	for _, kind := range f.kinds {
-		if size == kind.size && f.sinceUse >= kind.confirms {
+		if size == kind.size && f.unconfirmed >= kind.confirms {
+			f.unconfirmed -= kind.confirms
 			return true
 		}
 	}
 	return false
 }
 
+// isBurst reports whether n bytes are several receipts, for a burst of at least as many events. These can be a third
+// smaller than any before.
+func (f *receiptFinder) isBurst(n int) bool {
+	if f.event == 0 || n%f.size != 0 {
+		return false
+	}
+
+	receipts := n / f.size
+	return receipts > 1 && receipts*f.event*2/3 <= f.earlier+f.received
+}
+
 // noteUse notes that the client's last bytes were neither receipts nor a heartbeat.
 func (f *receiptFinder) noteUse(now time.Duration) {
 	f.spoke = now
-	f.sinceUse = 0
+	f.unconfirmed = 0
 }

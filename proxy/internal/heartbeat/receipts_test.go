@@ -16,7 +16,8 @@ var (
 	shortLogin = []int{10, -3}
 	longLogin  = []int{56, -6}
 	banner     = []int{-322, 171, -6}
-	tlsLogin   = []int{517, -1303, 64, 78, -28}
+	tlsLogin   = []int{517, -1303, 64, 78, -28} // its answer could be that of MQTT
+	websocket  = []int{517, -1303, 64, 250, -151}
 )
 
 // exchanger shows messages to a Detector, and counts those that are use.
@@ -69,8 +70,8 @@ func TestWhichScriptsLookLikeReceipts(t *testing.T) {
 		"a short login":      {shortLogin, []func(*exchanger){whole, early, pieces}, nil},
 		"a banner":           {banner, []func(*exchanger){whole, early, pieces}, nil},
 		"a long login":       {longLogin, []func(*exchanger){whole, early, pieces}, []int{4}},
-		"TLS":                {tlsLogin, []func(*exchanger){whole, early}, []int{26, 33, 43, 50}},
-		"TLS, large answers": {tlsLogin, []func(*exchanger){pieces}, []int{26, 33, 35, 43, 48, 50}},
+		"TLS":                {tlsLogin, []func(*exchanger){whole, early}, []int{26}},
+		"TLS, large answers": {tlsLogin, []func(*exchanger){pieces}, []int{26, 35, 48, 70}},
 		"TLS, other times":   {tlsLogin, []func(*exchanger){quick, pondered}, nil},
 	} {
 		for i, answer := range c.answers {
@@ -107,6 +108,35 @@ func TestAnswerBesideAReceiptIsUse(t *testing.T) {
 		e.after(time.Hour, -500, mqttAck+size)
 		if e.uses != 2 {
 			t.Errorf("%d of 2 answers with %d bytes are use", e.uses, size)
+		}
+	}
+}
+
+// Web terminals wrap each key in a message of some fixed size.
+func TestKeysOfAnySizeInABusyTerminalAreUse(t *testing.T) {
+	for size := 1; size <= 300; size++ {
+		e := new(exchanger)
+		e.after(time.Hour, websocket...)
+
+		for range 300 {
+			e.after(500*time.Millisecond, -200)
+			e.after(100*time.Millisecond, size, -25)
+		}
+		if e.uses < 250 {
+			t.Errorf("%d of 300 keys with %d bytes are use", e.uses, size)
+		}
+	}
+}
+
+func TestWindowUpdatesInOneRead(t *testing.T) {
+	e := new(exchanger)
+	e.after(time.Hour, 1501, -2190, 450, -229)
+	e.uses = 0
+
+	for _, size := range []int{70, 48, 70, 48, 96} {
+		e.after(time.Minute, -9000, size)
+		if e.uses > 0 {
+			t.Fatalf("%d bytes are use", size)
 		}
 	}
 }
