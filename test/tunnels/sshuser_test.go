@@ -50,6 +50,7 @@ func TestSSHTakesTheUserFromHerOwnSettings(t *testing.T) {
 	for _, other := range []string{"Host *.*", "Host * !prod", "Match exec false", "Match !host prod"} {
 		try(include+other+"\nUser bin\n"+root, asNobody+ssh+isRoot)
 	}
+	try("Match exec false\nUser bin\n"+include+root, asNobody+ssh+isRoot)
 	try(include+"Host prod\nUser daemon\n", ssh+isDaemon) // the local name is an account, too
 	try(include+"Host prod\nUser bin\nHost *\nUser root\n", asNobody+ssh+ownKeys)
 	try(include+"Host prod\nUser bin\n", asNobody+ssh+"prod true 2>&1 | grep 'Permission denied'")

@@ -162,17 +162,18 @@ func (o *Own) LaterUsers(host string, aliases ...string) (users []string) {
 	isLater := false
 	for _, l := range o.lines {
 		applies := l.appliesTo(host) || slices.ContainsFunc(aliases, l.appliesTo)
+		isCertain := l.ours || l.appliesTo(host) && !l.maybe
 
 		switch {
 		case len(l.values) == 0 || !applies:
 		case l.keyword == "certificatefile" && l.ours:
 			isLater = true
 		case l.keyword != "user":
-		case !isLater:
-			return nil
-		case l.appliesTo(host) && !l.maybe:
+		case isCertain && isLater:
 			return append(users, l.values[0])
-		default:
+		case isCertain:
+			return nil
+		case isLater:
 			users = append(users, l.values[0])
 		}
 	}
