@@ -126,7 +126,7 @@ func (v *revalidationReport) hint(c config.Provider) string {
 		return "set revalidate.every"
 	case provider.ScopesForRefresh() != "":
 		return "the agent needs a refresh token; at the provider: " + provider.Advice().ForRefresh +
-			"; then, if it has that scope, set `" + provider.ScopesForRefresh() + "`"
+			"; then set `" + provider.ScopesForRefresh() + "`, if the provider has these scopes"
 	}
 	hint := "the agent needs a refresh token; at the provider: " + provider.Advice().ForRefresh
 	if c.Revalidate.Grace == 0 {

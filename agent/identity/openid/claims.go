@@ -125,5 +125,7 @@ func groupNames(claim string, raw json.RawMessage) ([]string, error) {
 	if !profile.HasGroupsAsKeys(claim) || json.Unmarshal(raw, &byName) != nil {
 		return jose.Texts(claim, raw)
 	}
+
+	maps.DeleteFunc(byName, func(_ string, grantedBy map[string]string) bool { return grantedBy == nil })
 	return slices.Sorted(maps.Keys(byName)), nil
 }

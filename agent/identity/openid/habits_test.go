@@ -39,6 +39,7 @@ func TestGroupsAsKeysOfAnObject(t *testing.T) {
 		`{"ops": {"1": "a.example"}, "dba": {"1": "a.example"}, "DBA": {"2": "b.example"}}`: "DBA dba ops",
 
 		`{}`:                 "",
+		`{"dba": null}`:      "",
 		`{"dba": false}`:     "error",
 		`{"roles": ["dba"]}`: "error",
 	} {

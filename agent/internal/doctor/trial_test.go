@@ -12,7 +12,7 @@ import (
 )
 
 func TestOutageInATrialBlamesNoSetting(t *testing.T) {
-	down := fmt.Errorf("https://localhost/telescope/token %w", outage.Status(503))
+	down := fmt.Errorf("the token endpoint %w", outage.Status(503))
 
 	if hint := failureHint(identity.Trial{ExchangeError: down}); !strings.Contains(hint, "that the provider runs") {
 		t.Errorf("hint %q", hint)
