@@ -20,9 +20,10 @@ const (
 	nodeWindowStep = 32 << 10 // the same for Node
 	ping           = 17       // of HTTP/2, and also its answer
 
-	mqttMinConnect = 14
-	mqttAck        = 4 // PUBACK, PUBREC and PUBCOMP; also the shortest CONNACK
-	mqttSubAck     = 6 // for one topic in version 5; earlier ones have a byte less
+	mqttMinConnect   = 14
+	mqttMinSubscribe = 8
+	mqttAck          = 4 // PUBACK, PUBREC and PUBCOMP; also the shortest CONNACK
+	mqttSubAck       = 6 // for one topic in version 5; earlier ones have a byte less
 
 	amqpOpen   = 13 // channel.open of AMQP 0-9-1
 	amqpOpenOK = 16
@@ -35,7 +36,7 @@ const (
 	vncReceipt = 10 // a request for the next update, or TigerVNC's answer to a fence
 )
 
-// The server's last turn in which a protocol can show its start-up. Two of them can belong to TLS.
+// The server's last turn in which a protocol can show its start-up. The handshake of TLS can take two turns.
 const (
 	mqttStartUp = 4
 	amqpStartUp = 7
@@ -43,12 +44,16 @@ const (
 
 // The two windows of HTTP/2 can take turns, so a single update confirms half a step.
 var (
-	plainKinds = []receiptKind{{size: mqttAck}, {windowUpdate, nodeWindowStep / 2}, {2 * windowUpdate, nodeWindowStep}}
-	tlsKinds   = []receiptKind{
+	// Node sends a request with its greeting, so a plain connection can look like TLS.
+	nodeKinds = []receiptKind{{windowUpdate, nodeWindowStep / 2}, {2 * windowUpdate, nodeWindowStep}}
+
+	plainKinds = append([]receiptKind{{size: mqttAck}}, nodeKinds...)
+	tlsKinds   = append([]receiptKind{
 		{windowUpdate + tls13, windowStep / 2},
 		{2*windowUpdate + tls13, windowStep},
 		{2*windowUpdate + 2*tls13, windowStep},
-	}
+	}, nodeKinds...)
+
 	rdpKinds = []receiptKind{{size: rdpFrameAck + tls13}, {size: rdpFrameAck + tls12}}
 	vncKinds = []receiptKind{{size: vncReceipt}, {size: 2 * vncReceipt}}
 )
@@ -83,7 +88,7 @@ func kindsByGreetings(client, server int) []receiptKind {
 		return vncKinds
 	case client > 0 && server == rdpConfirm:
 		return rdpKinds
-	case client >= minHello && server >= minHello:
+	case mayBeTLS(client, server):
 		return tlsKinds
 	case client >= mqttMinConnect:
 		return plainKinds
@@ -91,22 +96,27 @@ func kindsByGreetings(client, server int) []receiptKind {
 	return nil
 }
 
+// mayBeTLS takes the same sizes as kindsByGreetings.
+func mayBeTLS(client, server int) bool { return client >= minHello && server >= minHello }
+
 // kindsByExchange returns the receipts of the protocol that a later message and its answer show, or nil. Turn counts the
-// server's turns from 1, and greeting is the size of the client's first message.
-func kindsByExchange(greeting, turn, message, answer int) []receiptKind {
+// server's turns from 1.
+func kindsByExchange(tls bool, turn, message, answer int) []receiptKind {
 	for _, w := range wrappings {
-		if w.record > 0 && greeting < minHello {
+		if w.record > 0 && !tls {
 			break
 		}
 
 		asked := message - w.record
 		answered := answer - w.record
+		likeMQTT := asked >= mqttMinSubscribe && answered >= mqttAck && answered <= mqttSubAck
+
 		switch {
 		case answered == ping && (asked == windowUpdate+ping || asked == 2*windowUpdate+ping):
 			return w.grpc // it adds a ping to its window updates, to measure the line
 		case turn <= amqpStartUp && asked == amqpOpen && answered == amqpOpenOK:
 			return w.amqp
-		case turn <= mqttStartUp && w.record > 0 && answered >= mqttAck && answered <= mqttSubAck:
+		case turn <= mqttStartUp && w.record > 0 && likeMQTT:
 			return w.mqtt
 		}
 	}

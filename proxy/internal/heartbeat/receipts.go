@@ -20,6 +20,7 @@ const (
 // for a slow answer. So it must also have the exact size of a receipt, in a protocol that fits the connection.
 type receiptFinder struct {
 	greeting int           // the size of the client's first message
+	tls      bool          // the greetings could be those of TLS
 	kinds    []receiptKind // that fit the connection
 
 	spoke time.Duration // when the client last sent anything but a heartbeat
@@ -56,8 +57,9 @@ func (f *receiptFinder) fromServer(now time.Duration, n int) {
 func (f *receiptFinder) beginServerTurn(n int) {
 	f.turns++
 	if f.turns == 1 {
+		f.tls = mayBeTLS(f.greeting, n)
 		f.kinds = kindsByGreetings(f.greeting, n)
-	} else if kinds := kindsByExchange(f.greeting, f.turns, f.sent, n); kinds != nil {
+	} else if kinds := kindsByExchange(f.tls, f.turns, f.sent, n); kinds != nil {
 		f.kinds = kinds
 	}
 
@@ -102,8 +104,8 @@ func (f *receiptFinder) takeReceipt(size int) bool {
 	return false
 }
 
-// isBurst reports whether n bytes are several receipts, for a burst of at least as many events. These can be a third
-// smaller than any before.
+// isBurst reports whether n bytes are several receipts, for a burst of at least as many events. The events can be a
+// third smaller than any before.
 func (f *receiptFinder) isBurst(n int) bool {
 	if f.event == 0 || n%f.size != 0 {
 		return false

@@ -112,11 +112,24 @@ func TestAnswerBesideAReceiptIsUse(t *testing.T) {
 	}
 }
 
-// Web terminals wrap each key in a message of some fixed size.
-func TestKeysOfAnySizeInABusyTerminalAreUse(t *testing.T) {
+// Web terminals wrap each key in a message of some fixed size. A prompt or an echo can look like the start-up of MQTT
+// or AMQP.
+func TestKeysInABusyTerminalAreUse(t *testing.T) {
+	checkTypist(t, 60, -35)
+	checkTypist(t, 35, -38)
+}
+
+// checkTypist tries keys of each size. Later has the sizes of an exchange that follows the first five keys.
+func checkTypist(t *testing.T, later ...int) {
+	t.Helper()
+
 	for size := 1; size <= 300; size++ {
 		e := new(exchanger)
 		e.after(time.Hour, websocket...)
+		e.after(second, size, -35, size, -25)
+		e.after(second, size, -25, size, -25, size, -25)
+		e.after(second, later...)
+		e.uses = 0
 
 		for range 300 {
 			e.after(500*time.Millisecond, -200)
@@ -138,5 +151,16 @@ func TestWindowUpdatesInOneRead(t *testing.T) {
 		if e.uses > 0 {
 			t.Fatalf("%d bytes are use", size)
 		}
+	}
+}
+
+func TestLongPasswordIsNoSignOfTLS(t *testing.T) {
+	e := new(exchanger)
+	e.after(time.Hour, 900, -4, 60, -27) // a retained message comes with the answer to the subscription
+	e.uses = 0
+
+	e.after(time.Minute, -30, mqttAck)
+	if e.uses > 0 {
+		t.Error("the receipt is use")
 	}
 }
