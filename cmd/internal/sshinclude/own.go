@@ -162,7 +162,7 @@ func (o *Own) LaterUsers(host string, aliases ...string) (users []string) {
 	isLater := false
 	for _, l := range o.lines {
 		applies := l.appliesTo(host) || slices.ContainsFunc(aliases, l.appliesTo)
-		isCertain := l.ours || l.appliesTo(host) && !l.maybe
+		isCertain := l.ours || l.appliesTo(host) && !l.maybe // our own condition holds if she has an account
 
 		switch {
 		case len(l.values) == 0 || !applies:

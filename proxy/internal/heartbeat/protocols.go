@@ -44,11 +44,12 @@ const (
 
 // The two windows of HTTP/2 can take turns, so a single update confirms half a step.
 var (
-	// Node sends a request with its greeting, so a plain connection can look like TLS.
 	nodeKinds = []receiptKind{{windowUpdate, nodeWindowStep / 2}, {2 * windowUpdate, nodeWindowStep}}
 
 	plainKinds = append([]receiptKind{{size: mqttAck}}, nodeKinds...)
-	tlsKinds   = append([]receiptKind{
+
+	// Node sends a request with its greeting, so its plain connection can look like TLS.
+	tlsKinds = append([]receiptKind{
 		{windowUpdate + tls13, windowStep / 2},
 		{2*windowUpdate + tls13, windowStep},
 		{2*windowUpdate + 2*tls13, windowStep},
@@ -96,7 +97,7 @@ func kindsByGreetings(client, server int) []receiptKind {
 	return nil
 }
 
-// mayBeTLS takes the same sizes as kindsByGreetings.
+// mayBeTLS reports whether both sides' first messages are long enough for TLS.
 func mayBeTLS(client, server int) bool { return client >= minHello && server >= minHello }
 
 // kindsByExchange returns the receipts of the protocol that a later message and its answer show, or nil. Turn counts the
