@@ -31,7 +31,7 @@ func newMeter(c *conn, keepAlives bool) *meter {
 	m.download.Rate = downloadRate
 	m.download.Restart(time.Duration(m.clock.Coarse()))
 	if !keepAlives {
-		isDatabase := c.service.protocol.handlers != nil
+		isDatabase := c.service.newHandler != nil
 		m.heartbeats = &heartbeat.Detector{NoReceipts: isDatabase}
 	}
 	m.activity.Follow(!keepAlives)

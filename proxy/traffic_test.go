@@ -3,7 +3,6 @@
 package proxy
 
 import (
-	"cmp"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -81,7 +80,7 @@ func TestWhereReceiptsAreActivity(t *testing.T) {
 		"a machine":          {method: session.MethodToken},
 		"sessions create":    {method: session.MethodControl},
 		"count_keepalives":   {session.MethodBrowser, Service{CountKeepAlives: true}},
-		"an opaque database": {session.MethodBrowser, Service{Protocol: ProtocolPostgres}},
+		"an opaque database": {session.MethodBrowser, Service{Protocol: ProtocolRedis}},
 	} {
 		if longest, _ := replay(t, reads, c.method, c.service); longest >= replayIdleTimeout {
 			t.Errorf("%s: idle for %v", name, longest)
@@ -116,10 +115,14 @@ func readTraffic(t *testing.T, file string) (reads []recordedRead) {
 
 // replay returns the longest time for which a session with this traffic was idle, and how long it is idle at the end.
 func replay(t *testing.T, reads []recordedRead, method string, s Service) (longest, last time.Duration) {
+	service := &service{Service: s}
+	if s.Protocol == ProtocolRedis {
+		service.newHandler = protocols[ProtocolRedis].handlers(service)
+	}
+
 	synctest.Test(t, func(*testing.T) { // the tracker of SSH reads the time itself
 		clock := new(steppedClock)
 		proxy := &Proxy{cfg: Config{Clock: clock}}
-		service := &service{Service: s, protocol: protocols[cmp.Or(s.Protocol, ProtocolTCP)]}
 		relays := map[int]*relay{}
 		trackers := map[int]*ssh.Tracker{}
 
