@@ -108,7 +108,7 @@ func (a *app) accountsToCertify(agentFlag, host, uid, remote string) []string {
 		return []string{""} // the program chooses its user later
 	}
 
-	wanted := append(a.laterRemoteUsers(agentFlag, host, remote), remote)
+	wanted := append(a.laterRemoteUsers(agentFlag, host, remote, stored), remote)
 	return slices.DeleteFunc(stored, func(account string) bool { return !slices.Contains(wanted, account) })
 }
 
@@ -116,7 +116,7 @@ func (a *app) accountsToCertify(agentFlag, host, uid, remote string) []string {
 // the settings below Curfew's, it has the local user's name for the remote one.
 //
 // "Match final" would know the user. But it makes ssh read all settings twice, which changes them for other hosts, too.
-func (a *app) laterRemoteUsers(agentFlag, host, remote string) []string {
+func (a *app) laterRemoteUsers(agentFlag, host, remote string, accounts []string) []string {
 	local, err := user.Current()
 	if err != nil || !strings.HasSuffix(`\`+strings.ToLower(local.Username), `\`+strings.ToLower(remote)) {
 		return nil // Windows has DOMAIN\NAME
@@ -126,7 +126,11 @@ func (a *app) laterRemoteUsers(agentFlag, host, remote string) []string {
 		return nil
 	}
 
-	return laterUsers(host, host+"."+cfg.Agent.Label())
+	longName := host + "." + cfg.Agent.Label()
+	if slices.Contains(accounts, remote) { // Curfew's block applies anyway, so a wrong guess turns off no key
+		return allSSHSettings().Users(host, longName)
+	}
+	return allSSHSettings().LaterUsers(host, longName)
 }
 
 // sshCertificateForMatch is the first command in the settings of earlier releases. It certifies all accounts.

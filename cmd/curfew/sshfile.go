@@ -215,15 +215,15 @@ func (a *app) warnOfIncluded(config *sshinclude.Config, file sshFile) {
 }
 
 // ownUserApplies reports whether the user's own settings choose among the accounts of a host.
-func ownUserApplies(host string) bool { return len(laterUsers(host)) > 0 }
+func ownUserApplies(host string) bool { return len(allSSHSettings().LaterUsers(host)) > 0 }
 
-// laterUsers is sshinclude.Own.LaterUsers for the user's files.
-func laterUsers(host string, aliases ...string) []string {
+// allSSHSettings returns the user's settings together with Curfew's. They are empty if she has no home directory.
+func allSSHSettings() *sshinclude.Own {
 	dir, err := sshDir()
 	if err != nil {
-		return nil
+		return new(sshinclude.Own)
 	}
-	return sshinclude.ReadOwn(dir, "").LaterUsers(host, aliases...)
+	return sshinclude.ReadOwn(dir, "")
 }
 
 // warnOfOverlaps names the user's own lines that lose against the included files.

@@ -177,6 +177,9 @@ func TestSSHLogsInWithTheSessionAlone(t *testing.T) {
 		"rm -r curfew/*/ssh && curfew ssh-certificate --login --match prod && " +
 			"curfew ssh-certificate --stored-for 0:daemon prod && " +
 			"ssh -F plain -i curfew/*/ssh/prod " + s.prod.at() + " true",
+		// The local user's name is an account, too, and ssh reads the User only after Curfew's commands.
+		"mkdir -p .ssh && printf 'Host prod\\nUser daemon\\n' >.ssh/config && cat config .ssh/config >both && " +
+			"ssh -F both -W " + s.prod.addr + " prod | grep SSH-2.0",
 		"! curfew ssh-certificate --match box >out 2>&1 && ! test -s out",
 		`ssh-agent sh -ec 'for k in $(seq 7); do ssh-keygen -qN "" -t ed25519 -f k$k; ssh-add -q k$k; done
 			ssh -F config root@prod true'`,

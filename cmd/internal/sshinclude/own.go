@@ -158,8 +158,18 @@ func (o *Own) Mention(name string) string {
 
 // LaterUsers returns each User that can win for a host or its aliases, if ssh reads them only after Curfew's block with
 // the certificate. ReadOwn must not have skipped that block.
-func (o *Own) LaterUsers(host string, aliases ...string) (users []string) {
-	isLater := false
+func (o *Own) LaterUsers(host string, aliases ...string) []string {
+	return o.users(false, host, aliases)
+}
+
+// Users is like LaterUsers. But if the settings lack Curfew's block, it assumes that a file for ssh -F has it first.
+func (o *Own) Users(host string, aliases ...string) []string {
+	hasBlock := slices.ContainsFunc(o.lines, func(l ownLine) bool { return l.ours && l.appliesTo(host) })
+	return o.users(!hasBlock, host, aliases)
+}
+
+// users takes whether Curfew's block comes before the first line.
+func (o *Own) users(isLater bool, host string, aliases []string) (users []string) {
 	for _, l := range o.lines {
 		applies := l.appliesTo(host) || slices.ContainsFunc(aliases, l.appliesTo)
 		isCertain := l.ours || l.appliesTo(host) && !l.maybe // our own condition holds if she has an account
