@@ -36,8 +36,8 @@ type ownLine struct {
 // that it cannot read mean nothing to ssh either.
 func ReadOwn(dir, skip string) *Own {
 	o := &Own{dir: dir, skip: skip}
-	o.read(filepath.Join(dir, "config"), dir, []string{"*"})
-	o.read(filepath.Join(systemDir(), "ssh_config"), systemDir(), []string{"*"})
+	o.read(filepath.Join(dir, "config"), dir, []string{"*"}, false)
+	o.read(filepath.Join(systemDir(), "ssh_config"), systemDir(), []string{"*"}, false)
 	return o
 }
 
@@ -48,22 +48,24 @@ func systemDir() string {
 	return "/etc/ssh"
 }
 
-func (o *Own) read(file, base string, hosts []string) {
+// read takes the patterns of the block that includes the file, and whether that block has further conditions.
+func (o *Own) read(file, base string, hosts []string, conditional bool) {
 	if file == o.skip || o.files >= maxFiles {
 		return
 	}
 	o.files++
 
-	var ours, maybe bool
+	var ours bool
+	maybe := conditional
 	for _, s := range settings(readRegular(file)) {
 		switch {
 		case s.beginsBlock():
 			hosts = s.hostPatterns()
 			ours = strings.Contains(strings.Join(s.values, " "), " ssh-certificate --agent ")
-			maybe = s.hasConditions()
+			maybe = conditional || s.hasConditions()
 		case s.keyword == "include":
 			for _, included := range o.find(base, s.values) {
-				o.read(included, base, hosts)
+				o.read(included, base, hosts, maybe)
 			}
 		default:
 			o.lines = append(o.lines, ownLine{s, file, hosts, ours, maybe})

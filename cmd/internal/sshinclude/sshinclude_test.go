@@ -130,3 +130,27 @@ func TestLaterUserInPatterns(t *testing.T) {
 		}
 	}
 }
+
+// ssh can skip the included file, and then takes the last User.
+func TestLaterUserAfterAConditionalInclude(t *testing.T) {
+	const (
+		block = `Match host prod exec "curfew ssh-certificate --agent gw %h"` + "\n CertificateFile x\n"
+		work  = "Match exec on-vpn\n Include work\n"
+		last  = "Host prod\n User deploy\n"
+	)
+
+	for _, included := range []string{"User bin\n", "Host prod\n User bin\n"} {
+		for settings, want := range map[string]string{work + block + last: "deploy", block + work + last: "bin deploy"} {
+			dir := t.TempDir()
+			for name, content := range map[string]string{"config": settings, "work": included} {
+				if err := os.WriteFile(filepath.Join(dir, name), []byte(content), 0o600); err != nil {
+					t.Fatal(err)
+				}
+			}
+
+			if got := strings.Join(ReadOwn(dir, "").LaterUsers("prod"), " "); got != want {
+				t.Errorf("%q with %q: got %q, want %q", settings, included, got, want)
+			}
+		}
+	}
+}
