@@ -213,7 +213,7 @@ func (n *Node) connectParts() {
 	n.standing.Connect(n.engine)
 	n.confirm = confirm.New(confirm.Config{Fanout: n.fanout, Standing: n.standing, Clock: n.cfg.Clock,
 		Nodes: n.engine.Nodes, Kill: n.engine.Kill, Unstored: n.engine.Unstored,
-		Confirm: n.engine.Confirm, ConfirmCutoffs: n.engine.ConfirmCutoffs})
+		Confirm: n.engine.Confirm, ConfirmUntil: n.engine.ConfirmUntil})
 	n.handleQuestions()
 }
 

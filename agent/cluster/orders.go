@@ -45,7 +45,7 @@ func (n *Node) AllNodes(list []api.KilledNode) []api.KilledNode {
 }
 
 // Confirming returns a function that waits until all members have stored the ends and cutoffs that this node makes from
-// now on. Its error names those that have not. It takes at most replication.KillTimeout, and returns nil for a nil Node.
+// now on. Its error names those that have not. It waits for replication.KillTimeout, and returns nil for a nil Node.
 // It is KilledNodes for programs that do not know which sessions they have ended.
 func (n *Node) Confirming() (wait func(context.Context) error) {
 	if n == nil {

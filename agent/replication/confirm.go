@@ -4,6 +4,7 @@ package replication
 
 import (
 	"context"
+	"math"
 	"slices"
 	"time"
 
@@ -17,20 +18,26 @@ const confirmEvery = time.Millisecond
 // is done. It returns the nodes for which that is not certain, by name. It does not wait for nodes that were dead or
 // stopped at any time since then: they learn of the ends by a comparison, which nobody acknowledges.
 func (e *Engine) Confirm(ctx context.Context, since session.Instant) (unconfirmed []string) {
-	return e.confirm(ctx, since, true)
+	return e.confirm(ctx, since, math.MaxInt64, true)
 }
 
 // ConfirmCutoffs is Confirm after Kill. The ends of a large kill may not fit into an outbox, but Kill has delivered them.
 func (e *Engine) ConfirmCutoffs(ctx context.Context, since session.Instant) (unconfirmed []string) {
-	return e.confirm(ctx, since, false)
+	return e.ConfirmUntil(ctx, since, math.MaxInt64)
 }
 
-func (e *Engine) confirm(ctx context.Context, since session.Instant, ends bool) (unconfirmed []string) {
+// ConfirmUntil is ConfirmCutoffs for the changes up to a second instant. It does not wait for those of later orders,
+// which can keep the outbox of a healthy node busy for any time.
+func (e *Engine) ConfirmUntil(ctx context.Context, since, until session.Instant) (unconfirmed []string) {
+	return e.confirm(ctx, since, until, false)
+}
+
+func (e *Engine) confirm(ctx context.Context, since, until session.Instant, ends bool) (unconfirmed []string) {
 	waiting := e.allPeers()
 	for {
 		waiting = slices.DeleteFunc(waiting, func(p *peer) bool {
-			announcing := p.announcing.Load() > 0       // before the outbox, into which a failed announcement goes
-			busy, dropped := p.outbox.urgentState(ends) // first, because an outbox that is closed is empty, too
+			announcing := p.announcing.Load() > 0              // before the outbox, into which a failed announcement goes
+			busy, dropped := p.outbox.urgentState(until, ends) // first, because an outbox that is closed is empty, too
 			if dropped >= since || !p.wasToldSince(since) {
 				unconfirmed = append(unconfirmed, p.name)
 				return true

@@ -4,6 +4,7 @@ package replication
 
 import (
 	"context"
+	"fmt"
 	"slices"
 	"testing"
 	"time"
@@ -76,4 +77,84 @@ func TestConfirmAfterAnOverflow(t *testing.T) {
 			t.Errorf("unconfirmed cutoffs: %v", got)
 		}
 	})
+}
+
+// raiseFor raises a cutoff for a subject.
+func raiseFor(t *testing.T, e *Engine, subject string) {
+	t.Helper()
+	_, err := e.Raise(session.Cutoff{Subject: subject, Origin: e.self,
+		Before: session.OriginTime(e.cfg.Clock.Boot()), End: session.End{Reason: session.ReasonKilled}})
+	if err != nil {
+		t.Fatal(err)
+	}
+}
+
+// If orders come more quickly than a node can store one, its outbox is never empty. It is healthy all the same.
+func TestConfirmUntilIgnoresLaterOrders(t *testing.T) {
+	simulate(t, func(t *testing.T) {
+		s := newSim(t, 2, nil)
+		s.ready(t)
+		s.nodes["n1"].store.takes(100 * time.Millisecond)
+		e := s.nodes["n0"].engine
+
+		since := e.cfg.Clock.Boot()
+		raiseFor(t, e, "alice")
+		until := e.cfg.Clock.Boot()
+
+		for i := range 40 {
+			time.Sleep(50 * time.Millisecond)
+			raiseFor(t, e, fmt.Sprint("user", i))
+		}
+
+		timedOut, cancel := context.WithTimeout(t.Context(), 0)
+		defer cancel()
+		if got := e.ConfirmUntil(timedOut, since, until); len(got) != 0 {
+			t.Errorf("unconfirmed: %v", got)
+		}
+		if got := e.ConfirmUntil(timedOut, since, e.cfg.Clock.Boot()); len(got) != 1 {
+			t.Errorf("the last order is confirmed before it is stored: %v", got)
+		}
+	})
+}
+
+// A later order can take the place of an item in the outbox. The earlier order must then wait for the new item.
+func TestConfirmUntilWaitsForAReplacement(t *testing.T) {
+	cutoff := func(t *testing.T, e *Engine, v session.Session) { raiseFor(t, e, v.Identity.Subject) }
+	end := func(t *testing.T, e *Engine, v session.Session) {
+		if _, err := e.cfg.Table.End(v.ID, session.End{Reason: session.ReasonKilled}); err != nil {
+			t.Fatal(err)
+		}
+	}
+	kill := func(t *testing.T, e *Engine, v session.Session) { e.Kill(t.Context(), []session.ID{v.ID}) }
+
+	for name, test := range map[string]struct {
+		first, later func(*testing.T, *Engine, session.Session)
+	}{
+		"a cutoff by the next": {cutoff, cutoff},
+		"an end by a kill":     {end, kill},
+	} {
+		t.Run(name, func(t *testing.T) {
+			simulate(t, func(t *testing.T) {
+				s := newSim(t, 2, nil)
+				s.ready(t)
+				e := s.nodes["n0"].engine
+				v := s.create(t, "n0", 1, time.Hour, 0)
+				time.Sleep(time.Second)
+				s.setDeaf("n1", true)
+
+				since := e.cfg.Clock.Boot()
+				test.first(t, e, v)
+				until := e.cfg.Clock.Boot()
+
+				time.Sleep(time.Second)
+				test.later(t, e, v)
+
+				ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+				defer cancel()
+				if got := e.ConfirmUntil(ctx, since, until); !slices.Equal(got, []string{"n1"}) {
+					t.Errorf("unconfirmed: %v, want n1", got)
+				}
+			})
+		})
+	}
 }

@@ -126,8 +126,9 @@ func (t *killTask) feed(p *peer) {
 	now := t.engine.cfg.Clock.Boot()
 	for i := from; i < to; i++ {
 		r := &t.records[i]
-		t.engine.put(p, outboxKey{kind: wire.Item_KILL, id: r.ID, n: t.number}, encodeKill(t.number, r), now, t, nil)
-		p.outbox.drop(sessionKey(r.ID)) // the order replaces it; Confirm must always find one of them
+		key := outboxKey{kind: wire.Item_KILL, id: r.ID, n: t.number}
+		t.engine.put(p, key, encodeKill(t.number, r), now, t, nil)
+		p.outbox.replace(sessionKey(r.ID), key) // afterwards: Confirm must always find one of them
 	}
 }
 

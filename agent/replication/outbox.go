@@ -48,6 +48,8 @@ type outgoing struct {
 	sends int
 	task  *killTask // waits for the acknowledgement; or nil
 	index int32     // in a heap of the class
+
+	made session.Instant // when it was first due, or the oldest item that it has replaced
 }
 
 // The classes of items, in the order in which they are sent.
@@ -127,6 +129,7 @@ func (o *outbox) put(key outboxKey, it item, due session.Instant, task *killTask
 	if !o.open && !lasts(it.kind, task) {
 		return
 	}
+	made := due
 	if old := o.byKey[key]; old != nil {
 		switch {
 		case old.it.kind == wire.Item_REVOKE && it.kind != wire.Item_REVOKE:
@@ -137,11 +140,12 @@ func (o *outbox) put(key outboxKey, it item, due session.Instant, task *killTask
 				return
 			}
 		}
+		made = min(made, old.made)
 		o.removeLocked(old)
 	}
 	o.number++
 	it.number = o.number
-	g := &outgoing{key: key, it: it, due: due, task: task}
+	g := &outgoing{key: key, it: it, due: due, task: task, made: made}
 	o.byKey[key], o.byNumber[it.number] = g, g
 	c := classOf(it.kind)
 	o.classes[c].fresh.Push(g)
@@ -178,13 +182,20 @@ func (o *outbox) removeLocked(g *outgoing) {
 	}
 }
 
-// drop removes an item.
-func (o *outbox) drop(key outboxKey) {
+// replace removes an item, because one with another key has taken its place.
+func (o *outbox) replace(key, by outboxKey) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	if g := o.byKey[key]; g != nil {
-		o.removeLocked(g)
+
+	old := o.byKey[key]
+	if old == nil {
+		return
 	}
+
+	if successor := o.byKey[by]; successor != nil {
+		successor.made = min(successor.made, old.made)
+	}
+	o.removeLocked(old)
 }
 
 // acked removes acknowledged items, and returns those that a kill waits for.
@@ -291,16 +302,18 @@ func (o *outbox) length() int {
 	return len(o.byKey)
 }
 
-// urgentState reports whether items that end sessions still wait for their acknowledgement. Dropped is when the last
-// dropped cutoff was due, or with ends also the last dropped end.
-func (o *outbox) urgentState(ends bool) (waiting bool, dropped session.Instant) {
+// urgentState reports whether items that end sessions, and were made until an instant, still wait for their
+// acknowledgement. Dropped is when the last dropped cutoff was due, or with ends also the last dropped end.
+func (o *outbox) urgentState(until session.Instant, ends bool) (waiting bool, dropped session.Instant) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	c := &o.classes[classUrgent]
 	if dropped = o.droppedCutoff; ends {
 		dropped = max(dropped, o.droppedEnd)
 	}
-	return len(c.fresh)+len(c.sent) > 0, dropped
+
+	isAwaited := func(g *outgoing) bool { return g.made <= until }
+	return slices.ContainsFunc(c.sent, isAwaited) || slices.ContainsFunc(c.fresh, isAwaited), dropped
 }
 
 // overflowed reports whether items were dropped since the last call.

@@ -10,4 +10,12 @@ var duringFaults = []mutant{
 		"j.writeLocked(entry, j.used)", "j.writeLocked(nil, j.used)", []string{"./agent/store", "-run", "CutoffsOnAFull"}},
 	{"a node with a full disk counts as silent", "agent/cluster/internal/confirm/unstored.go",
 		"len(r.Answer) > 0", "len(r.Answer) < 0", []string{"./test/cluster", "-run", "FullDisk"}},
+	{"a slow member makes the others count as silent", "agent/cluster/internal/confirm/confirm.go",
+		"time.Until(deadline) < minAskTime", "deadline.IsZero()", []string{"./agent/cluster/internal/confirm"}},
+	{"a member that is busy with later orders counts as silent", "agent/replication/outbox.go",
+		"g.made <= until", "true", []string{"./agent/replication", "-run", "ConfirmUntil"}},
+	{"a later cutoff confirms the one that it replaces", "agent/replication/outbox.go",
+		"made = min(made, old.made)", "", []string{"./agent/replication", "-run", "ConfirmUntil"}},
+	{"a later kill confirms the end that it replaces", "agent/replication/outbox.go",
+		"successor.made = min(successor.made, old.made)", "", []string{"./agent/replication", "-run", "ConfirmUntil"}},
 }

@@ -14,6 +14,7 @@ package confirm
 
 import (
 	"context"
+	"errors"
 	"slices"
 	"time"
 
@@ -34,10 +35,11 @@ type Config struct {
 	Clock    session.Clock
 
 	// These are the methods of replication.Engine.
-	Nodes                   func() []replication.Node
-	Kill                    func(context.Context, []session.ID) []replication.NodeKill
-	Confirm, ConfirmCutoffs confirmFunc
-	Unstored                func(within time.Duration) error
+	Nodes        func() []replication.Node
+	Kill         func(context.Context, []session.ID) []replication.NodeKill
+	Confirm      confirmFunc
+	ConfirmUntil func(ctx context.Context, since, until session.Instant) []string
+	Unstored     func(within time.Duration) error
 }
 
 // Confirmer waits for the members. It is safe for concurrent use.
@@ -108,25 +110,18 @@ func (c *Confirmer) unconfirmed(ctx context.Context, since session.Instant, conf
 	return list
 }
 
-// lastLookTime is how long an order that has failed still waits for the members that do answer.
-const lastLookTime = time.Second
+// minAskTime is the least time that members get for a question.
+const minAskTime = time.Second
 
-// withoutCutoffs returns the members, besides the missing ones, that have not stored the cutoffs since an instant.
-// A silent member has used up the time of ctx. One look would then blame a member that is only busy with another order.
-func (c *Confirmer) withoutCutoffs(ctx context.Context, since session.Instant, missing []missingNode) []string {
-	ids := slices.DeleteFunc(c.cfg.ConfirmCutoffs(ctx, since), func(id string) bool { return indexOf(missing, id) >= 0 })
-
-	longer, cancel := context.WithTimeout(context.WithoutCancel(ctx), lastLookTime)
-	defer cancel()
-	for len(ids) > 0 && longer.Err() == nil {
-		look, stop := context.WithTimeout(longer, lastLookTime/50)
-		still := c.cfg.ConfirmCutoffs(look, since)
-		<-look.Done()
-		stop()
-
-		ids = slices.DeleteFunc(ids, func(id string) bool { return !slices.Contains(still, id) })
+// withTimeToAsk returns the context for a question that follows an order's wait. A slow member may have used up the
+// time of ctx, and the healthy ones must not count as silent for that.
+func withTimeToAsk(ctx context.Context) (context.Context, context.CancelFunc) {
+	deadline, hasDeadline := ctx.Deadline()
+	isShort := hasDeadline && time.Until(deadline) < minAskTime
+	if isShort && !errors.Is(ctx.Err(), context.Canceled) {
+		return context.WithTimeout(context.WithoutCancel(ctx), minAskTime)
 	}
-	return ids
+	return context.WithCancel(ctx)
 }
 
 // withNodes adds the nodes that a list does not have yet.

@@ -12,6 +12,8 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"testing/synctest"
+	"time"
 
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/agent/cluster/internal/standing"
@@ -45,7 +47,7 @@ func newSite(t *testing.T) *site {
 	}
 
 	s.Confirmer = New(Config{Fanout: f, Standing: keeper, Clock: hostclock.Clock{},
-		Nodes: nodes, Confirm: unconfirmed, ConfirmCutoffs: unconfirmed})
+		Nodes: nodes, Confirm: unconfirmed})
 	return s
 }
 
@@ -113,4 +115,69 @@ func TestAMemberDoesNotConfirmForItsNamesake(t *testing.T) {
 	if got := statesOf(s.AllNodes(s.Ends(t.Context(), 1))); !maps.Equal(got, want) {
 		t.Errorf("the outcomes are %v, want %v", got, want)
 	}
+}
+
+// One member uses up the time of a kill. Another has answered at once, but is busy with the next order by then.
+func TestKillBlamesNoMemberForTheTimeThatAnotherHasUsed(t *testing.T) {
+	const roundTrip = 50 * time.Millisecond
+	const timeout = replication.KillTimeout
+	slow := idOf(1)
+	healthy := idOf(2)
+
+	for name, test := range map[string]struct {
+		takes  time.Duration
+		state  roster.State // of the slow member by then
+		silent bool
+		want   string
+	}{
+		"it stays silent":               {timeout, roster.Alive, true, api.KillSilent},
+		"it goes down meanwhile":        {timeout, roster.Down, true, api.KillSilent},
+		"it answers at the last moment": {timeout, roster.Alive, false, api.KillAcknowledged},
+		"it answers just before":        {timeout - roundTrip/2, roster.Alive, false, api.KillAcknowledged},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				s := newSite(t)
+				s.addMember(1, "slow", nil)
+				s.addMember(2, "healthy", nil)
+				s.SetRoundTrip(roundTrip)
+
+				var nextOrder session.Instant
+				s.cfg.Kill = func(context.Context, []session.ID) []replication.NodeKill {
+					time.Sleep(test.takes)
+					nextOrder = s.cfg.Clock.Boot()
+					s.SetState(slow, test.state)
+
+					outcomes := []replication.NodeKill{answered(slow), answered(healthy)}
+					if test.silent {
+						outcomes[0] = replication.NodeKill{Node: string(slow), Sessions: 1, Silent: true,
+							State: replication.MemberState(test.state)}
+					}
+					return outcomes
+				}
+				s.cfg.ConfirmUntil = func(_ context.Context, _, until session.Instant) (missing []string) {
+					if test.silent {
+						missing = append(missing, string(slow))
+					}
+					if until > nextOrder {
+						missing = append(missing, string(healthy))
+					}
+					return missing
+				}
+
+				here := api.KillResult{Sessions: []session.ID{session.NewID()}}
+				got := statesOf(s.Kill(t.Context(), api.KillRequest{Subject: "alice", Timeout: api.Seconds(timeout)}, here, 1, nil))
+
+				want := map[roster.ID]string{idOf(0): api.KillAcknowledged, slow: test.want,
+					healthy: api.KillAcknowledged}
+				if !maps.Equal(got, want) {
+					t.Errorf("the outcomes are %v, want %v", got, want)
+				}
+			})
+		})
+	}
+}
+
+func answered(id roster.ID) replication.NodeKill {
+	return replication.NodeKill{Node: string(id), State: replication.Alive, Sessions: 1, Acked: 1, Reported: 1}
 }

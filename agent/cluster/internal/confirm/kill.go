@@ -18,7 +18,11 @@ import (
 // Kill returns the outcome of a kill at each node: see cluster.Node.KilledNodes.
 func (c *Confirmer) Kill(ctx context.Context, req api.KillRequest, res api.KillResult, began session.Instant,
 	silent []string) []api.KilledNode {
-	return c.confirmKill(ctx, req, res, began, silent, c.cfg.ConfirmCutoffs)
+	ordered := c.cfg.Clock.Boot() // the kill has raised its cutoffs by now
+	confirm := func(ctx context.Context, since session.Instant) []string {
+		return c.cfg.ConfirmUntil(ctx, since, ordered)
+	}
+	return c.confirmKill(ctx, req, res, began, silent, confirm)
 }
 
 // Ends waits until all members have stored this node's ends and cutoffs since an instant. It returns those that have not.
@@ -54,7 +58,7 @@ func (c *Confirmer) confirmKill(ctx context.Context, req api.KillRequest, res ap
 	if !req.NoWait && !slices.ContainsFunc(outcomes, isUnreported) {
 		missing = c.unconfirmed(ctx, began, confirm, missing)
 	} else if began != 0 && !req.NoWait { // the kill is incomplete, but the other nodes must not seem to have stored it
-		missing = c.withNodes(missing, c.withoutCutoffs(ctx, began, missing))
+		missing = c.withNodes(missing, confirm(ctx, began))
 	}
 	hasCutoff := req.Plain() || req.Issuer != "" || req.Lock
 	for i, p := range missing {

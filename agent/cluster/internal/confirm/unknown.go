@@ -33,6 +33,9 @@ func (c *Confirmer) UnknownMembers(ctx context.Context) []roster.Entry {
 // members that did not answer.
 func (c *Confirmer) unknownMembers(ctx context.Context,
 	nodes []replication.Node) (unknown []roster.Entry, silent []string) {
+	ctx, cancel := withTimeToAsk(ctx)
+	defer cancel()
+
 	known := map[string]bool{string(c.members.Self().ID): true}
 	var live []roster.Member
 	for _, x := range nodes {

@@ -14,6 +14,9 @@ import (
 // hearWitnesses asks about the members that are missing from an order, and marks those that it passes over. All other
 // nodes have stored the order.
 func (c *Confirmer) hearWitnesses(ctx context.Context, nodes []replication.Node, missing []missingNode) {
+	ctx, cancel := withTimeToAsk(ctx)
+	defer cancel()
+
 	var facts []quorum.Member
 	var ids []string
 	for _, p := range missing {

@@ -12,6 +12,8 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
+	"time"
 
 	"github.com/curfew-proxy/curfew/agent/internal/fanout"
 	"github.com/curfew-proxy/curfew/agent/internal/roster"
@@ -24,6 +26,8 @@ import (
 type Cluster struct {
 	// Removals, if set before the first Add, is shared by all members.
 	Removals roster.Removals
+
+	roundTrip atomic.Int64 // a time.Duration
 
 	mu    sync.Mutex
 	nodes map[roster.ID]*node
@@ -78,6 +82,9 @@ func (c *Cluster) SetError(id roster.ID, err error) {
 	c.nodes[id].err = err
 }
 
+// SetRoundTrip makes each request take some time, and fail if its context ends before that.
+func (c *Cluster) SetRoundTrip(d time.Duration) { c.roundTrip.Store(int64(d)) }
+
 // link is the roster.Gossip and the fanout.Network of one member.
 type link struct {
 	*Cluster
@@ -118,6 +125,14 @@ func (l link) Forget(id string) {
 }
 
 func (l link) Ask(ctx context.Context, id string, request []byte) ([]byte, error) {
+	if roundTrip := time.Duration(l.roundTrip.Load()); roundTrip > 0 {
+		select {
+		case <-time.After(roundTrip):
+		case <-ctx.Done():
+			return nil, ctx.Err()
+		}
+	}
+
 	to, err := l.reach(roster.ID(id))
 	if err != nil {
 		return nil, err
