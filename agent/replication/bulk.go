@@ -35,12 +35,13 @@ var errNotCovered = errors.New("the node has not ended and stored all sessions")
 
 // bulk has sessions with the same end.
 type bulk struct {
-	ids []session.ID
-	end session.End
+	ids  []session.ID
+	end  session.End
+	made session.Instant // the items that may follow count as made then: see Engine.ConfirmUntil
 }
 
 // newBulk returns nil if there are few sessions, or their ends differ.
-func newBulk(ids []session.ID, endAt func(i int) *session.End) *bulk {
+func newBulk(now session.Instant, ids []session.ID, endAt func(i int) *session.End) *bulk {
 	if len(ids) < minBulk {
 		return nil
 	}
@@ -50,7 +51,7 @@ func newBulk(ids []session.ID, endAt func(i int) *session.End) *bulk {
 			return nil
 		}
 	}
-	return &bulk{ids: ids, end: *endAt(0)}
+	return &bulk{ids: ids, end: *endAt(0), made: now}
 }
 
 func (b *bulk) equal(other *bulk) bool {
@@ -70,20 +71,43 @@ func (e *Engine) Announce(endings []session.Ending) (done func()) {
 	for i := range endings {
 		ids[i] = endings[i].Session.ID
 	}
-	b := newBulk(ids, func(i int) *session.End { return endings[i].Session.Ended })
+	b := newBulk(e.cfg.Clock.Boot(), ids, func(i int) *session.End { return endings[i].Session.Ended })
 	if b == nil {
 		return func() {}
 	}
 	for _, p := range e.livePeers() {
-		p.announcing.Add(1)
+		p.beginAnnouncement(b.made)
 		select {
 		case e.announcements <- announcement{bulk: b, peer: p}:
 		default:
-			e.revokeEach(p, ids)
-			p.announcing.Add(-1)
+			e.revokeEach(p, b)
+			p.endAnnouncement()
 		}
 	}
 	return e.raising.begin(&b.end) // so that Changed leaves them out
+}
+
+func (p *peer) beginAnnouncement(at session.Instant) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+
+	if p.announcing == 0 || at < p.announcingSince {
+		p.announcingSince = at
+	}
+	p.announcing++
+}
+
+func (p *peer) endAnnouncement() {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.announcing--
+}
+
+// isAnnouncing reports whether an announcement that has begun until an instant may still be under way.
+func (p *peer) isAnnouncing(until session.Instant) bool {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.announcing > 0 && p.announcingSince <= until
 }
 
 // announceLoop sends announcements until ctx is done.
@@ -96,10 +120,10 @@ func (e *Engine) announceLoop(ctx context.Context) {
 			return
 		case a := <-e.announcements:
 			sending.Go(func() {
-				defer a.peer.announcing.Add(-1) // last: Confirm must always find the announcement or the items
+				defer a.peer.endAnnouncement() // last: Confirm must always find the announcement or the items
 				var err error
 				if a.parts, err = e.sendBulk(ctx, a.peer, a.bulk); err != nil {
-					e.revokeEach(a.peer, a.ids)
+					e.revokeEach(a.peer, a.bulk)
 				}
 				a.peer.announced.Store(&a)
 			})
@@ -108,14 +132,13 @@ func (e *Engine) announceLoop(ctx context.Context) {
 }
 
 // revokeEach puts the ends of sessions into the outbox of a peer.
-func (e *Engine) revokeEach(p *peer, ids []session.ID) {
-	now := e.cfg.Clock.Boot()
-	for _, r := range e.cfg.Table.Records(ids) {
+func (e *Engine) revokeEach(p *peer, b *bulk) {
+	for _, r := range e.cfg.Table.Records(b.ids) {
 		if r.Revoked == nil {
 			continue
 		}
 		if it, ok := e.encoded(encodeRevoke(&r)); ok {
-			e.put(p, sessionKey(r.ID), it, now, nil, nil)
+			e.put(p, sessionKey(r.ID), it, b.made, nil, nil)
 		}
 	}
 }
@@ -127,7 +150,7 @@ func (e *Engine) sendBulk(ctx context.Context, p *peer, b *bulk) (parts []*wire.
 	defer resume()
 	late := time.AfterFunc(bulkPatience+time.Duration(len(b.ids))*patiencePerSession, func() {
 		resume()
-		e.revokeEach(p, b.ids)
+		e.revokeEach(p, b)
 	})
 	defer late.Stop()
 	for ids := range slices.Chunk(b.ids, bulkSize) {
@@ -149,7 +172,7 @@ func (e *Engine) sendBulk(ctx context.Context, p *peer, b *bulk) (parts []*wire.
 // orderBulk orders all ends of a kill at a node in one go. If that fails, it orders them one by one.
 func (t *killTask) orderBulk(ctx context.Context, p *peer) {
 	e := t.engine
-	for p.announcing.Load() > 0 { // its answer may be the one for this kill
+	for p.isAnnouncing(t.start) { // its answer may be the one for this kill
 		if !sleepUntil(ctx, e.cfg.Clock, e.cfg.Clock.Boot().Add(5*confirmEvery), nil) {
 			return
 		}

@@ -36,7 +36,7 @@ func (e *Engine) confirm(ctx context.Context, since, until session.Instant, ends
 	waiting := e.allPeers()
 	for {
 		waiting = slices.DeleteFunc(waiting, func(p *peer) bool {
-			announcing := p.announcing.Load() > 0              // before the outbox, into which a failed announcement goes
+			announcing := p.isAnnouncing(until)                // before the outbox, into which a failed announcement goes
 			busy, dropped := p.outbox.urgentState(until, ends) // first, because an outbox that is closed is empty, too
 			if dropped >= since || !p.wasToldSince(since) {
 				unconfirmed = append(unconfirmed, p.name)

@@ -4,7 +4,6 @@ package replication
 
 import (
 	"context"
-	"fmt"
 	"slices"
 	"testing"
 	"time"
@@ -89,30 +88,31 @@ func raiseFor(t *testing.T, e *Engine, subject string) {
 	}
 }
 
-// If orders come more quickly than a node can store one, its outbox is never empty. It is healthy all the same.
+// An order whose time is up looks only once. Nodes that are busy with later orders then are healthy all the same.
 func TestConfirmUntilIgnoresLaterOrders(t *testing.T) {
 	simulate(t, func(t *testing.T) {
-		s := newSim(t, 2, nil)
+		s := newSim(t, 3, nil)
 		s.ready(t)
-		s.nodes["n1"].store.takes(100 * time.Millisecond)
+		ids := s.createMany(t, minBulk)
 		e := s.nodes["n0"].engine
 
 		since := e.cfg.Clock.Boot()
 		raiseFor(t, e, "alice")
 		until := e.cfg.Clock.Boot()
 
-		for i := range 40 {
-			time.Sleep(50 * time.Millisecond)
-			raiseFor(t, e, fmt.Sprint("user", i))
-		}
+		time.Sleep(KillTimeout)
+		s.setDeaf("n1", true)
+		s.setDeaf("n2", true)
+		raiseFor(t, e, "bob")
+		s.nodes["n0"].announce(t, ids)
 
 		timedOut, cancel := context.WithTimeout(t.Context(), 0)
 		defer cancel()
 		if got := e.ConfirmUntil(timedOut, since, until); len(got) != 0 {
 			t.Errorf("unconfirmed: %v", got)
 		}
-		if got := e.ConfirmUntil(timedOut, since, e.cfg.Clock.Boot()); len(got) != 1 {
-			t.Errorf("the last order is confirmed before it is stored: %v", got)
+		if got := e.ConfirmUntil(timedOut, since, e.cfg.Clock.Boot()); len(got) != 2 {
+			t.Errorf("only %v lack the later orders", got)
 		}
 	})
 }
@@ -157,4 +157,29 @@ func TestConfirmUntilWaitsForAReplacement(t *testing.T) {
 			})
 		})
 	}
+}
+
+// A sign-out can rely on the announcement of a kill that has just ended its session. If that fails, items follow.
+func TestConfirmUntilWaitsForTheItemsOfAFailedAnnouncement(t *testing.T) {
+	simulate(t, func(t *testing.T) {
+		s := newSim(t, 3, nil)
+		s.ready(t)
+		ids := s.createMany(t, minBulk)
+		e := s.nodes["n0"].engine
+
+		disk := s.nodes["n1"].store
+		disk.mu.Lock()
+		disk.broken = true
+		disk.mu.Unlock()
+		disk.takes(20 * time.Millisecond)
+
+		s.nodes["n0"].announce(t, ids)
+		now := e.cfg.Clock.Boot()
+
+		ctx, cancel := context.WithTimeout(t.Context(), KillTimeout)
+		defer cancel()
+		if got := e.ConfirmUntil(ctx, now, now); !slices.Equal(got, []string{"n1"}) {
+			t.Errorf("unconfirmed: %v, want n1", got)
+		}
+	})
 }

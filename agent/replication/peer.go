@@ -15,13 +15,16 @@ type peer struct {
 	name   string
 	outbox *outbox
 
-	announcing atomic.Int32                 // announcements that are under way: see bulk.go
-	announced  atomic.Pointer[announcement] // the last one that is over, until a kill takes it
+	announced atomic.Pointer[announcement] // the last announcement that is over, until a kill takes it
 
 	mu    sync.Mutex
 	state MemberState
 	// toldSince is the instant from which the outbox has got every change. Zero: it does not get them yet.
 	toldSince session.Instant
+
+	// Announcements that are under way: see bulk.go.
+	announcing      int
+	announcingSince session.Instant // none of them is older
 
 	// Reported by the peer.
 	boot, epoch uint64

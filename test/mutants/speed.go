@@ -25,7 +25,7 @@ var shortCuts = []mutant{
 	{"large kill: a node that lacks sessions counts as done", "agent/replication/bulk.go",
 		"int(reply.Covered) != len(ids)", "false", inLargeKill},
 	{"large kill: nothing follows a stalled request", "agent/replication/bulk.go",
-		"\t\te.revokeEach(p, b.ids)\n", "", inLargeKill},
+		"resume()\n\t\te.revokeEach(p, b)\n", "resume()\n", inLargeKill},
 	{"large kill: ends count as stored after a failure", "agent/session/orders.go",
 		"if saveErr == nil {", "if true {", []string{"./agent/session", "-run", "LargeOrder"}},
 	{"many cuts: one gets the proof of another", "agent/terminator/destroy.go",
