@@ -119,7 +119,8 @@ func (s setting) hostPatterns() []string {
 // hasConditions reports whether a Host or Match line tests more than hostPatterns.
 func (s setting) hasConditions() bool {
 	onlyHost := len(s.values) == 2 && slices.Contains([]string{"host", "originalhost"}, strings.ToLower(s.values[0]))
-	return s.keyword == "match" && !onlyHost
+	isAll := len(s.values) == 1 && strings.EqualFold(s.values[0], "all")
+	return s.keyword == "match" && !onlyHost && !isAll
 }
 
 func (l ownLine) appliesTo(host string) bool {

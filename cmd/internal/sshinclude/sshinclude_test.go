@@ -140,7 +140,11 @@ func TestLaterUserAfterAConditionalInclude(t *testing.T) {
 	)
 
 	for _, included := range []string{"User bin\n", "Host prod\n User bin\n"} {
-		for settings, want := range map[string]string{work + block + last: "deploy", block + work + last: "bin deploy"} {
+		for settings, want := range map[string]string{
+			work + block + last:                         "deploy",
+			block + work + last:                         "bin deploy",
+			"Match all\n Include work\n" + block + last: "", // that is no condition
+		} {
 			dir := t.TempDir()
 			for name, content := range map[string]string{"config": settings, "work": included} {
 				if err := os.WriteFile(filepath.Join(dir, name), []byte(content), 0o600); err != nil {
