@@ -104,13 +104,17 @@ func failureHint(t identity.Trial) string {
 		return "if the other audiences are your own applications, set `" + line + "`"
 	}
 
-	if outage.Is(t.ExchangeError) {
+	if outage.Is(t.ExchangeError) || t.Refusal == "temporarily_unavailable" {
 		return "check that the provider runs and that this host reaches it, and try again"
 	}
 
 	if aboutScopes().MatchString(fmt.Sprintln(t.Refusal, t.Description, t.ExchangeError)) {
 		return "allow the client that scope at the provider, or set scopes to those that it may have; " +
 			"the least is `scopes: [openid]`"
+	}
+
+	if t.Refusal == "access_denied" {
+		return "at the provider, allow this user to use the client, and agree if it asks for consent"
 	}
 	return outage.Hint(t.ExchangeError, "check the client's ID, its secret or key, client_auth, "+
 		"and that the provider has the redirect URL "+t.Provider.RedirectURL())

@@ -18,3 +18,15 @@ func TestOutageInATrialBlamesNoSetting(t *testing.T) {
 		t.Errorf("hint %q", hint)
 	}
 }
+
+// The provider has used the redirect URL for its refusal, and has not seen the client's secret yet.
+func TestRefusedRedirectBlamesNoSecret(t *testing.T) {
+	for refusal, want := range map[string]string{
+		"access_denied":           "allow this user",
+		"temporarily_unavailable": "try again",
+	} {
+		if hint := failureHint(identity.Trial{Refusal: refusal}); !strings.Contains(hint, want) {
+			t.Errorf("%s: hint %q", refusal, hint)
+		}
+	}
+}
