@@ -30,14 +30,20 @@ func (s *setup) online(check func(context.Context, string) error) func(context.C
 
 const discoveryPath = "/.well-known/openid-configuration"
 
-func tidyURL(text string) string { return strings.TrimSuffix(strings.TrimSpace(text), "/") }
+// withScheme adds https:// to a pasted address that has no scheme. A mistyped one, as in https:/host, stays wrong.
+func withScheme(text string) string {
+	text = strings.TrimSpace(text)
+	if strings.Contains(text, ":/") {
+		return text
+	}
+	return "https://" + text
+}
+
+func tidyURL(text string) string { return strings.TrimSuffix(withScheme(text), "/") }
 
 // tidyIssuer also takes a discovery URL. That does not show whether the issuer ends in a slash: see checkIssuer.
 func (s *setup) tidyIssuer(text string) string {
-	text = strings.TrimSpace(text)
-	if !strings.Contains(text, "://") {
-		text = "https://" + text
-	}
+	text = withScheme(text)
 
 	issuer, rest, _ := strings.Cut(text, discoveryPath)
 	s.discoveryURL = ""
