@@ -81,6 +81,7 @@ func recordMQTT(r *recorder) {
 	r.run(server, "every 40 echo open | "+publish+"-q 2 -t rare --retain")
 	r.run(server, "every 2 echo open | "+publish+"-q 1 -t busy")
 	r.run(server, "every 40 seq 5 | "+publish+"-q 1 -t bursts")
+	r.run(server, "batch() { seq $((20 + RANDOM % 40)) | "+publish+"-q 1 -t batches; }; every 40 batch")
 
 	r.record("forgotten-mqtt-qos0", server, subscribe+"-t rare")
 	r.record("forgotten-mqtt-qos1", server, "sleep 3; "+subscribe+"-t rare -q 1") // begins with a retained message
@@ -89,6 +90,7 @@ func recordMQTT(r *recorder) {
 	r.record("forgotten-mqtt-qos1-busy", server, subscribe+"-t busy -q 1 -V 5")
 	r.record("forgotten-mqtt-qos1-bursts", server, subscribe+"-t bursts -q 1")
 	r.record("forgotten-mqtt-qos1-bursts-far", server, subscribe+"-t bursts -t busy -q 1")
+	r.record("forgotten-mqtt-qos1-batches", server, subscribe+"-t batches -q 1") // more than the broker sends at once
 	r.record("forgotten-mqtt-qos2", server, subscribe+"-t rare -q 2")
 	r.record("used-mqtt-publisher", server, "every 60 echo open | "+publish+"-q 1 -t door")
 	r.record("used-mqtt-answers", server, "$CLIENT mqtt_answer")

@@ -30,7 +30,7 @@ type receiptFinder struct {
 	turns       int // of the server
 	sent        int // bytes of the client in its present turn
 	received    int // bytes of the server in its last turn
-	earlier     int // the same for the turn before, while a far client can still confirm them
+	earlier     int // the same for the turns before, while the client can still confirm them
 	unconfirmed int // bytes of the server since the client's last use, less receiptKind.confirms for each receipt
 
 	size  int // of the last single receipt
@@ -39,8 +39,9 @@ type receiptFinder struct {
 
 // fromServer notes n bytes of the server.
 func (f *receiptFinder) fromServer(now time.Duration, n int) {
+	isAnswer := now-f.spoke <= answerTime
 	if f.turns == 0 || f.sent > 0 {
-		f.beginServerTurn(n)
+		f.beginServerTurn(n, isAnswer)
 	}
 	f.received += n
 	f.unconfirmed += n
@@ -48,13 +49,13 @@ func (f *receiptFinder) fromServer(now time.Duration, n int) {
 	if now >= f.until {
 		f.earlier = 0
 	}
-	if now-f.spoke > answerTime {
+	if !isAnswer {
 		f.until = now + receiptTime
 	}
 }
 
 // beginServerTurn also learns the protocol from the turn's first n bytes.
-func (f *receiptFinder) beginServerTurn(n int) {
+func (f *receiptFinder) beginServerTurn(n int, isAnswer bool) {
 	f.turns++
 	if f.turns == 1 {
 		f.tls = mayBeTLS(f.greeting, n)
@@ -63,8 +64,12 @@ func (f *receiptFinder) beginServerTurn(n int) {
 		f.kinds = kinds
 	}
 
+	// A broker answers each receipt with the next event of a batch, so the receipts can be many turns behind.
+	if !isAnswer {
+		f.earlier = 0
+	}
+	f.earlier += f.received
 	f.sent = 0
-	f.earlier = f.received
 	f.received = 0
 }
 

@@ -112,6 +112,24 @@ func TestAnswerBesideAReceiptIsUse(t *testing.T) {
 	}
 }
 
+// Events that have their receipts must not add up until any message looks like the receipts of a batch.
+func TestMessageAfterManyEventsIsUse(t *testing.T) {
+	for _, pause := range []time.Duration{50 * time.Millisecond, 500 * time.Millisecond} {
+		e := new(exchanger)
+		e.after(time.Hour, longLogin...)
+		e.after(time.Minute, -30, mqttAck)
+		for range 1000 {
+			e.after(pause, -30, mqttAck)
+		}
+
+		e.uses = 0
+		e.after(pause, -30, 100*mqttAck)
+		if e.uses != 1 {
+			t.Errorf("with an event every %v, the message is no use", pause)
+		}
+	}
+}
+
 // Web terminals wrap each key in a message of some fixed size. A prompt or an echo can look like the start-up of MQTT
 // or AMQP.
 func TestKeysInABusyTerminalAreUse(t *testing.T) {
