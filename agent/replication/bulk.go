@@ -133,12 +133,14 @@ func (e *Engine) announceLoop(ctx context.Context) {
 
 // revokeEach puts the ends of sessions into the outbox of a peer.
 func (e *Engine) revokeEach(p *peer, b *bulk) {
+	now := e.cfg.Clock.Boot()
 	for _, r := range e.cfg.Table.Records(b.ids) {
 		if r.Revoked == nil {
 			continue
 		}
 		if it, ok := e.encoded(encodeRevoke(&r)); ok {
-			e.put(p, sessionKey(r.ID), it, b.made, nil, nil)
+			e.put(p, sessionKey(r.ID), it, now, nil, nil)
+			p.outbox.backdate(sessionKey(r.ID), b.made)
 		}
 	}
 }

@@ -182,6 +182,16 @@ func (o *outbox) removeLocked(g *outgoing) {
 	}
 }
 
+// backdate makes an item count as made at an earlier instant. It stays due as before.
+func (o *outbox) backdate(key outboxKey, made session.Instant) {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+
+	if g := o.byKey[key]; g != nil {
+		g.made = min(g.made, made)
+	}
+}
+
 // replace removes an item, because one with another key has taken its place.
 func (o *outbox) replace(key, by outboxKey) {
 	o.mu.Lock()

@@ -17,7 +17,7 @@ var duringFaults = []mutant{
 	{"a member that is busy with a later announcement counts as silent", "agent/replication/bulk.go",
 		"p.announcingSince <= until", "true", []string{"./agent/replication", "-run", "ConfirmUntil"}},
 	{"a failed announcement is confirmed without the items that replace it", "agent/replication/bulk.go",
-		"it, b.made,", "it, e.cfg.Clock.Boot(),", []string{"./agent/replication", "-run", "ConfirmUntil"}},
+		"p.outbox.backdate(sessionKey(r.ID), b.made)", "", []string{"./agent/replication", "-run", "ConfirmUntil"}},
 	{"a later cutoff confirms the one that it replaces", "agent/replication/outbox.go",
 		"made = min(made, old.made)", "", []string{"./agent/replication", "-run", "ConfirmUntil"}},
 	{"a later kill confirms the end that it replaces", "agent/replication/outbox.go",
