@@ -30,7 +30,7 @@ type receiptFinder struct {
 	turns       int // of the server
 	sent        int // bytes of the client in its present turn
 	received    int // bytes of the server in its last turn
-	earlier     int // the same for the turns before, while the client can still confirm them
+	earlier     int // the same for the turns before, while the client can still confirm them, less confirmed events
 	unconfirmed int // bytes of the server since the client's last use, less receiptKind.confirms for each receipt
 
 	size  int // of the last single receipt
@@ -88,7 +88,9 @@ func (f *receiptFinder) fromClient(now time.Duration, n int) bool {
 		if f.received > n {
 			f.event = min(f.received, cmp.Or(f.event, windowStep))
 		}
+		f.confirmEvents(1)
 	case inTime && f.isBurst(n):
+		f.confirmEvents(n / f.size)
 	case continues && f.takeReceipt(f.sent): // its second part; gRPC can put a ping off for seconds
 	default:
 		return false
@@ -118,6 +120,11 @@ func (f *receiptFinder) isBurst(n int) bool {
 
 	receipts := n / f.size
 	return receipts > 1 && receipts*f.event*2/3 <= f.earlier+f.received
+}
+
+// confirmEvents notes that some events have their receipts, so that they excuse no later message of the client.
+func (f *receiptFinder) confirmEvents(count int) {
+	f.earlier = max(f.earlier-count*f.event, -f.received)
 }
 
 // noteUse notes that the client's last bytes were neither receipts nor a heartbeat.

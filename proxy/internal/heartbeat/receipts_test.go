@@ -114,16 +114,16 @@ func TestAnswerBesideAReceiptIsUse(t *testing.T) {
 
 // Events that have their receipts must not add up until any message looks like the receipts of a batch.
 func TestMessageAfterManyEventsIsUse(t *testing.T) {
-	for _, pause := range []time.Duration{50 * time.Millisecond, 500 * time.Millisecond} {
+	for pause, event := range map[time.Duration]int{time.Millisecond: 30, 500 * time.Millisecond: 50} {
 		e := new(exchanger)
 		e.after(time.Hour, longLogin...)
 		e.after(time.Minute, -30, mqttAck)
-		for range 1000 {
-			e.after(pause, -30, mqttAck)
+		for range 100 {
+			e.after(pause, -event, mqttAck)
 		}
 
 		e.uses = 0
-		e.after(pause, -30, 100*mqttAck)
+		e.after(pause, 10*mqttAck)
 		if e.uses != 1 {
 			t.Errorf("with an event every %v, the message is no use", pause)
 		}
