@@ -166,7 +166,8 @@ func TestKillBlamesNoMemberForTheTimeThatAnotherHasUsed(t *testing.T) {
 				}
 
 				here := api.KillResult{Sessions: []session.ID{session.NewID()}}
-				got := statesOf(s.Kill(t.Context(), api.KillRequest{Subject: "alice", Timeout: api.Seconds(timeout)}, here, 1, nil))
+				req := api.KillRequest{Subject: "alice", Timeout: api.Seconds(timeout)}
+				got := statesOf(s.Kill(t.Context(), req, here, 1, nil))
 
 				want := map[roster.ID]string{idOf(0): api.KillAcknowledged, slow: test.want,
 					healthy: api.KillAcknowledged}
