@@ -26,6 +26,7 @@ func (a *Agent) OtherSessions(ctx context.Context) (members, unsure []*Agent) {
 	}
 	v := a.Store.loadCluster()
 	if v.Cluster == "" { // there is no catalog for a session that has ended
+		v = &clusterView{Catalog: v.Catalog} // the loaded one is shared
 		v.Cluster, _ = a.clusterID(ctx)
 	}
 	members, unsure = make([]*Agent, len(others)), make([]*Agent, len(others))

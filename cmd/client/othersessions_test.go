@@ -27,6 +27,7 @@ type fakeMember struct {
 	cluster string
 	peer    *fakeMember // the other agent, in any cluster
 	nodes   []api.CatalogNode
+	ended   bool // the session
 }
 
 func newFakeMember(t *testing.T, home, cluster string, cert tls.Certificate, roots *x509.CertPool) *fakeMember {
@@ -63,6 +64,8 @@ func (m *fakeMember) serve(t *testing.T, w http.ResponseWriter, r *http.Request)
 	switch {
 	case foreign && (m.cluster == "" || m.cluster != m.peer.cluster):
 		t.Error("an agent has seen the key of an independent one")
+		answer(w, http.StatusNotFound, api.Error{Code: api.CodeUnknownKey})
+	case m.ended && r.URL.Path != api.PathInfo:
 		answer(w, http.StatusNotFound, api.Error{Code: api.CodeUnknownKey})
 	case r.URL.Path == api.PathSession:
 		answer(w, http.StatusOK, api.Session{})
@@ -128,5 +131,22 @@ func TestOtherSessions(t *testing.T) {
 				t.Errorf("%d members, %d unsure", len(members), len(unsure))
 			}
 		})
+	}
+}
+
+// Without a session there is no catalog, and all agents without one share an empty view.
+func TestOtherSessionsPutsNoStrangerIntoTheCluster(t *testing.T) {
+	home := t.TempDir()
+	own := newFakeMember(t, home, "c", selfsigned.Certificate(t, "127.0.0.1"), nil)
+	stranger := newFakeMember(t, home, "", selfsigned.Certificate(t, "127.0.0.1"), nil)
+	own.peer = stranger
+	own.ended = true
+	stranger.peer = own
+
+	if members, _ := own.agent.OtherSessions(t.Context()); len(members) > 0 {
+		t.Errorf("%d members", len(members))
+	}
+	if stranger.agent.InCluster() {
+		t.Error("the independent agent counts as a member of a cluster")
 	}
 }
