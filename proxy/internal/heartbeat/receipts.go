@@ -30,7 +30,7 @@ type receiptFinder struct {
 	turns       int // of the server
 	sent        int // bytes of the client in its present turn
 	received    int // bytes of the server in its last turn
-	earlier     int // the same for the turns before, while the client can still confirm them, less confirmed events
+	earlier     int // bytes of its recent turns before that; confirmEvents subtracts from it, also below zero
 	unconfirmed int // bytes of the server since the client's last use, less receiptKind.confirms for each receipt
 
 	size  int // of the last single receipt
