@@ -16,7 +16,7 @@
 # make mutants      removes one promise at a time from the code: a test must notice (an hour or two)
 # make kernels      the BPF programs, a deadline and a kill on each kernel series of Debian (minutes; SERIES=6.12 chooses)
 # make vm           the service under a real systemd, in virtual machines with kernels 6.1 and 6.12, and on arm64 (over an hour)
-# make kubernetes   the commands of the Kubernetes guide, on a real cluster in virtual machines (micromamba, half an hour)
+# make kubernetes   the commands of the Kubernetes guides, on a real cluster in virtual machines (micromamba, half an hour)
 # make wine         the Windows program under Wine, against a real agent (minutes)
 # make pictures     the pictures in the documents
 # make beside       also builds an earlier commit for the benchmarks, in bin/beside (BESIDE=COMMIT chooses it)
@@ -100,6 +100,7 @@ bench: beside
 	$(COMPARE) -turns 1 ./test/ontime RulesAboutTime
 	$(COMPARE) -turns 1 ./test/tunnels 'Stdio|ManyServices' -benchtime 5x
 	$(COMPARE) -turns 1 ./test/tunnels FarUser
+	$(GO) test ./test/kubernetes -run '^$$' -bench Kubectl -benchtime 11x
 	$(GO) test ./test/ontime -run '^$$' -bench RulesWithGrants -benchtime 1x
 	$(GO) test ./bpf -run '^$$' -bench Kill -benchtime 1x
 	$(GO) test ./agent/session -run '^$$' -bench Growth -benchtime 5x -timeout 20m

@@ -20,6 +20,9 @@ func application(s config.Service) web.Application {
 	if port == 0 && len(s.Listen) > 0 {
 		port = int(s.Listen[0].Port())
 	}
+	if s.Kubernetes != nil {
+		s.UpstreamHost = s.KubernetesHost()
+	}
 	return web.Application{
 		Port: port,
 		Host: s.Host, Token: s.IdentityToken, TrustedOrigins: s.TrustedOrigins, IdleIgnore: s.IdleIgnore,
@@ -32,6 +35,7 @@ func application(s config.Service) web.Application {
 func (p *proxyProcess) services(c *runtimeConfig) ([]proxy.Service, error) {
 	list, err := c.proxyServices()
 	for i, s := range list {
+		s.Application.Kubernetes = p.kubernetesOf(c, &c.Services[i])
 		if rule := c.Services[i]; rule.Connectors != nil {
 			list[i].At = p.serviceAt(rule, s)
 		} else {

@@ -71,6 +71,10 @@ func (p *proxyProcess) serviceAt(rule config.Service, translated proxy.Service) 
 		}
 		at, s := rule.At(connector), translated
 		s.Name, s.Application.Host = at.Name, at.Host
+		if k := s.Application.Kubernetes; k != nil {
+			s.Application.Kubernetes = new(*k)
+			s.Application.Kubernetes.Service = at.Name
+		}
 		if s.Upstream.TLS != nil {
 			s.Upstream.TLS = s.Upstream.TLS.Clone()
 			s.Upstream.TLS.ServerName = at.UpstreamTLS.ServerName

@@ -49,7 +49,8 @@ func Examine() (findings []Finding, canStart bool) {
 func (p *proxyProcess) newDoctor() *doctor.Doctor {
 	return doctor.New(doctor.Config{
 		Settings: func() *config.Config { return p.config.Load().Config }, Paths: sandboxPaths,
-		Hub: p.hub, Connectors: func() []catalog.Connector { return *p.fleet.connectors.Load() },
+		Password: func(path string) string { return p.config.Load().Password(path) },
+		Hub:      p.hub, Connectors: func() []catalog.Connector { return *p.fleet.connectors.Load() },
 		DialUpstream: func(ctx context.Context, service string) (net.Conn, error) {
 			return p.proxy.DialUpstream(ctx, service)
 		},

@@ -7,6 +7,7 @@ package agent
 import (
 	"cmp"
 	"net"
+	"slices"
 	"strconv"
 
 	"github.com/curfew-proxy/curfew/agent/api"
@@ -28,6 +29,9 @@ func (r *runtimeConfig) offer(initial *runtimeConfig) *catalog.Offer {
 	}
 	for _, m := range r.Machines {
 		o.Machines = append(o.Machines, m.Name)
+		if !slices.ContainsFunc(o.MachineIssuers, func(p catalog.Provider) bool { return p.Issuer == m.Issuer }) {
+			o.MachineIssuers = append(o.MachineIssuers, catalog.Provider{Name: m.Name, Issuer: m.Issuer})
+		}
 	}
 	for i := range r.Services {
 		s := &r.Services[i]
@@ -89,6 +93,7 @@ func ruleHash(s *config.Service) string {
 	rule := config.Service{Protocol: s.Protocol, Allow: s.Allow, Require: s.Require, Partition: s.Partition,
 		AbsoluteTimeout: s.AbsoluteTimeout, IdleTimeout: s.IdleTimeout, TrustedOrigins: s.TrustedOrigins, Accounts: s.Accounts}
 	rule.Connectors = s.Connectors
+	rule.Kubernetes = s.Kubernetes
 	if s.OPA != nil { // each node may have an engine of its own
 		rule.OPA = &config.OPA{PerRequest: s.OPA.PerRequest}
 	}

@@ -37,8 +37,8 @@ func (p *proxyProcess) setUpOrders() {
 		Logins:          p.logins,
 		Tracking:        func() order.Tracking { return order.Tracking(p.fleet.Get().Processes()) },
 		CannotSpare:     func() []string { return p.fleet.Get().CannotSpare() },
-		UntrackedFor: func(users []session.Identity, used map[roster.ID][]string) []string {
-			return p.fleet.Get().UntrackedFor(users, used)
+		TrackingFor: func(users []session.Identity, used map[roster.ID][]string) order.Tracking {
+			return order.Tracking(p.fleet.Get().ProcessesFor(users, used))
 		},
 		HasConnector: func(name string) bool {
 			_, known := p.hub.Labels(name)

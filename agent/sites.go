@@ -43,7 +43,7 @@ func (r *runtimeConfig) portsOf(s *config.Service) (ports []uint16) {
 // applicationName returns the name that the catalog has for a web application, and "" for other services.
 func (r *runtimeConfig) applicationName(service string) string {
 	switch s := r.ServiceOf(service); {
-	case s == nil || s.Protocol != config.ProtocolHTTP:
+	case s == nil || s.Protocol != config.ProtocolHTTP || s.Kubernetes != nil:
 		return ""
 	case s.Local:
 		return api.ServiceAt(service, r.Name)

@@ -202,6 +202,10 @@ func (r *runtimeConfig) userServices() (list []api.Service) {
 func userService(s *config.Service) api.Service {
 	described := api.Service{Name: s.Name, Protocol: s.Protocol, Host: s.Host, Passthrough: s.Passthrough,
 		Require: api.RequireOf(session.Requirement(s.Require)), PauseTimeout: api.Seconds(s.PauseTimeout)}
+	if s.Kubernetes != nil {
+		described.Protocol = api.ProtocolKubernetes
+		described.Host = "" // no browser can use it
+	}
 	if len(s.Accounts) > 0 {
 		described.Accounts = &[]string{} // each session has its own
 	}

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/curfew-proxy/curfew/agent/session"
+	"github.com/curfew-proxy/curfew/internal/endtext"
 	"github.com/curfew-proxy/curfew/proxy/web"
 )
 
@@ -45,6 +46,7 @@ var _ interface {
 	web.Gateway
 	web.ActivityGateway
 	web.StreamGateway
+	web.LoginGateway
 } = (*browser)(nil)
 
 // serveBrowser gives a connection to package web.
@@ -95,6 +97,9 @@ func (b *browser) Authorize(s session.Session) error {
 	c := b.snapshot()
 	c.session, c.since = &s, b.proxy.cfg.Clock.Boot()
 	err := c.checkPolicy()
+	if err == nil && c.service.Application.Kubernetes != nil && !b.forCluster {
+		err = session.Refuse(session.ReasonDenied, endtext.ErrSharedPort)
+	}
 	if err == nil {
 		err = b.own(c)
 	}
@@ -191,6 +196,15 @@ func (b *browser) ReserveStream() (release func(), ok bool) {
 		evicted.Holder.abort(causeNoPlace)
 	}
 	return func() { slot.Release() }, true
+}
+
+// LoginFailed implements web.LoginGateway.
+func (b *browser) LoginFailed(why error) {
+	c := b.snapshot()
+	r := c.refusal(why)
+	r.LoginFailed = true
+	r.Decision = c.decision
+	c.proxy.cfg.Observer.Refused(r)
 }
 
 // Explain implements web.Gateway.

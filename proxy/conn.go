@@ -43,6 +43,7 @@ type conn struct {
 	tunnel     bool               // the client is "curfew connect"
 	tunnelID   session.TunnelID   // also of a tunnel to a web application
 	sharedPort bool               // the tunnel may serve other users: see alpnAccounts
+	forCluster bool               // the tunnel has offered api.ALPNKubernetes
 	negotiated string             // with the client, by ALPN
 	keyless    bool               // the client has completed TLS without a certificate
 	slot       *quota.Slot[*conn] // nil once the session is found

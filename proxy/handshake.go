@@ -9,6 +9,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/agent/quota"
 	"github.com/curfew-proxy/curfew/agent/session"
 	"github.com/curfew-proxy/curfew/internal/dialout"
@@ -175,6 +176,7 @@ func (h *handshake) route(hello *tls.ClientHelloInfo) (*tls.Config, error) {
 	h.tunnel = tunnel
 	h.service = routes.lookup(tunnelhello.Name(hello), tunnel)
 	h.conn.sharedPort = tunnel && !slices.Contains(hello.SupportedProtos, alpnAccounts)
+	h.conn.forCluster = slices.Contains(hello.SupportedProtos, api.ALPNKubernetes)
 	if h.declines(hello) {
 		h.refusal = errCheck
 		return nil, h.refusal

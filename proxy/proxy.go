@@ -72,7 +72,7 @@ type Refused struct {
 	Err      error
 	Decision string // see Policy
 	Account  string // that was chosen, or ""
-	// LoginFailed says that the proxy could not log in to Account, which only an operator can mend.
+	// LoginFailed says that the proxy could not log in to Account or to a cluster, which only an operator can mend.
 	LoginFailed bool
 	Tunnel      session.TunnelID // of a tunnel that ends with this refusal, or zero
 }

@@ -5,7 +5,7 @@ package api
 import "strings"
 
 // PathCatalog answers GET with a Catalog. It needs a live session. The parameter closed=true adds the services that are
-// closed now.
+// closed now. With kubernetes=true, a client says that it knows ProtocolKubernetes.
 //
 // Agents of earlier releases have only PathServices.
 const PathCatalog = "/v1/catalog"

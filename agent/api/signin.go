@@ -146,7 +146,7 @@ type LoggedOut struct {
 // Service is a service that a session may use.
 type Service struct {
 	Name     string `json:"name"`
-	Protocol string `json:"protocol,omitempty"` // as in the configuration
+	Protocol string `json:"protocol,omitempty"` // as in the configuration, or kubernetes
 	Host     string `json:"host,omitempty"`     // of a web application
 	// Address is the host:port that the service has for itself, for programs with the user's key. An empty host stands for the agent's
 	// host. All services can also be reached at the agent's address, with Name as the TLS server name.

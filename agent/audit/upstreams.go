@@ -61,7 +61,7 @@ func (u *upstreams) note(c proxy.Refused) {
 		}
 	}
 	if c.LoginFailed {
-		u.failed.Store(service, fmt.Errorf("%w %s: %w", ErrLogin, c.Account, c.Err))
+		u.failed.Store(service, fmt.Errorf("%w %s: %w", ErrLogin, cmp.Or(c.Account, "the agent"), c.Err))
 	}
 	if c.Session == nil {
 		return

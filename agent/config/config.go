@@ -251,6 +251,8 @@ type Service struct {
 	PassGroups     *[]string `yaml:"pass_groups"`
 	HeaderEncoding string    `yaml:"header_encoding" oneof:"utf-8|percent"` // empty: utf-8
 	MaxHeaderSize  int       `yaml:"max_header_size"`                       // of a line, in bytes; 0: the default
+
+	Kubernetes *Kubernetes `yaml:"kubernetes"` // nil: an ordinary application
 }
 
 // Require says how users of a service must have been authenticated. Other users are told to sign in again.

@@ -18,8 +18,8 @@ func PasswordIn(file []byte) string {
 	return strings.TrimSpace(strings.TrimPrefix(string(DecodeText(file)), "\ufeff"))
 }
 
-// PasswordUsers returns the accounts and the cancel_as keys that use each password file, by its path. They are named
-// for messages, such as "the account reader of db".
+// PasswordUsers returns the accounts, cancel_as keys and clusters that use each password file, by its path. They are
+// named for messages, such as "the account reader of db".
 func (c *Config) PasswordUsers() map[string][]string {
 	users := map[string][]string{}
 	for _, s := range c.Services {
@@ -30,6 +30,9 @@ func (c *Config) PasswordUsers() map[string][]string {
 		}
 		if a := s.CancelAs; a != nil {
 			users[a.PasswordFile] = append(users[a.PasswordFile], "cancel_as of "+s.Name)
+		}
+		if k := s.Kubernetes; k != nil {
+			users[k.TokenFile] = append(users[k.TokenFile], "the service "+s.Name)
 		}
 	}
 	return users
@@ -73,7 +76,7 @@ func (d *document) warnOfPasswordFile(key, path string) {
 }
 
 func (d *document) checkPassword(key, path string, file []byte) {
-	const hint = "put only the password into it, in UTF-8"
+	const hint = "put only the password or the token into it, in UTF-8"
 	switch password := PasswordIn(file); {
 	case password == "":
 		d.wrong(key, path+" is empty", hint)

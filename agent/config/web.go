@@ -12,7 +12,7 @@ import (
 func (d *document) checkWebApplication(key string, s *Service) {
 	isWeb := s.Protocol == ProtocolHTTP
 	switch {
-	case isWeb && s.Host == "":
+	case isWeb && s.Host == "" && s.Kubernetes == nil:
 		d.wrongKey(key+".protocol", "a web application needs a host name", "add for example host: "+s.Name+".example.com")
 	case !isWeb && s.Host != "":
 		d.wrongKey(key+".host", "only web applications have a host name", "set protocol: http, or delete the line")

@@ -51,6 +51,9 @@ func (d *document) checkWebSettings(key string, s *Service) {
 	}
 	d.checkUpstreamHost(key+".upstream_host", s.UpstreamHost)
 	d.checkHeaders(key+".headers", s)
+	if s.Kubernetes != nil {
+		d.checkKubernetes(key, s)
+	}
 }
 
 // refuseWebSettings reports the keys that have no effect on a service of another protocol.
@@ -59,7 +62,7 @@ func (d *document) refuseWebSettings(key string, s *Service) {
 		"public_port": s.PublicPort != 0, "idle_ignore": len(s.IdleIgnore) > 0, "warning_bar": s.WarningBar,
 		"upstream_host": s.UpstreamHost != "", "headers": len(s.Headers) > 0, "pass_groups": s.PassGroups != nil,
 		"header_encoding": s.HeaderEncoding != "", "max_header_size": s.MaxHeaderSize != 0,
-		"opa.per_request": s.OPA != nil && s.OPA.PerRequest,
+		"opa.per_request": s.OPA != nil && s.OPA.PerRequest, "kubernetes": s.Kubernetes != nil,
 	} {
 		if set {
 			d.wrongKey(key+"."+name, "only web applications have this key", "set protocol: http, or delete the line")

@@ -96,7 +96,7 @@ func unknownService(service string, services []api.Service) *api.Error {
 // fetchCatalog asks for the catalog, and stores it. An agent of an earlier release knows only its own services.
 func (a *Agent) fetchCatalog(ctx context.Context) (*clusterView, error) {
 	v := new(clusterView)
-	err := a.do(ctx, http.MethodGet, api.PathCatalog+"?closed=true", nil, &v.Catalog)
+	err := a.do(ctx, http.MethodGet, api.PathCatalog+"?closed=true&kubernetes=true", nil, &v.Catalog)
 	e, _ := errors.AsType[*api.Error](err)
 	older := e != nil && (e.Code == api.CodeNotFound || e.Code == api.CodeInternal)
 	if older {

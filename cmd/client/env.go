@@ -13,7 +13,8 @@ import (
 type Variable struct{ Name, Value string }
 
 // Env returns environment variables with which programs reach the service. Without `curfew up`, only programs for PostgreSQL can, if the
-// service has an address of its own. Otherwise, the error is an *api.Error with a hint.
+// service has an address of its own. Otherwise, the error is an *api.Error with a hint. For Kubernetes, Env also
+// writes the kubeconfig that the variables name.
 func (a *Access) Env() ([]Variable, error) {
 	if a.Missing != "" {
 		return nil, stepUp(a.Service)
@@ -29,6 +30,13 @@ func (a *Access) Env() ([]Variable, error) {
 		vars := []Variable{{"CURFEW_HOST", host}, {"CURFEW_PORT", port}}
 		if p.env != nil {
 			vars = append(p.env(host, port), vars...)
+		}
+		if a.Protocol == api.ProtocolKubernetes {
+			kube, err := writeKubeconfig(a.kubeconfig, kubeContext(a.Name, a.agent), a.Local)
+			if err != nil {
+				return nil, err
+			}
+			vars = append(kube, vars...)
 		}
 		return append(vars, login...), nil
 	}

@@ -10,6 +10,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/cmd/internal/portrefusal"
 	"github.com/curfew-proxy/curfew/internal/shell"
 )
@@ -43,6 +44,8 @@ var programs = map[string]program{
 	"http": {plain: plainHTTP, direct: directHTTP, connect: connectWith(plainHTTP), refuse: portrefusal.HTTP},
 	"ssh":  {plain: plainSSH, connect: connectSSH, refuse: portrefusal.SSH},
 	"tcp":  {plain: plainTCP, connect: connectTCP},
+
+	api.ProtocolKubernetes: {refuse: portrefusal.Kubernetes}, // kubernetes.go has its commands and variables
 }
 
 // programsFor returns the programs for a protocol. A newer agent can have protocols that this client does not know.

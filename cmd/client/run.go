@@ -106,10 +106,16 @@ func (t *Tunnel) runCommand(ctx context.Context, c Command, at *net.TCPAddr) err
 		}
 		defer stop()
 	}
-	return c.run(ctx, at)
+
+	vars, remove, err := t.commandEnv(at)
+	if err != nil {
+		return err
+	}
+	defer remove()
+	return c.run(ctx, at, vars)
 }
 
-func (c Command) run(ctx context.Context, at *net.TCPAddr) error {
+func (c Command) run(ctx context.Context, at *net.TCPAddr, vars []Variable) error {
 	host, port := at.IP.String(), fmt.Sprint(at.Port)
 	fill := strings.NewReplacer("{host}", host, "{port}", port)
 	args := make([]string, len(c.Args))
@@ -119,6 +125,9 @@ func (c Command) run(ctx context.Context, at *net.TCPAddr) error {
 	cmd := exec.CommandContext(ctx, args[0], args[1:]...)
 	cmd.Stdin, cmd.Stdout, cmd.Stderr = c.Stdin, c.Out, c.Err
 	cmd.Env = append(os.Environ(), "CURFEW_HOST="+host, "CURFEW_PORT="+port)
+	for _, v := range vars {
+		cmd.Env = append(cmd.Env, v.Name+"="+v.Value)
+	}
 	signals := make(chan os.Signal, 8)
 	signal.Notify(signals, passedOn...)
 	defer signal.Stop(signals)

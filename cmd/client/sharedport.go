@@ -9,7 +9,9 @@ var checksOwner = ChecksOwner
 
 // portLogsIn reports whether a connection to a service's local port is logged in at its server without any further
 // proof. Such a port serves other users only if the user has asked for that. SSH also needs the session's key.
-func portLogsIn(s api.Service) bool { return s.Accounts != nil && s.Protocol != "ssh" }
+func portLogsIn(s api.Service) bool {
+	return s.Accounts != nil && s.Protocol != "ssh" || s.Protocol == api.ProtocolKubernetes
+}
 
 // isPrivate reports whether a port serves only this user. ByDefault says that it does so for any service, where the
 // system has ChecksOwner.

@@ -80,6 +80,9 @@ func (t *Tunnel) dial(ctx context.Context, wrap func(net.Conn) net.Conn, shared 
 	marks ...string) (*tls.Conn, error) {
 	if !shared {
 		marks = append(marks, api.ALPNAccounts)
+		if t.settings.Protocol == api.ProtocolKubernetes {
+			marks = append(marks, api.ALPNKubernetes)
+		}
 	}
 	return t.agent.dial(ctx, t.agent.toService(t.service), t.service, wrap, marks...)
 }

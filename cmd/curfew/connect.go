@@ -39,9 +39,11 @@ stand for the local port. $CURFEW_HOST and $CURFEW_PORT have the same values. Fo
 that stay open when you sign out and in, see curfew up. --keep-open makes this port one
 of that kind: the end of a session then does not end curfew connect.
 
+For Kubernetes, the command also gets a KUBECONFIG that has only this cluster.
+
 On macOS and Windows, all users of the computer can use the port. A port outside loopback
-serves everybody who reaches it. But the port of a database with accounts serves only you.
-See docs/guides/clients.md#who-can-use-a-local-port.
+serves everybody who reaches it. But the port of Kubernetes, or of a database with accounts,
+serves only you. See docs/guides/clients.md#who-can-use-a-local-port.
 
 The connections end with your session. If the end cuts or refuses a connection, the exit
 code is 4. Otherwise, it is that of the command. But it is 1 if the command has succeeded,
@@ -52,6 +54,7 @@ idle while the command runs. All other limits stay. See docs/guides/timeouts.md.
 		Example: `  curfew connect db --listen 127.0.0.1:15432
   curfew connect db -- psql "host={host} port={port} user=alice"
   curfew connect wiki -- curl http://{host}:{port}/
+  curfew connect kube -- kubectl get pods
   curfew connect --keep-active db -- ./reindex.sh
   ssh -o ProxyCommand="curfew connect --stdio bastion" bastion`,
 		Args: func(c *cobra.Command, args []string) error {

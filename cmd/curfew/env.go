@@ -24,8 +24,12 @@ of PostgreSQL, for services with an address of their own.
 For PostgreSQL with accounts, PGUSER is your first account, and PGDATABASE is postgres.
 To choose another account or database, export these variables first.
 
+For Kubernetes, KUBECONFIG names a file that has only this cluster. If curfew env fails,
+your shell still has its earlier settings. So let the command depend on it, as below.
+
 The exit code is 4 if your session has ended.`,
-		Example: `  eval "$(curfew env db)" && psql
+		Example: `  vars=$(curfew env db) && eval "$vars" && psql
+  vars=$(curfew env kube) && eval "$vars" && kubectl get pods
   curfew env db -o json | jq -r .PGPORT`,
 		Args: oneService,
 		RunE: func(c *cobra.Command, args []string) error {

@@ -108,6 +108,9 @@ func (a *app) printKilledProcesses(res api.KillResult, local bool) {
 	if line := proclist.Untracked(res.Untracked); line != "" {
 		fmt.Fprintf(a.out, "%s; see docs/guides/ssh.md\n", text.Clean(line))
 	}
+	if line := proclist.Kubernetes(res.Kubernetes); line != "" {
+		fmt.Fprintf(a.out, "%s; see docs/guides/kubectl.md#after-a-kill\n", text.Clean(line))
+	}
 	if local { // it reads no configuration
 		fmt.Fprintln(a.out, `processes started through an SSH service without the setting "processes" may still run`)
 	}

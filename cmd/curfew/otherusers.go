@@ -17,7 +17,7 @@ import (
 
 // The notices for systems without client.ChecksOwner.
 const (
-	onlyAccounts    = "on this system, curfew keeps other users only from databases with accounts"
+	onlyAccounts    = "on this system, curfew keeps other users only from Kubernetes and databases with accounts"
 	uncheckedNotice = "all users of this computer can use the port: " + onlyAccounts
 )
 

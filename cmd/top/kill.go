@@ -56,7 +56,7 @@ type killed struct {
 
 func (k killed) String() string {
 	parts := []string{k.verdict(), k.result.Statements().String(), proclist.Untracked(k.result.Untracked),
-		proclist.Of(k.result).Brief()}
+		proclist.Kubernetes(k.result.Kubernetes), proclist.Of(k.result).Brief()}
 	parts = append(parts, proclist.Of(k.result).Notes(1)...)
 	return text.Clean(strings.Join(slices.DeleteFunc(parts, func(part string) bool { return part == "" }), "; "))
 }
@@ -219,8 +219,10 @@ func describeProcesses(found api.KillResult) string {
 		b.WriteString("\n  " + text.Clean(line))
 	}
 
-	if line := proclist.Untracked(found.Untracked); line != "" {
-		b.WriteString("\n" + text.Clean(line))
+	for _, line := range []string{proclist.Untracked(found.Untracked), proclist.Kubernetes(found.Kubernetes)} {
+		if line != "" {
+			b.WriteString("\n" + text.Clean(line))
+		}
 	}
 	return b.String()
 }

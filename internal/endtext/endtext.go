@@ -28,6 +28,14 @@ const (
 // ErrNoDecision is in a refusal because a policy engine has failed.
 var ErrNoDecision = errors.New("the policy engine gave no decision")
 
+// Errors in a refusal by the service of a Kubernetes cluster.
+var (
+	ErrNoClusterToken       = errors.New("its token_file cannot be used")
+	ErrClusterTokenRejected = errors.New("the cluster rejects the token in token_file")
+	ErrUnnamedProvider      = errors.New("this node has no name for the session's identity provider")
+	ErrSharedPort           = errors.New("the client is too old, or did not know that its port needs no password")
+)
+
 // Text describes one end or refusal.
 type Text struct {
 	Alert   Alert

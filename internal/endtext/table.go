@@ -105,6 +105,11 @@ var byCause = []struct {
 	{sshpenalty.ErrTurnedAway, "",
 		unavailable("the sshd of SERVICE "+sshpenalty.Cause, "Try again later; "+sshpenalty.Advice+".")},
 	{session.ErrUnverifiedEmail, "", denied(notAllowed, session.ErrUnverifiedEmail.Error())},
+	{ErrNoClusterToken, "", unavailable("the agent has no token for the cluster SERVICE", tellOperator)},
+	{ErrClusterTokenRejected, "", unavailable("the cluster SERVICE rejects the agent's token", tellOperator)},
+	{ErrUnnamedProvider, "", denied("SERVICE does not know the provider of your session", tellOperator)},
+	{ErrSharedPort, "", denied("SERVICE needs no password, and other users may reach this local port",
+		"Stop curfew on this computer, upgrade it if it is older than the agent, and start it again.")},
 	{session.ErrTooMany, "",
 		Text{InternalError, api.CodeTooMany, "your session has too many connections", "Close some of them."}},
 }

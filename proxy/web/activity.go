@@ -43,7 +43,8 @@ func useOf(r *http.Request, app *Application) use {
 	switch {
 	case slices.ContainsFunc(app.IdleIgnore, ignores), watched(r) && r.Header.Get("Sec-Fetch-User") != "?1":
 		return background
-	case r.Method == http.MethodGet && r.Header.Get("Accept") == "text/event-stream":
+	case r.Method == http.MethodGet && r.Header.Get("Accept") == "text/event-stream",
+		app.Kubernetes != nil && isWatch(r):
 		return subscription
 	}
 	return byUser

@@ -33,6 +33,8 @@ type Application struct {
 	// MaxHeaderSize is the maximum length of a line with an identity header, in bytes. 0: 8,190.
 	MaxHeaderSize int
 
+	Kubernetes *Kubernetes // nil: an ordinary application
+
 	// Sign returns a token about the user of a session, without groups if it would be longer than size. Nil:
 	// Pages.Token signs.
 	Sign func(s *session.Session, size int) (string, error)

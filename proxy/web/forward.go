@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/curfew-proxy/curfew/agent/session"
+	"github.com/curfew-proxy/curfew/internal/endtext"
 )
 
 type userKey struct{}
@@ -24,6 +25,7 @@ type signedIn struct {
 	tokens  *tokenCache // of the connection
 	token   string      // or empty
 	left    time.Duration
+	cluster *clusterLogin // nil for an ordinary application
 
 	host   string      // as the client sent it
 	bar    barRequest  // set when the request is rewritten
@@ -46,7 +48,7 @@ func (s *Server) forward(w http.ResponseWriter, r *http.Request, user *signedIn)
 			end()
 		}))
 		if err != nil {
-			s.Pages.Refuse(w, r, err) // the connection stays open for other requests
+			s.refuse(w, r, user.app, err) // the connection stays open for other requests
 			if r.ContentLength != 0 {
 				user.upload.awaitStop(w)
 			}
@@ -67,6 +69,15 @@ func (s *Server) forward(w http.ResponseWriter, r *http.Request, user *signedIn)
 	defer user.upload.end()
 	s.exchange(w, r.WithContext(ctx))
 	user.upload.finish(w)
+}
+
+// refuse answers a request of a user that is not forwarded, or that the application has not answered.
+func (s *Server) refuse(w http.ResponseWriter, r *http.Request, app *Application, why error) {
+	if app.Kubernetes != nil {
+		app.Kubernetes.refusal(why)(w, r)
+		return
+	}
+	s.Pages.Refuse(w, r, why)
 }
 
 // exchange runs the reverse proxy. If the response breaks off, the client still gets the part that has come.
@@ -116,6 +127,10 @@ func overridden(r *http.Request) bool {
 // editResponse prepares a response of the application for the browser.
 func editResponse(r *http.Response) error {
 	user := userOf(r.Request)
+	if user.cluster != nil && rejectsToken(r) {
+		return connOf(r.Request).loginFailed(endtext.ErrClusterTokenRejected)
+	}
+
 	// Without this entry, the server guesses a type if the application has sent none. The reverse proxy clears the header
 	// after an informational response, so the entry cannot be made earlier.
 	user.header["Content-Type"] = nil

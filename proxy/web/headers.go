@@ -36,6 +36,10 @@ func setHeaders(r *httputil.ProxyRequest) {
 	out.Trailer = nil // some applications take it for headers
 	user.app.removeForeign(out.Header)
 	r.SetXForwarded()
+	if user.cluster != nil {
+		user.cluster.setHeaders(out.Header)
+		return
+	}
 	removeCookies(out.Header)
 	user.app.addIdentity(out.Header, user.session, user.token)
 	out.Header.Set(endsIn, seconds(user.left))

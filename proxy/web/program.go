@@ -52,9 +52,7 @@ func (c *conn) publicHost(app *Application) string {
 // local port, so no browser is served there. It relies on headers that a page can neither set nor remove.
 func fromWebPage(r *http.Request) bool {
 	has := func(name string) bool { return r.Header[name] != nil }
-	name := (&url.URL{Host: r.Host}).Hostname()
-	_, err := netip.ParseAddr(name)
-	fixed := err == nil || name == "localhost" // no attacker's page has this host
+	fixed := hasFixedHost(r)
 	switch {
 	case has("Sec-Fetch-Site"):
 		return true
@@ -66,4 +64,11 @@ func fromWebPage(r *http.Request) bool {
 	// Browsers send no Sec-Fetch-Site to plain HTTP outside loopback. A page can change User-Agent without an Origin
 	// only in a request to its own host, which DNS rebinding can lead here.
 	return !fixed || strings.HasPrefix(r.UserAgent(), "Mozilla/")
+}
+
+// hasFixedHost reports whether a request is for an address or for localhost. No attacker's page has such a host.
+func hasFixedHost(r *http.Request) bool {
+	name := (&url.URL{Host: r.Host}).Hostname()
+	_, err := netip.ParseAddr(name)
+	return err == nil || name == "localhost"
 }

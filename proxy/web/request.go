@@ -56,6 +56,9 @@ func (s *Server) serveUser(c *conn, w http.ResponseWriter, r *http.Request, user
 // route returns the user of a request for the application. For any other request, it returns the proxy's own answer.
 func (s *Server) route(c *conn, w http.ResponseWriter, r *http.Request) (*signedIn, http.HandlerFunc) {
 	app := c.application()
+	if app.Kubernetes != nil {
+		return s.routeToCluster(c, app, r)
+	}
 	if c.tunnel() {
 		if fromWebPage(r) {
 			return nil, closing(text(http.StatusForbidden,

@@ -151,7 +151,7 @@ func (s *Server) failed(w http.ResponseWriter, r *http.Request, err error) {
 		panic(http.ErrAbortHandler) // the browser has gone, or its session has ended: without an answer, the server would say 200
 	}
 	w.Header().Set("Connection", "close") // no limit counts it
-	s.Pages.Refuse(w, r, err)
+	s.refuse(w, r, userOf(r).app, err)
 }
 
 // buffers implements httputil.BufferPool.

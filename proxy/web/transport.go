@@ -82,6 +82,9 @@ func isUsual(method string) bool {
 // bodyOf returns the body of a response. Closing it gives the connection back.
 func (p *pool) bodyOf(resp *http.Response, up *upstream, m *meter) io.ReadCloser {
 	if socket, ok := resp.Body.(io.ReadWriteCloser); ok && resp.StatusCode == http.StatusSwitchingProtocols {
+		if userOf(resp.Request).cluster != nil {
+			return newClusterStream(socket, resp.Header, m)
+		}
 		return newWebsocket(socket, m)
 	}
 	// An application that refuses a request has often not read its body.

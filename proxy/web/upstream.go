@@ -13,7 +13,9 @@ func rewrite(r *httputil.ProxyRequest) {
 	out := r.Out
 	out.URL.Scheme, out.URL.Host = "http", "application" // the transport knows one address only
 	// In HTTP/2 (h2c), the browser could send identity headers.
-	if r.In.ContentLength != 0 || !strings.EqualFold(out.Header.Get("Upgrade"), "websocket") {
+	upgrade := out.Header.Get("Upgrade")
+	known := strings.EqualFold(upgrade, "websocket") || upgrade == spdyUpgrade && userOf(r.In).cluster != nil
+	if r.In.ContentLength != 0 || !known {
 		out.Header.Del("Connection")
 		out.Header.Del("Upgrade")
 	}

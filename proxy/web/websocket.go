@@ -15,12 +15,26 @@ type frames struct {
 	head   [10]byte // of a frame, without the mask
 	have   int
 	left   uint64 // bytes of the mask and the payload to come
+	mask   [maskLength]byte
 }
+
+// messagePart is a piece of a message's payload, as it is on the wire.
+type messagePart struct {
+	data   []byte
+	mask   [maskLength]byte // zero without one
+	offset uint64           // of data in the payload of its frame
+}
+
+// byteAt returns a byte of data without the mask.
+func (p messagePart) byteAt(i int) byte { return p.data[i] ^ p.mask[(p.offset+uint64(i))%maskLength] }
 
 var endOfHeader = []byte("\r\n\r\n")
 
 // follow takes the next bytes. It reports whether some of them belong to a message, and not to a control frame.
-func (f *frames) follow(p []byte) (message bool) {
+func (f *frames) follow(p []byte) (message bool) { return f.followParts(p, func(messagePart) {}) }
+
+// followParts is follow that also passes the payload of messages to visit.
+func (f *frames) followParts(p []byte, visit func(messagePart)) (message bool) {
 	if !f.header {
 		f.tail = append(f.tail, p...)
 		end := bytes.Index(f.tail, endOfHeader)
@@ -31,8 +45,17 @@ func (f *frames) follow(p []byte) (message bool) {
 		p, f.tail, f.header = f.tail[end+len(endOfHeader):], nil, true
 	}
 	for len(p) > 0 {
+		if f.left > 0 && f.left > f.payload() { // within the mask
+			f.mask[maskLength-(f.left-f.payload())] = p[0]
+			f.left--
+			p, message = p[1:], message || f.head[0]&controlFrame == 0
+			continue
+		}
 		if f.left > 0 {
 			n := min(uint64(len(p)), f.left)
+			if f.head[0]&controlFrame == 0 {
+				visit(messagePart{data: p[:n], mask: f.mask, offset: f.payload() - f.left})
+			}
 			f.left -= n
 			p, message = p[n:], message || f.head[0]&controlFrame == 0
 			continue
@@ -42,6 +65,7 @@ func (f *frames) follow(p []byte) (message bool) {
 		p, message = p[n:], message || f.head[0]&controlFrame == 0
 		if f.have == f.headLength() {
 			f.left, f.have = f.payload(), 0
+			f.mask = [maskLength]byte{}
 			if f.head[1]&masked != 0 {
 				f.left += maskLength
 			}

@@ -9,7 +9,7 @@ import (
 	"testing"
 )
 
-var codeBlock = regexp.MustCompile("(?ms)^( *)```(\\w+)\n(.*?)^ *```$")
+var codeBlock = regexp.MustCompile("(?ms)^( *)```([\\w ]+)\n(.*?)^ *```$")
 
 // ManualBlocks returns the code blocks of one language in a section of a page, such as docs/guides/timeouts.md. The
 // test fails if there is none.

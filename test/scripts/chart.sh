@@ -57,6 +57,8 @@ with_client_id() { # YAML
 	fail "scaling restarts the gateways"
 [ "$(checksum "$gateway")" != "$(checksum "$gateway:9443")" ] || fail "a new configuration restarts no gateway"
 has "$gateway,enabled=true" "unhealthyPodEvictionPolicy: AlwaysAllow"
+has "$gateway,gateway.serviceAccountName=curfew" "serviceAccountToken: {path: kube.token}"
+[[ $(render "$gateway") != *serviceAccountToken* ]] || fail "gateways get a token that nobody has asked for"
 has "$connector" "httpGet: {path: /readyz, port: 8080}"
 has "$connector,connector.readyPort=0" minReadySeconds
 [[ $(helm template curfew "${chart[@]}" --set "$gateway" -f "${chart[0]}/values-aws-nlb.yaml") == *'loadBalancerClass: "service'* ]] ||

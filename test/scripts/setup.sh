@@ -15,12 +15,12 @@
 #	record      long, and the programs whose traffic proxy/testdata/traffic has
 #	race        a C compiler, for the race detector
 #	generate    linters, and compilers for the BPF programs and the cluster's messages (the committed files are from Debian 12)
-#	bench       main, nginx for comparison, and the load generators of PostgreSQL and Redis
+#	bench       main, nginx for comparison, Kubernetes, and the load generators of PostgreSQL and Redis
 #	packages    tools that check packages for other systems
 #	kernels     tools that boot a bare kernel
 #	vm          also the other tools for virtual machines and the container image
 #	vm-arm64    tools for the arm64 machine
-#	kubernetes  main, vm, and Kubernetes and Helm
+#	kubernetes  main, vm, and kubernetes-programs, which is Kubernetes and Helm
 #	wine        main, and Wine for the Windows program
 set -euo pipefail
 cd "$(dirname "$0")/../.."
@@ -86,6 +86,7 @@ want() { # GROUP
 			[openssh/bin/sshd]="openssh=10" # penalties came with 9.8
 			[gitea/bin/gitea]="gitea=1.25"
 		)
+		want kubernetes-programs
 		;;
 	soak)
 		want long
@@ -113,6 +114,7 @@ want() { # GROUP
 		;;
 	bench)
 		want main
+		want kubernetes-programs
 		packages+=(
 			[/usr/sbin/nginx]=nginx [/usr/lib/nginx/modules/ngx_stream_module.so]=libnginx-mod-stream
 			[/usr/lib/postgresql/*/bin/pgbench]=postgresql [redis-benchmark]=redis-tools
@@ -137,6 +139,9 @@ want() { # GROUP
 	kubernetes)
 		want main
 		want vm
+		want kubernetes-programs
+		;;
+	kubernetes-programs)
 		environments+=(
 			[helm/bin/helm]="kubernetes-helm=4"
 			[kubernetes/bin/kubelet]="kubernetes-server=1.34 kubernetes-node=1.34 kubernetes-client=1.34 etcd coredns"

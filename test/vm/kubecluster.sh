@@ -52,8 +52,8 @@ start_network() {
 start_control_plane() {
 	local key=$work/kubernetes.key cert=$work/kubernetes.crt
 	local controller=("--kubeconfig=$KUBECONFIG" --leader-elect=false --secure-port=0)
-	openssl req -x509 -newkey rsa:2048 -noenc -subj /O=system:masters/CN=admin -addext "subjectAltName=IP:$host" \
-		-keyout "$key" -out "$cert" 2>/dev/null
+	openssl req -x509 -newkey rsa:2048 -noenc -subj /O=system:masters/CN=admin \
+		-addext "subjectAltName=IP:$host,DNS:kubernetes.default.svc" -keyout "$key" -out "$cert" 2>/dev/null
 	{
 		kubectl config set-cluster vm --server "https://$host:6443" --certificate-authority "$cert" --embed-certs
 		kubectl config set-credentials vm --client-certificate "$cert" --client-key "$key" --embed-certs

@@ -1,11 +1,12 @@
 #!/usr/bin/env bash
 # SPDX-License-Identifier: Apache-2.0
 #
-# Runs the commands of docs/guides/kubernetes.md on a real cluster with up to three nodes, as root. It needs neither KVM nor a
-# registry. After a failure, the logs are in dist/kubernetes.
+# Runs the commands of docs/guides/kubernetes.md on a real cluster with up to three nodes, as root. It also runs exec in a
+# pod through the gateways, as in kubectl.md. It needs neither KVM nor a registry. After a failure, the logs are in dist/kubernetes.
 set -euo pipefail
 cd "$(dirname "$0")/../.."
 repository=$PWD guide=$PWD/docs/guides/kubernetes.md tools=/opt/curfew-test-kubernetes/bin
+kubectl_guide=$PWD/docs/guides/kubectl.md
 release=8a8cc5f2 # the first one with a chart
 
 # build_images writes the image of the release as version 1.0, that of this tree as 1.1, and the image that holds the
@@ -65,7 +66,7 @@ version=1.1
 # fill_in replaces the examples that a reader replaces, too. Nobody is there to confirm a fingerprint, and the nodes
 # are slow.
 fill_in() {
-	sed -E -e 's/registry\.example\.com/localhost/; s/curfew\.example\.com/curfew.test/; s/\bdba\b/demo/
+	sed -E -e 's/registry\.example\.com/localhost/; s/curfew\.example\.com/curfew.test/; s/\b(dba|ops)\b/demo/
 		s|https://login\.example\.com|http://127.0.0.1:9000|; s/(replicas|size): 3/\1: 2/; s/^curfew login .*/& --accept-new/
 		/^helm/s/ --wait/& --timeout 14m/; s/curfew kill .*/& --wait 1m/' -e "s/curfew:1\.0/curfew:$version/"
 }
@@ -154,8 +155,14 @@ test_install() {
 		sslcert=backup/cert.pem sslkey=backup/key.pem" -c 'select 1'
 }
 
+add_kubectl_service() {
+	guide=$kubectl_guide block rights | kubectl apply -f -
+	guide=$kubectl_guide block inside >>values.yaml
+}
+
 test_connector() {
 	block service >>values.yaml
+	add_kubectl_service # the same restart applies both
 	play token
 	one_cluster 1.1.0
 	play connector
@@ -181,6 +188,35 @@ test_kill() {
 		grep "laptop stolen" "$service.out"
 		! query "$service" 'select 1' || fail "$service admits the killed session"
 	done
+	play login 's/ --accept-new//'
+}
+
+# test_exec runs a shell in a pod. A kill must end it at once, although the pod goes on.
+test_exec() {
+	local websocket status
+	local -A clients=()
+	at curfew-gateway-0 doctor | grep 'kubernetes kube.*may impersonate'
+	curfew connect kube -- kubectl run shell --image localhost/sandbox:1
+	eventually curfew connect kube -- kubectl wait --for condition=Ready pod/shell
+	expect "the user" "$(curfew connect kube -- kubectl auth whoami -o 'jsonpath={..username}')" curfew:sso:alice@example.com
+
+	for websocket in true false; do
+		KUBECTL_REMOTE_COMMAND_WEBSOCKETS=$websocket curfew connect kube -- \
+			kubectl exec shell -- /bin/busybox sh -c '/bin/busybox hostname; /bin/busybox sleep 900' >"exec-$websocket.out" 2>&1 &
+		clients[$websocket]=$!
+		eventually grep -x shell "exec-$websocket.out"
+	done
+
+	play kill 's/$/ | tee report/'
+	grep 'pods, their processes and tokens that were made through kube go on' report
+	for websocket in "${!clients[@]}"; do
+		status=0
+		wait "${clients[$websocket]}" || status=$?
+		expect "the status of exec after the kill" "$status" 4
+		grep "laptop stolen" "exec-$websocket.out"
+	done
+	kubectl exec shell -- /bin/busybox true
+	kubectl delete pod shell --now
 	play login 's/ --accept-new//'
 }
 
@@ -286,6 +322,7 @@ cd "$HOME"
 ln -s "$repository/packaging" .
 test_install
 test_connector
+test_exec
 test_kill
 test_scale
 test_replace

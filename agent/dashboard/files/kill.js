@@ -4,7 +4,7 @@ import { order, post } from "./api.js";
 import { caveats } from "./caveats.js";
 import { byID, element, notify, plural, took } from "./dom.js";
 import { confirmByEnter } from "./enter.js";
-import { counts, forecast, lines, notes, processesOf, untracked } from "./processes.js";
+import { counts, forecast, inClusters, lines, notes, processesOf, untracked } from "./processes.js";
 import { statements } from "./statements.js";
 import { explain } from "./verdict.js";
 
@@ -56,7 +56,7 @@ function showProcesses(found) {
   const paragraph = (/** @type {string} */ text) => text && element("p", {}, text);
 
   const parts = [paragraph(forecast(report)), items.length && element("ul", {}, ...items)];
-  parts.push(...[...notes(report), untracked(found)].map(paragraph));
+  parts.push(...[...notes(report), untracked(found), inClusters(found)].map(paragraph));
   byID("kill-processes").replaceChildren(...parts.filter(Boolean));
 }
 
@@ -68,7 +68,7 @@ export function outcome(result) {
 
   const report = processesOf(result);
   const processes = counts(report) && [`Processes: ${counts(report)}`, ...lines(report)].join("\n• ");
-  const paragraphs = [sentences, processes, ...notes(report), untracked(result)];
+  const paragraphs = [sentences, processes, ...notes(report), untracked(result), inClusters(result)];
   return { text: paragraphs.filter(Boolean).join("\n"), bad: bad || more.length > 0 || report.shared > 0 };
 }
 

@@ -45,6 +45,7 @@ import { count } from "./dom.js";
  * @property {{state: string, processes?: Counts}[]} [nodes]
  * @property {Survivors} [survivors]
  * @property {string[]} [untracked_services]
+ * @property {string[]} [kubernetes_services]
  */
 
 const maxNamed = 5; // PIDs, groups or services
@@ -231,4 +232,16 @@ export function untracked(result) {
 
   const lack = services.length === 1 ? "the service lacks" : "these services lack";
   return `Processes started through ${shorten(services)} may still run: ${lack} the setting “processes”.`;
+}
+
+/**
+ * inClusters returns a sentence about what outlives a kill in Kubernetes. It is empty if the people have no cluster.
+ * @param {KillResult} result
+ * @returns {string}
+ */
+export function inClusters(result) {
+  const services = result.kubernetes_services ?? [];
+  if (!services.length) return "";
+
+  return `Pods, their processes and tokens that were made through ${shorten(services)} go on.`;
 }

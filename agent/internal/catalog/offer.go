@@ -49,6 +49,9 @@ type Offer struct {
 	SparesProcesses bool    `json:"spares_processes,omitempty"`
 	Grants          []Grant `json:"grants,omitempty"`
 
+	// MachineIssuers has each issuer of machines' tokens once, with the first of its names in Machines.
+	MachineIssuers []Provider `json:"machine_issuers,omitempty"`
+
 	Health api.Health     `json:"health,omitzero"`
 	Drill  *api.LastDrill `json:"drill,omitempty"` // the last one that this member has led
 }

@@ -6,6 +6,7 @@ import (
 	"maps"
 	"slices"
 
+	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/agent/authz"
 	"github.com/curfew-proxy/curfew/agent/config"
 	"github.com/curfew-proxy/curfew/agent/internal/roster"
@@ -19,6 +20,8 @@ type Processes struct {
 	Nodes []roster.Member // the members with a service that has the setting "processes"
 	// Tracked and Untracked name the SSH services with and without it. Replicas that differ are in both.
 	Tracked, Untracked []string
+	// Kubernetes names the services of Kubernetes clusters. No order ends a pod.
+	Kubernetes []string
 }
 
 // Processes returns what the members have published, also those that are off.
@@ -38,9 +41,10 @@ func (c *Catalog) CannotSpare() (names []string) {
 	return names
 }
 
-// UntrackedFor returns the part of Processes.Untracked whose rules could admit one of the users, or that they are known
-// to have used. Used has the keys of those services, by member. At a member that is not in it, they may have used all.
-func (c *Catalog) UntrackedFor(users []session.Identity, used map[roster.ID][]string) []string {
+// ProcessesFor is Processes, but Untracked and Kubernetes have only the services whose rules could admit one of the
+// users, or that they are known to have used. Used has the keys of those services, by member. At a member that is not
+// in it, they may have used all.
+func (c *Catalog) ProcessesFor(users []session.Identity, used map[roster.ID][]string) Processes {
 	admits := map[*Service]bool{} // there can be thousands of connectors for one
 	return c.processes(func(r replica) bool {
 		key := r.Name
@@ -53,7 +57,7 @@ func (c *Catalog) UntrackedFor(users []session.Identity, used map[roster.ID][]st
 		}
 		keys, knows := used[roster.ID(r.member.ID)]
 		return admits[r.Service] || !knows || slices.Contains(keys, key)
-	}).Untracked
+	})
 }
 
 func (c *Catalog) mayAdmit(r replica, users []session.Identity) bool {
@@ -66,7 +70,7 @@ func (c *Catalog) mayAdmit(r replica, users []session.Identity) bool {
 	})
 }
 
-// processes leaves the replicas out of Untracked that do not matter.
+// processes leaves the replicas out of Untracked and Kubernetes that do not matter.
 func (c *Catalog) processes(matters func(replica) bool) (p Processes) {
 	for _, hosts := range c.namesakes { // processes belong to a host, and not to its former IDs
 		for _, m := range hosts {
@@ -82,20 +86,28 @@ func (c *Catalog) processes(matters func(replica) bool) (p Processes) {
 			switch {
 			case r.Processes:
 				p.Tracked = append(p.Tracked, e.name)
-			case r.Protocol != config.ProtocolSSH || !matters(r):
-			case r.connector != nil && r.member.service(r.Name, false) != nil:
-				p.Untracked = append(p.Untracked, servicename.Key(e.name)) // the plain name is the member's own service
-			case r.connector != nil:
-				p.Untracked = append(p.Untracked, r.Name) // one name for all connectors
-			default:
-				p.Untracked = append(p.Untracked, e.name)
+			case r.Protocol == config.ProtocolSSH && matters(r):
+				p.Untracked = append(p.Untracked, r.nameInReports(e.name))
+			case r.Protocol == api.ProtocolKubernetes && matters(r):
+				p.Kubernetes = append(p.Kubernetes, r.nameInReports(e.name))
 			}
 		}
 	}
 
-	for _, list := range []*[]string{&p.Tracked, &p.Untracked} {
+	for _, list := range []*[]string{&p.Tracked, &p.Untracked, &p.Kubernetes} {
 		slices.Sort(*list)
 		*list = slices.Compact(*list)
 	}
 	return p
+}
+
+// nameInReports returns the name of a replica's entry, but one name for all connectors.
+func (r replica) nameInReports(entry string) string {
+	switch {
+	case r.connector == nil:
+		return entry
+	case r.member.service(r.Name, false) != nil: // the plain name is the member's own service
+		return servicename.Key(entry)
+	}
+	return r.Name
 }

@@ -19,7 +19,9 @@ type ruleKey struct {
 	web   bool
 }
 
-func keyOf(s *Service) ruleKey { return ruleKey{s.Allow, s.Host != ""} }
+func keyOf(s *Service) ruleKey {
+	return ruleKey{s.Allow, s.Host != "" || s.Protocol == api.ProtocolKubernetes}
+}
 
 func (k ruleKey) compile() (*authz.Program, error) {
 	if k.web {

@@ -25,7 +25,7 @@ func TestUntrackedHostsThatAUserMayHaveUsed(t *testing.T) {
 
 	alice := session.Identity{Subject: "alice", Groups: []string{"dba"}}
 	used := map[roster.ID][]string{"former": {"ssh"}, "hers": nil, "night": nil, "strong": nil, "other": nil}
-	got := newCatalog(members, nil).UntrackedFor([]session.Identity{alice}, used)
+	got := newCatalog(members, nil).ProcessesFor([]session.Identity{alice}, used).Untracked
 	if want := []string{"ssh.former", "ssh.hers", "ssh.night", "ssh.silent", "ssh.strong"}; !slices.Equal(got, want) {
 		t.Errorf("%q, want %q", got, want)
 	}

@@ -33,7 +33,7 @@ const longestTrials = 45 * time.Second
 // doctor is the user in the certificates of checks.
 var doctor = &session.Session{Identity: session.Identity{Subject: "doctor", Issuer: session.MethodControl}}
 
-// checkAccounts logs in as each account, and checks the servers of SSH services.
+// checkAccounts logs in as each account, and checks the servers of SSH and Kubernetes services.
 func (d *Doctor) checkAccounts(ctx context.Context) []api.Check {
 	ctx, cancel := context.WithTimeout(ctx, longestTrials)
 	defer cancel()
@@ -47,6 +47,8 @@ func (d *Doctor) checkAccounts(ctx context.Context) []api.Check {
 		check := d.checkAccountsOf
 		if s.Protocol == config.ProtocolSSH {
 			check = d.checkSSH
+		} else if s.Kubernetes != nil {
+			check = d.checkKubernetes
 		}
 		all.Go(func() {
 			ctx, cancel := stall.WithTimeout(ctx, checkTimeout)

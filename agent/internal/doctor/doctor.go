@@ -23,6 +23,8 @@ type Config struct {
 	Settings func() *config.Config // of the moment
 	// Paths returns the files that the proxy process opens under a configuration.
 	Paths func(*config.Config) sandbox.Paths
+	// Password returns the password or token that is in use, by the path of its file. It is empty if there is none.
+	Password func(path string) string
 
 	Hub *hub.Hub
 	// Connectors returns the connectors that this node knows.

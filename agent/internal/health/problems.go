@@ -156,6 +156,8 @@ func (m *Monitor) serviceProblems(services []config.Service) (list problemList) 
 		about := api.AboutUpstream + s.Name
 		switch err := m.UpstreamError(s.Key()); {
 		case err == nil:
+		case errors.Is(err, audit.ErrLogin) && s.Kubernetes != nil:
+			list.add(about, err.Error(), "try its token with: curfew doctor")
 		case errors.Is(err, audit.ErrLogin):
 			list.add(about, err.Error(), "try each account with: curfew doctor")
 		case s.Connectors != nil:

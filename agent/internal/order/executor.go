@@ -62,8 +62,8 @@ type Config struct {
 	Tracking func() Tracking
 	// CannotSpare is catalog.Catalog.CannotSpare.
 	CannotSpare func() []string
-	// UntrackedFor is catalog.Catalog.UntrackedFor.
-	UntrackedFor func(users []session.Identity, used map[roster.ID][]string) []string
+	// TrackingFor is catalog.Catalog.ProcessesFor.
+	TrackingFor func(users []session.Identity, used map[roster.ID][]string) Tracking
 	// HasConnector reports whether this node knows a connector. It is needed for Order.GoneConnectors.
 	HasConnector func(name string) bool
 	// RemovedMayServe returns api.KillResult.RemovedMayServe.

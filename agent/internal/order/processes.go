@@ -132,7 +132,9 @@ func (r *run) addProcesses(all answers) {
 	if r.Tracking != nil && !r.Request.SpareProcesses { // then it is no news that processes may go on
 		tracking = r.Tracking()
 	}
-	res.Untracked = r.mayHaveUsed(tracking.Untracked, all)
+	used := r.mayHaveUsed(tracking, all)
+	res.Untracked = used.Untracked
+	res.Kubernetes = used.Kubernetes
 
 	isUnseen := func(n api.KilledNode) bool {
 		return n.State == api.KillPassed && hasMember(tracking.Nodes, roster.ID(n.ID))
@@ -189,6 +191,7 @@ func addSurvivors(all *api.Survivors, node string, more api.Survivors) {
 type Tracking struct {
 	Nodes              []roster.Member
 	Tracked, Untracked []string // services
+	Kubernetes         []string
 }
 
 // Processes lists what people have running on all nodes. It needs Config.Tracking.

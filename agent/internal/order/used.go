@@ -14,8 +14,9 @@ import (
 	"github.com/curfew-proxy/curfew/internal/servicename"
 )
 
-// A kill warns of the SSH services whose processes it cannot end, if its people may have used them. The rules say which
-// ones they can use. But people often lose their groups before they are killed, so each node also remembers their uses.
+// A kill warns of the SSH services and Kubernetes clusters whose processes it cannot end, if its people may have used
+// them. The rules say which ones they can use. But people often lose their groups before they are killed, so each node
+// also remembers their uses.
 
 const (
 	// maxJudged is the largest number of sessions for which a kill evaluates the rules.
@@ -91,11 +92,11 @@ func onlySubjects(users []session.Identity) (list []session.Identity) {
 	return list
 }
 
-// mayHaveUsed returns those of the untracked services that the people may have used. In doubt, it returns all.
-func (r *run) mayHaveUsed(untracked []string, all answers) []string {
+// mayHaveUsed leaves only those services in Untracked and Kubernetes that the people may have used. In doubt, all stay.
+func (r *run) mayHaveUsed(tracking Tracking, all answers) Tracking {
 	users := r.users()
-	if len(untracked) == 0 || users == nil || r.UntrackedFor == nil {
-		return untracked
+	if len(tracking.Untracked)+len(tracking.Kubernetes) == 0 || users == nil || r.TrackingFor == nil {
+		return tracking
 	}
 
 	begun := r.Clock.Wall()
@@ -111,5 +112,5 @@ func (r *run) mayHaveUsed(untracked []string, all answers) []string {
 			used[id] = a.Used
 		}
 	}
-	return r.UntrackedFor(users, used)
+	return r.TrackingFor(users, used)
 }

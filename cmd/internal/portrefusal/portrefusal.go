@@ -6,6 +6,7 @@ package portrefusal
 
 import (
 	"bufio"
+	"bytes"
 	"encoding/binary"
 	"fmt"
 	"io"
@@ -16,6 +17,7 @@ import (
 	"strings"
 	"unicode"
 
+	"github.com/curfew-proxy/curfew/internal/kubeapi"
 	"github.com/curfew-proxy/curfew/internal/sshrefusal"
 )
 
@@ -69,24 +71,41 @@ func MySQL(program net.Conn, why Reason) error {
 const maxRequestHead = 64 << 10
 
 // HTTP is a Func. It never answers 401, because git would ask for a password.
-func HTTP(program net.Conn, why Reason) error {
+func HTTP(program net.Conn, why Reason) error { return answerRequest(program, why, plainText) }
+
+// Kubernetes is a Func. It answers with a Status.
+func Kubernetes(program net.Conn, why Reason) error {
+	return answerRequest(program, why, kubeapi.Failure)
+}
+
+// failure makes the answer to an HTTP request.
+type failure func(message string, denied bool) (code int, h http.Header, body []byte)
+
+func plainText(message string, denied bool) (code int, h http.Header, body []byte) {
+	code = http.StatusServiceUnavailable
+	if denied {
+		code = http.StatusForbidden
+	}
+
+	h = http.Header{"Content-Type": {"text/plain; charset=utf-8"}, "X-Content-Type-Options": {"nosniff"}}
+	return code, h, []byte(message + "\n")
+}
+
+func answerRequest(program net.Conn, why Reason, answer failure) error {
 	request, err := http.ReadRequest(bufio.NewReader(io.LimitReader(program, maxRequestHead)))
 	if err != nil {
 		return fmt.Errorf("read request: %w", err)
 	}
 
-	body := why.line() + "\n"
+	message := why.line()
 	if !isLocal(request.Host) { // a web page can point its own name to this port, and then read the answer
-		body = "curfew: this port has no connection to its service; run `curfew status`\n"
+		message = "curfew: this port has no connection to its service; run `curfew status`"
 	}
 
+	code, header, body := answer(message, why.Denied)
 	response := http.Response{
-		StatusCode: http.StatusServiceUnavailable, ProtoMajor: 1, ProtoMinor: 1, Request: request, Close: true,
-		Header: http.Header{"Content-Type": {"text/plain; charset=utf-8"}, "X-Content-Type-Options": {"nosniff"}},
-		Body:   io.NopCloser(strings.NewReader(body)), ContentLength: int64(len(body)),
-	}
-	if why.Denied {
-		response.StatusCode = http.StatusForbidden
+		StatusCode: code, ProtoMajor: 1, ProtoMinor: 1, Request: request, Close: true, Header: header,
+		Body: io.NopCloser(bytes.NewReader(body)), ContentLength: int64(len(body)),
 	}
 	return response.Write(program)
 }

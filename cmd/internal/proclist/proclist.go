@@ -120,6 +120,14 @@ func (r Report) Brief() string {
 	return r.Summary() + " (" + strings.Join(names, "; ") + ")"
 }
 
+// Kubernetes returns a line about what outlives an order in clusters. It is empty if there are none.
+func Kubernetes(services []string) string {
+	if len(services) == 0 {
+		return ""
+	}
+	return fmt.Sprintf("pods, their processes and tokens that were made through %s go on", Shorten(services))
+}
+
 // Untracked returns a line about the SSH services whose processes no order ends. It is empty if there are none.
 func Untracked(services []string) string {
 	if len(services) == 0 {

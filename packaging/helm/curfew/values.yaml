@@ -17,6 +17,8 @@ gateway:
   # false: a change of config restarts no pod. Run curfew reload in each, once the kubelet has updated the file.
   restartOnChange: true
   secrets: [] # names of Secrets; config can name each of their keys as a file
+  # A ServiceAccount, for users' kubectl: docs/guides/kubectl.md. Config can then name kube.token and kube-ca.pem.
+  serviceAccountName: ""
   # A Secret whose key cluster-secret has at least 32 random characters. Default: the chart makes one, and keeps it.
   # With helm template, as in Argo CD, the chart cannot see its earlier Secret, so you must name your own.
   clusterSecret: ""

@@ -35,6 +35,9 @@ spec:
       annotations: {{ merge (ternary $restart dict $g.restartOnChange) (default dict $g.podAnnotations) | toJson }}
     spec:
       {{- include "curfew.pod" $part | nindent 6 }}
+      {{- with $g.serviceAccountName }}
+      serviceAccountName: {{ quote . }}
+      {{- end }}
       # packaging/kubernetes/curfew.yaml has the reason for each privilege and each directory of the node.
       hostNetwork: true
       hostUsers: true
@@ -94,6 +97,10 @@ spec:
               - configMap: {name: {{ .Release.Name }}-gateway}
               {{- range $g.secrets }}
               - secret: {name: {{ quote . }}}
+              {{- end }}
+              {{- if $g.serviceAccountName }}
+              - serviceAccountToken: {path: kube.token}
+              - configMap: {name: kube-root-ca.crt, items: [{key: ca.crt, path: kube-ca.pem}]}
               {{- end }}
               - secret:
                   name: {{ $g.clusterSecret | default (printf "%s-cluster" .Release.Name) | quote }}

@@ -1,0 +1,179 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package web
+
+import (
+	"errors"
+	"maps"
+	"net/http"
+	"slices"
+	"strings"
+	"unicode"
+
+	"github.com/curfew-proxy/curfew/agent/api"
+	"github.com/curfew-proxy/curfew/agent/session"
+	"github.com/curfew-proxy/curfew/internal/endtext"
+	"github.com/curfew-proxy/curfew/internal/kubeapi"
+	"github.com/curfew-proxy/curfew/internal/lazy"
+)
+
+// Kubernetes makes an application the API server of a cluster. The proxy logs in there with a token, and acts as the
+// user. Its functions must be safe for concurrent use.
+type Kubernetes struct {
+	Service string // its name, for messages
+	// Token returns the present token of an account that may only impersonate, or "" if there is none.
+	Token func() string
+	// Provider returns the name of a session's identity provider, or "" if that is unknown. It has no colon.
+	Provider func(*session.Session) string
+}
+
+// LoginGateway is a Gateway that reports failed logins at the application to operators.
+type LoginGateway interface {
+	// LoginFailed is called during a request that was authorized.
+	LoginFailed(why error)
+}
+
+// clusterLogin is how a request logs in at an API server.
+type clusterLogin struct {
+	token string
+	user  kubeapi.User
+}
+
+// routeToCluster is route for an API server.
+func (s *Server) routeToCluster(c *conn, app *Application, r *http.Request) (*signedIn, http.HandlerFunc) {
+	k := app.Kubernetes
+	switch {
+	case !c.tunnel(): // pods can serve pages below the API's paths, whose scripts would act as a browser's user
+		return nil, closing(forbidden("this service needs a local port; see `curfew status " + k.Service + "`"))
+	case fromWebPage(r) || !hasFixedHost(r):
+		return nil, closing(forbidden("this port serves no browser, and no other host name than localhost"))
+	case !targetsPath(r):
+		return nil, closing(forbidden("this port is no HTTP proxy"))
+	case c.key == nil:
+		return nil, closing(k.refusal(session.Refuse(session.ReasonNoCertificate, nil)))
+	}
+
+	user, err := s.Sessions(*c.key)
+	if err == nil {
+		err = c.authorize(user)
+	}
+	if errors.Is(err, ErrOtherSession) { // a session has taken over since the look-up
+		if user, err = s.Sessions(*c.key); err == nil {
+			err = c.authorize(user)
+		}
+	}
+	if err != nil {
+		return nil, closing(k.refusal(err))
+	}
+
+	// Without these headers, "kubectl --as reader delete" would run with all rights of its user.
+	if slices.ContainsFunc(slices.Collect(maps.Keys(r.Header)), isImpersonation) {
+		return nil, forbidden(k.Service + " gets your identity from Curfew; leave out --as, --as-group and --as-uid")
+	}
+
+	login, err := k.loginOf(app.visible(&user))
+	if err != nil {
+		return nil, closing(k.refusal(c.loginFailed(err)))
+	}
+	return &signedIn{session: &user, app: app, cluster: login, left: c.gateway.Left(user)}, nil
+}
+
+// loginOf returns the login for the user of a session.
+func (k *Kubernetes) loginOf(s *session.Session) (*clusterLogin, error) {
+	login := &clusterLogin{token: k.Token()}
+	if login.token == "" {
+		return nil, endtext.ErrNoClusterToken
+	}
+
+	provider := k.Provider(s)
+	if provider == "" {
+		return nil, endtext.ErrUnnamedProvider
+	}
+
+	prefix := kubeapi.Prefix + provider + ":"
+	who := s.Identity.Verified()
+	login.user = kubeapi.User{Name: prefix + clusterName(who.Email), Session: s.ID.String()}
+	if who.Email == "" {
+		login.user.Name = prefix + clusterName(who.Issuer) + "#" + clusterName(who.Subject)
+	}
+	for _, group := range who.Groups {
+		login.user.Groups = append(login.user.Groups, prefix+clusterName(group))
+	}
+	return login, nil
+}
+
+// clusterName percent-encodes what a header cannot carry, or what could make two names equal.
+func clusterName(name string) string {
+	return escape(name, func(name string, i int, c rune) bool {
+		trimmed := c == ' ' && i == len(name)-1
+		return c == '%' || c == '#' || c == unicode.ReplacementChar || unicode.IsControl(c) || trimmed
+	})
+}
+
+// tokenProtocol begins a websocket subprotocol that carries a bearer token.
+const tokenProtocol = "base64url.bearer.authorization.k8s.io."
+
+// setHeaders replaces the client's credentials with the login.
+func (l *clusterLogin) setHeaders(h http.Header) {
+	h.Del("Cookie")
+
+	const protocols = "Sec-Websocket-Protocol"
+	var kept []string
+	for protocol := range strings.SplitSeq(strings.Join(h[protocols], ","), ",") {
+		if protocol = strings.TrimSpace(protocol); protocol != "" && !strings.HasPrefix(protocol, tokenProtocol) {
+			kept = append(kept, protocol)
+		}
+	}
+	h[protocols] = kept
+
+	kubeapi.Impersonate(h, l.token, l.user)
+}
+
+// passedOn matches the paths at which an API server passes on the answer of a kubelet or a pod.
+var passedOn = lazy.Regexp(
+	`^/api/v1/(namespaces/[^/]+/)?(pods|services|nodes)/[^/]+/(proxy|log|exec|attach|portforward)`)
+
+// rejectsToken reports whether a response is the API server's own 401. A pod, a kubelet or an aggregated API can send
+// one for other reasons. The server names a flow schema only after a login, and never for the paths in passedOn.
+func rejectsToken(r *http.Response) bool {
+	return r.StatusCode == http.StatusUnauthorized && r.Header.Get("X-Kubernetes-Pf-Flowschema-Uid") == "" &&
+		!passedOn().MatchString(r.Request.URL.Path)
+}
+
+// loginFailed reports a failure that only an operator can mend, and returns it as a refusal.
+func (c *conn) loginFailed(why error) error {
+	refusal := session.Refuse(session.ReasonUpstreamLogin, why)
+	if g, ok := c.gateway.(LoginGateway); ok {
+		g.LoginFailed(refusal)
+	}
+	return refusal
+}
+
+// refusal returns the answer to a request that is not forwarded, or that the cluster has not answered.
+func (k *Kubernetes) refusal(why error) http.HandlerFunc {
+	reason := session.ReasonOf(why)
+	if reason == session.ReasonInternal { // an error of HTTP has no reason
+		reason = session.ReasonRelayError
+	}
+
+	e := endtext.Of(k.Service, reason, why).APIError()
+	message := e.Message
+	if errors.Is(why, session.ErrRequestDenied) && !errors.Is(why, endtext.ErrNoDecision) {
+		message = "for this request, " + message
+	}
+	if e.Hint != "" {
+		message += "; " + e.Hint
+	}
+	return failure(message, e.Code != api.CodeUnavailable && e.Code != api.CodeTooMany)
+}
+
+func forbidden(message string) http.HandlerFunc { return failure(message, true) }
+
+func failure(message string, denied bool) http.HandlerFunc {
+	return func(w http.ResponseWriter, _ *http.Request) {
+		code, header, body := kubeapi.Failure("curfew: "+message, denied)
+		maps.Copy(w.Header(), header)
+		w.WriteHeader(code)
+		_, _ = w.Write(body) // the client may be gone
+	}
+}
