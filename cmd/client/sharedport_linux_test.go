@@ -152,3 +152,17 @@ func TestSharedPortsBecomePrivateWithAccounts(t *testing.T) {
 		}
 	}
 }
+
+func TestMacKeepsOthersFromKubernetes(t *testing.T) {
+	actLikeMacOS(t)
+	a, _ := newFakeAgent(t, "127.0.0.1:0")
+	a.offer(api.Service{Name: "db", Protocol: api.ProtocolKubernetes})
+
+	tunnel, _ := openTunnel(t, a)
+	connected, _, _ := serveTunnel(t, tunnel)
+	for _, addr := range []string{connected, startUp(t, signedIn(t, a)).Services["db"]} {
+		if own, others := echoes(t, addr), echoesForOtherProcess(t, addr); !own || others {
+			t.Errorf("%s serves the user: %t, others: %t", addr, own, others)
+		}
+	}
+}

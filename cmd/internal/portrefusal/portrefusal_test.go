@@ -85,3 +85,18 @@ func FuzzAnswersStayShort(f *testing.F) {
 		}
 	})
 }
+
+func TestKubernetesGetsAStatusAndAWarning(t *testing.T) {
+	why := Reason{Text: "ended: \"stolen\"\r\n", Denied: true}
+
+	got := answerTo(Kubernetes, get, why)
+	for _, want := range []string{"HTTP/1.1 403", `Warning: 299 - "ended: \"stolen\""`, `"message":"ended: \"stolen\""`} {
+		if !strings.Contains(got, want) {
+			t.Errorf("the answer lacks %s:\n%s", want, got)
+		}
+	}
+
+	if got := answerTo(Kubernetes, "GET / HTTP/1.1\r\nHost: evil.test\r\n\r\n", why); strings.Contains(got, "stolen") {
+		t.Errorf("a page can read the reason:\n%s", got)
+	}
+}

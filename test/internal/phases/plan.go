@@ -70,7 +70,7 @@ var plan = map[phase][]string{
 	longAgents: {
 		"test/databases", "test/web", "test/compat", "test/tunnels", "test/connectors", "test/ontime", "test/soak",
 		"test/signin", "test/clients", "test/life", "test/orders", "test/verdict", "test/cluster", "test/dashboard",
-		"test/requests", "test/explain", "test/grants", "test/opa",
+		"test/requests", "test/explain", "test/grants", "test/opa", "test/kubernetes",
 	},
 }
 

@@ -1,0 +1,122 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package kubernetes
+
+import (
+	"encoding/json"
+	"fmt"
+	"net/http"
+	"net/http/httptest"
+	"os"
+	"path/filepath"
+	"strings"
+	"sync/atomic"
+	"testing"
+
+	"github.com/curfew-proxy/curfew/test/internal/released"
+)
+
+// afterEnv is the guide's form for scripts.
+const afterEnv = `vars=$(curfew env kube) && eval "$vars" && `
+
+func testCommands(t *testing.T, c *cluster) {
+	l := newLaptop(t, newSite(t, c.service(t), ""))
+
+	l.kubectl("create configmap brief --from-literal a=b")
+	l.kubectl("delete configmap brief")
+	l.fails(connect+"kubectl get configmap brief", "NotFound")
+
+	l.succeeds("helm create chart && rm -r chart/templates/* && " +
+		"echo '{apiVersion: v1, kind: ConfigMap, metadata: {name: of-helm}}' >chart/templates/map.yaml")
+	l.succeeds(connect + "sh -ec 'helm install one ./chart; kubectl get configmap of-helm; helm uninstall one'")
+
+	l.succeeds("head -c 20000000 /dev/urandom >sent")
+	for _, kind := range []string{"", withSPDY} {
+		l.succeeds(kind + connect + "kubectl exec -i shell -- cat <sent >received && cmp sent received")
+	}
+
+	if left, _ := filepath.Glob(filepath.Join(l.Home, "*kube*")); len(left) > 0 {
+		t.Errorf("the commands have left %v", left)
+	}
+}
+
+// testOwnKubeconfig gives alice another cluster, and everything that leads programs there.
+func testOwnKubeconfig(t *testing.T, c *cluster) {
+	var strays atomic.Int32
+	other := httptest.NewServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) { strays.Add(1) }))
+	defer other.Close()
+
+	l := newLaptop(t, newSite(t, c.service(t), ""))
+	l.succeeds("kubectl config set-cluster own --server " + other.URL + " && kubectl config set-credentials own --token hers" +
+		" && kubectl config set-context own --cluster own --user own && kubectl config use-context own")
+	path := filepath.Join(l.Home, ".kube/config")
+	before := read(t, path)
+	l.Env = append(l.Env, "KUBECONFIG="+path, "KUBERNETES_MASTER="+other.URL, "HELM_KUBEAPISERVER="+other.URL,
+		"HELM_KUBECONTEXT=own")
+
+	l.fails(afterEnv+"kubectl get pods", "run `curfew up` first")
+	l.up()
+	for _, prefix := range []string{connect, afterEnv} {
+		l.succeeds(prefix + "kubectl get pod shell")
+		l.succeeds(prefix + "helm list")
+		l.succeeds(prefix + "kubectl config set-context --current --namespace kube-system")
+		l.fails(prefix+"kubectl --context own get pods", "own")
+	}
+	l.succeeds("curfew logout")
+	l.fails(afterEnv+"kubectl get pods", "curfew login")
+
+	if after := read(t, path); after != before || strays.Load() > 0 {
+		t.Errorf("her own cluster got %d requests; her kubeconfig is:\n%s", strays.Load(), after)
+	}
+}
+
+func testCommandsOfStatus(t *testing.T, c *cluster) {
+	l := newLaptop(t, newSite(t, c.service(t, "protocol: http", "protocol: http\n    host: kube.test"), ""))
+	l.succeeds("kubectl config set-context own && kubectl config use-context own")
+	l.up()
+
+	var status struct{ Ways []struct{ Line string } }
+	must(t, json.Unmarshal([]byte(l.succeeds("curfew status kube -o json")), &status))
+	shown := l.succeeds("curfew status kube")
+
+	last := ""
+	for _, way := range status.Ways {
+		if !strings.Contains(shown, way.Line) {
+			t.Errorf("the text lacks %s:\n%s", way.Line, shown)
+		}
+		last = l.succeeds(way.Line)
+	}
+
+	if !strings.Contains(last, alice) || !strings.Contains(shown, "--context") {
+		t.Errorf("the saved context gives:\n%s", last)
+	}
+	if current := l.succeeds("kubectl config current-context"); current != "own\n" {
+		t.Errorf("the current context is %s", current)
+	}
+}
+
+func testOtherUsers(t *testing.T, c *cluster) {
+	l := newLaptop(t, newSite(t, c.service(t), ""))
+	const asOther = "setpriv --reuid 54321 --regid 54321 --clear-groups "
+
+	own := "curl -sSf http://" + l.up() + "/version"
+	l.succeeds(own)
+	l.fails(asOther+own, "curl: (")
+	l.fails(connect+asOther+"curl -sSf http://{host}:{port}/version", "refused a connection of another user")
+}
+
+// testOlderClient uses the last release that does not know Kubernetes.
+func testOlderClient(t *testing.T, c *cluster) {
+	l := newLaptop(t, newSite(t, c.service(t), ""))
+	l.Program = filepath.Join(released.Source(t, "1a1e66c23711a213f218d88d7d5e2f9dec1bd5fc"), "curfew")
+
+	l.fails(connect+"touch started", "does not know Kubernetes")
+	if _, err := os.Stat(filepath.Join(l.Home, "started")); err == nil {
+		t.Error("it has started a command, which would use the user's own kubeconfig")
+	}
+
+	message := expectRefusal(t, "its port", nil, fmt.Sprintf("http://%s/version", l.up()), http.Header{})
+	if !strings.Contains(message, "upgrade it") {
+		t.Errorf("its port says: %s", message)
+	}
+}

@@ -1,0 +1,27 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package main
+
+var atCluster = []string{"./proxy", "-run", "Cluster"}
+
+func withAPIServer(test string) []string { return []string{"./test/kubernetes", "-run", "/" + test} }
+
+// kubernetes has the promises about the key kubernetes.
+var kubernetes = []mutant{
+	{"a provider names a group of Kubernetes", "proxy/web/kubernetes.go",
+		"prefix+clusterName(group)", "clusterName(group)", inWebSettings},
+	{"kubectl's --as passes to Kubernetes", "proxy/web/kubernetes.go",
+		"maps.Keys(r.Header)), isImpersonation) {", "maps.Keys(r.Header)), isImpersonation) && false {", atCluster},
+	{"a rebound name reaches Kubernetes", "proxy/web/kubernetes.go", " || !hasFixedHost(r):", ":", atCluster},
+	{"a shared port reaches Kubernetes", "proxy/browser.go", "&& !b.forCluster {", "&& false {", atCluster},
+	{"a Mac shares the port of Kubernetes", "cmd/client/sharedport.go",
+		" || s.Protocol == api.ProtocolKubernetes", "", []string{"./cmd/client", "-run", "Kubernetes"}},
+	{"Helm goes to another Kubernetes", "cmd/client/kubernetes.go",
+		`"HELM_KUBEAPISERVER", `, "", withAPIServer("own_kubeconfig")},
+	{"an older client starts a command for Kubernetes", "agent/identity/catalog.go",
+		"\t\tstopOlderClient(&c.Services[i].Service, r)\n", "", withAPIServer("older_client")},
+	{"a download from Kubernetes is idle", "proxy/web/clusterstream.go",
+		"s.meter.client && s.download.Add", "false && s.download.Add", withAPIServer("idle/slow_cp")},
+	{"the pings of Kubernetes are payload", "proxy/web/clusterstream.go",
+		"if f.head[0]&controlBit == 0 {", "if true {", inWebSettings},
+}
