@@ -177,6 +177,10 @@ func compareShown(t *testing.T, d *document, key string, shown, def reflect.Valu
 		if child == "services[0].cancel_as" { // only the service with MySQL can have it
 			child, s = "services[2].cancel_as", reflect.ValueOf(&CancelAs{})
 		}
+		if child == "services[0].kubernetes" { // likewise
+			child = "services[5].kubernetes"
+			s = reflect.ValueOf(&Kubernetes{})
+		}
 		if (name == "processes" || name == "spare_shared") && d.keys["services[4]."+name] != nil { // only for SSH on this host
 			continue
 		}

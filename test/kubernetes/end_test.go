@@ -59,7 +59,8 @@ func testEndOfGrant(t *testing.T, c *cluster) {
 
 	site.MustCurfew(t, "revoke", "alice@example.com", "prod")
 	for name, stream := range streams {
-		if stream.exitCode(); !strings.Contains(stream.Output(), "grant") {
+		stream.exitCode()
+		if !strings.Contains(stream.Output(), "grant") {
 			t.Errorf("%s has ended without the reason", name)
 		}
 	}

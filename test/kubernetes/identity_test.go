@@ -58,8 +58,8 @@ func testGuide(t *testing.T, c *cluster) {
 
 	// The account has no rights of its own, and cannot become an administrator.
 	asAccount := "KUBECONFIG=none kubectl -s https://" + c.address + " --certificate-authority kube-ca.pem " +
-		"--token $(cat kube.token) "
-	for _, args := range []string{"get pods", "--as admin get pods", "--as " + alice + " --as-group system:masters get pods"} {
+		"--token $(cat kube.token) get pods "
+	for _, args := range []string{"", "--as admin", "--as " + alice + " --as-group system:masters"} {
 		if out, _ := c.script(asAccount + args).CombinedOutput(); !strings.Contains(string(out), "Forbidden") {
 			t.Errorf("with the token of the guide, %s: %s", args, out)
 		}
@@ -147,7 +147,8 @@ func expectRefusal(t testing.TB, name string, config *tls.Config, url string, he
 
 	var status struct{ Kind, Message string }
 	_ = json.Unmarshal(body, &status) // anything else fails below
-	if response.StatusCode != http.StatusForbidden || status.Kind != "Status" || !strings.HasPrefix(status.Message, "curfew: ") {
+	isOurs := status.Kind == "Status" && strings.HasPrefix(status.Message, "curfew: ")
+	if response.StatusCode != http.StatusForbidden || !isOurs {
 		t.Errorf("%s: %d %s", name, response.StatusCode, body)
 	}
 	return status.Message

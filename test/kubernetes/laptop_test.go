@@ -47,8 +47,9 @@ func testOwnKubeconfig(t *testing.T, c *cluster) {
 	defer other.Close()
 
 	l := newLaptop(t, newSite(t, c.service(t), ""))
-	l.succeeds("kubectl config set-cluster own --server " + other.URL + " && kubectl config set-credentials own --token hers" +
-		" && kubectl config set-context own --cluster own --user own && kubectl config use-context own")
+	l.succeeds("kubectl config set-cluster own --server " + other.URL + " && " +
+		"kubectl config set-credentials own --token hers && " +
+		"kubectl config set-context own --cluster own --user own && kubectl config use-context own")
 	path := filepath.Join(l.Home, ".kube/config")
 	before := read(t, path)
 	l.Env = append(l.Env, "KUBECONFIG="+path, "KUBERNETES_MASTER="+other.URL, "HELM_KUBEAPISERVER="+other.URL,

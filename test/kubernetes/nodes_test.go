@@ -44,8 +44,9 @@ func testConnector(t *testing.T, c *cluster) {
 func testNodeWithoutProvider(t *testing.T, c *cluster) {
 	site := newSite(t, "  - {name: other, upstream: '127.0.0.1:1', allow: 'true'}\n", harness.OwnCluster(t))
 	token := strings.TrimSpace(site.MustCurfew(t, "cluster", "token").Stdout)
+	service := c.service(t, "identity.groups", `identity.groups && request.method != "DELETE"`)
 	harness.Start(t, harness.Config{Gateway: harness.SiteAddress(t), Args: []string{"--join", token},
-		Extra: harness.OwnCluster(t), Services: c.service(t, "identity.groups", `identity.groups && request.method != "DELETE"`)})
+		Extra: harness.OwnCluster(t), Services: service})
 
 	l := newLaptop(t, site)
 	kit.Eventually(t, "the gateway lists the service", func() bool { return l.Curfew(t, "status", "kube").Code == 0 })

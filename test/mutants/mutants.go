@@ -135,7 +135,7 @@ var basics = []mutant{
 	{"the cookie of an application is valid on other hosts", "agent/identity/web.go",
 		`"curfew session cookie " + application`, `"curfew session cookie "`, inIdentity},
 	{"a browser can switch to HTTP/2 with an application", "proxy/web/upstream.go",
-		`out.Header.Get("Upgrade"), "websocket")`, `out.Header.Get("Upgrade"), out.Header.Get("Upgrade"))`, inBrowsers},
+		`EqualFold(upgrade, "websocket")`, `EqualFold(upgrade, upgrade)`, inBrowsers},
 	{"a request can name another host as its target", "proxy/web/request.go",
 		`r.URL.Opaque == "" && strings.HasPrefix(r.URL.Path, "/")`, `strings.HasPrefix(r.URL.Path, "")`, inBrowsers},
 	{"a one-time code is valid twice", "agent/identity/callback.go",

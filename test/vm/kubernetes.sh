@@ -2,7 +2,8 @@
 # SPDX-License-Identifier: Apache-2.0
 #
 # Runs the commands of docs/guides/kubernetes.md on a real cluster with up to three nodes, as root. It also runs exec in a
-# pod through the gateways, as in kubectl.md. It needs neither KVM nor a registry. After a failure, the logs are in dist/kubernetes.
+# pod through the gateways, as in kubectl.md. It needs neither KVM nor a registry. After a failure,
+# the logs are in dist/kubernetes.
 set -euo pipefail
 cd "$(dirname "$0")/../.."
 repository=$PWD guide=$PWD/docs/guides/kubernetes.md tools=/opt/curfew-test-kubernetes/bin
@@ -202,7 +203,8 @@ test_exec() {
 
 	for websocket in true false; do
 		KUBECTL_REMOTE_COMMAND_WEBSOCKETS=$websocket curfew connect kube -- \
-			kubectl exec shell -- /bin/busybox sh -c '/bin/busybox hostname; /bin/busybox sleep 900' >"exec-$websocket.out" 2>&1 &
+			kubectl exec shell -- /bin/busybox sh -c '/bin/busybox hostname; /bin/busybox sleep 900' \
+			>"exec-$websocket.out" 2>&1 &
 		clients[$websocket]=$!
 		eventually grep -x shell "exec-$websocket.out"
 	done
