@@ -44,11 +44,11 @@ func TestClusterGetsNoCredentialOfTheClient(t *testing.T) {
 	r := clusterRig(t, "of-agent", "sso", func(w http.ResponseWriter, r *http.Request) { _ = r.Header.Write(w) })
 
 	got := r.askCluster(t, privateTunnel, "/api", atLocalPort+"Authorization: Bearer hers\r\nCookie: a=hers\r\n"+
-		"Sec-WebSocket-Protocol: base64url.bearer.authorization.k8s.io.hers, v5.channel.k8s.io\r\n"+
+		"Sec-WebSocket-Protocol: base64url.bearer.authorization.k8s.io.hers, v5.channel, v4.channel\r\n"+
 		"X-Remote-User: hers\r\nConnection: Impersonate-User\r\n")
 
 	for _, want := range []string{"Authorization: Bearer of-agent\r", "Impersonate-User: curfew:sso:",
-		"Sec-Websocket-Protocol: v5.channel.k8s.io\r"} {
+		"Sec-Websocket-Protocol: v5.channel, v4.channel\r"} {
 		if !strings.Contains(got, want) || strings.Contains(got, "hers") {
 			t.Errorf("the server needs %q, and nothing of hers:\n%s", want, got)
 		}

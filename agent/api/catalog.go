@@ -5,7 +5,7 @@ package api
 import "strings"
 
 // PathCatalog answers GET with a Catalog. It needs a live session. The parameter closed=true adds the services that are
-// closed now. With kubernetes=true, a client says that it knows ProtocolKubernetes.
+// closed now. Without kubernetes=true, the service of a Kubernetes cluster asks for a newer client.
 //
 // Agents of earlier releases have only PathServices.
 const PathCatalog = "/v1/catalog"

@@ -311,7 +311,7 @@ type KillResult struct {
 	// Untracked names the SSH services without the setting "processes" that the people may have used. What was started
 	// there may still run. `ssh.*` is the service of connectors at a node that also has an `ssh` of its own.
 	Untracked []string `json:"untracked_services,omitempty"`
-	// Kubernetes names the services of Kubernetes clusters that the people may have used. Pods, their processes and the
+	// Kubernetes names the clusters that the people may have used, by their services. Pods, their processes and the
 	// tokens that the people have made there go on.
 	Kubernetes []string `json:"kubernetes_services,omitempty"`
 	// RemovedMayServe names the removed nodes whose end nobody has confirmed. No order reaches them.

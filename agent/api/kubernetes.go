@@ -8,6 +8,5 @@ package api
 // Service.Missing, unless the request for the list has the parameter kubernetes=true.
 const ProtocolKubernetes = "kubernetes"
 
-// ALPNKubernetes is ALPNAccounts for a client that knows its service to have ProtocolKubernetes. That service refuses
-// all other tunnels.
+// ALPNKubernetes is ALPNAccounts for a client that knows ProtocolKubernetes. Such a service refuses all other tunnels.
 const ALPNKubernetes = "curfew-kubernetes"

@@ -69,12 +69,10 @@ func (h *Handler) services(r *http.Request, key session.Key) (int, any, error) {
 		return 0, nil, err
 	}
 	services := append([]api.Service{}, h.cfg.Services.ServicesFor(s, sourceOf(r))...) // [] and not null
-	if h.cfg.LastRefusal != nil {
-		for i := range services {
+	for i := range services {
+		if h.cfg.LastRefusal != nil {
 			services[i].Refusal = h.cfg.LastRefusal(s.ID, services[i].Name)
 		}
-	}
-	for i := range services {
 		stopOlderClient(&services[i], r)
 	}
 	return http.StatusOK, services, nil

@@ -34,7 +34,7 @@ type Access struct {
 	otherCA     bool    // CAFile does not cover that node
 	other       bool    // the user has other agents, so commands must name this one
 	files       keyPaths
-	kubeconfig  string // the path of the file that Env writes
+	kubeconfig  kubeconfig
 	sshHost     string // the name in the output of `curfew ssh-config`
 	nameIsTaken bool   // for ssh, the short name leads to another host
 }
@@ -81,7 +81,7 @@ func (a *Agent) Access(services []api.Service, up *Up) []Access {
 	list := make([]Access, len(services))
 	for i, s := range services {
 		list[i] = Access{Service: s, agent: a.Named(), other: other, files: files, sshHost: s.Name}
-		list[i].kubeconfig = a.Store.Path("kubeconfig-" + s.Name)
+		list[i].kubeconfig = a.kubeconfigOf(s.Name)
 		if other { // the short name can belong to another agent
 			list[i].sshHost += "." + a.Address.Label()
 		}

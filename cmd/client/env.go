@@ -32,7 +32,7 @@ func (a *Access) Env() ([]Variable, error) {
 			vars = append(p.env(host, port), vars...)
 		}
 		if a.Protocol == api.ProtocolKubernetes {
-			kube, err := writeKubeconfig(a.kubeconfig, kubeContext(a.Name, a.agent), a.Local)
+			kube, err := a.kubeconfig.use(a.Local)
 			if err != nil {
 				return nil, err
 			}

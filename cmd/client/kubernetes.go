@@ -3,6 +3,7 @@
 package client
 
 import (
+	"bytes"
 	"encoding/json"
 	"fmt"
 	"net"
@@ -19,7 +20,7 @@ import (
 // kubeconfigOverrides are the variables that programs obey before KUBECONFIG. They could lead to another cluster.
 var kubeconfigOverrides = []string{
 	"HELM_KUBEAPISERVER", "HELM_KUBECONTEXT", "HELM_KUBETOKEN",
-	"KUBERNETES_MASTER", "KUBERNETES_SERVICE_HOST", // client libraries, also in a pod
+	"KUBERNETES_SERVICE_HOST",                            // client libraries in a pod
 	"KUBE_CONFIG_PATH", "KUBE_CONFIG_PATHS", "KUBE_HOST", // Terraform
 	"K8S_AUTH_KUBECONFIG", "K8S_AUTH_HOST", // Ansible
 }
@@ -27,26 +28,47 @@ var kubeconfigOverrides = []string{
 // kubeContext returns the name of a service's context. Two agents can have services with the same name.
 func kubeContext(service string, agent Address) string { return service + "." + agent.Label() }
 
-// writeKubeconfig replaces a file with a kubeconfig for a local port. It returns the variables that make programs use
-// only this file.
-func writeKubeconfig(path, context, address string) ([]Variable, error) {
-	if strings.ContainsRune(path, os.PathListSeparator) { // programs would read two other files
-		return nil, &api.Error{Code: api.CodeBadRequest, Hint: "move that folder to a path without it",
-			Message: fmt.Sprintf("KUBECONFIG cannot name %s, because of the %q", path, os.PathListSeparator)}
+// kubeconfig is a file with one context, for a local port.
+type kubeconfig struct{ path, context string }
+
+// kubeconfigOf returns the file for a port of `curfew up`. All shells of the user share it.
+func (a *Agent) kubeconfigOf(service string) kubeconfig {
+	return kubeconfig{a.Store.Path("kubeconfig-" + service), kubeContext(service, a.Named())}
+}
+
+// write makes the file lead to an address. It is read-only, because tools add their clusters to $KUBECONFIG, and would
+// switch the context of all other shells.
+func (k kubeconfig) write(address string) error {
+	type object = map[string]any
+	content, _ := json.MarshalIndent(object{ // strings cannot fail
+		"apiVersion": "v1", "kind": "Config", "current-context": k.context,
+		"clusters": []object{{"name": k.context, "cluster": object{"server": "http://" + address}}},
+		"users":    []object{{"name": k.context, "user": object{}}},
+		"contexts": []object{{"name": k.context, "context": object{"cluster": k.context, "user": k.context}}},
+	}, "", "  ")
+	if old, _ := os.ReadFile(k.path); !bytes.Equal(old, content) { // a missing file differs, too
+		_ = os.Chmod(k.path, 0o600) // Windows replaces no read-only file
+		if err := writeFile(k.path, content); err != nil {
+			return err
+		}
 	}
 
-	type object = map[string]any
-	config, _ := json.MarshalIndent(object{ // strings cannot fail
-		"apiVersion": "v1", "kind": "Config", "current-context": context,
-		"clusters": []object{{"name": context, "cluster": object{"server": "http://" + address}}},
-		"users":    []object{{"name": context, "user": object{}}},
-		"contexts": []object{{"name": context, "context": object{"cluster": context, "user": context}}},
-	}, "", "  ")
-	if err := writeFile(path, append(config, '\n')); err != nil {
+	_ = os.Chmod(k.path, 0o400) // some file systems have no modes
+	return nil
+}
+
+// use writes the file, and returns the variables that make programs use only that.
+func (k kubeconfig) use(address string) ([]Variable, error) {
+	if strings.ContainsRune(k.path, os.PathListSeparator) { // programs would read two other files
+		return nil, &api.Error{Code: api.CodeBadRequest, Hint: "move that folder to a path without it",
+			Message: fmt.Sprintf("KUBECONFIG cannot name %s, because of the %q", k.path, os.PathListSeparator)}
+	}
+	if err := k.write(address); err != nil {
 		return nil, err
 	}
 
-	vars := []Variable{{"KUBECONFIG", filepath.ToSlash(path)}}
+	// If the file is gone, programs take the second variable, and without it localhost:8080.
+	vars := []Variable{{"KUBECONFIG", filepath.ToSlash(k.path)}, {"KUBERNETES_MASTER", "http://" + address}}
 	for _, name := range kubeconfigOverrides {
 		if os.Getenv(name) != "" {
 			vars = append(vars, Variable{name, ""})
@@ -68,7 +90,7 @@ func (t *Tunnel) commandEnv(at net.Addr) (vars []Variable, remove func(), err er
 	}
 	remove = func() { _ = os.RemoveAll(dir) } // it has no secret
 
-	vars, err = writeKubeconfig(filepath.Join(dir, "config"), kubeContext(t.service, t.agent.Named()), at.String())
+	vars, err = kubeconfig{filepath.Join(dir, "config"), kubeContext(t.service, t.agent.Named())}.use(at.String())
 	if err != nil {
 		remove()
 		return nil, nil, err
@@ -86,7 +108,7 @@ func (a *Access) kubernetesWays(connect string) []Way {
 		return ways
 	}
 
-	context := kubeContext(a.Name, a.agent)
+	context := a.kubeconfig.context
 	return append(ways,
 		Way{"save a context", "kubectl config set-cluster " + context + " --server=http://" + a.Local},
 		Way{"and then", "kubectl config set-context " + context + " --cluster=" + context},

@@ -172,6 +172,12 @@ func (f *forwarder) openPort(ctx context.Context, s api.Service, listeners []net
 	}, s, ctx.Done(), listeners)
 	f.open[s.Name] = &servicePort{localPort: port, number: portOf(listeners[0]), problem: problem}
 
+	if s.Protocol == api.ProtocolKubernetes { // open shells must follow a moved port: another cluster can get the old one
+		if err := f.agent.kubeconfigOf(s.Name).write(port.address()); err != nil {
+			f.refuse(describe(err))
+		}
+	}
+
 	f.working.Go(func() {
 		lingering, cancel := linger(ctx)
 		defer cancel()

@@ -58,6 +58,7 @@ type tunnelPort struct {
 	ctx   context.Context // of serveUntilEnded
 	stop  func()
 	ended atomic.Pointer[EndedError] // the first end that the caller must learn
+	cut   atomic.Pointer[api.Error]  // why the agent has first cut a connection while the session went on
 
 	mu     sync.Mutex // guards latest
 	latest *Agent     // with the person's last key
@@ -124,6 +125,10 @@ func (p *tunnelPort) report(used *Agent, err error) {
 	isOver := isEnd && bytes.Equal(used.cert.Certificate[0], p.current().cert.Certificate[0])
 	if hasCommand := p.delivery.commandEnded != nil; isOver || isEnd && hasCommand {
 		p.ended.CompareAndSwap(nil, ended)
+	}
+
+	if why, explained := errors.AsType[*api.Error](err); explained && !isEnd && used != nil {
+		p.cut.CompareAndSwap(nil, why)
 	}
 
 	switch {

@@ -79,10 +79,7 @@ func (t *Tunnel) dialToCarry(ctx context.Context, shared sharing) (*tls.Conn, er
 func (t *Tunnel) dial(ctx context.Context, wrap func(net.Conn) net.Conn, shared sharing,
 	marks ...string) (*tls.Conn, error) {
 	if !shared {
-		marks = append(marks, api.ALPNAccounts)
-		if t.settings.Protocol == api.ProtocolKubernetes {
-			marks = append(marks, api.ALPNKubernetes)
-		}
+		marks = append(marks, api.ALPNAccounts, api.ALPNKubernetes)
 	}
 	return t.agent.dial(ctx, t.agent.toService(t.service), t.service, wrap, marks...)
 }

@@ -112,7 +112,8 @@ func (a *app) printKilledProcesses(res api.KillResult, local bool) {
 		fmt.Fprintf(a.out, "%s; see docs/guides/kubectl.md#after-a-kill\n", text.Clean(line))
 	}
 	if local { // it reads no configuration
-		fmt.Fprintln(a.out, `processes started through an SSH service without the setting "processes" may still run`)
+		fmt.Fprintln(a.out, `processes started through an SSH service without the setting "processes" may still run,`,
+			"and pods and tokens in Kubernetes go on")
 	}
 }
 

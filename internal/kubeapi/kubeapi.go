@@ -42,9 +42,6 @@ type Status struct {
 
 // Failure returns the answer to a request that does not reach the cluster. Denied means that the user lacks access.
 // Otherwise another attempt can succeed. The code is never 401, because kubectl would blame the user's credentials.
-//
-// The message is also a warning. kubectl and Helm print only "unknown" for the Status of their first requests, and
-// "kubectl auth whoami" replaces it with a text of its own.
 func Failure(message string, denied bool) (code int, h http.Header, body []byte) {
 	status := Status{Kind: "Status", APIVersion: "v1", Status: "Failure", Message: message,
 		Reason: "ServiceUnavailable", Code: http.StatusServiceUnavailable}
@@ -55,8 +52,14 @@ func Failure(message string, denied bool) (code int, h http.Header, body []byte)
 
 	body, _ = json.Marshal(status) // strings and a number cannot fail
 	h = http.Header{"Content-Type": {"application/json"}, "X-Content-Type-Options": {"nosniff"}}
-	h.Set("Warning", `299 - "`+strings.Map(printable, quotedPairs.Replace(message))+`"`)
+	Warn(h, message)
 	return status.Code, h, append(body, '\n')
+}
+
+// Warn adds a warning to the header of a failure. kubectl and Helm print only "unknown" for the Status of their first
+// requests, and "kubectl auth whoami" replaces it with a text of its own. But all print warnings.
+func Warn(h http.Header, message string) {
+	h.Add("Warning", `299 - "`+strings.Map(printable, quotedPairs.Replace(message))+`"`)
 }
 
 var quotedPairs = strings.NewReplacer(`\`, `\\`, `"`, `\"`) // RFC 9110, section 5.6.4

@@ -12,7 +12,7 @@
 // A browser's connection and its end are in conn.go, http2.go and websocket.go. Clients with a certificate and tunnels
 // are in program.go. Upstream connections are in transport.go, pool.go and socket.go; body.go says when they are used
 // again. What counts for the idle timeout is in activity.go, and the user's headers are in identity.go.
-// The API server of a Kubernetes cluster is an application, too: see kubernetes.go and clusterstream.go.
+// The API server of a Kubernetes cluster is an application, too: see kubernetes.go, and the files cluster*.go.
 // The limit on the memory of one person's requests is in budget.go.
 //
 // The application gets the path and the query byte for byte, and no trailers of a request, because those could forge

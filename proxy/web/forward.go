@@ -13,7 +13,6 @@ import (
 	"time"
 
 	"github.com/curfew-proxy/curfew/agent/session"
-	"github.com/curfew-proxy/curfew/internal/endtext"
 )
 
 type userKey struct{}
@@ -127,8 +126,10 @@ func overridden(r *http.Request) bool {
 // editResponse prepares a response of the application for the browser.
 func editResponse(r *http.Response) error {
 	user := userOf(r.Request)
-	if user.cluster != nil && rejectsToken(r) {
-		return connOf(r.Request).loginFailed(endtext.ErrClusterTokenRejected)
+	if user.cluster != nil {
+		if err := checkLogin(r); err != nil {
+			return err
+		}
 	}
 
 	// Without this entry, the server guesses a type if the application has sent none. The reverse proxy clears the header

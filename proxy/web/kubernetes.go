@@ -10,11 +10,9 @@ import (
 	"strings"
 	"unicode"
 
-	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/agent/session"
 	"github.com/curfew-proxy/curfew/internal/endtext"
 	"github.com/curfew-proxy/curfew/internal/kubeapi"
-	"github.com/curfew-proxy/curfew/internal/lazy"
 )
 
 // Kubernetes makes an application the API server of a cluster. The proxy logs in there with a token, and acts as the
@@ -124,56 +122,10 @@ func (l *clusterLogin) setHeaders(h http.Header) {
 			kept = append(kept, protocol)
 		}
 	}
-	h[protocols] = kept
+	h.Del(protocols)
+	if len(kept) > 0 {
+		h.Set(protocols, strings.Join(kept, ", ")) // the API server reads only one line
+	}
 
 	kubeapi.Impersonate(h, l.token, l.user)
-}
-
-// passedOn matches the paths at which an API server passes on the answer of a kubelet or a pod.
-var passedOn = lazy.Regexp(
-	`^/api/v1/(namespaces/[^/]+/)?(pods|services|nodes)/[^/]+/(proxy|log|exec|attach|portforward)`)
-
-// rejectsToken reports whether a response is the API server's own 401. A pod, a kubelet or an aggregated API can send
-// one for other reasons. The server names a flow schema only after a login, and never for the paths in passedOn.
-func rejectsToken(r *http.Response) bool {
-	return r.StatusCode == http.StatusUnauthorized && r.Header.Get("X-Kubernetes-Pf-Flowschema-Uid") == "" &&
-		!passedOn().MatchString(r.Request.URL.Path)
-}
-
-// loginFailed reports a failure that only an operator can mend, and returns it as a refusal.
-func (c *conn) loginFailed(why error) error {
-	refusal := session.Refuse(session.ReasonUpstreamLogin, why)
-	if g, ok := c.gateway.(LoginGateway); ok {
-		g.LoginFailed(refusal)
-	}
-	return refusal
-}
-
-// refusal returns the answer to a request that is not forwarded, or that the cluster has not answered.
-func (k *Kubernetes) refusal(why error) http.HandlerFunc {
-	reason := session.ReasonOf(why)
-	if reason == session.ReasonInternal { // an error of HTTP has no reason
-		reason = session.ReasonRelayError
-	}
-
-	e := endtext.Of(k.Service, reason, why).APIError()
-	message := e.Message
-	if errors.Is(why, session.ErrRequestDenied) && !errors.Is(why, endtext.ErrNoDecision) {
-		message = "for this request, " + message
-	}
-	if e.Hint != "" {
-		message += "; " + e.Hint
-	}
-	return failure(message, e.Code != api.CodeUnavailable && e.Code != api.CodeTooMany)
-}
-
-func forbidden(message string) http.HandlerFunc { return failure(message, true) }
-
-func failure(message string, denied bool) http.HandlerFunc {
-	return func(w http.ResponseWriter, _ *http.Request) {
-		code, header, body := kubeapi.Failure("curfew: "+message, denied)
-		maps.Copy(w.Header(), header)
-		w.WriteHeader(code)
-		_, _ = w.Write(body) // the client may be gone
-	}
 }

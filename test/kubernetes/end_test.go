@@ -3,6 +3,7 @@
 package kubernetes
 
 import (
+	"fmt"
 	"net/http"
 	"strings"
 	"testing"
@@ -23,12 +24,20 @@ func testKill(t *testing.T, c *cluster) {
 	port := l.up()
 	streams := l.openAll(connect)
 	shell := openShell(l, afterEnv)
+	script := l.start(connect + "sh -c 'echo ready; read line; kubectl get pods'") // it has no connection to cut
+	script.await("ready")
+	streams["a later command"] = script
 
+	preview, _ := site.KillJSON(t, l.session.ID.String(), "--dry-run", "--spare-processes")
+	if len(preview.Kubernetes) != 1 {
+		t.Errorf("a kill that spares processes names %q", preview.Kubernetes)
+	}
 	report := site.MustCurfew(t, "kill", l.session.ID.String(), "--reason", "laptop stolen").Stdout
 	if !strings.Contains(report, "pods, their processes and tokens that were made through kube go on") {
 		t.Errorf("the report does not say what survives:\n%s", report)
 	}
 
+	fmt.Fprintln(script.keyboard)
 	for name, stream := range streams {
 		if code := stream.exitCode(); code != 4 || !strings.Contains(stream.Output(), "laptop stolen") {
 			t.Errorf("%s has ended with %d", name, code)
@@ -58,12 +67,37 @@ func testEndOfGrant(t *testing.T, c *cluster) {
 	streams := l.openAll(connect)
 
 	site.MustCurfew(t, "revoke", "alice@example.com", "prod")
+	expectEnds(streams, "your grant for kube was revoked")
+	l.fails("kubectl -s http://"+port+" get pods", "curfew grant alice@example.com prod")
+}
+
+func testEndOfRule(t *testing.T, c *cluster) {
+	site := newSite(t, c.service(t), "")
+	l := newLaptop(t, site)
+	port := l.up()
+	streams := l.openAll(connect)
+
+	write(t, site.ConfigPath(), strings.Replace(read(t, site.ConfigPath()), `"ops" in`, `"nobody" in`, 1))
+	site.MustCurfew(t, "reload")
+	expectEnds(streams, "policy")
+	l.fails("kubectl -s http://"+port+" get pods", "policy does not allow you to use kube")
+}
+
+func testDeadline(t *testing.T, c *cluster) {
+	l := newLaptop(t, newSite(t, c.service(t), "sessions: {absolute_timeout: 30s, idle_timeout: 0s}"))
+	shell := openShell(l, connect)
+
+	if code := shell.exitCode(); code != 4 || !strings.Contains(shell.Output(), "your session has ended") {
+		t.Errorf("exec has ended with %d", code)
+	}
+}
+
+// expectEnds waits for streams whose session goes on.
+func expectEnds(streams map[string]*running, reason string) {
 	for name, stream := range streams {
-		stream.exitCode()
-		if !strings.Contains(stream.Output(), "grant") {
-			t.Errorf("%s has ended without the reason", name)
+		code := stream.exitCode()
+		if !strings.Contains(stream.Output(), reason) || code != 1 {
+			stream.t.Errorf("%s has ended with %d, and must say %q", name, code, reason)
 		}
 	}
-
-	l.fails("kubectl -s http://"+port+" get pods", "curfew grant alice@example.com prod")
 }

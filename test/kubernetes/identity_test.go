@@ -56,6 +56,11 @@ func testGuide(t *testing.T, c *cluster) {
 		}
 	}
 
+	unlisted := signIn(t, site, "partner")
+	for _, command := range []string{"kubectl get pods", "kubectl auth whoami", "helm list"} {
+		unlisted.fails(connect+command, "does not let the agent act as curfew:partner:alice@example.com; tell")
+	}
+
 	// The account has no rights of its own, and cannot become an administrator.
 	asAccount := "KUBECONFIG=none kubectl -s https://" + c.address + " --certificate-authority kube-ca.pem " +
 		"--token $(cat kube.token) get pods "

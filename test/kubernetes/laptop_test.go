@@ -14,6 +14,7 @@ import (
 	"testing"
 
 	"github.com/curfew-proxy/curfew/test/internal/released"
+	"github.com/curfew-proxy/curfew/test/kit/peers"
 )
 
 // afterEnv is the guide's form for scripts.
@@ -60,15 +61,26 @@ func testOwnKubeconfig(t *testing.T, c *cluster) {
 	for _, prefix := range []string{connect, afterEnv} {
 		l.succeeds(prefix + "kubectl get pod shell")
 		l.succeeds(prefix + "helm list")
-		l.succeeds(prefix + "kubectl config set-context --current --namespace kube-system")
+		l.succeeds(prefix + `sh -c 'stat -c %a "$KUBECONFIG"' | grep -x 400`) // root could write it all the same
 		l.fails(prefix+"kubectl --context own get pods", "own")
 	}
+	l.succeeds(connect + `sh -c 'rm "$KUBECONFIG" && kubectl get pod shell'`)
 	l.succeeds("curfew logout")
 	l.fails(afterEnv+"kubectl get pods", "curfew login")
 
 	if after := read(t, path); after != before || strays.Load() > 0 {
 		t.Errorf("her own cluster got %d requests; her kubeconfig is:\n%s", strays.Load(), after)
 	}
+}
+
+// testMovedPort gives the port of an open shell's cluster to another service, whose token the cluster rejects.
+func testMovedPort(t *testing.T, c *cluster) {
+	write(t, c.file("other.token"), "of-another-cluster")
+	l := newLaptop(t, newSite(t, c.service(t)+c.service(t, "name: kube", "name: other", "kube.token", "other.token"), ""))
+	l.up()
+
+	l.succeeds(afterEnv + fmt.Sprintf("curfew up --port kube=%d --port other=$CURFEW_PORT && kubectl get pod shell",
+		peers.FreePort(t)))
 }
 
 func testCommandsOfStatus(t *testing.T, c *cluster) {

@@ -54,6 +54,7 @@ func testNodeWithoutProvider(t *testing.T, c *cluster) {
 		t.Errorf("alice is %s", got)
 	}
 	l.fails(connect+"kubectl delete pod none", "for this request, policy does not allow you")
+	site.MustCurfew(t, "explain", "kube", "--subject", "alice@example.com", "--request", "GET /api")
 
 	l.killCutsExec(site, "kube")
 }

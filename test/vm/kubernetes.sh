@@ -214,8 +214,8 @@ test_exec() {
 	for websocket in "${!clients[@]}"; do
 		status=0
 		wait "${clients[$websocket]}" || status=$?
-		expect "the status of exec after the kill" "$status" 4
 		grep "laptop stolen" "exec-$websocket.out"
+		expect "the status of exec after the kill" "$status" 4
 	done
 	kubectl exec shell -- /bin/busybox true
 	kubectl delete pod shell --now

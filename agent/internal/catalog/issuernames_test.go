@@ -6,14 +6,15 @@ import "testing"
 
 func TestNoTwoIssuersShareAName(t *testing.T) {
 	self := member("self")
+	self.Providers = []Provider{{Name: "own", Issuer: "d"}}
 	first := member("first")
 	first.Providers = []Provider{{Name: "sso", Issuer: "a"}, {Name: "x:y", Issuer: "odd"}}
 	first.MachineIssuers = []Provider{{Name: "ci", Issuer: "a"}}
 	second := member("second")
-	second.Providers = []Provider{{Name: "sso", Issuer: "b"}, {Name: "partner", Issuer: "c"}}
+	second.Providers = []Provider{{Name: "sso", Issuer: "b"}, {Name: "partner", Issuer: "c"}, {Name: "own", Issuer: "e"}}
 	c := newCatalog([]Member{self, first, second}, nil)
 
-	for issuer, want := range map[string]string{"a": "sso", "b": "", "c": "partner", "odd": "", "unknown": ""} {
+	for issuer, want := range map[string]string{"a": "", "b": "", "c": "partner", "d": "own", "e": "", "odd": ""} {
 		if got := c.ProviderName(issuer); got != want {
 			t.Errorf("%s has the name %q, want %q", issuer, got, want)
 		}

@@ -83,7 +83,7 @@ func (x *Explainer) Explain(ctx context.Context, q api.ExplainQuery) (api.Explan
 	if err != nil {
 		return api.Explanation{}, err
 	}
-	if q.Path != "" && service.Protocol != config.ProtocolHTTP {
+	if q.Path != "" && service.Protocol != config.ProtocolHTTP && service.Protocol != api.ProtocolKubernetes {
 		return api.Explanation{}, &api.Error{Code: api.CodeBadRequest, Hint: "leave out the request",
 			Message: service.Name + " is no web application, so its rule sees no requests"}
 	}

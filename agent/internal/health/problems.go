@@ -16,6 +16,7 @@ import (
 	"github.com/curfew-proxy/curfew/agent/config"
 	"github.com/curfew-proxy/curfew/agent/identity/saml"
 	"github.com/curfew-proxy/curfew/agent/internal/outage"
+	"github.com/curfew-proxy/curfew/internal/endtext"
 	"github.com/curfew-proxy/curfew/internal/listing"
 )
 
@@ -156,6 +157,8 @@ func (m *Monitor) serviceProblems(services []config.Service) (list problemList) 
 		about := api.AboutUpstream + s.Name
 		switch err := m.UpstreamError(s.Key()); {
 		case err == nil:
+		case errors.Is(err, endtext.ErrUnnamedProvider):
+			list.add(about, err.Error(), "give each provider one name on all nodes, and each name to one provider")
 		case errors.Is(err, audit.ErrLogin) && s.Kubernetes != nil:
 			list.add(about, err.Error(), "try its token with: curfew doctor")
 		case errors.Is(err, audit.ErrLogin):

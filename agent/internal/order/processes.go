@@ -129,12 +129,17 @@ func (r *run) addProcesses(all answers) {
 	}
 
 	var tracking Tracking
-	if r.Tracking != nil && !r.Request.SpareProcesses { // then it is no news that processes may go on
+	if r.Tracking != nil {
 		tracking = r.Tracking()
 	}
+
 	used := r.mayHaveUsed(tracking, all)
-	res.Untracked = used.Untracked
 	res.Kubernetes = used.Kubernetes
+	if r.Request.SpareProcesses { // then it is no news that processes may go on
+		tracking = Tracking{}
+	} else {
+		res.Untracked = used.Untracked
+	}
 
 	isUnseen := func(n api.KilledNode) bool {
 		return n.State == api.KillPassed && hasMember(tracking.Nodes, roster.ID(n.ID))
