@@ -100,7 +100,7 @@ bench: beside
 	$(COMPARE) -turns 1 ./test/ontime RulesAboutTime
 	$(COMPARE) -turns 1 ./test/tunnels 'Stdio|ManyServices' -benchtime 5x
 	$(COMPARE) -turns 1 ./test/tunnels FarUser
-	$(GO) test ./test/kubernetes -run '^$$' -bench Kubectl -benchtime 11x
+	$(GO) test ./test/kubernetes -run '^$$' -bench Kubectl -benchtime 21x
 	$(GO) test ./test/ontime -run '^$$' -bench RulesWithGrants -benchtime 1x
 	$(GO) test ./bpf -run '^$$' -bench Kill -benchtime 1x
 	$(GO) test ./agent/session -run '^$$' -bench Growth -benchtime 5x -timeout 20m

@@ -4,7 +4,9 @@ package client
 
 import (
 	"bytes"
+	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"net"
 	"os"
@@ -12,6 +14,7 @@ import (
 	"strings"
 
 	"github.com/curfew-proxy/curfew/agent/api"
+	"github.com/curfew-proxy/curfew/internal/stall"
 )
 
 // Programs for Kubernetes get a kubeconfig that has only the local port, and no credential. The user's own files stay
@@ -20,7 +23,7 @@ import (
 // kubeconfigOverrides are the variables that programs obey before KUBECONFIG. They could lead to another cluster.
 var kubeconfigOverrides = []string{
 	"HELM_KUBEAPISERVER", "HELM_KUBECONTEXT", "HELM_KUBETOKEN",
-	"KUBERNETES_SERVICE_HOST",                            // client libraries in a pod
+	"KUBERNETES_MASTER", "KUBERNETES_SERVICE_HOST", // client libraries, also in a pod
 	"KUBE_CONFIG_PATH", "KUBE_CONFIG_PATHS", "KUBE_HOST", // Terraform
 	"K8S_AUTH_KUBECONFIG", "K8S_AUTH_HOST", // Ansible
 }
@@ -29,15 +32,18 @@ var kubeconfigOverrides = []string{
 func kubeContext(service string, agent Address) string { return service + "." + agent.Label() }
 
 // kubeconfig is a file with one context, for a local port.
-type kubeconfig struct{ path, context string }
-
-// kubeconfigOf returns the file for a port of `curfew up`. All shells of the user share it.
-func (a *Agent) kubeconfigOf(service string) kubeconfig {
-	return kubeconfig{a.Store.Path("kubeconfig-" + service), kubeContext(service, a.Named())}
+type kubeconfig struct {
+	path, context string
+	mode          os.FileMode
 }
 
-// write makes the file lead to an address. It is read-only, because tools add their clusters to $KUBECONFIG, and would
-// switch the context of all other shells.
+// kubeconfigOf returns the file for a port of `curfew up`. All shells of the user share it. So it is read-only: tools
+// add their clusters to $KUBECONFIG, and would switch the context of all other shells.
+func (a *Agent) kubeconfigOf(service string) kubeconfig {
+	return kubeconfig{a.Store.Path("kubeconfig-" + service), kubeContext(service, a.Named()), 0o400}
+}
+
+// write makes the file lead to an address.
 func (k kubeconfig) write(address string) error {
 	type object = map[string]any
 	content, _ := json.MarshalIndent(object{ // strings cannot fail
@@ -53,9 +59,22 @@ func (k kubeconfig) write(address string) error {
 		}
 	}
 
-	_ = os.Chmod(k.path, 0o400) // some file systems have no modes
+	_ = os.Chmod(k.path, k.mode) // some file systems have no modes
 	return nil
 }
+
+// followPort keeps the shared file of a cluster's service up to date, because another cluster can get its old port.
+func (f *forwarder) followPort(s api.Service, address string) {
+	if s.Protocol != api.ProtocolKubernetes {
+		return
+	}
+	if err := f.agent.kubeconfigOf(s.Name).write(address); err != nil {
+		f.refuse(describe(err))
+	}
+}
+
+// noPort is the address of a service whose port is closed. No program can listen there.
+const noPort = "127.0.0.1:0"
 
 // use writes the file, and returns the variables that make programs use only that.
 func (k kubeconfig) use(address string) ([]Variable, error) {
@@ -67,8 +86,7 @@ func (k kubeconfig) use(address string) ([]Variable, error) {
 		return nil, err
 	}
 
-	// If the file is gone, programs take the second variable, and without it localhost:8080.
-	vars := []Variable{{"KUBECONFIG", filepath.ToSlash(k.path)}, {"KUBERNETES_MASTER", "http://" + address}}
+	vars := []Variable{{"KUBECONFIG", filepath.ToSlash(k.path)}}
 	for _, name := range kubeconfigOverrides {
 		if os.Getenv(name) != "" {
 			vars = append(vars, Variable{name, ""})
@@ -90,14 +108,36 @@ func (t *Tunnel) commandEnv(at net.Addr) (vars []Variable, remove func(), err er
 	}
 	remove = func() { _ = os.RemoveAll(dir) } // it has no secret
 
-	vars, err = kubeconfig{filepath.Join(dir, "config"), kubeContext(t.service, t.agent.Named())}.use(at.String())
+	file := kubeconfig{filepath.Join(dir, "config"), kubeContext(t.service, t.agent.Named()), 0o600}
+	vars, err = file.use(at.String())
 	if err != nil {
 		remove()
 		return nil, nil, err
 	}
 
 	// kubectl keeps a cache for each port, and the next command has another one.
-	return append(vars, Variable{"KUBECACHEDIR", filepath.Join(dir, "cache")}), remove, nil
+	vars = append(vars, Variable{"KUBECACHEDIR", filepath.Join(dir, "cache")})
+	// A process that outlives the file would try localhost:8080.
+	vars = append(vars, Variable{"KUBERNETES_MASTER", "http://" + at.String()})
+	return vars, remove, nil
+}
+
+// kubernetesResult corrects the result of a command. kubectl succeeds after the cut of a watch. And the agent tells it
+// of the session's end by a Status or a websocket's close, which the port takes for a usual end.
+func (p *tunnelPort) kubernetesResult(ctx context.Context, result error) error {
+	if cut := p.cut.Load(); cut != nil && result == nil {
+		return cut
+	}
+	if _, failed := errors.AsType[*CommandError](result); !failed {
+		return result
+	}
+
+	ctx, cancel := stall.WithHTTPTimeout(ctx, explainTimeout)
+	defer cancel()
+	if ended, ok := errors.AsType[*EndedError](p.current().explain(ctx, result)); ok {
+		return ended
+	}
+	return result
 }
 
 // kubernetesWays is ways for ProtocolKubernetes.
@@ -108,9 +148,9 @@ func (a *Access) kubernetesWays(connect string) []Way {
 		return ways
 	}
 
-	context := a.kubeconfig.context
+	name := a.kubeconfig.context
 	return append(ways,
-		Way{"save a context", "kubectl config set-cluster " + context + " --server=http://" + a.Local},
-		Way{"and then", "kubectl config set-context " + context + " --cluster=" + context},
-		Way{"use it", "kubectl --context " + context + " auth whoami"})
+		Way{"save a context", "kubectl config set-cluster " + name + " --server=http://" + a.Local},
+		Way{"and then", "kubectl config set-context " + name + " --cluster=" + name},
+		Way{"use it", "kubectl --context " + name + " auth whoami"})
 }

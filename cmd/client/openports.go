@@ -171,12 +171,7 @@ func (f *forwarder) openPort(ctx context.Context, s api.Service, listeners []net
 		inUse: &f.inUse,
 	}, s, ctx.Done(), listeners)
 	f.open[s.Name] = &servicePort{localPort: port, number: portOf(listeners[0]), problem: problem}
-
-	if s.Protocol == api.ProtocolKubernetes { // open shells must follow a moved port: another cluster can get the old one
-		if err := f.agent.kubeconfigOf(s.Name).write(port.address()); err != nil {
-			f.refuse(describe(err))
-		}
-	}
+	f.followPort(s, port.address())
 
 	f.working.Go(func() {
 		lingering, cancel := linger(ctx)
@@ -192,6 +187,7 @@ func (f *forwarder) openPort(ctx context.Context, s api.Service, listeners []net
 // closePort closes the port of a service, if it is open. Its connections go on.
 func (f *forwarder) closePort(service string) {
 	if port, open := f.open[service]; open {
+		f.followPort(*port.service.Load(), noPort)
 		port.close()
 		delete(f.open, service)
 	}

@@ -30,9 +30,6 @@ type program struct {
 	refuse portrefusal.Func // nil: the protocol has no words for that
 
 	framed bool // the protocol marks the end of each message, so programs notice one that is cut short
-
-	// endsInOrder means that the agent tells the program of the session's end, and then closes the tunnel as usual.
-	endsInOrder bool
 }
 
 // programs has the programs for each protocol.
@@ -44,13 +41,11 @@ var programs = map[string]program{
 		asAccount: withUser(" -u "), framed: true, refuse: portrefusal.MySQL},
 	"redis": {plain: plainRedis, direct: directRedis, connect: connectWith(plainRedis), env: envRedis, framed: true,
 		refuse: portrefusal.Redis},
-	"http": {plain: plainHTTP, direct: directHTTP, connect: connectWith(plainHTTP), refuse: portrefusal.HTTP,
-		endsInOrder: true},
-	"ssh": {plain: plainSSH, connect: connectSSH, refuse: portrefusal.SSH},
-	"tcp": {plain: plainTCP, connect: connectTCP},
+	"http": {plain: plainHTTP, direct: directHTTP, connect: connectWith(plainHTTP), refuse: portrefusal.HTTP},
+	"ssh":  {plain: plainSSH, connect: connectSSH, refuse: portrefusal.SSH},
+	"tcp":  {plain: plainTCP, connect: connectTCP},
 
-	// kubernetes.go has its commands and variables.
-	api.ProtocolKubernetes: {refuse: portrefusal.Kubernetes, endsInOrder: true},
+	api.ProtocolKubernetes: {refuse: portrefusal.Kubernetes}, // kubernetes.go has its commands and variables
 }
 
 // programsFor returns the programs for a protocol. A newer agent can have protocols that this client does not know.

@@ -16,7 +16,6 @@ import (
 	"time"
 
 	"github.com/curfew-proxy/curfew/agent/api"
-	"github.com/curfew-proxy/curfew/internal/stall"
 )
 
 // Command is a command to run with a tunnel.
@@ -73,24 +72,12 @@ func (t *Tunnel) Run(ctx context.Context, c Command) error {
 	if _, ended := errors.AsType[*EndedError](serveErr); ended || serveErr != nil && err != nil {
 		return serveErr
 	}
-	if _, failed := errors.AsType[*CommandError](err); failed && programsFor(t.settings.Protocol).endsInOrder {
-		return endOr(ctx, port.current(), err)
-	}
-	if cut := port.cut.Load(); cut != nil && err == nil && t.settings.Protocol == api.ProtocolKubernetes {
-		return cut // kubectl succeeds after the cut of a watch
-	}
-	return cmp.Or(err, d.loss(t.service), serveErr)
-}
 
-// endOr returns an *EndedError if the session has ended, and otherwise the failure of a command.
-func endOr(ctx context.Context, signedIn *Agent, failure error) error {
-	ctx, cancel := stall.WithHTTPTimeout(ctx, explainTimeout)
-	defer cancel()
-
-	if ended, ok := errors.AsType[*EndedError](signedIn.explain(ctx, failure)); ok {
-		return ended
+	err = cmp.Or(err, d.loss(t.service), serveErr)
+	if t.settings.Protocol == api.ProtocolKubernetes {
+		return port.kubernetesResult(ctx, err)
 	}
-	return failure
+	return err
 }
 
 // slowDelivery is the time after which the user is told why Run goes on without its command.

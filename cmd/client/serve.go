@@ -58,7 +58,7 @@ type tunnelPort struct {
 	ctx   context.Context // of serveUntilEnded
 	stop  func()
 	ended atomic.Pointer[EndedError] // the first end that the caller must learn
-	cut   atomic.Pointer[api.Error]  // why the agent has first cut a connection while the session went on
+	cut   atomic.Pointer[api.Error]  // the first one that isCutOnPurpose
 
 	mu     sync.Mutex // guards latest
 	latest *Agent     // with the person's last key
@@ -127,7 +127,7 @@ func (p *tunnelPort) report(used *Agent, err error) {
 		p.ended.CompareAndSwap(nil, ended)
 	}
 
-	if why, explained := errors.AsType[*api.Error](err); explained && !isEnd && used != nil {
+	if why, ok := errors.AsType[*api.Error](err); ok && used != nil && isCutOnPurpose(why) {
 		p.cut.CompareAndSwap(nil, why)
 	}
 
@@ -141,4 +141,10 @@ func (p *tunnelPort) report(used *Agent, err error) {
 	case !errors.Is(err, p.ctx.Err()): // a command can end before the reason is known
 		p.tunnel.say(err)
 	}
+}
+
+// isCutOnPurpose reports whether a rule, a grant or an operator has ended a connection. After other ends, such as a
+// restart of the agent, a command can connect again and succeed.
+func isCutOnPurpose(why *api.Error) bool {
+	return why.Code == api.CodeForbidden || why.Code == api.CodeStepUp
 }

@@ -47,7 +47,8 @@ serves only you. See docs/guides/clients.md#who-can-use-a-local-port.
 
 The connections end with your session. If the end cuts or refuses a connection, the exit
 code is 4. Otherwise, it is that of the command. But it is 1 if the command has succeeded,
-and what it sent may not have arrived, or the agent has cut a connection to Kubernetes.
+and what it sent may not have arrived. For Kubernetes, it is also 4 if the command fails
+and your session has ended, and 1 in place of 0 after a cut by a rule, a grant or a kill.
 
 A job that sends little can look idle. With --keep-active, your session does not end as
 idle while the command runs. All other limits stay. See docs/guides/timeouts.md.`,

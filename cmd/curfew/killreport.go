@@ -113,7 +113,7 @@ func (a *app) printKilledProcesses(res api.KillResult, local bool) {
 	}
 	if local { // it reads no configuration
 		fmt.Fprintln(a.out, `processes started through an SSH service without the setting "processes" may still run,`,
-			"and pods and tokens in Kubernetes go on")
+			"and any pods and tokens in Kubernetes go on")
 	}
 }
 

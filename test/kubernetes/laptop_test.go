@@ -61,9 +61,10 @@ func testOwnKubeconfig(t *testing.T, c *cluster) {
 	for _, prefix := range []string{connect, afterEnv} {
 		l.succeeds(prefix + "kubectl get pod shell")
 		l.succeeds(prefix + "helm list")
-		l.succeeds(prefix + `sh -c 'stat -c %a "$KUBECONFIG"' | grep -x 400`) // root could write it all the same
 		l.fails(prefix+"kubectl --context own get pods", "own")
 	}
+	l.succeeds(afterEnv + `stat -c %a "$KUBECONFIG" | grep -x 400`) // root could write it all the same
+	l.succeeds(connect + `sh -c 'stat -c %a "$KUBECONFIG"' | grep -x 600`)
 	l.succeeds(connect + `sh -c 'rm "$KUBECONFIG" && kubectl get pod shell'`)
 	l.succeeds("curfew logout")
 	l.fails(afterEnv+"kubectl get pods", "curfew login")

@@ -158,7 +158,7 @@ func (m *Monitor) serviceProblems(services []config.Service) (list problemList) 
 		switch err := m.UpstreamError(s.Key()); {
 		case err == nil:
 		case errors.Is(err, endtext.ErrUnnamedProvider):
-			list.add(about, err.Error(), "give each provider one name on all nodes, and each name to one provider")
+			list.add(about, err.Error(), "give each provider a name of its own on all nodes, also on stopped ones")
 		case errors.Is(err, audit.ErrLogin) && s.Kubernetes != nil:
 			list.add(about, err.Error(), "try its token with: curfew doctor")
 		case errors.Is(err, audit.ErrLogin):
