@@ -42,13 +42,13 @@ of that kind: the end of a session then does not end curfew connect.
 For Kubernetes, the command also gets a KUBECONFIG that has only this cluster.
 
 On macOS and Windows, all users of the computer can use the port. A port outside loopback
-serves everybody who reaches it. But the port of Kubernetes, or of a database with accounts,
-serves only you. See docs/guides/clients.md#who-can-use-a-local-port.
+serves everybody who reaches it. But the ports of Kubernetes and of databases with accounts
+serve only you. See docs/guides/clients.md#who-can-use-a-local-port.
 
 The connections end with your session. If the end cuts or refuses a connection, the exit
 code is 4. Otherwise, it is that of the command. But it is 1 if the command has succeeded,
 and what it sent may not have arrived. For Kubernetes, it is also 4 if the command fails
-and your session has ended, and 1 in place of 0 after a cut by a rule, a grant or a kill.
+and your session has ended, and 1 in place of 0 after a cut by a rule or a grant.
 
 A job that sends little can look idle. With --keep-active, your session does not end as
 idle while the command runs. All other limits stay. See docs/guides/timeouts.md.`,

@@ -13,6 +13,7 @@ import (
 	"github.com/curfew-proxy/curfew/agent/session"
 	"github.com/curfew-proxy/curfew/internal/endtext"
 	"github.com/curfew-proxy/curfew/internal/kubeapi"
+	"github.com/curfew-proxy/curfew/internal/shell"
 )
 
 // Kubernetes makes an application the API server of a cluster. The proxy logs in there with a token, and acts as the
@@ -42,7 +43,7 @@ func (s *Server) routeToCluster(c *conn, app *Application, r *http.Request) (*si
 	k := app.Kubernetes
 	switch {
 	case !c.tunnel(): // pods can serve pages below the API's paths, whose scripts would act as a browser's user
-		return nil, closing(forbidden("this service needs a local port; see `curfew status " + k.Service + "`"))
+		return nil, closing(forbidden("this service needs a local port; see `curfew status " + shell.Quote(k.Service) + "`"))
 	case fromWebPage(r) || !hasFixedHost(r):
 		return nil, closing(forbidden("this port serves no browser, and no other host name than localhost"))
 	case !targetsPath(r):
