@@ -42,8 +42,8 @@ of that kind: the end of a session then does not end curfew connect.
 For Kubernetes, the command also gets a KUBECONFIG that has only this cluster.
 
 On macOS and Windows, all users of the computer can use the port. A port outside loopback
-serves everybody who reaches it. But the ports of Kubernetes and of databases with accounts
-serve only you. See docs/guides/clients.md#who-can-use-a-local-port.
+serves everybody who reaches it. But the ports of Kubernetes and of databases with
+accounts serve only you. See docs/guides/clients.md#who-can-use-a-local-port.
 
 The connections end with your session. If the end cuts or refuses a connection, the exit
 code is 4. Otherwise, it is that of the command. But it is 1 if the command has succeeded,
