@@ -86,6 +86,7 @@ func (f *forwarder) run(ctx context.Context) error {
 		case <-ctx.Done():
 			f.current.Store(&Up{Agent: f.agent.Address, Services: map[string]string{}, Closing: true})
 			for _, port := range f.open {
+				f.followPort(*port.service.Load(), noPort)
 				f.working.Go(port.drain)
 			}
 			f.working.Wait()

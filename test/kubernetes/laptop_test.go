@@ -82,6 +82,9 @@ func testMovedPort(t *testing.T, c *cluster) {
 
 	l.succeeds(afterEnv + fmt.Sprintf("curfew up --port kube=%d --port other=$CURFEW_PORT && kubectl get pod shell",
 		peers.FreePort(t)))
+
+	// Any program can take the port after curfew down.
+	l.fails(afterEnv+"curfew down && kubectl get pod shell", "127.0.0.1:0")
 }
 
 func testCommandsOfStatus(t *testing.T, c *cluster) {
