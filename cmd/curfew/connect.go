@@ -48,7 +48,7 @@ accounts serve only you. See docs/guides/clients.md#who-can-use-a-local-port.
 The connections end with your session. If the end cuts or refuses a connection, the exit
 code is 4. Otherwise, it is that of the command. But it is 1 if the command has succeeded,
 and what it sent may not have arrived. For Kubernetes, it is also 4 if the command fails
-and your session has ended, and 1 in place of 0 after a cut by a rule or a grant.
+and your session has ended, and 1 in place of 0 if access was denied or withdrawn.
 
 A job that sends little can look idle. With --keep-active, your session does not end as
 idle while the command runs. All other limits stay. See docs/guides/timeouts.md.`,
