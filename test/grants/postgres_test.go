@@ -26,8 +26,10 @@ func (o *office) psql(t *testing.T, service, user, statement string) *peers.Proc
 const (
 	granted  = "SELECT 'granted', pg_sleep(600)"
 	standing = "SELECT 'standing', pg_sleep(600)"
-	// stubborn outlives its connection, because it ignores cancels.
-	stubborn = "DO $$BEGIN LOOP BEGIN PERFORM pg_sleep(600); EXCEPTION WHEN query_canceled THEN END; END LOOP; END$$"
+	// stubborn outlives its connection, because it ignores cancels. One cancel causes two signals, and the second can
+	// arrive in the inner handler.
+	stubborn = "DO $$BEGIN LOOP BEGIN LOOP BEGIN PERFORM pg_sleep(600); " + tryAgain + tryAgain + "END$$"
+	tryAgain = "EXCEPTION WHEN query_canceled THEN END; END LOOP; "
 )
 
 func (o *office) testStatements(t *testing.T) {
