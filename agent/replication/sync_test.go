@@ -292,13 +292,18 @@ func (b *documentBox) all() (list []Document) {
 }
 
 func (b *documentBox) take(_ string, d Document) error {
-	b.mu.Lock()
-	defer b.mu.Unlock()
 	if string(d.Data) == "bad" {
 		return errors.New("bad signature")
 	}
-	b.list[string(d.Data)] = d
+	b.put(d)
 	return nil
+}
+
+// put stores a document without a check.
+func (b *documentBox) put(d Document) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	b.list[string(d.Data)] = d
 }
 
 func TestDocumentsReachAllNodes(t *testing.T) {
@@ -327,10 +332,10 @@ func TestDocumentsReachAllNodes(t *testing.T) {
 				return true
 			}
 		}
-		_ = boxes["n0"].take("", Document{Kind: 3, Data: []byte("one")})
-		_ = boxes["n1"].take("", Document{Kind: 4, Data: []byte("two")})
-		boxes["n1"].list["bad"] = Document{Kind: 3, Data: []byte("bad")}              // the others refuse it
-		boxes["n1"].list["long"] = Document{Kind: 3, Data: make([]byte, maxOpaque+1)} // is left out
+		boxes["n0"].put(Document{Kind: 3, Data: []byte("one")})
+		boxes["n1"].put(Document{Kind: 4, Data: []byte("two")})
+		boxes["n1"].put(Document{Kind: 3, Data: []byte("bad")})             // the others refuse it
+		boxes["n1"].put(Document{Kind: 3, Data: make([]byte, maxOpaque+1)}) // is left out
 		all := func() bool { return has("one")() && has("two")() }
 		eventually(t, 10*time.Second, "both reach all nodes", all)
 		late := s.add("late", conf)
