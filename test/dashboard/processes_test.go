@@ -39,13 +39,14 @@ func testProcesses(t *testing.T, b *sso.Tab) {
 		list = append(list, api.Process{Node: "db2", User: "erin", PID: 4700 + i, Program: program, UnixUser: "root"})
 	}
 	res := api.KillResult{DryRun: true, Sessions: []session.ID{{1}}, Verified: true, ProcessList: list,
-		Processes: api.ProcessCounts{Ended: 120}, Untracked: []string{"bastion"}}
+		Processes: api.ProcessCounts{Ended: 120}, Untracked: []string{"bastion"}, Kubernetes: []string{"kube"}}
 
 	restore := fakeAnswer(t, b, "v1/kill", res)
 	defer restore()
 	b.PressInRow(t, "End the session of bob")
 	b.Shows(t, "#kill-processes", "It also ends 120 processes", "sleep as deploy on db1: 3",
-		"<img src=x> as root on db2: 1", "a\uFFFDb as root", "and 113 more", "through bastion may still run")
+		"<img src=x> as root on db2: 1", "a\uFFFDb as root", "and 113 more", "through bastion may still run",
+		"tokens that were made through kube go on")
 	b.Screenshot(t, "dashboard-kill-processes", "light")
 	b.Size(t, 360, 740)
 	defer b.Size(t, 1320, 790)
@@ -61,6 +62,7 @@ func testProcesses(t *testing.T, b *sso.Tab) {
 	fakeAnswer(t, b, "v1/kill", res)
 	b.Do(t, chromedp.Click(chromedp.CSS("#kill-confirm")))
 	b.Shows(t, "#notice.bad", "1 process could not be ended on db2", "through bastion may still run",
+		"tokens that were made through kube go on",
 		"Processes: 125 ended, 1 left\n• dd as root on db2: 1 left, PID 4705\n• sleep as deploy on db1: 3\n• <img src=x>")
 	b.Holds(t, fitsScreen)
 	b.Screenshot(t, "phone-killed-processes", "light")
