@@ -85,6 +85,9 @@ func testMovedPort(t *testing.T, c *cluster) {
 
 	// Any program can take the port after curfew down.
 	l.fails(afterEnv+"curfew down && kubectl get pod shell", "127.0.0.1:0")
+
+	l.up()
+	l.succeeds(afterEnv + "curfew down && curfew up && kubectl get pod shell")
 }
 
 func testCommandsOfStatus(t *testing.T, c *cluster) {
