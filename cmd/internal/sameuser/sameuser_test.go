@@ -10,6 +10,8 @@ import (
 	"syscall"
 	"testing"
 	"testing/synctest"
+
+	"github.com/curfew-proxy/curfew/test/kit"
 )
 
 // These tests use lsof. test/wine also runs them as a Windows program.
@@ -20,7 +22,7 @@ func listen(t *testing.T, ip string) *net.TCPListener {
 
 	l, err := net.ListenTCP("tcp", &net.TCPAddr{IP: net.ParseIP(ip)})
 	if err != nil && ip == "::1" {
-		t.Skip("this computer has no IPv6")
+		kit.Unavailable(t, "this computer has no IPv6")
 	} else if err != nil {
 		t.Fatal(err)
 	}
@@ -75,7 +77,7 @@ func TestDualStackSocketPasses(t *testing.T) {
 	l := listen(t, "127.0.0.1")
 	fd, err := syscall.Socket(syscall.AF_INET6, syscall.SOCK_STREAM, 0)
 	if err != nil {
-		t.Skip("this computer has no IPv6")
+		kit.Unavailable(t, "this computer has no IPv6")
 	}
 	defer syscall.Close(fd)
 
