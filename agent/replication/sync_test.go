@@ -332,14 +332,19 @@ func TestDocumentsReachAllNodes(t *testing.T) {
 				return true
 			}
 		}
+		tooLong := string(make([]byte, maxOpaque+1))
 		boxes["n0"].put(Document{Kind: 3, Data: []byte("one")})
 		boxes["n1"].put(Document{Kind: 4, Data: []byte("two")})
-		boxes["n1"].put(Document{Kind: 3, Data: []byte("bad")})             // the others refuse it
-		boxes["n1"].put(Document{Kind: 3, Data: make([]byte, maxOpaque+1)}) // is left out
+		boxes["n1"].put(Document{Kind: 3, Data: []byte("bad")})   // the others refuse it
+		boxes["n1"].put(Document{Kind: 3, Data: []byte(tooLong)}) // is left out
 		all := func() bool { return has("one")() && has("two")() }
 		eventually(t, 10*time.Second, "both reach all nodes", all)
 		late := s.add("late", conf)
 		late.start()
 		eventually(t, 2*time.Second, "a node that joins late has both", all)
+
+		if list := boxes["late"].all(); len(list) != 2 {
+			t.Errorf("the late node has %d documents, want 2", len(list))
+		}
 	})
 }
