@@ -83,6 +83,19 @@ func testEndOfRule(t *testing.T, c *cluster) {
 	l.fails("kubectl -s http://"+port+" get pods", "policy does not allow you to use kube")
 }
 
+// testScriptOutlivesACut lets the service's idle timeout end a watch. Access goes on, so the script keeps its exit code.
+func testScriptOutlivesACut(t *testing.T, c *cluster) {
+	site := newSite(t, c.service(t, "name: kube", "name: kube\n    idle_timeout: 5s"), "")
+	script := newLaptop(t, site).start(connect + "sh -c 'kubectl get -w pod shell; read -r line; kubectl get pods'")
+
+	script.await("(?s)Running.*curfew: .*idle")
+	_, _ = script.keyboard.Write([]byte("\n"))
+
+	if code := script.exitCode(); code != 0 {
+		t.Errorf("the script has ended with %d:\n%s", code, script.Output())
+	}
+}
+
 func testDeadline(t *testing.T, c *cluster) {
 	l := newLaptop(t, newSite(t, c.service(t), "sessions: {absolute_timeout: 30s, idle_timeout: 0s}"))
 	shell := openShell(l, connect)

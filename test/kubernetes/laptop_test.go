@@ -90,6 +90,20 @@ func testMovedPort(t *testing.T, c *cluster) {
 	l.succeeds(afterEnv + "curfew down && curfew up && kubectl get pod shell")
 }
 
+// testClosedPort takes the service away under an open shell. Any program can then take its port.
+func testClosedPort(t *testing.T, c *cluster) {
+	site := newSite(t, c.service(t), "")
+	l := newLaptop(t, site)
+	l.up()
+	variables := l.succeeds("curfew env kube")
+
+	write(t, site.ConfigPath(), strings.Replace(read(t, site.ConfigPath()), "name: kube", "name: renamed", 1))
+	site.MustCurfew(t, "reload")
+	l.succeeds("curfew up")
+
+	l.fails(variables+"kubectl get pod shell", "127.0.0.1:0")
+}
+
 func testCommandsOfStatus(t *testing.T, c *cluster) {
 	l := newLaptop(t, newSite(t, c.service(t, "protocol: http", "protocol: http\n    host: kube.test"), ""))
 	l.succeeds("kubectl config set-context own && kubectl config use-context own")
