@@ -94,12 +94,13 @@ func testMovedPort(t *testing.T, c *cluster) {
 func testClosedPort(t *testing.T, c *cluster) {
 	site := newSite(t, c.service(t), "")
 	l := newLaptop(t, site)
-	l.up()
+	up := l.startUp()
 	variables := l.succeeds("curfew env kube")
 
 	write(t, site.ConfigPath(), strings.Replace(read(t, site.ConfigPath()), "name: kube", "name: renamed", 1))
 	site.MustCurfew(t, "reload")
 	l.succeeds("curfew up")
+	up.await("its port is closed")
 
 	l.fails(variables+"kubectl get pod shell", "127.0.0.1:0")
 }

@@ -147,8 +147,15 @@ func (r *running) exitCode() int {
 	return r.ProcessState.ExitCode()
 }
 
+// startUp starts curfew up, and waits until it answers other commands.
+func (l *laptop) startUp() *running {
+	up := l.start("curfew up --foreground")
+	up.await(`SERVICE +ADDRESS`)
+	return up
+}
+
 // up starts curfew up, and returns the address of the service kube.
-func (l *laptop) up() string { return l.start("curfew up --foreground").await(`kube is at (\S+)\n`) }
+func (l *laptop) up() string { return l.startUp().await(`kube is at (\S+)\n`) }
 
 // ownProcesses makes the end of a shell end all that it has started.
 func ownProcesses() *syscall.SysProcAttr {
