@@ -73,7 +73,7 @@ func (b *browser) dialFor(ctx context.Context, c *conn) (*upstreamConn, error) {
 	up.closed = func(rest *delivery) {
 		b.releaseAfter(rest, release)
 		b.forget(up)
-		if up.cause().reason == session.ReasonDestroyed || b.sockets.isDropped() {
+		if far != nil && b.wasCut(up) {
 			far.repeatReset()
 		}
 	}
@@ -89,6 +89,18 @@ func (b *browser) dialFor(ctx context.Context, c *conn) (*upstreamConn, error) {
 	defer b.state.Unlock()
 	b.upstreams[up] = true
 	return up, nil
+}
+
+// wasCut reports whether Curfew has ended an upstream connection that is closed now. Its socket may not show that: if
+// the browser's socket ends first, the HTTP server closes this one, and the kernel destroys it afterwards.
+func (b *browser) wasCut(up *upstreamConn) bool {
+	if up.cause().reason == session.ReasonDestroyed || b.sockets.isDropped() {
+		return true
+	}
+
+	c := b.snapshot()
+	_, err := c.find()
+	return err != nil || c.record.End().Reached(b.proxy.cfg.Clock.Boot())
 }
 
 // admitUpstream ties the upstream socket of c to the session. The first one registers the browser's connection.

@@ -6,8 +6,11 @@ package e2e
 
 import (
 	"bufio"
+	"fmt"
 	"io"
 	"net/http"
+	"strings"
+	"syscall"
 	"testing"
 	"time"
 
@@ -22,15 +25,48 @@ func TestAFarServerSeesTheEndDespiteALostReset(t *testing.T) {
 	t.Parallel()
 	kit.Need(t, kit.Kernel)
 
-	for name, settings := range map[string]string{"tcp": "", "http": ", protocol: http, host: app.curfew.test"} {
-		t.Run(name, func(t *testing.T) {
+	const web = ", protocol: http, host: app.curfew.test"
+	for _, c := range []struct {
+		name, settings string
+		kill           func(*testing.T, *harness.Agent)
+	}{
+		{"tcp", "", killAlice},
+		{"http", web, killAlice},
+		{"slow-enforcer", web, killAliceSlowly},
+		{"one-connection", web, killConnectionSlowly},
+	} {
+		t.Run(c.name, func(t *testing.T) {
 			t.Parallel()
-			testLostReset(t, settings)
+			testLostReset(t, c.settings, c.kill)
 		})
 	}
 }
 
-func testLostReset(t *testing.T, settings string) {
+func killAlice(t *testing.T, agent *harness.Agent) { agent.MustCurfew(t, "kill", "--subject", "alice") }
+
+func killAliceSlowly(t *testing.T, agent *harness.Agent) { killSlowly(t, agent, "--subject", "alice") }
+
+func killConnectionSlowly(t *testing.T, agent *harness.Agent) {
+	found, _ := agent.KillJSON(t, "--subject", "alice", "--dry-run")
+	if len(found.Connections) != 1 {
+		t.Fatalf("connections: %+v", found.Connections)
+	}
+
+	killSlowly(t, agent, "--connection", fmt.Sprint(found.Connections[0].ID))
+}
+
+// killSlowly holds up the enforcer, so that the proxy closes the upstream's socket before that is destroyed.
+func killSlowly(t *testing.T, agent *harness.Agent, selector ...string) {
+	harness.Signal(t, agent.EnforcerPID(), syscall.SIGSTOP)
+	operator := agent.Operator()
+	kill := operator.Background(t, operator.Command(t, append([]string{"kill"}, selector...)...))
+	kit.Eventually(t, "the close", func() bool { return strings.Contains(agent.Log(), "connection closed") })
+
+	harness.Signal(t, agent.EnforcerPID(), syscall.SIGCONT)
+	<-kill.Exited()
+}
+
+func testLostReset(t *testing.T, settings string, kill func(*testing.T, *harness.Agent)) {
 	line := netfault.NewLine(t, 100*time.Millisecond)
 	listener, err := line.Far.Listen(line.FarIP.String() + ":80")
 	if err != nil {
@@ -63,7 +99,7 @@ func testLostReset(t *testing.T, settings string) {
 	kit.Eventually(t, "a quiet line", func() bool { return tcpstate.Of(server).SinceData > 500*time.Millisecond })
 
 	resume := line.Pause()
-	agent.MustCurfew(t, "kill", "--subject", "alice")
+	kill(t, agent)
 	resume()
 	probe.MustEnd(t, server)
 

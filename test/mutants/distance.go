@@ -14,6 +14,10 @@ var distanceMutants = []mutant{
 		"return stall.Conn(conn), nil", "_ = stall.Conn\n\treturn conn, nil", inPackage("./gossip", "SlowStreams")},
 	{"distance: a lost reset is not repeated", "proxy/relay.go",
 		"r.far.repeatReset()", "", inPackage("./test/e2e", "LostReset/tcp")},
+	{"distance: no repeat if the proxy closes first", "proxy/browserdial.go",
+		"return err != nil || c.record", "_ = err\n\treturn c.record", inPackage("./test/e2e", "LostReset/slow-enforcer")},
+	{"distance: no repeat after the end of one connection", "proxy/browserdial.go",
+		" || c.record.End().Reached(b.proxy.cfg.Clock.Boot())", "", inPackage("./test/e2e", "LostReset/one-connection")},
 	{"distance: single bytes keep a request alive", "internal/stall/stall.go",
 		"left := min(", "left := max(", inPackage("./internal/stall", "RealProgress")},
 }
