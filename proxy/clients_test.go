@@ -50,12 +50,7 @@ func daemon(t *testing.T, port string, cmd *exec.Cmd) {
 	})
 }
 
-// freePort finds a port that was free a moment ago.
-func freePort(t *testing.T) string {
-	l := listenTCP(t, "127.0.0.1:0")
-	defer l.Close()
-	return strconv.Itoa(l.Addr().(*net.TCPAddr).Port)
-}
+func freePort(t *testing.T) string { return strconv.Itoa(peers.FreePort(t)) }
 
 // postgresServer runs a real PostgreSQL with TLS on and returns its port.
 func postgresServer(t *testing.T) string {

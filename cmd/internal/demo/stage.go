@@ -11,12 +11,10 @@ import (
 	"crypto/x509"
 	"errors"
 	"fmt"
-	"net"
 	"net/http"
 	"net/http/cookiejar"
 	"os"
 	"strings"
-	"syscall"
 	"time"
 
 	"github.com/curfew-proxy/curfew/agent/api"
@@ -74,29 +72,6 @@ func build(program string, m mode, sessionTime time.Duration) (_ *stage, err err
 		return nil, err
 	}
 	return s, s.configure(sessionTime)
-}
-
-// freePorts returns loopback addresses that are free for TCP, and for the cluster's UDP.
-func freePorts(n int) ([]string, error) {
-	var addrs []string
-	for len(addrs) < n {
-		l, err := net.Listen("tcp", "127.0.0.1:0")
-		if err != nil {
-			return nil, err
-		}
-		defer l.Close() // at the end, so that all ports differ
-
-		udp, err := net.ListenPacket("udp", l.Addr().String())
-		if errors.Is(err, syscall.EADDRINUSE) {
-			continue
-		} else if err != nil {
-			return nil, err
-		}
-		udp.Close()
-
-		addrs = append(addrs, l.Addr().String())
-	}
-	return addrs, nil
 }
 
 func (s *stage) configure(sessionTime time.Duration) error {
