@@ -36,7 +36,7 @@ func (b *browser) Dial(open context.Context, relay session.Relay) (net.Conn, err
 	return up, nil
 }
 
-// browserRelay adds the deliveries to the relay of package web.
+// browserRelay adds the upstream sockets and their deliveries to the relay of package web.
 type browserRelay struct {
 	session.Relay
 	sockets *socketSet
@@ -46,6 +46,12 @@ type browserRelay struct {
 func (r browserRelay) Abort() {
 	r.sockets.dropDeliveries()
 	r.Relay.Abort()
+}
+
+// Goodbye implements session.Relay.
+func (r browserRelay) Goodbye(why error, done func(told bool)) bool {
+	r.sockets.noteEnd()
+	return r.Relay.Goodbye(why, done)
 }
 
 // dialFor opens and registers an upstream connection. The connection gives back the place, also after an error.
@@ -73,7 +79,7 @@ func (b *browser) dialFor(ctx context.Context, c *conn) (*upstreamConn, error) {
 	up.closed = func(rest *delivery) {
 		b.releaseAfter(rest, release)
 		b.forget(up)
-		if far != nil && b.wasCut(up) {
+		if b.sockets.isEnding() || up.wasDestroyed() {
 			far.repeatReset()
 		}
 	}
@@ -89,18 +95,6 @@ func (b *browser) dialFor(ctx context.Context, c *conn) (*upstreamConn, error) {
 	defer b.state.Unlock()
 	b.upstreams[up] = true
 	return up, nil
-}
-
-// wasCut reports whether Curfew has ended an upstream connection that is closed now. Its socket may not show that: if
-// the browser's socket ends first, the HTTP server closes this one, and the kernel destroys it afterwards.
-func (b *browser) wasCut(up *upstreamConn) bool {
-	if up.cause().reason == session.ReasonDestroyed || b.sockets.isDropped() {
-		return true
-	}
-
-	c := b.snapshot()
-	_, err := c.find()
-	return err != nil || c.record.End().Reached(b.proxy.cfg.Clock.Boot())
 }
 
 // admitUpstream ties the upstream socket of c to the session. The first one registers the browser's connection.

@@ -33,6 +33,7 @@ type upstreamConn struct {
 	mu                sync.Mutex
 	readErr, writeErr error  // the first of each
 	marked, acked     uint64 // the bytes that the application's host had acknowledged at Mark and at Close
+	deadAtClose       bool   // the kernel had ended the connection before
 }
 
 var _ web.Receipt = (*upstreamConn)(nil)
@@ -85,7 +86,7 @@ func (u *upstreamConn) note(first *error, err error) {
 // Close returns when the socket is closed, also if another goroutine has begun to close it.
 func (u *upstreamConn) Close() (err error) {
 	u.once.Do(func() {
-		acked := infoOf(u.tcp).Bytes_acked
+		last := infoOf(u.tcp)
 		rest := beginDeliveryOf(u.tcp, u.sockets, u.viaConnector)
 		if rest == nil {
 			deliverOnClose(u.tcp)
@@ -93,7 +94,8 @@ func (u *upstreamConn) Close() (err error) {
 		err = u.Conn.Close()
 		u.inUse.Lock()
 		u.mu.Lock()
-		u.acked = acked
+		u.acked = last.Bytes_acked
+		u.deadAtClose = last.State == unix.BPF_TCP_CLOSE
 		u.mu.Unlock()
 		u.inUse.Unlock()
 		u.closed(rest)
@@ -136,6 +138,15 @@ func infoOf(tcp *net.TCPConn) (known unix.TCPInfo) {
 		})
 	}
 	return known
+}
+
+// wasDestroyed is for a closed connection. It does not rely on a read, because Close can come first.
+func (u *upstreamConn) wasDestroyed() bool {
+	reason := u.cause().reason
+
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	return reason == session.ReasonDestroyed || reason == session.ReasonClientClosed && u.deadAtClose
 }
 
 // cause returns why the connection has ended.

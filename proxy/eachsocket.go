@@ -51,6 +51,7 @@ type socketSet struct {
 
 	deliveries []*delivery
 	dropped    bool // later deliveries are dropped, too
+	ending     bool // see noteEnd
 }
 
 func (s *socketSet) add(tcp *net.TCPConn) {
@@ -121,10 +122,19 @@ func (s *socketSet) dropDeliveries() {
 	}
 }
 
-func (s *socketSet) isDropped() bool {
+// noteEnd records that the kernel is about to destroy the sockets. If the browser's goes first, the HTTP server closes
+// the others, so they show no error.
+func (s *socketSet) noteEnd() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return s.dropped
+	s.ending = true
+}
+
+// isEnding reports whether Curfew ends the connection, in the kernel or by an abort.
+func (s *socketSet) isEnding() bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.ending || s.dropped
 }
 
 // each implements session.Connection.EachSocket.

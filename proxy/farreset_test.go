@@ -45,3 +45,24 @@ func TestARepeatedResetOpensNoConnection(t *testing.T) {
 		})
 	}
 }
+
+// After a local kill or a sweep, the HTTP server can close an upstream before any read has got the error.
+func TestADestroyedUpstreamIsNoticedWithoutARead(t *testing.T) {
+	for _, destroyed := range []bool{false, true} {
+		conn, err := net.Dial("tcp", listenTCP(t, "127.0.0.1:0").Addr().String())
+		if err != nil {
+			t.Fatal(err)
+		}
+		tcp := conn.(*net.TCPConn)
+		up := &upstreamConn{Conn: tcp, tcp: tcp, sockets: new(socketSet), closed: func(*delivery) {}}
+
+		if destroyed {
+			_ = useSockets(func(fd int) error { disconnect(fd); return nil }, tcp)
+		}
+		up.Close()
+
+		if up.wasDestroyed() != destroyed {
+			t.Errorf("destroyed: %v; noticed: %v", destroyed, up.wasDestroyed())
+		}
+	}
+}

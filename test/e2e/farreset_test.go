@@ -63,7 +63,11 @@ func killSlowly(t *testing.T, agent *harness.Agent, selector ...string) {
 	kit.Eventually(t, "the close", func() bool { return strings.Contains(agent.Log(), "connection closed") })
 
 	harness.Signal(t, agent.EnforcerPID(), syscall.SIGCONT)
-	<-kill.Exited()
+	select {
+	case <-kill.Exited():
+	case <-time.After(harness.Timeout):
+		t.Fatal("the kill does not end")
+	}
 }
 
 func testLostReset(t *testing.T, settings string, kill func(*testing.T, *harness.Agent)) {

@@ -15,9 +15,9 @@ var distanceMutants = []mutant{
 	{"distance: a lost reset is not repeated", "proxy/relay.go",
 		"r.far.repeatReset()", "", inPackage("./test/e2e", "LostReset/tcp")},
 	{"distance: no repeat if the proxy closes first", "proxy/browserdial.go",
-		"return err != nil || c.record", "_ = err\n\treturn c.record", inPackage("./test/e2e", "LostReset/slow-enforcer")},
-	{"distance: no repeat after the end of one connection", "proxy/browserdial.go",
-		" || c.record.End().Reached(b.proxy.cfg.Clock.Boot())", "", inPackage("./test/e2e", "LostReset/one-connection")},
+		"r.sockets.noteEnd()", "", inPackage("./test/e2e", "LostReset/slow-enforcer")},
+	{"distance: no repeat if the proxy closes before it reads", "proxy/browserupstream.go",
+		"u.deadAtClose = last.State == unix.BPF_TCP_CLOSE", "", inPackage("./proxy", "DestroyedUpstream")},
 	{"distance: single bytes keep a request alive", "internal/stall/stall.go",
 		"left := min(", "left := max(", inPackage("./internal/stall", "RealProgress")},
 }
