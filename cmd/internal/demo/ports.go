@@ -14,7 +14,7 @@ import (
 // An agent binds its ports some time after the demo has chosen them. So they are below those that the kernel gives to
 // other programs meanwhile.
 const (
-	firstPort = 18_400
+	firstPort = 18_500
 	lastPort  = 18_999
 )
 

@@ -5,7 +5,6 @@
 package demo
 
 import (
-	"fmt"
 	"net"
 	"net/netip"
 	"slices"
@@ -13,18 +12,19 @@ import (
 )
 
 // A node that runs has its cluster's port only for UDP.
-func TestFreePortsAreFreeForUDP(t *testing.T) {
-	taken := ""
-	for port := firstPort; port <= lastPort && taken == ""; port++ {
-		if udp, err := net.ListenPacket("udp", fmt.Sprint("127.0.0.1:", port)); err == nil {
-			defer udp.Close()
-			taken = udp.LocalAddr().String()
-		}
+func TestAPortMustBeFreeForUDP(t *testing.T) {
+	addrs, err := freePorts(1)
+	if err != nil {
+		t.Fatal(err)
 	}
+	udp, err := net.ListenPacket("udp", addrs[0])
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer udp.Close()
 
-	addrs, err := freePorts(3)
-	if err != nil || slices.Contains(addrs, taken) {
-		t.Fatalf("%s is taken: %v, %v", taken, addrs, err)
+	if tryToListen(addrs[0]) == nil {
+		t.Error("the port counts as free")
 	}
 }
 
