@@ -157,12 +157,8 @@ var refusals = []refusal{
 
 // badUpstreams has the upstreams that fail, by service. All other services echo.
 var badUpstreams = map[string]func(*testing.T) string{
-	"closed": func(t *testing.T) string {
-		l := listenTCP(t, "127.0.0.1:0")
-		l.Close()
-		return l.Addr().String()
-	},
-	"full": fullBacklog,
+	"closed": func(t *testing.T) string { return "127.0.0.1:" + freePort(t) },
+	"full":   fullBacklog,
 	"mute": func(t *testing.T) string {
 		return upstream(t, func(c *net.TCPConn) { _, _ = io.Copy(io.Discard, c) })
 	},

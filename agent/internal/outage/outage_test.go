@@ -25,15 +25,14 @@ func TestOnlySilenceIsAnOutage(t *testing.T) {
 	defer plain.Close()
 	untrusted := httptest.NewTLSServer(handler)
 	defer untrusted.Close()
-	closed := httptest.NewServer(handler)
-	closed.Close()
+	const closed = "http://127.0.0.1:1"
 
 	client, err := jose.NewHTTPClient(nil)
 	if err != nil {
 		t.Fatal(err)
 	}
 	for url, want := range map[string]bool{
-		closed.URL + "/hang-up": true, plain.URL + "/hang-up": true, plain.URL + "/503": true, plain.URL + "/429": true,
+		closed + "/hang-up": true, plain.URL + "/hang-up": true, plain.URL + "/503": true, plain.URL + "/429": true,
 		untrusted.URL: false, plain.URL + "/200": false, plain.URL + "/302": false, plain.URL + "/403": false,
 	} {
 		if err := jose.DiscoverAt(t.Context(), client, url, url, nil); err == nil || outage.Is(err) != want {
