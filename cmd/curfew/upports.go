@@ -56,19 +56,29 @@ func (a *app) choosePorts(ctx context.Context, host string, values []string) err
 		return withExitCode(err)
 	}
 
-	// The question makes a running curfew up move its ports.
-	running, err := runningUp(ctx, agent)
-	if err != nil || running == nil {
-		return err
-	}
-	for service, port := range stored {
-		_, open, _ := net.SplitHostPort(running.Services[service])
-		if open != "" && open != strconv.Itoa(port) {
-			return hint(errors.New("the choice is stored, but the running curfew up still has the old port"),
-				"start it again: curfew down && curfew up%s", option("agent", a.given("agent")))
+	// Each question makes a running curfew up move its ports.
+	for range moveQuestions {
+		running, err := runningUp(ctx, agent)
+		if err != nil || running == nil || !hasOldPort(running, stored) {
+			return err
 		}
 	}
-	return nil
+	return hint(errors.New("the choice is stored, but the running curfew up still has the old port"),
+		"start it again: curfew down && curfew up%s", option("agent", a.given("agent")))
+}
+
+// moveQuestions is how often curfew up is asked for a moved port. While it waits for a far agent, it answers each
+// question after a second, with the old ports.
+const moveQuestions = 15
+
+func hasOldPort(running *client.Up, chosen map[string]int) bool {
+	for service, port := range chosen {
+		_, open, _ := net.SplitHostPort(running.Services[service])
+		if open != "" && open != strconv.Itoa(port) {
+			return true
+		}
+	}
+	return false
 }
 
 // maxProblems is the number of problems with ports that a command prints.
