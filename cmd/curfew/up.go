@@ -46,7 +46,8 @@ show why they are refused, and you get one notification. After the next sign-in,
 ports work again.
 
 On macOS and Windows, all users of the computer can use the ports, except those of
-databases with accounts. See docs/guides/clients.md#who-can-use-a-local-port.
+Kubernetes and of databases with accounts.
+See docs/guides/clients.md#who-can-use-a-local-port.
 
 The log is ` + client.UpLog + ` in curfew's configuration directory. To undo --at-login, run
 systemctl --user disable curfew-up.
