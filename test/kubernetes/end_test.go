@@ -74,8 +74,8 @@ func testEndOfGrant(t *testing.T, c *cluster) {
 func testEndOfRule(t *testing.T, c *cluster) {
 	site := newSite(t, c.service(t), "")
 	l := newLaptop(t, site)
-	port := l.up()
 	streams := l.openAll(connect)
+	port := l.up() // last, because its next poll after the reload closes the port
 
 	write(t, site.ConfigPath(), strings.Replace(read(t, site.ConfigPath()), `"ops" in`, `"nobody" in`, 1))
 	site.MustCurfew(t, "reload")

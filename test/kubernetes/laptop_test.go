@@ -113,6 +113,9 @@ func testCommandsOfStatus(t *testing.T, c *cluster) {
 	var status struct{ Ways []struct{ Line string } }
 	must(t, json.Unmarshal([]byte(l.succeeds("curfew status kube -o json")), &status))
 	shown := l.succeeds("curfew status kube")
+	if all := l.succeeds("curfew status && curfew status -o json") + shown; strings.Contains(all, "kube.test") {
+		t.Errorf("it names a host that no browser can use:\n%s", all)
+	}
 
 	last := ""
 	for _, way := range status.Ways {
