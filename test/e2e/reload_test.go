@@ -48,7 +48,7 @@ func TestReloadTakesAllOrNothing(t *testing.T) {
 	r := newRig(t, extra("before.example"))
 	_, creds := r.CreateSession(t, "alice", time.Hour)
 	conn := mustConnect(t, r.addr, creds)
-	taken, err := net.Listen("tcp", "127.0.0.1:0")
+	taken, err := net.Listen("tcp", unusedAddress(t))
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -64,7 +64,7 @@ func TestDialPrefersANodeThatIsReady(t *testing.T) {
 	lookupHost = func(_ context.Context, host string) ([]string, error) { return strings.Split(host, "+"), nil }
 	t.Cleanup(func() { lookupHost = net.DefaultResolver.LookupHost })
 
-	for _, tc := range []struct {
+	for row, tc := range []struct {
 		targets     string // the nodes of one name are joined by +
 		want        string
 		target      int
@@ -95,11 +95,12 @@ func TestDialPrefersANodeThatIsReady(t *testing.T) {
 				return cfg
 			}
 			nodes := Nodes{Direct: true}
-			for _, name := range strings.Fields(tc.targets) {
+			for target, name := range strings.Fields(tc.targets) {
 				var ips []string
 				port := "0"
 				for i, kind := range strings.Split(name, "+") {
-					ips = append(ips, fmt.Sprintf("127.%d.77.%d", len(tc.targets), i+1))
+					// Each node has an address of its own, so that no other gets the port of one that is down.
+					ips = append(ips, fmt.Sprintf("127.%d.%d.%d", row+1, 77+target, i+1))
 					_, port, _ = net.SplitHostPort(startNode(t, ips[i]+":"+port, kind, &connections))
 				}
 				nodes.Targets = append(nodes.Targets, Target{strings.Join(ips, "+") + ":" + port, config})
