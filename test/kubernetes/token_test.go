@@ -61,6 +61,12 @@ func testToken(t *testing.T, c *cluster) {
 	_, _ = shell.keyboard.Write([]byte("echo still open\n"))
 	shell.await("still open")
 
+	must(t, os.Remove(filepath.Join(dir, "..data")))
+	kit.Eventually(t, "the status names the missing file", func() bool {
+		return strings.Contains(site.Curfew(t, "status").Stdout, "stays in use")
+	})
+	expect("Running", filepath.Join(dir, "token"))
+
 	all := printed.String() + site.Log() + site.MustCurfew(t, "audit", "-o", "json").Stdout
 	if strings.Contains(all, first) || strings.Contains(all, second) {
 		t.Error("a token was shown")
