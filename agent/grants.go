@@ -26,7 +26,7 @@ func (p *proxyProcess) newGrantKeeper() *grants.Keeper {
 
 func (p *sessionParts) offeredGrants() []api.GrantNeed { return p.fleet.Get().OfferedGrants() }
 
-func (p *sessionParts) readersOfGrant(name string) (all, ssh []string) {
+func (p *sessionParts) readersOfGrant(name string) (all, ssh, clusters []string) {
 	return p.fleet.Get().ReadersOf(name)
 }
 

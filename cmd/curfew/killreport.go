@@ -108,12 +108,17 @@ func (a *app) printKilledProcesses(res api.KillResult, local bool) {
 	if line := proclist.Untracked(res.Untracked); line != "" {
 		fmt.Fprintf(a.out, "%s; see docs/guides/ssh.md\n", text.Clean(line))
 	}
-	if line := proclist.Kubernetes(res.Kubernetes); line != "" {
-		fmt.Fprintf(a.out, "%s; see docs/guides/kubectl.md#after-a-kill\n", text.Clean(line))
-	}
+	a.printClusters(res)
 	if local { // it reads no configuration
 		fmt.Fprintln(a.out, `processes started through an SSH service without the setting "processes" may still run,`,
 			"and any pods and tokens in Kubernetes go on")
+	}
+}
+
+// printClusters says what goes on in Kubernetes.
+func (a *app) printClusters(res api.KillResult) {
+	if line := proclist.Kubernetes(res.Kubernetes); line != "" {
+		fmt.Fprintf(a.out, "%s; see docs/guides/kubectl.md#after-a-kill\n", text.Clean(line))
 	}
 }
 

@@ -97,5 +97,6 @@ func (a *app) printRevoked(res api.RevokeResult) error {
 		fmt.Fprintf(a.out, "processes: not ended; what the person has started through %s goes on\n",
 			text.Clean(listing.FirstFew(res.SSHServices, ", ")))
 	}
+	a.printClusters(res.Result)
 	return a.printKilledNodes(res.Result.Nodes)
 }

@@ -16,6 +16,7 @@ import (
 	"github.com/chromedp/chromedp"
 	"github.com/chromedp/chromedp/kb"
 
+	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/test/internal/sso"
 	"github.com/curfew-proxy/curfew/test/kit"
 	"github.com/curfew-proxy/curfew/test/kit/peers"
@@ -75,6 +76,14 @@ admins: [{allow: 'identity.subject == "nobody"', roles: [view]}]
 
 	revokeFirst := chromedp.Click(chromedp.CSS("#grants tr:first-child button"))
 	confirm := chromedp.SendKeys(chromedp.CSS("#revoke-reason"), "done"+kb.Enter)
+
+	restore := fakeAnswer(t, o.Tab, "v1/grants/revoke", api.RevokeResult{
+		Result: api.KillResult{Kubernetes: []string{"kube"}, Verdict: &api.Verdict{Over: true}},
+	})
+	o.Do(t, revokeFirst, confirm)
+	o.Shows(t, "#notice", "tokens that were made through kube go on")
+	restore()
+
 	o.Do(t, revokeFirst)
 	o.Shows(t, "#revoke-every", "all 3 of")
 	o.Size(t, 390, 700)

@@ -9,6 +9,8 @@ import (
 	"testing"
 )
 
+const survivors = "pods, their processes and tokens that were made through kube go on"
+
 // openAll opens a stream of each kind.
 func (l *laptop) openAll(prefix string) map[string]*running {
 	streams := map[string]*running{}
@@ -33,7 +35,7 @@ func testKill(t *testing.T, c *cluster) {
 		t.Errorf("a kill that spares processes names %q", preview.Kubernetes)
 	}
 	report := site.MustCurfew(t, "kill", l.session.ID.String(), "--reason", "laptop stolen").Stdout
-	if !strings.Contains(report, "pods, their processes and tokens that were made through kube go on") {
+	if !strings.Contains(report, survivors) {
 		t.Errorf("the report does not say what survives:\n%s", report)
 	}
 
@@ -66,7 +68,11 @@ func testEndOfGrant(t *testing.T, c *cluster) {
 	port := l.up()
 	streams := l.openAll(connect)
 
-	site.MustCurfew(t, "revoke", "alice@example.com", "prod")
+	report := site.MustCurfew(t, "revoke", "alice@example.com", "prod").Stdout
+	if !strings.Contains(report, survivors) {
+		t.Errorf("the report does not say what survives:\n%s", report)
+	}
+
 	expectEnds(streams, "your grant for kube was revoked")
 	l.fails("kubectl -s http://"+port+" get pods", "curfew grant alice@example.com prod")
 }

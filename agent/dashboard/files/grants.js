@@ -8,6 +8,7 @@ import { confirmThen } from "./confirm.js";
 import { duration, element, notify, plural } from "./dom.js";
 import { confirmByEnter } from "./enter.js";
 import { emptyRow, field, moment, part } from "./parts.js";
+import { inClusters } from "./processes.js";
 import { statements } from "./statements.js";
 import { explain } from "./verdict.js";
 
@@ -136,7 +137,8 @@ async function revoke(g) {
   if (answer.older) what += ` (${answer.older.length + 1} grants)`;
   const sentences = [`Revoked ${what}: ${ended} ended${statements(answer.result).suffix}.`, ...trouble];
   if (answer.ssh_services) sentences.push(`What the person has started through ${answer.ssh_services.join(", ")} goes on.`);
-  return { text: sentences.join(" "), bad: trouble.length > 0 };
+  sentences.push(inClusters(answer.result));
+  return { text: sentences.filter(Boolean).join(" "), bad: trouble.length > 0 };
 }
 
 async function give() {

@@ -87,8 +87,8 @@ func (c *Catalog) grantsNamedBy(s *Service) (names []string) {
 }
 
 // ReadersOf returns the names of the services whose rules read a grant, as configurations have them. SSH has those
-// among them that give a shell.
-func (c *Catalog) ReadersOf(grant string) (all, ssh []string) {
+// among them that give a shell, and clusters those of Kubernetes.
+func (c *Catalog) ReadersOf(grant string) (all, ssh, clusters []string) {
 	for _, m := range c.members {
 		for _, s := range slices.Concat(m.Services, m.ForConnectors) {
 			if !c.readsGrant(&s, grant) {
@@ -96,15 +96,19 @@ func (c *Catalog) ReadersOf(grant string) (all, ssh []string) {
 			}
 
 			all = append(all, s.Name)
-			if s.Protocol == config.ProtocolSSH {
+			switch s.Protocol {
+			case config.ProtocolSSH:
 				ssh = append(ssh, s.Name)
+			case api.ProtocolKubernetes:
+				clusters = append(clusters, s.Name)
 			}
 		}
 	}
 
 	slices.Sort(all)
 	slices.Sort(ssh)
-	return slices.Compact(all), slices.Compact(ssh)
+	slices.Sort(clusters)
+	return slices.Compact(all), slices.Compact(ssh), slices.Compact(clusters)
 }
 
 // MayReadGrant reports whether the rules of a node's service read a grant. It is true for a service that the catalog

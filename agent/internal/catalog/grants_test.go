@@ -54,7 +54,7 @@ func TestCatalogSaysWhichGrantOpensWhat(t *testing.T) {
 	if len(ends) != 2 || ends[0].Grant != "prod" || ends[1].Grant != "prod" {
 		t.Errorf("ends: %+v", ends)
 	}
-	if got := fmt.Sprint(c.ReadersOf("prod")); got != "[box db payroll] [box]" {
+	if got := fmt.Sprint(c.ReadersOf("prod")); got != "[box db payroll] [box] []" {
 		t.Errorf("read by %s", got)
 	}
 }

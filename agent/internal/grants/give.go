@@ -60,7 +60,7 @@ func (k *Keeper) Give(ctx context.Context, req api.GrantRequest, by api.Caller) 
 
 	res := api.GrantResult{Grant: api.DescribeGrant(g, now), Longer: k.namesakesAt(&g, g.Until)}
 	res.Revoke = k.revocationFor(&holder, g.Name)
-	res.Services, _ = k.cfg.ReadersOf(g.Name)
+	res.Services, _, _ = k.cfg.ReadersOf(g.Name)
 	if err := k.cfg.Recorder.Granted(res, by); err != nil {
 		return api.GrantResult{}, &api.Error{Code: api.CodeUnavailable, Cause: err,
 			Message: "nothing was given, because the audit trail cannot be written: " + err.Error(),

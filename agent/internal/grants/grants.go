@@ -26,7 +26,7 @@ type Config struct {
 	Declared func() []config.Grant
 	// Offered and ReadersOf are the methods of catalog.Catalog.
 	Offered   func() []api.GrantNeed
-	ReadersOf func(grant string) (all, ssh []string)
+	ReadersOf func(grant string) (all, ssh, clusters []string)
 	// Waiting returns an error while this node cannot take orders.
 	Waiting func() error
 }

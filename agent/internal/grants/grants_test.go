@@ -61,7 +61,7 @@ func newRig(t *testing.T) *rig {
 			return []config.Grant{{Name: "prod", Max: 4 * time.Hour}, {Name: "brief", Max: 10 * time.Minute}}
 		},
 		Offered:   func() []api.GrantNeed { return []api.GrantNeed{{Name: "far", Node: "gw2"}} },
-		ReadersOf: func(string) (_, _ []string) { return nil, nil },
+		ReadersOf: func(string) (_, _, _ []string) { return nil, nil, nil },
 		Waiting:   func() error { return nil },
 	})
 

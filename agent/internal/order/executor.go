@@ -75,7 +75,7 @@ type Config struct {
 	// RecordRemoval is needed for a Removal.
 	RecordRemoval func(by api.Caller, change string, verdict api.Verdict)
 	// A Revocation needs these four. The first two are methods of catalog.Catalog.
-	ReadersOf        func(grant string) (all, ssh []string)
+	ReadersOf        func(grant string) (all, ssh, clusters []string)
 	MayReadGrant     func(node, service, grant string) bool
 	ReviewGrants     func(holder session.Identity)
 	RecordRevocation func(res api.RevokeResult, by api.Caller, reason string) error

@@ -79,7 +79,6 @@ func (x *Executor) Revoke(ctx context.Context, grants []session.TimedGrant, req 
 		End: session.End{Reason: session.ReasonGrantRevoked, By: by.Name, Message: req.Reason, At: x.Clock.Wall()}}
 	r.revokeResult.Grant = api.DescribeGrant(last, r.End.At)
 	r.revokeResult.Older = api.GrantsInForce(grants[:len(grants)-1], r.End.At)
-	r.revokeResult.Services, r.revokeResult.SSHServices = x.ReadersOf(last.Name)
 
 	byName := req.ID == ""
 	r.revokeAgain = api.RevokeRequest{ID: last.ID}
@@ -98,6 +97,7 @@ func (x *Executor) Revoke(ctx context.Context, grants []session.TimedGrant, req 
 	r.addRevokedCuts(all)
 	r.addRemaining(all, grants)
 	r.addAnswers(all)
+	r.revokeResult.Services, r.revokeResult.SSHServices, r.result.Kubernetes = x.ReadersOf(last.Name)
 
 	var failure error
 	if byName && len(r.revokeResult.Remaining) > 0 {
