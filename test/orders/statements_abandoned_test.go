@@ -51,7 +51,9 @@ var abandonments = []abandonment{
 		before: []string{"SET client_connection_check_interval = 100"}, blocked: postgresInsert},
 
 	{dialect: mariadb, name: "insert", departures: []departure{halfCloses}, blocked: mariadbInsert},
-	{dialect: postgres, name: "insert", departures: []departure{halfCloses}, blocked: postgresInsert},
+	// The roles of accounts check their client each second, and PostgreSQL takes a half-close for its loss.
+	{dialect: postgres, name: "insert", departures: []departure{halfCloses},
+		before: []string{"SET client_connection_check_interval = 0"}, blocked: postgresInsert},
 
 	// These send something before they commit, which fails without a client.
 	{dialect: mariadb, name: "progress", departures: []departure{closes, resets}, blocked: "CALL report('LABEL', 200)"},
