@@ -192,8 +192,8 @@ test_kill() {
 	play login 's/ --accept-new//'
 }
 
-is_alice_in_the_cluster() {
-	test "$(curfew connect kube -- kubectl auth whoami -o 'jsonpath={..username}')" = curfew:sso:alice@example.com
+save_cluster_user() {
+	curfew connect kube -- kubectl auth whoami -o 'jsonpath={..username}' >user.out
 }
 
 # test_exec runs a shell in a pod. A kill must end it at once, although the pod goes on.
@@ -203,7 +203,8 @@ test_exec() {
 	at curfew-gateway-0 doctor | grep 'kubernetes kube.*may impersonate'
 	curfew connect kube -- kubectl run shell --image localhost/sandbox:1
 	eventually curfew connect kube -- kubectl wait --for condition=Ready pod/shell
-	eventually is_alice_in_the_cluster # an emulated node that starts a pod can stall its gateway
+	eventually save_cluster_user # an emulated node that starts a pod can stall its gateway
+	expect "the user" "$(cat user.out)" curfew:sso:alice@example.com
 
 	for websocket in true false; do
 		KUBECTL_REMOTE_COMMAND_WEBSOCKETS=$websocket curfew connect kube -- \
