@@ -17,8 +17,10 @@ import (
 )
 
 // In the loads "end-...", an operator ends a connection with an endless transfer. All figures count from the moment
-// before the operator's command, at the reader's socket. With ssh, that is behind the tunnel's local port, so a download's
-// figures include what had reached the user's computer before.
+// before the operator's command, at the reader's socket.
+//
+// The loads "tunnel-end-..." do the same through a local port of curfew up or ssh -L. The reader of a download is then
+// behind that port, so its figures include what had reached the user's computer before.
 
 const (
 	slowRate = 1e6 // bytes a second
@@ -36,19 +38,29 @@ type scene struct {
 	slow        bool // the reader takes slowRate
 	upload      bool // the reader is the server
 	stopped     bool // the proxy hangs
+	tunnel      bool // the client connects to a local port
 }
 
 func endLoads() (list []load) {
-	for _, s := range []scene{
+	transfers := []scene{
 		{name: "end-slow", about: "a client reads 1 MB/s", slow: true},
 		{name: "end-fast", about: "a client reads as fast as it can"},
 		{name: "end-upload", about: "a server reads 1 MB/s", slow: true, upload: true},
-	} {
-		list = append(list, s.load("Curfew's API, HAProxy's socket, or SIGKILL for the connection's sshd"))
+	}
 
-		s.name += "-stopped"
-		s.stopped = true
-		list = append(list, s.load("SIGSTOP for the proxy comes first. Then curfew kill --local, or SIGKILL for a peer"))
+	for _, tunnel := range []bool{false, true} {
+		for _, s := range transfers {
+			if tunnel {
+				s.name = "tunnel-" + s.name
+				s.about = "through curfew up or ssh -L, " + s.about
+				s.tunnel = true
+			}
+			list = append(list, s.load("Curfew's API, HAProxy's socket, or SIGKILL for the connection's sshd"))
+
+			s.name += "-stopped"
+			s.stopped = true
+			list = append(list, s.load("SIGSTOP for the proxy comes first. Then curfew kill --local, or SIGKILL for a peer"))
+		}
 	}
 	return list
 }
@@ -59,8 +71,14 @@ func (s scene) load(how string) load {
 		lastByte.goal = 1
 	}
 
+	// A local port has buffers of its own, so it is compared only with another local port.
+	peers := []string{haproxy, smallHAProxy}
+	if s.tunnel {
+		peers = []string{ssh}
+	}
+
 	return load{name: s.name, about: s.about + ", until the connection is ended.\n" + how,
-		peers: []string{haproxy, smallHAProxy, ssh}, protocol: "tcp", ends: true, upstream: startHandOver, take: s.take,
+		peers: peers, protocol: "tcp", tunnel: s.tunnel, ends: true, upstream: startHandOver, take: s.take,
 		metrics: []metric{{name: s.name + arrivedName}, lastByte, {name: s.name + readName}}}
 }
 

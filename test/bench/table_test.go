@@ -71,3 +71,14 @@ func TestPick(t *testing.T) {
 		}
 	}
 }
+
+// ssh always has a local port. Without one for Curfew, only ssh's figures would include what waits behind that port.
+func TestEndsCompareLikeWithLike(t *testing.T) {
+	for _, l := range endLoads() {
+		for _, peer := range l.peers {
+			if hasLocalPort := peer == ssh; hasLocalPort != l.tunnel {
+				t.Errorf("%s: only one of curfew and %s has a local port", l.name, peer)
+			}
+		}
+	}
+}

@@ -57,7 +57,7 @@ func startSSH(ctx context.Context, s setup, t *target) error {
 	if s.connector {
 		err = forward(ctx, s, server, "-R", remote, t)
 	}
-	if (s.tunnel || s.ends) && err == nil {
+	if s.tunnel && err == nil {
 		err = forward(ctx, s, server, "-L", local, t)
 	}
 	return err
