@@ -34,9 +34,9 @@ func CheckNewCluster(state string) error {
 	if !exists(filepath.Join(state, clusterDir, "trust.json")) {
 		return nil
 	}
-	return fmt.Errorf("this node was in a cluster of release 8f2ba74, whose keys all nodes shared. "+
+	return fmt.Errorf("this node was in a cluster of the first release (2026-11-24), whose keys all nodes shared. "+
 		"Stop all nodes, and delete %[2]s on each. "+
 		"On the one that stopped last, run: mv %[1]s %[1]s.old, and start it. Start the others with --join and a token "+
-		"of that one. Sessions stay; see docs/guides/upgrade.md", filepath.Join(state, clusterDir),
+		"of that one. Sessions stay; see docs/reference/releases.md", filepath.Join(state, clusterDir),
 		filepath.Join(state, keyFile))
 }

@@ -3,7 +3,7 @@
 //go:build linux
 
 // Package legacy takes over the state directory of the first release, 8f2ba74: its place, its gateway certificate and
-// its cluster identity. It does not read sessions. docs/guides/upgrade.md has the steps for operators.
+// its cluster identity. It does not read sessions. docs/reference/releases.md has the steps for operators.
 package legacy
 
 import (

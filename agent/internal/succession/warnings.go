@@ -73,7 +73,7 @@ func (k *Keeper) certificateWarnings(v view, before summary, g Gateway) (list []
 		add("users who have compared this node's fingerprint are locked out, because no authority of the cluster "+
 			"has such a certificate", "give it to an authority first, or promote this node; otherwise "+mustRun)
 	default:
-		add("users who have compared a fingerprint follow by themselves, unless their client is of release 3a7f41c "+
+		add("users who have compared a fingerprint follow by themselves, unless their client is from 2026-12-31 "+
 			"or earlier", "with such a client, "+mustRun)
 	}
 
