@@ -46,6 +46,33 @@ func testCancelAsAtPostgres(t *testing.T, f *fixture) {
 	release(0)
 }
 
+// testCancelAsWithPgMonitor is for administrators who may grant pg_monitor, but not pg_read_all_stats.
+func testCancelAsWithPgMonitor(t *testing.T, f *fixture) {
+	role := peers.Canceller.User
+	f.ask(t, "REVOKE pg_read_all_stats FROM "+role)
+	defer f.ask(t, "GRANT pg_read_all_stats TO "+role)
+
+	extra := fmt.Sprintf(", cancel_as: {user: %s, password_file: %q}", role, peers.Canceller.PasswordFile(t))
+	db := service{name: "clear", extra: extra}
+	a := f.startAgent(t, harness.Config{}, db)
+	c := a.newClient(t, cell{ownPort, db})
+	release := f.blockWrites(t)
+	c.beginStubbornWrite(t)
+
+	harness.Eventually(t, "a kill that suggests pg_monitor", func() error {
+		if res := a.Curfew(t, "kill", c.session); res.Code != exitLeft || !strings.Contains(res.Stdout, "pg_monitor") {
+			return fmt.Errorf("%+v", res)
+		}
+		return nil
+	})
+
+	f.ask(t, "GRANT pg_monitor TO "+role)
+	defer f.ask(t, "REVOKE pg_monitor FROM "+role)
+
+	harness.Eventually(t, "a kill that succeeds", func() error { return killError(a.Curfew(t, "kill", c.session)) })
+	release(0)
+}
+
 func killError(res harness.Result) error {
 	if res.Code > 1 {
 		return fmt.Errorf("%+v", res)

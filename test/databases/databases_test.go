@@ -44,6 +44,7 @@ var checks = []struct {
 	{"KillBehindABalancer", "mysql", testKillBehindABalancer},
 	{"KillBehindAPooler", "mysql", testKillBehindAPooler},
 	{"CancelAs", "postgres", testCancelAsAtPostgres},
+	{"CancelAsWithPgMonitor", "postgres", testCancelAsWithPgMonitor},
 	{"CaughtCancel", "postgres", testCaughtCancel},
 	{"KillUnderLoad", "postgres", testKillUnderLoad},
 	{"KillInUserSpace", "", testKillInUserSpace},

@@ -36,7 +36,7 @@ const (
 
 var (
 	errUnsure     = errors.New("the server runs a statement of this account that could be this one, or another person's")
-	errNoStats    = errors.New("the role of cancel_as cannot see the backend: grant it pg_read_all_stats")
+	errNoStats    = errors.New("the role of cancel_as cannot see the backend: grant it pg_read_all_stats or pg_monitor")
 	errNoCancelAs = errors.New("the service no longer has cancel_as")
 )
 
