@@ -140,8 +140,9 @@ type usage struct {
 const (
 	// garbageKiB is what package memory allows a proxy process, and room for partly used pages.
 	garbageKiB = 12 << 10
-	// sessionKiB is what an ended session may keep in a proxy process: the table has it until its deadline, and its
-	// cutoffs for 30 days. With the trail's index, that is about 5 KiB of live heap, and the collector adds its share.
+	// sessionKiB is what an ended session may keep in a proxy process: the table has it until a day after its
+	// deadline, and its cutoffs for 30 days. With the trail's index, that is about 5 KiB of live heap, and the
+	// collector adds its share.
 	sessionKiB = 10
 	// privilegedKiB is for the garbage of the privileged process, which keeps nothing of a session.
 	privilegedKiB = 8 << 10
