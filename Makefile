@@ -86,7 +86,7 @@ COMPARE = $(GO) run ./test/internal/beside -build $(BIN)
 bench: beside
 	test/scripts/setup.sh bench
 	$(GO) run ./test/bench -beside bin/beside/curfew
-	$(GO) run ./test/bench -beside bin/beside/curfew -loads end-fast -rounds 61
+	$(GO) run ./test/bench -beside bin/beside/curfew -loads end-fast,tunnel-end-fast -rounds 61
 	$(GO) run ./test/bench -beside bin/beside/curfew -web
 	$(COMPARE) -turns 11 ./test/kills Start
 	$(COMPARE) ./test/ontime 'ClosingTime|Crowd'

@@ -11,7 +11,7 @@ import (
 	"testing"
 )
 
-// The README's chart shows a table of the measurements, so that each figure is written only once.
+// The README's chart shows rows of the measurements, so that each figure is written only once.
 func TestChartIsCurrent(t *testing.T) {
 	const path = "../../docs/images/after-the-end.svg"
 	want := drawChart(readEnds(t))
@@ -26,7 +26,18 @@ func TestChartIsCurrent(t *testing.T) {
 	}
 }
 
-// barGroup is a row of the table. Its first bar is Curfew's.
+// chartRows are the rows that the chart shows. Curfew loses the last one.
+var chartRows = []struct {
+	title  string
+	column string // Curfew's, which tells the tables apart
+	row    string
+}{
+	{"A slow download, straight from the proxy", "Curfew", "| running | slow download |"},
+	{"An upload, through a local port", "`curfew up`", "| running | upload |"},
+	{"A slow download, through a local port", "`curfew up`", "| running | slow download |"},
+}
+
+// barGroup is a row of a table. Its first bar is Curfew's.
 type barGroup struct {
 	title string
 	bars  []bar
@@ -34,57 +45,69 @@ type barGroup struct {
 
 type bar struct {
 	name      string
-	label     string // such as "3,670 kB, 3,650 ms"
+	label     string // such as "3,670 kB"
 	kilobytes int
 }
 
-// readEnds reads the table that compares ends with those of peers.
+// readEnds reads chartRows from the tables that compare ends with those of peers.
 func readEnds(t *testing.T) (groups []barGroup) {
-	const firstColumns = "| proxy | transfer "
-	_, rest, found := strings.Cut(read(t, "../../docs/internals/measurements.md"), firstColumns)
-	if !found {
-		t.Fatalf("measurements.md has no table that begins with %q", firstColumns)
-	}
+	page := read(t, "../../docs/internals/measurements.md")
 
-	table, _, _ := strings.Cut(rest, "\n\n")
-	lines := strings.Split(table, "\n")
-	names := cellsOf(lines[0])
+	for _, r := range chartRows {
+		const firstColumns = "| proxy | transfer |"
+		start := strings.Index(page, firstColumns+" "+r.column+" |")
+		if start < 0 {
+			t.Fatalf("measurements.md has no table of ends with the column %s", r.column)
+		}
 
-	for _, line := range lines[2:] {
-		cells := cellsOf(line)
-		group := barGroup{title: cells[1] + ", proxy " + cells[0]}
+		table, _, _ := strings.Cut(page[start:], "\n\n")
+		names := cellsAfter(t, table, firstColumns)
+		group := barGroup{title: r.title}
 
-		for i, label := range cells[2:] {
-			number, _, _ := strings.Cut(label, " kB")
+		for i, cell := range cellsAfter(t, table, r.row) {
+			number, _, _ := strings.Cut(cell, " kB")
 			kilobytes, err := strconv.Atoi(strings.ReplaceAll(number, ",", ""))
 			if err != nil {
-				t.Fatalf("measurements.md, %s: got %q, want 0 or a cell like \"17 kB, 35 ms\"", group.title, label)
+				t.Fatalf("measurements.md, %s: got %q, want 0 or a cell like \"17 kB, 35 ms\"", r.title, cell)
 			}
-			group.bars = append(group.bars, bar{names[i], label, kilobytes})
+			group.bars = append(group.bars, bar{names[i], number + " kB", kilobytes})
 		}
 		groups = append(groups, group)
 	}
 	return groups
 }
 
-func cellsOf(line string) []string {
+// cellsAfter returns the other cells of the row that begins with firstCells.
+func cellsAfter(t *testing.T, table, firstCells string) []string {
+	_, rest, found := strings.Cut(table, firstCells)
+	if !found {
+		t.Fatalf("measurements.md: no row begins with %q in:\n%s", firstCells, table)
+	}
+
+	line, _, _ := strings.Cut(rest, "\n")
 	return strings.Split(strings.Trim(strings.ReplaceAll(line, "`", ""), "| "), " | ")
 }
 
-// chartFrame is narrow enough for a phone. It has a background of its own, because the page may be dark.
-const chartFrame = `<svg xmlns="http://www.w3.org/2000/svg" width="460" height="%[1]d" viewBox="0 0 460 %[1]d"
- font-family="Helvetica, Arial, sans-serif" font-size="13" fill="#424a53">
-<rect width="460" height="%[1]d" rx="6" fill="#f6f8fa"/>
-<text x="12" y="26" font-size="16" font-weight="bold">What still arrives after the order (medians)</text>
+// chartFrame is narrow enough for a phone. It has a background of its own, because the page's theme can differ from
+// the system's.
+const chartFrame = `<svg xmlns="http://www.w3.org/2000/svg" width="400" height="%[1]d" viewBox="0 0 400 %[1]d"
+ font-family="Helvetica, Arial, sans-serif" font-size="14" fill="#1f2328">
+<style>
+@media (prefers-color-scheme: dark) {
+  svg { fill: #e6edf3 } .page { fill: #161b22 } .ours { fill: #58a6ff } .peer { fill: #9198a1 }
+}
+</style>
+<rect class="page" width="400" height="%[1]d" rx="6" fill="#f6f8fa"/>
+<text x="12" y="26" font-size="16" font-weight="bold">Data that still arrives after a kill</text>
 %[2]s</svg>
 `
 
 func drawChart(groups []barGroup) string {
 	const (
-		axis       = 168
-		longestBar = 150
-		lineHeight = 16
-		groupGap   = 10
+		axis       = 184
+		longestBar = 130
+		lineHeight = 19
+		groupGap   = 12
 	)
 
 	most := 1
@@ -103,9 +126,9 @@ func drawChart(groups []barGroup) string {
 		for i, b := range group.bars {
 			y += lineHeight
 			length := (b.kilobytes*longestBar + most - 1) / most // rounded up, so that only 0 has no bar
-			style := `fill="#656d76"`
+			style := `class="peer" fill="#656d76"`
 			if i == 0 {
-				style = `fill="#0969da" font-weight="bold"`
+				style = `class="ours" fill="#0969da" font-weight="bold"`
 			}
 
 			fmt.Fprintf(&svg, `<g %s><text x="12" y="%d">%s</text>`, style, y, html.EscapeString(b.name))
