@@ -34,11 +34,12 @@ func (p *proxyProcess) setUpOrders() {
 		OfRemoved:       func() map[string][]byte { return p.cluster.LeftoversOfRemoved("") },
 		ServedBy:        func(node string) []string { return p.fleet.Get().ServedBy(node) },
 		HasDatabases:    func(id roster.ID) bool { return p.fleet.Get().HasDatabases(id) },
+		TCPServices:     func(id roster.ID) []string { return p.fleet.Get().TCPServices(id) },
 		Logins:          p.logins,
 		Tracking:        func() order.Tracking { return order.Tracking(p.fleet.Get().Processes()) },
 		CannotSpare:     func() []string { return p.fleet.Get().CannotSpare() },
-		TrackingFor: func(users []session.Identity, used map[roster.ID][]string) order.Tracking {
-			return order.Tracking(p.fleet.Get().ProcessesFor(users, used))
+		TrackingFor: func(used map[roster.ID][]string) order.Tracking {
+			return order.Tracking(p.fleet.Get().ProcessesFor(used))
 		},
 		HasConnector: func(name string) bool {
 			_, known := p.hub.Labels(name)

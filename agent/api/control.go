@@ -339,6 +339,12 @@ type KillResult struct {
 	OtherConnections []KilledConnection `json:"other_connections,omitempty"`
 	// Survivors describes the processes that go on, on all nodes.
 	Survivors Survivors `json:"survivors,omitzero"`
+	// TCPServices names the services with the protocol `tcp` whose connections the order has ended. What their servers
+	// have begun can go on.
+	TCPServices []string `json:"tcp_services,omitempty"`
+	// AllClear means that a kill has found nothing, although it knows the person or the session, and that each member
+	// has answered about statements.
+	AllClear bool `json:"all_clear,omitempty"`
 }
 
 // CreateSessionRequest creates a session without a sign-in: for machines and emergencies. The client keeps its key, and sends only the
@@ -385,8 +391,8 @@ type Status struct {
 	Sessions    int              `json:"sessions"`
 	Grants      int              `json:"grants,omitempty"` // in force
 	Connections int              `json:"connections"`
-	// Kills has the last ends of sessions that had connections, the newest last. It leaves out timeouts, and everything from before
-	// the agent started.
+	// Kills has the last kills, and other ends of sessions that had connections, the newest last. It leaves out timeouts,
+	// and everything from before the agent started.
 	Kills []KillTime `json:"kills,omitempty"`
 	Drain *Drain     `json:"drain,omitempty"` // nil unless the node drains
 	// OldProcesses still relay connections from before an upgrade.

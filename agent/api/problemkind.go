@@ -54,10 +54,9 @@ type problemRule struct {
 var problemRules = []problemRule{
 	{ProblemDataAfterEnd, fails, "data has passed after the end on ",
 		"the gate does not work there: restart that agent, and repeat the drill"},
-	{ProblemConnectionLeft, fails, "", "the sessions are over and pass no data; repeat the kill, " +
-		"or end the sessions of all users on the agent's host: curfew kill --local --all"},
-	{ProblemStatementMayRun, fails, "", "repeat the kill to try again, or stop the statement at the database; " +
-		"if it is gone there and still reported: curfew clear-statement CONNECTION --reason TEXT"},
+	{ProblemConnectionLeft, fails, "", "the socket passes no data, and the agent goes on trying; " +
+		"if `curfew connections` still lists it, end everybody's sessions on that host: curfew kill --local --all"},
+	{ProblemStatementMayRun, fails, "", "stop the statement at the database, and repeat the kill"},
 	{ProblemProcessLeft, fails, "", "a process that outlives SIGKILL usually waits for a disk or a network file system; " +
 		"the agent goes on trying; see: curfew processes"},
 	{ProblemProcessLost, fails, "", "look for the user's processes on that host with ps, or restart the host: " +

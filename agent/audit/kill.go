@@ -28,6 +28,9 @@ func (r *Recorder) Killed(req api.KillRequest, res api.KillResult, by api.Caller
 	}
 	totals := res.Totals()
 	records := r.killRecords(req, res, totals, by, err)
+	if req.Connection != 0 && res.Matched() { // SessionEnded has the other kills
+		r.kills.add(api.KillTime{Time: time.Now(), Took: res.Took, Verified: res.Verified})
+	}
 	r.flushEnds() // so that they are on their way to the disk before the answer
 	unrecorded := r.addNow(records)
 	r.announceKill(req, res, totals, by, err)

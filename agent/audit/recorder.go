@@ -333,7 +333,8 @@ func (r *Recorder) SessionEnded(out terminator.Outcome) {
 	if !s.Ended.Reason.Timeout() {
 		r.Metrics.Killed(out.Took, left)
 	}
-	if !s.Ended.Reason.Timeout() && len(out.Ending.Conns) > 0 {
+	isKill := s.Ended.IsKill() || s.Ended.Reason == session.ReasonMaintenance
+	if isKill || (!s.Ended.Reason.Timeout() && len(out.Ending.Conns) > 0) {
 		r.kills.add(api.KillTime{Time: time.Now(), Took: api.Seconds(out.Took), Verified: out.Verified})
 	}
 	detail, user := endDetail(&out), namesOf(&s.Identity)

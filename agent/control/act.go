@@ -61,7 +61,12 @@ func (s *Server) carryOut(r *http.Request, req api.KillRequest) (any, error) {
 	if (req.All || req.Where != "") && !callerOf(r).May(api.AdminKillAll) {
 		return nil, s.refuse(r, api.AdminKillAll)
 	}
-	return s.cfg.Actor.Kill(r.Context(), req, callerOf(r).Caller)
+
+	res, err := s.cfg.Actor.Kill(r.Context(), req, callerOf(r).Caller)
+	if wantsReport(r) {
+		return reportKill(req, res, err)
+	}
+	return res, err
 }
 
 // checkConnection returns an error if the kill of a connection asks for more.

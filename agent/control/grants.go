@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	"github.com/curfew-proxy/curfew/agent/api"
+	"github.com/curfew-proxy/curfew/internal/orderreport"
 )
 
 // Grants lists, gives and revokes grants. It decides itself what a caller may do. Its errors are like those of an Actor.
@@ -71,7 +72,12 @@ func (s *Server) revoke(r *http.Request) (any, error) {
 	case s.cfg.Grants == nil:
 		return nil, errNoGrants
 	}
-	return s.cfg.Grants.Revoke(r.Context(), req, callerOf(r).Caller)
+
+	res, err := s.cfg.Grants.Revoke(r.Context(), req, callerOf(r).Caller)
+	if err == nil && wantsReport(r) {
+		return orderreport.OfRevocation(res, ""), nil
+	}
+	return res, err
 }
 
 // Grants lists the grants in force that the caller may see, oldest first.

@@ -12,6 +12,7 @@ import (
 
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/agent/session"
+	"github.com/curfew-proxy/curfew/internal/orderreport"
 )
 
 // Locks lists and lifts locks. Actor.Kill makes them. Its errors are like those of an Actor. Implementations are safe
@@ -66,7 +67,12 @@ func (s *Server) unlock(r *http.Request) (any, error) {
 	if err := checkName(req.ID + req.Subject + req.Group); err != nil {
 		return nil, err
 	}
-	return s.cfg.Locks.Unlock(r.Context(), req, callerOf(r).Caller)
+
+	res, err := s.cfg.Locks.Unlock(r.Context(), req, callerOf(r).Caller)
+	if err == nil && wantsReport(r) {
+		return orderreport.OfUnlock(res, res.Judged(), (*api.Lock).Target), nil
+	}
+	return res, err
 }
 
 // checkLock returns an error if a kill asks for a lock that cannot be made.

@@ -16,8 +16,8 @@ import (
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/agent/audit/trail"
 	"github.com/curfew-proxy/curfew/agent/session"
-	"github.com/curfew-proxy/curfew/cmd/internal/proclist"
 	"github.com/curfew-proxy/curfew/cmd/text"
+	"github.com/curfew-proxy/curfew/internal/proclist"
 	"github.com/curfew-proxy/curfew/internal/shell"
 )
 

@@ -14,6 +14,7 @@ import (
 
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/cmd/text"
+	"github.com/curfew-proxy/curfew/internal/orderreport"
 )
 
 func (a *app) newClearStatementCmd() *cobra.Command {
@@ -64,7 +65,7 @@ func (a *app) clearStatements(ctx context.Context, req api.ClearRequest) error {
 		}
 	} else {
 		for _, s := range res.Cleared {
-			fmt.Fprintln(a.out, "cleared:", text.Clean(nameStatement(s)))
+			fmt.Fprintln(a.out, "cleared:", text.Clean(orderreport.NameStatement(s)))
 		}
 	}
 	return notCleared(req, res)

@@ -3,6 +3,7 @@
 package main
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io"
@@ -15,6 +16,7 @@ import (
 
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/cmd/text"
+	"github.com/curfew-proxy/curfew/internal/orderreport"
 	"github.com/curfew-proxy/curfew/internal/shell"
 )
 
@@ -175,13 +177,12 @@ See docs/guides/lost-node.md.`,
 				return orWithoutWait(err)
 			}
 
-			err = a.showChange(info, info.Verdict, info.Running, text.Clean(args[0])+" is removed")
 			if slices.ContainsFunc(before.Nodes, func(n api.NodeInfo) bool {
 				return n.Role == api.RoleAuthority && (n.Name == args[0] || strings.HasPrefix(n.ID, args[0]))
 			}) {
 				fmt.Fprintln(a.err, a.aim("it had the root key: if it was stolen, make a new one with: curfew cluster reset"))
 			}
-			return err
+			return a.showChange(info, info.Verdict, info.Running, args[0]+" is removed")
 		},
 	}
 	cmd.Flags().BoolVar(&connector, "connector", false, "NODE is a connector, also one that is no longer listed")
@@ -258,7 +259,7 @@ Clients that know the gateway by its fingerprint ask their users to confirm the 
 				}
 			}
 			return a.changeCluster(c, api.ClusterChange{Reset: true},
-				a.aim("this node has a new root key; let the others join again with: curfew cluster token"))
+				"This node has a new root key; let the others join again with: curfew cluster token")
 		},
 	}
 	cmd.Flags().BoolVar(&sure, "yes", false, "do not ask")
@@ -273,20 +274,18 @@ func (a *app) changeCluster(c *cobra.Command, change api.ClusterChange, done str
 	return a.showChange(info, info.Verdict, info.Running, done)
 }
 
-// showChange prints the answer to a change of the cluster. Only removals have a verdict and statements.
+// showChange prints the answer to a change of the cluster. Only removals have a verdict and statements. What follows
+// a semicolon in done becomes the verdict's second sentence.
 func (a *app) showChange(answer any, verdict *api.Verdict, running []api.RunningStatement, done string) (err error) {
-	if verdict != nil && (verdict.Has(api.ProblemNodeSilent) || verdict.Has(api.ProblemNotStored)) {
-		done += ", but not every member has confirmed it"
-	}
-
 	if a.json() {
 		err = a.printJSON(answer)
-	} else {
-		_, err = fmt.Fprintln(a.out, done)
-		a.printRunning(running)
 	}
-	if err != nil || verdict == nil {
+	if verdict == nil {
+		a.say(done)
 		return err
 	}
-	return a.showVerdict(*verdict)
+
+	words := orderreport.Words{Doubt: "The removal is incomplete", Partial: done, Repeat: a.repeat()}
+	words.Done, words.After, _ = strings.Cut(done, "; ")
+	return cmp.Or(a.showVerdict(orderreport.Of(*verdict, words, running...)), err)
 }

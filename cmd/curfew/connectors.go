@@ -115,9 +115,9 @@ ID.`,
 		Example: `  curfew cluster withdraw 5f0c9a1e7b3d42c68a91e0d4b7f2c356`,
 		Args:    cobra.ExactArgs(1),
 		RunE: func(c *cobra.Command, args []string) error {
-			done := "the token is withdrawn; connectors that have joined stay"
+			done := "The token is withdrawn; connectors that have joined stay"
 			if remove {
-				done = "the token is withdrawn, and its connectors are removed"
+				done = "The token is withdrawn, and its connectors are removed"
 			}
 			return a.revokeConnector(c.Context(), api.ConnectorRevocation{Token: args[0], WithConnectors: remove}, done)
 		},
@@ -142,13 +142,10 @@ func (a *app) removeConnector(ctx context.Context, name string, listed api.Conne
 	req := api.ConnectorRevocation{Name: name, Timeout: api.Seconds(wait)}
 	if listed.Name == "" {
 		return a.revokeConnector(ctx, req,
-			"no connector "+text.Clean(name)+" is listed; any earlier certificate of that name is now refused")
+			"No connector "+text.Clean(name)+" is listed; any earlier certificate of that name is now refused")
 	}
-	err := a.revokeConnector(ctx, req, "connector "+text.Clean(name)+" is removed")
-	if err == nil {
-		fmt.Fprintln(a.err, a.aim("if its token was stolen, too, see: curfew cluster withdraw --help"))
-	}
-	return err
+	return a.revokeConnector(ctx, req,
+		"Connector "+text.Clean(name)+" is removed; if its token was stolen, too, see: curfew cluster withdraw --help")
 }
 
 func (a *app) revokeConnector(ctx context.Context, req api.ConnectorRevocation, done string) error {

@@ -15,6 +15,7 @@ import (
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/cmd/text"
 	"github.com/curfew-proxy/curfew/internal/nodelabel"
+	"github.com/curfew-proxy/curfew/internal/orderreport"
 )
 
 func (a *app) newDrillCmd() *cobra.Command {
@@ -57,18 +58,18 @@ func (a *app) drill(ctx context.Context) error {
 	} else {
 		err = a.printDrill(res)
 	}
-	return cmp.Or(a.showVerdict(res.Verdict), err)
+
+	passed := "The drill has passed on " + text.Count(len(res.Nodes), "node") + ", in " + orderreport.Took(res.Took.Duration())
+	words := orderreport.Words{Done: passed, Doubt: "The drill has FAILED", Repeat: a.repeat()}
+	return cmp.Or(a.showVerdict(orderreport.Of(res.Verdict, words)), err)
 }
 
 func (a *app) printDrill(res api.DrillResult) error {
 	t := newTable(a.out, "NODE", "RESULT", "KILL: LAST BYTE", "BYTES AFTER", "DEADLINE: LAST BYTE", "BYTES AFTER")
-	passed := 0
 	labels := nodelabel.All(res.Nodes, func(n api.DrilledNode) (name, id string) { return n.Name, n.ID })
 	for i, n := range res.Nodes {
 		state := n.State
 		switch state {
-		case api.DrillPassed:
-			passed++
 		case api.DrillFailed:
 			state = "FAILED"
 		case api.DrillOutdated:
@@ -76,17 +77,7 @@ func (a *app) printDrill(res api.DrillResult) error {
 		}
 		t.row(slices.Concat([]string{labels[i], state}, drillCells(n.Kill), drillCells(n.Deadline))...)
 	}
-	if err := t.flush(); err != nil {
-		return err
-	}
-
-	took := text.Precise(res.Took.Duration())
-	if res.Verdict.Over {
-		fmt.Fprintf(a.out, "the drill has passed on %s in %s\n", text.Count(passed, "node"), took)
-	} else {
-		fmt.Fprintf(a.out, "the drill has FAILED: %d of %s passed\n", passed, text.Count(len(res.Nodes), "node"))
-	}
-	return nil
+	return t.flush()
 }
 
 func drillCells(s *api.DrilledStream) []string {

@@ -4,6 +4,7 @@ package main
 
 import (
 	"cmp"
+	"context"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -15,6 +16,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/curfew-proxy/curfew/agent/api"
+	"github.com/curfew-proxy/curfew/cmd/text"
 	"github.com/curfew-proxy/curfew/internal/listing"
 	"github.com/curfew-proxy/curfew/internal/shell"
 )
@@ -131,5 +133,15 @@ func (a *app) suggestAgentFlag(c *cobra.Command, err error) {
 		e.Hint = "this host has no agent; " + advice
 	} else {
 		e.Hint += "; or, " + advice
+	}
+}
+
+// suggestNames prints names that may be meant, after a list for a name was empty.
+func (a *app) suggestNames(ctx context.Context, name string) {
+	if name == "" {
+		return
+	}
+	if near, _ := a.client().Near(ctx, name); len(near) > 0 { // older agents have no suggestions
+		fmt.Fprintf(a.err, "hint: did you mean: %s\n", text.Clean(strings.Join(near, ", ")))
 	}
 }

@@ -13,6 +13,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/curfew-proxy/curfew/agent/api"
+	"github.com/curfew-proxy/curfew/internal/orderreport"
 )
 
 // killFlags are the flags of kill.
@@ -40,7 +41,7 @@ People must then authenticate again at their provider. Machines need only a new 
 an SSH service has the setting "processes", a kill also ends the person's processes on
 that host. See docs/guides/kills.md, also for --connection and --local.
 
-The exit code is one of:
+The last line is the verdict. The exit code is one of:
   0  nothing is left on any node; with --dry-run: every node answered
   1  nothing matches: no live session, no process to end, no statement that may still run
   3  something may be left: a connection could not be ended, the check was not possible,
@@ -80,6 +81,7 @@ With --no-wait, the exit code is about this node alone.
 		},
 	}
 	f.add(cmd)
+	a.addVerboseFlag(cmd)
 	return cmd
 }
 
@@ -171,9 +173,8 @@ func (a *app) kill(ctx context.Context, req api.KillRequest, local bool, target 
 		if err := a.printJSON(res); err != nil {
 			return err
 		}
-	} else if err := a.printKill(ctx, req, res, local); err != nil {
+	} else if err := a.printKill(ctx, req, res); err != nil {
 		return err
 	}
-	a.printCaveats(res, req.Reason)
-	return withNear(a.killStatus(req, res), res.Near)
+	return a.concludeKill(orderreport.Kill{Request: req, Result: res, Local: local, Verbose: a.verbose, Repeat: a.repeat()})
 }

@@ -11,31 +11,48 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/curfew-proxy/curfew/agent/api"
+	"github.com/curfew-proxy/curfew/internal/orderreport"
 )
 
-// killStatus shows the verdict on a kill, and returns the error for its exit code: see the help of kill.
-func (a *app) killStatus(req api.KillRequest, res api.KillResult) error {
-	failed := a.showVerdict(res.Judged(req))
-	if res.Matched() || res.Noted || res.Lock != nil || res.Failure != "" {
-		return failed
+// concludeKill shows the verdict on a kill, and returns the error for its exit code: see the help of kill.
+func (a *app) concludeKill(k orderreport.Kill) error {
+	report := k.Report()
+	notAsked := notAwaited(k.Request, k.Result)
+
+	switch {
+	case !k.FoundNothing(), report.Level == orderreport.Bad && notAsked == "":
+		return a.showVerdict(report)
+	case k.Result.AllClear && !a.json():
+		return cmp.Or[error](a.showVerdict(report), &hinted{err: errQuiet, code: exitError})
 	}
 
+	a.showAboveVerdict(report)
+	return noMatch(k.Request, k.Result, notAsked)
+}
+
+// notAwaited names the nodes that a kill with --no-wait has not asked for sessions.
+func notAwaited(req api.KillRequest, res api.KillResult) string {
+	if !req.NoWait || !req.Plain() {
+		return ""
+	}
+	return cmp.Or(nodesIn(res.Nodes, api.KillSent), nodesIn(res.Nodes, api.KillSilent))
+}
+
+// noMatch returns the error of a kill that has found nothing, perhaps because of a slip.
+func noMatch(req api.KillRequest, res api.KillResult, notAsked string) error {
 	none := &hinted{err: errors.New("no live session matches"), code: exitError, hint: "list them with: curfew sessions list"}
 	if req.Connection != 0 {
 		none.err = errors.New("no live connection matches")
 		none.hint = "list them with: curfew connections --all-nodes"
 	}
 
-	silent := nodesIn(res.Nodes, api.KillSilent)
-	notAsked := cmp.Or(nodesIn(res.Nodes, api.KillSent), silent)
-	switch {
-	case req.NoWait && req.Plain() && notAsked != "":
+	if notAsked != "" {
 		none.err = fmt.Errorf("%w on this node; there may be some on %s", none.err, notAsked)
 		none.hint = "leave out --no-wait to wait for all nodes"
-	case failed != nil && silent != "":
-		return fmt.Errorf("%v on the nodes that answered; there may be some on %s\nerror: %w", none.err, silent, failed)
-	case failed != nil:
-		return failed
+	}
+
+	if len(res.Near) > 0 {
+		none.hint = "did you mean: " + strings.Join(res.Near, ", ") + "? Or " + none.hint
 	}
 	return none
 }
@@ -50,9 +67,33 @@ func (a *app) guardKill(root *cobra.Command) {
 			if !a.started { // the command line is not valid
 				return err
 			}
-			return killFailed(err)
+			return a.asVerdict(killFailed(err))
 		}
 	}
+}
+
+// asVerdict turns the error of an order that has no result into a verdict. Other errors stay as they are.
+func (a *app) asVerdict(err error) error {
+	failed, ok := errors.AsType[*hinted](err)
+	if !ok || failed.code != exitLeft || errors.As(err, new(verdictError)) {
+		return err
+	}
+
+	advice := failed.hint
+	if e, ok := errors.AsType[*api.Error](err); ok {
+		advice = cmp.Or(advice, e.Hint)
+	}
+
+	doubt := orderreport.AccessDoubt
+	switch {
+	case a.given("dry-run") == "true":
+		doubt = orderreport.DryRunDoubt
+	case a.running.Name() == "revoke":
+		doubt = orderreport.RevocationDoubt
+	case a.running.Name() == "drill":
+		doubt = "The drill is incomplete"
+	}
+	return a.failedVerdict(orderreport.OfError(doubt, err.Error(), advice))
 }
 
 // killFailed gives an exit code to an error of kill that has none. Code 1 must mean only that no session matches: after

@@ -3,7 +3,7 @@
 package main
 
 import (
-	"errors"
+	"cmp"
 	"fmt"
 	"slices"
 	"strings"
@@ -14,6 +14,7 @@ import (
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/cmd/internal/namesakes"
 	"github.com/curfew-proxy/curfew/cmd/text"
+	"github.com/curfew-proxy/curfew/internal/orderreport"
 	"github.com/curfew-proxy/curfew/internal/shell"
 )
 
@@ -63,6 +64,7 @@ The exit code is one of:
 	flags.StringVar(&req.Reason, "reason", "", "the reason, for users and the audit log")
 	flags.BoolVar(&dryRun, "dry-run", false, "only show what would end")
 	flags.DurationVar(&wait, "wait", 0, waitHelp)
+	a.addVerboseFlag(cmd)
 	return cmd
 }
 
@@ -107,7 +109,7 @@ The exit code is one of:
 			if err != nil {
 				return err
 			}
-			return errors.Join(a.printUnlock(res), a.showVerdict(unlockVerdict(req, res)))
+			return a.printUnlock(req, res)
 		},
 	}
 	flags := cmd.Flags()
@@ -118,20 +120,13 @@ The exit code is one of:
 	return cmd
 }
 
-func (a *app) printUnlock(res api.UnlockResult) error {
+func (a *app) printUnlock(req api.UnlockRequest, res api.UnlockResult) (err error) {
 	if a.json() {
-		return a.printJSON(res)
+		err = a.printJSON(res)
 	}
-	for _, l := range res.Lifted {
-		fmt.Fprintf(a.out, "lifted lock %s on %s\n", text.Clean(l.ID), text.Clean(lockedWho(&l)))
-	}
-	for _, l := range res.Remaining[:min(len(res.Remaining), maxListed)] {
-		fmt.Fprintf(a.out, "lock %s on %s stays\n", text.Clean(l.ID), text.Clean(l.Target()))
-	}
-	if passed := nodesIn(res.Nodes, api.KillPassed); passed != "" {
-		fmt.Fprintf(a.out, "passed over: %s\n", text.Clean(passed))
-	}
-	return nil
+
+	report := orderreport.OfUnlock(res, unlockVerdict(req, res), lockedWho)
+	return cmp.Or(a.showVerdict(report), err)
 }
 
 // unlockVerdict returns the verdict on an unlock, with the command that repeats it on a silent node.

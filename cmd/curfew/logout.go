@@ -5,12 +5,13 @@ package main
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
 
 	"github.com/spf13/cobra"
 
+	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/cmd/client"
+	"github.com/curfew-proxy/curfew/internal/orderreport"
 	"github.com/curfew-proxy/curfew/internal/shell"
 )
 
@@ -40,9 +41,8 @@ run, or a node of a cluster has not confirmed the end.`,
 				return withExitCode(err)
 			}
 			if a.json() {
-				return cmp.Or(a.printJSON(out), a.showVerdict(out.Judged()), others)
+				return cmp.Or(a.printJSON(out), a.concludeLogout(out, "You are signed", agent), others)
 			}
-			fmt.Fprintf(a.out, "signed out of %s\n", agent.Address)
 			switch {
 			case out.Shared:
 				fmt.Fprintln(a.out, "the agent has wiped the provider's tokens, and not revoked them: "+
@@ -55,7 +55,7 @@ run, or a node of a cluster has not confirmed the end.`,
 			if provider {
 				err = a.signOutAtProvider(agent, out.Provider, !noBrowser)
 			}
-			return cmp.Or(err, a.showVerdict(out.Judged()), others)
+			return cmp.Or(err, a.concludeLogout(out, "You are signed", agent), others)
 		},
 	}
 	agentFlag(cmd, &host)
@@ -64,20 +64,28 @@ run, or a node of a cluster has not confirmed the end.`,
 	return cmd
 }
 
+const logoutDoubt = "The sign-out is incomplete"
+
+// concludeLogout shows the verdict on the sign-out at one agent. It begins with the given words.
+func (a *app) concludeLogout(out api.LoggedOut, signed string, agent *client.Agent) error {
+	done := fmt.Sprintf("%s out of %s", signed, agent.Address)
+	words := orderreport.Words{Done: done, Doubt: logoutDoubt, Partial: done}
+	return a.showVerdict(orderreport.Of(out.Judged(), words))
+}
+
 // logoutOfMembers ends the separate sessions that the user has at other members of the agent's cluster.
 func (a *app) logoutOfMembers(ctx context.Context, agent *client.Agent) (failed error) {
 	members, unsure := agent.OtherSessions(ctx)
 	for _, member := range unsure {
 		a.warnf("you may still have a session at %s; end it with `curfew logout --agent %s`",
 			member.Address, shell.Quote(member.Address.String()))
-		failed = &hinted{err: errors.New("a node with a separate session has not answered"), code: exitLeft,
-			hint: "sign out there when it is back, or ask an operator to kill your sessions"}
+		failed = a.failedVerdict(orderreport.OfError(logoutDoubt, "a node with a separate session has not answered",
+			"sign out there when it is back, or ask an operator to kill your sessions"))
 	}
 	for _, member := range members {
 		out, err := client.Logout(ctx, member, false)
 		if err == nil {
-			fmt.Fprintf(a.err, "also signed out of %s\n", member.Address)
-			err = a.showVerdict(out.Judged())
+			err = a.concludeLogout(out, "also signed", member)
 		}
 		failed = cmp.Or(failed, err)
 	}

@@ -27,7 +27,7 @@ func TestLogoutSaysWhatTheProviderDid(t *testing.T) {
 			t.Fatalf("login: %s", &errOut)
 		}
 		out.Reset()
-		if code := run([]string{"logout"}, &out, &errOut); code != 0 || out.String() != "signed out of "+host+"\n"+tc.want {
+		if code := run([]string{"logout"}, &out, &errOut); code != 0 || out.String() != tc.want+"You are signed out of "+host+".\n" {
 			t.Errorf("logout: exit %d, %q; want %q more", code, &out, tc.want)
 		}
 	}

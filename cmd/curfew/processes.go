@@ -14,8 +14,8 @@ import (
 
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/cmd/internal/namesakes"
-	"github.com/curfew-proxy/curfew/cmd/internal/proclist"
 	"github.com/curfew-proxy/curfew/cmd/text"
+	"github.com/curfew-proxy/curfew/internal/proclist"
 )
 
 func (a *app) newProcessesCmd() *cobra.Command {

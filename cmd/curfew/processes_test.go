@@ -54,18 +54,6 @@ func TestProcessesAtAnOlderAgent(t *testing.T) {
 	}
 }
 
-func TestLocalKillOfOnlyProcesses(t *testing.T) {
-	res := api.KillResult{Verified: true, Processes: api.ProcessCounts{Ended: 1},
-		ProcessList: []api.Process{{Program: "sleep", UnixUser: "alice", Outcome: api.OutcomeEnded}}}
-
-	var out strings.Builder
-	err := (&app{out: &out}).printKill(t.Context(), api.KillRequest{Subject: "alice"}, res, true)
-	if err != nil || !strings.HasPrefix(out.String(), "no connection matches, but") ||
-		!strings.Contains(out.String(), "processes: 1 ended, 0 left\n  sleep as alice: 1 ended\n") {
-		t.Errorf("%v:\n%s", err, &out)
-	}
-}
-
 func TestTheSSHGuideShowsWhatTheCommandsPrint(t *testing.T) {
 	var list []api.Process
 	for i, program := range []string{"sleep", "tmux: server", "sleep"} {

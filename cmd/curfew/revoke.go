@@ -3,16 +3,15 @@
 package main
 
 import (
+	"cmp"
 	"errors"
-	"fmt"
 	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
 
 	"github.com/curfew-proxy/curfew/agent/api"
-	"github.com/curfew-proxy/curfew/cmd/text"
-	"github.com/curfew-proxy/curfew/internal/listing"
+	"github.com/curfew-proxy/curfew/internal/orderreport"
 )
 
 func (a *app) newRevokeCmd() *cobra.Command {
@@ -61,42 +60,18 @@ The exit code is one of:
 				return err
 			}
 
-			err = a.printRevoked(res)
-			a.warnOfGrants(res.Remaining)
-			return errors.Join(err, a.showVerdict(res.Result.Judged(api.KillRequest{})))
+			if a.json() {
+				err = a.printJSON(res)
+			} else {
+				err = a.printEnded(res.Result)
+			}
+			return cmp.Or(a.showVerdict(orderreport.OfRevocation(res, a.repeat())), err)
 		},
 	}
 
 	cmd.Flags().StringVar(&req.Reason, "reason", "", "the reason, for the user and the audit trail")
 	cmd.Flags().StringVar(&req.Issuer, "issuer", "", "the person's provider, if several have somebody with that name")
 	cmd.Flags().DurationVar(&wait, "wait", 0, waitHelp)
+	a.addVerboseFlag(cmd)
 	return cmd
-}
-
-func (a *app) printRevoked(res api.RevokeResult) error {
-	if a.json() {
-		return a.printJSON(res)
-	}
-	if err := a.printKilledConnections(res.Result); err != nil {
-		return err
-	}
-
-	g := res.Grant
-	what := g.Name + " of " + holderOf(g)
-	if len(res.Older) > 0 {
-		what += fmt.Sprintf(" (%d grants)", len(res.Older)+1)
-	}
-	fmt.Fprintln(a.out, text.Clean(fmt.Sprintf("revoked %s: %s; the sessions go on", what, res.Ended())))
-	if last, found := res.LastRemaining(); found {
-		fmt.Fprintln(a.out, text.Clean(fmt.Sprintf("but access goes on: %s has another grant %s, which %s",
-			holderOf(g), g.Name, endOfGrant(last))))
-	}
-
-	a.printStatements(res.Result, false)
-	if len(res.SSHServices) > 0 {
-		fmt.Fprintf(a.out, "processes: not ended; what the person has started through %s goes on\n",
-			text.Clean(listing.FirstFew(res.SSHServices, ", ")))
-	}
-	a.printClusters(res.Result)
-	return a.printKilledNodes(res.Result.Nodes)
 }

@@ -28,6 +28,7 @@ type app struct {
 	agent    string          // administer this one over the network; empty: the one of socket
 	remote   *control.Client // of agent
 	running  *cobra.Command  // nil until the command line is parsed
+	verbose  bool            // the report of an order also has what needs no attention
 	started  bool            // the command line was valid, and a command runs
 }
 

@@ -3,33 +3,88 @@
 package main
 
 import (
-	"errors"
+	"fmt"
 	"slices"
 	"strings"
 
-	"github.com/curfew-proxy/curfew/agent/api"
+	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
+
 	"github.com/curfew-proxy/curfew/cmd/text"
+	"github.com/curfew-proxy/curfew/internal/orderreport"
+	"github.com/curfew-proxy/curfew/internal/shell"
 )
 
-// showVerdict prints the warnings of a verdict. It returns the failures as an error with exit code 3, or nil.
-func (a *app) showVerdict(v api.Verdict) error {
-	for _, p := range v.Warnings() {
-		a.warnf("%s; %s", p.Text, a.aim(p.Hint))
+// showVerdict prints the end of an order's answer, and must be the last to print. It returns the verdict on a failure
+// as an error with exit code 3, so that it is the last line then, too.
+func (a *app) showVerdict(r orderreport.Report) error {
+	a.showAboveVerdict(r)
+
+	if r.Level == orderreport.Bad {
+		return a.failedVerdict(r.Verdict)
 	}
-	if !v.Failed() {
-		return nil
+	a.say(r.Verdict)
+	return nil
+}
+
+// verdictError is the verdict on an order that has failed. It has its hint in the same line.
+type verdictError string
+
+func (e verdictError) Error() string { return string(e) }
+
+func (a *app) failedVerdict(line string) error {
+	oneLine := strings.ReplaceAll(line, "\n", "; ")
+	return &hinted{err: verdictError(a.aim(oneLine)), code: exitLeft}
+}
+
+func (a *app) showAboveVerdict(r orderreport.Report) {
+	for _, line := range r.Details {
+		a.say(line)
+	}
+	a.say(r.Unseen)
+
+	for _, warning := range r.Warnings {
+		a.warnf("%s", a.aim(warning))
+	}
+	for _, hint := range r.Hints {
+		fmt.Fprintf(a.err, "hint: %s\n", text.Clean(a.aim(hint)))
+	}
+}
+
+// say prints a line of a report, unless it is empty or JSON takes its place.
+func (a *app) say(line string) {
+	if line != "" && !a.json() {
+		fmt.Fprintln(a.out, text.Clean(a.aim(line)))
+	}
+}
+
+// notRepeated has the flags that a repeat leaves out. Method aim adds those that name the agent.
+var notRepeated = []string{"socket", "agent", "run", "instance", "local", "yes"}
+
+// repeat returns the command line that repeats the running order, at an agent.
+func (a *app) repeat() string {
+	if a.running == nil {
+		return ""
 	}
 
-	var texts, hints []string
-	for _, p := range v.Failures() {
-		texts = append(texts, text.Clean(p.Text))
-		if hint := text.Clean(p.Hint); !slices.Contains(hints, hint) {
-			hints = append(hints, hint)
+	words := []string{a.running.CommandPath()}
+	a.running.Flags().Visit(func(f *pflag.Flag) {
+		switch value := f.Value.String(); {
+		case slices.Contains(notRepeated, f.Name):
+		case f.Value.Type() != "bool":
+			words = append(words, "--"+f.Name, shell.Quote(value))
+		case value == "true":
+			words = append(words, "--"+f.Name)
 		}
+	})
+
+	if args := a.running.Flags().Args(); len(args) > 0 {
+		words = append(words, shell.Args(args...))
 	}
-	return &hinted{
-		err:  errors.New(strings.Join(texts, "\nerror: ")),
-		hint: strings.Join(hints, "\nhint: "),
-		code: exitLeft,
-	}
+	return strings.Join(words, " ")
+}
+
+// addVerboseFlag is for the orders that end connections.
+func (a *app) addVerboseFlag(cmd *cobra.Command) {
+	cmd.Flags().BoolVarP(&a.verbose, "verbose", "v", false, "also show the check, all counts and programs, and each node")
 }

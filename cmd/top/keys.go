@@ -27,7 +27,7 @@ const helpText = `
 // press does what a key stands for.
 func (m *model) press(key tea.KeyPressMsg) (cmd tea.Cmd) {
 	before := m.query
-	m.notice = ""
+	m.notice = notice{}
 	switch {
 	case key.String() == "ctrl+c":
 		return tea.Quit

@@ -5,14 +5,14 @@ package top
 import (
 	"cmp"
 	"fmt"
-	"slices"
 	"strings"
 
 	tea "charm.land/bubbletea/v2"
 
 	"github.com/curfew-proxy/curfew/agent/api"
-	"github.com/curfew-proxy/curfew/cmd/internal/proclist"
 	"github.com/curfew-proxy/curfew/cmd/text"
+	"github.com/curfew-proxy/curfew/internal/orderreport"
+	"github.com/curfew-proxy/curfew/internal/proclist"
 )
 
 // dialog asks whether to end a session or a connection. Its default answer is no.
@@ -47,64 +47,12 @@ type preview struct {
 	err    error
 }
 
-// killed is the result of a kill.
-type killed struct {
-	who    string
-	result api.KillResult
-	err    error
-}
-
-func (k killed) String() string {
-	parts := []string{k.verdict(), k.result.Statements().String(), proclist.Untracked(k.result.Untracked),
-		proclist.Kubernetes(k.result.Kubernetes), proclist.Of(k.result).Brief()}
-	parts = append(parts, proclist.Of(k.result).Notes(1)...)
-	return text.Clean(strings.Join(slices.DeleteFunc(parts, func(part string) bool { return part == "" }), "; "))
-}
-
-// verdict says whether access is over, or else names the problems, the worst first.
-func (k killed) verdict() string {
-	r := k.result
-	verdict := r.Judged(api.KillRequest{})
-	destroyed := r.Totals().Destroyed
-
-	var warnings string
-	if len(verdict.Problems) > 0 {
-		warnings = "; WARNING: " + verdict.String()
+// ordered returns the notice about a kill.
+func ordered(req api.KillRequest, res api.KillResult, err error) notice {
+	if err != nil {
+		return failure(orderreport.AccessDoubt, err)
 	}
-
-	switch {
-	case k.err != nil:
-		return fmt.Sprintf("%s: not ended: %v", k.who, k.err)
-	case verdict.Failed():
-		return k.who + ": ended, but " + alarms(verdict)
-	case len(r.Created) > 0:
-		return fmt.Sprintf("%s: ended, but has created %s; first: curfew kill %s", k.who,
-			text.Count(len(r.Created), "live session"), r.Created[0].ID.Short()) + warnings
-	case len(r.ComeBack) > 0:
-		return fmt.Sprintf("%s: ended, but CAN COME BACK without a password; see: curfew lock --help", k.who) + warnings
-	case warnings != "":
-		return k.who + ": ended" + warnings
-	case r.Lock != nil:
-		return fmt.Sprintf("%s: locked out, %s destroyed, none is left", k.who, text.Count(destroyed, "connection"))
-	default:
-		return fmt.Sprintf("%s: ended, %s destroyed in %s, none is left", k.who, text.Count(destroyed, "connection"), text.Precise(r.Took.Duration()))
-	}
-}
-
-// alarms puts the failures of a verdict into few words, because the status line has little room.
-func alarms(v api.Verdict) string {
-	var list []string
-	for _, p := range v.Failures() {
-		switch p.Kind {
-		case api.ProblemStatementMayRun:
-			list = append(list, "LOOK AT THE DATABASE")
-		case api.ProblemNodeSilent:
-			list = append(list, strings.Replace(p.Text, "no answer from", "NOT CONFIRMED by", 1))
-		default:
-			list = append(list, "NOT OVER: "+p.Text)
-		}
-	}
-	return strings.Join(slices.Compact(list), "; ")
+	return notice(orderreport.Kill{Request: req, Result: res}.ReportWithLock())
 }
 
 // openDialog asks about the selected session or connection, and finds out what would end.
@@ -143,7 +91,8 @@ func (m *model) pressInDialog(key tea.KeyPressMsg) tea.Cmd {
 	switch key.String() {
 	case "esc", "enter":
 		if d.entered = key.String() == "enter" && d.reason != ""; !d.entered {
-			m.dialog, m.notice = nil, "nothing was ended"
+			m.dialog = nil
+			m.notice = notice{Verdict: "Nothing was ended."}
 		}
 	case "ctrl+k", "ctrl+l":
 		locksConnection := d.connection != nil && key.String() == "ctrl+l"
@@ -158,7 +107,7 @@ func (m *model) pressInDialog(key tea.KeyPressMsg) tea.Cmd {
 			}
 			req.Reason = d.reason
 			r, err := m.kill(req)
-			return killed{d.name(), r, err}
+			return ordered(req, r, err)
 		}
 	default:
 		d.reason = edit(d.reason, key)
@@ -219,10 +168,8 @@ func describeProcesses(found api.KillResult) string {
 		b.WriteString("\n  " + text.Clean(line))
 	}
 
-	for _, line := range []string{proclist.Untracked(found.Untracked), proclist.Kubernetes(found.Kubernetes)} {
-		if line != "" {
-			b.WriteString("\n" + text.Clean(line))
-		}
+	if line := orderreport.Unseen(found); line != "" {
+		b.WriteString("\n" + text.Clean(line))
 	}
 	return b.String()
 }

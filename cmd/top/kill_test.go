@@ -28,7 +28,7 @@ func TestAKillThatIsNotStoredHasEndedTheSession(t *testing.T) {
 	s.Agent = fullAgent{a}
 
 	s.press("k", "ctrl+k")
-	s.expect(t, "alice: ended, but NOT OVER: a restart may undo it")
+	s.expect(t, "The kill is incomplete: a restart may undo it")
 }
 
 // busyAgent finds processes in each kill.
@@ -54,10 +54,10 @@ func TestKillListsProcesses(t *testing.T) {
 
 	s.press("k")
 	s.check(t, "the dialog", "processes: 40 would end", "sleep as deploy: 2", "a\uFFFD[2J as deploy: 1", "and 35 more",
-		"through bastion may still run", "esc: do nothing")
+		"may go on: processes started through", "esc: do nothing")
 
 	s.press("ctrl+k")
-	s.expect(t, "processes: 40 ended, 0 left (sleep as deploy")
+	s.expect(t, "and 40 processes ended")
 }
 
 func TestKillOfOneConnection(t *testing.T) {

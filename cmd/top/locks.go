@@ -13,6 +13,7 @@ import (
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/cmd/internal/namesakes"
 	"github.com/curfew-proxy/curfew/cmd/text"
+	"github.com/curfew-proxy/curfew/internal/orderreport"
 )
 
 // locker is an Agent that has locks, as control.Client does.
@@ -57,9 +58,6 @@ func (m *model) askToUnlock() {
 	}
 }
 
-// unlocked says what an unlock has done.
-type unlocked string
-
 // pressInUnlock lifts the lock after ctrl+u. Each other key means no.
 func (m *model) pressInUnlock(key tea.KeyPressMsg) tea.Cmd {
 	l := m.unlocking
@@ -71,12 +69,9 @@ func (m *model) pressInUnlock(key tea.KeyPressMsg) tea.Cmd {
 	return func() tea.Msg {
 		res, err := agent.Unlock(m.ctx, api.UnlockRequest{ID: l.ID})
 		if err != nil {
-			return unlocked(fmt.Sprintf("%s: not unlocked: %v", l.Target(), err))
+			return failure(orderreport.UnlockDoubt, err)
 		}
-		if verdict := res.Judged(); len(verdict.Problems) > 0 {
-			return unlocked(fmt.Sprintf("%s: lock lifted here, but: %s", l.Target(), verdict))
-		}
-		return unlocked(l.Target() + ": lock lifted")
+		return notice(orderreport.OfUnlock(res, res.Judged(), (*api.Lock).Target))
 	}
 }
 

@@ -60,7 +60,7 @@ type model struct {
 	help      bool
 	dialog    *dialog   // nil: none is open
 	unlocking *api.Lock // the user is asked whether to lift it; nil: no
-	notice    string    // the result of the last kill, until the next key
+	notice    notice
 }
 
 func newModel(ctx context.Context, c Config) *model { return &model{ctx: ctx, Config: c} }
@@ -132,11 +132,8 @@ func (m *model) Update(msg tea.Msg) (tea.Model, tea.Cmd) {
 		m.note(msg)
 	case preview:
 		msg.dialog.found, msg.dialog.err = &msg.result, msg.err
-	case killed:
-		m.notice = msg.String()
-		return m, m.fetch()
-	case unlocked:
-		m.notice = string(msg)
+	case notice:
+		m.notice = msg
 		return m, m.fetch()
 	case tea.KeyPressMsg:
 		return m, m.press(msg)

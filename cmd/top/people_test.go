@@ -75,7 +75,7 @@ func TestEnterAfterAReasonKeepsTheQuestion(t *testing.T) {
 	if s.press("esc"); len(a.killed) > 0 {
 		t.Errorf("%+v", a.killed)
 	}
-	s.expect(t, "nothing was ended")
+	s.expect(t, "Nothing was ended")
 }
 
 // clusterAgent is an agent that asks other nodes.

@@ -159,12 +159,12 @@ func TestKillAsks(t *testing.T) {
 	if len(a.killed) != 1 || a.killed[0].Session != a.sessions[1].ID.String() || a.killed[0].Reason != "o" {
 		t.Errorf("killed %+v", a.killed)
 	}
-	s.check(t, "after the kill", "bob: ended, 4 connections destroyed")
+	s.check(t, "after the kill", "4 connections ended")
 	s.press("down")
 	s.check(t, "after the next key", "k end session")
 	a.nodes = []api.KilledNode{{Name: "gw-1", State: api.KillAcknowledged, Verified: true}, {Name: "gw-2", State: api.KillSilent}}
 	s.press("k", "ctrl+k")
-	s.check(t, "a silent node", "NOT CONFIRMED by gw-2")
+	s.check(t, "a silent node", "The kill is incomplete: no answer from gw-2")
 	readOnly := newScreen(t, a, true)
 	readOnly.press("k", "ctrl+k")
 	if len(a.killed) != 2 || readOnly.dialog != nil {
@@ -224,9 +224,15 @@ func TestTypingDoesNotMultiplyRequests(t *testing.T) {
 }
 
 func TestKillWarnsOfStatementsThatMayRun(t *testing.T) {
-	k := killed{who: "alice", result: api.KillResult{Verified: true, StatementsMayRun: 1, StatementsChecked: true}}
-	if got, want := k.String(), "alice: ended, but LOOK AT THE DATABASE; statements: 0 cancelled, 1 may still run"; got != want {
-		t.Errorf("%q, want %q", got, want)
+	res := api.KillResult{Verified: true, StatementsMayRun: 1, StatementsChecked: true, TCPServices: []string{"mongo"}}
+	lines := ordered(api.KillRequest{Subject: "alice"}, res, nil).lines(60, 10)
+
+	// The verdict is first, in its colour, and whole although the screen is narrow.
+	const verdict = "Access may not be over: 1 statement may still run. Stop the"
+	rest := strings.Join(lines[1:], "\n")
+	if !strings.Contains(lines[0], bad.Bold(true).Render(verdict)) || !strings.Contains(rest, "repeat the kill") ||
+		!strings.Contains(rest, "mongo") {
+		t.Errorf("%q", lines)
 	}
 }
 

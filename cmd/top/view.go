@@ -167,24 +167,30 @@ func (m *model) body() []string {
 	return append(lines, make([]string, 1+rows-len(lines))...)
 }
 
+// minRowsBesideNotice is what a long notice leaves of the table, with its titles.
+const minRowsBesideNotice = 2
+
 func (m *model) footer() (lines []string) {
-	if m.page != pageEvents {
+	hasNotice := m.notice.Verdict != ""
+	if m.page != pageEvents && !hasNotice {
 		lines = m.lastEvents()
 	}
 	var tabs string
 	for i, p := range pages {
 		tabs += plain.Reverse(page(i) == m.page).Render(fmt.Sprintf(" %d %s ", i+1, p.name))
 	}
-	return append(lines, "", tabs+quiet.Render(strings.Repeat("─", max(m.width-lipgloss.Width(tabs), 0))), m.statusLine())
+	lines = append(lines, "", tabs+quiet.Render(strings.Repeat("─", max(m.width-lipgloss.Width(tabs), 0))))
+
+	if hasNotice {
+		return append(lines, m.notice.lines(m.width, m.height-len(m.header())-len(lines)-minRowsBesideNotice)...)
+	}
+	return append(lines, m.statusLine())
 }
 
 // statusLine returns the last line of the screen.
 func (m *model) statusLine() string {
-	switch {
-	case m.filtering:
+	if m.filtering {
 		return fmt.Sprintf(" filter: %s█   enter keeps it, esc clears it", text.Clean(m.filter))
-	case m.notice != "":
-		return " " + bold.Render(text.Clean(m.notice))
 	}
 	keys := "esc sessions"
 	if m.page == pageSessions {

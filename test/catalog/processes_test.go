@@ -19,24 +19,31 @@ func TestKillNamesTheSSHServicesWhoseProcessesGoOn(t *testing.T) {
 	t.Parallel()
 	a := first(t, echo(t))
 	b := join(t, a.Agent, service("box", peers.StartEcho(t), "protocol: ssh, allow: 'true'")+
-		service("vault", peers.StartEcho(t), `protocol: ssh, allow: 'identity.subject == "bob"'`), "")
+		service("vault", peers.StartEcho(t), "protocol: ssh, allow: 'true'"), "")
 	shows(t, a.Agent, "box", "services")
-	a.CreateSession(t, "alice", time.Hour)
 
-	for _, c := range []struct {
-		at    *member
-		flags string
-		want  string
-	}{
-		{a, "--dry-run", "processes started through box may still run"},
-		{a, "--wait " + harness.Timeout.String(), "processes started through box may still run"},
-		{b, "--local --run " + b.Dir + "/run", `without the setting "processes" may still run`},
-	} {
-		out := c.at.Curfew(t, strings.Fields("kill --subject alice "+c.flags)...)
-		if out.Code != 0 || !strings.Contains(out.Stdout, c.want) {
-			t.Errorf("kill %s: %+v", c.flags, out)
+	_, creds := b.CreateSession(t, "alice", time.Hour)
+	mustTunnel(t, b.Agent, creds, "box")
+
+	names := func(at *member, flags, want string) {
+		t.Helper()
+		out := at.Curfew(t, strings.Fields("kill --subject alice "+flags)...)
+		if out.Code > 1 || !strings.Contains(out.Stdout, want) {
+			t.Errorf("kill %s: want %q: %+v", flags, want, out)
 		}
 	}
+	wait := "--wait " + harness.Timeout.String()
+
+	names(b, "--dry-run", "processes started through box;")
+	names(a, wait, "processes started through box;")
+	names(a, wait, "processes started through box;") // she has no session now
+	names(b, "--local --run "+b.Dir+"/run", `without the setting "processes"`)
+
+	// After a restart, b cannot know what her first session has used.
+	b.Stop(t)
+	b.Run(t)
+	b.CreateSession(t, "alice", time.Hour)
+	names(b, wait, "processes started through box, vault;")
 }
 
 // The rule no longer admits her, as after the loss of a group. The kill is made at another node.
@@ -54,7 +61,7 @@ func TestKillReportsWhatSheDidAtOtherNodes(t *testing.T) {
 
 	out := a.MustCurfew(t, "kill", "--subject", "alice", "--wait", harness.Timeout.String()).Stdout
 	listed := regexp.MustCompile(`alice +echo .* ` + regexp.QuoteMeta(b.Name) + `\n`).MatchString(out)
-	if !listed || !strings.Contains(out, "processes started through box may still run") {
+	if !listed || !strings.Contains(out, "processes started through box;") {
 		t.Errorf("want her connection and her SSH host:\n%s", out)
 	}
 }

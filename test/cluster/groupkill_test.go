@@ -42,7 +42,7 @@ func TestKillOfALargeGroup(t *testing.T) {
 	r.waitSessions(t, unconnected+len(members)+1)
 
 	must(t, netfault.Lose(r.Net, 20))
-	out := killer.MustCurfew(t, "kill", "--group", group, "--wait", harness.Timeout.String()).Stdout
+	out := killer.MustCurfew(t, "kill", "--group", group, "-v", "--wait", harness.Timeout.String()).Stdout
 	r.checkKillReport(t, out, unconnected+len(members), len(members))
 	for _, s := range doomed {
 		s.mustEnd(t)
@@ -122,20 +122,19 @@ func (r *rig) waitSessions(t *testing.T, want int) {
 	}
 }
 
-var killSummary = regexp.MustCompile(
-	`(?m)^ended (\d+) sessions in \S+: (\d+) connections? destroyed(?:, (\d+) gone already)?$`)
+var killSummary = regexp.MustCompile(`(\d+) sessions and (\d+) connections ended on \d+ nodes, in .*\n\z`)
 
-// checkKillReport checks the text output of a kill: the summary counts the connections of all nodes, and each node has
+// checkKillReport checks the output of kill --verbose: the verdict counts the connections of all nodes, and each node has
 // verified its part. A connection counts as gone if the periodic sweep has destroyed it first.
 func (r *rig) checkKillReport(t *testing.T, out string, sessions, connectionsPerNode int) {
 	t.Helper()
 	number := func(digits string) int {
-		n, _ := strconv.Atoi(digits) // 0 for a part that is left out
+		n, _ := strconv.Atoi(digits) // the expressions match only digits
 		return n
 	}
 	connections := connectionsPerNode * len(r.nodes)
 	m := killSummary.FindStringSubmatch(out)
-	if m == nil || number(m[1]) != sessions || number(m[2])+number(m[3]) != connections {
+	if m == nil || number(m[1]) != sessions || number(m[2]) != connections {
 		t.Errorf("want a summary with %d sessions and %d connections:\n%s", sessions, connections, out)
 	}
 	for _, n := range r.nodes {

@@ -17,6 +17,7 @@ import (
 	"github.com/chromedp/chromedp/kb"
 
 	"github.com/curfew-proxy/curfew/agent/api"
+	"github.com/curfew-proxy/curfew/internal/orderreport"
 	"github.com/curfew-proxy/curfew/test/internal/sso"
 	"github.com/curfew-proxy/curfew/test/kit"
 	"github.com/curfew-proxy/curfew/test/kit/peers"
@@ -77,11 +78,11 @@ admins: [{allow: 'identity.subject == "nobody"', roles: [view]}]
 	revokeFirst := chromedp.Click(chromedp.CSS("#grants tr:first-child button"))
 	confirm := chromedp.SendKeys(chromedp.CSS("#revoke-reason"), "done"+kb.Enter)
 
-	restore := fakeAnswer(t, o.Tab, "v1/grants/revoke", api.RevokeResult{
+	restore := fakeAnswer(t, o.Tab, "v1/grants/revoke", orderreport.OfRevocation(api.RevokeResult{
 		Result: api.KillResult{Kubernetes: []string{"kube"}, Verdict: &api.Verdict{Over: true}},
-	})
+	}, ""))
 	o.Do(t, revokeFirst, confirm)
-	o.Shows(t, "#notice", "tokens that were made through kube go on")
+	o.Shows(t, "#notice", "pods and tokens made through kube")
 	restore()
 
 	o.Do(t, revokeFirst)
@@ -91,7 +92,7 @@ admins: [{allow: 'identity.subject == "nobody"', roles: [view]}]
 	o.Size(t, 1320, 960)
 
 	o.Do(t, chromedp.Click(chromedp.CSS("#revoke-all")), confirm)
-	o.Shows(t, "#notice", "0 connections ended", "access goes on")
+	o.Shows(t, "#notice.warn", "nothing was ended", "access goes on")
 	o.Shows(t, "#grants tr:first-child", "longer")
 	probe.MustWork(t, c)
 
@@ -99,6 +100,11 @@ admins: [{allow: 'identity.subject == "nobody"', roles: [view]}]
 	o.Shows(t, "#notice", "(2 grants): 1 connection ended")
 	o.Shows(t, "#grants", "No grant")
 	probe.MustBeCut(t, c)
+
+	// The agent writes times in UTC, and the page shows them all in the browser's zone.
+	const rawTime = `/\dT\d\d:/.test(document.querySelector("main").textContent)`
+	o.Shows(t, "#recent", "prod", "until ")
+	o.Holds(t, "!"+rawTime)
 
 	o.open(t, "audit")
 	o.submit(t, "audit-action", "revoke")

@@ -25,7 +25,7 @@ func testLocksView(t *testing.T, b *sso.Tab, agent *harness.Agent) {
 	b.Shows(t, "#kill-confirm", "Lock out")
 	b.Do(t, click("#kill-confirm"),
 		click("a[href='#locks']"), chromedp.WaitVisible(chromedp.CSS("button[aria-label='Unlock bob']")))
-	b.Shows(t, "#notice", "The lock is made", "1 session ended")
+	b.Shows(t, "#notice", "Access is over: 1 session", "locked bob")
 
 	b.Do(t, click("#lock-open"), chromedp.SetValue(chromedp.CSS("#lock-kind"), "group"),
 		chromedp.SendKeys(chromedp.CSS("#lock-name"), "contractors"), chromedp.SetValue(chromedp.CSS("#lock-for"), "604800"),

@@ -12,6 +12,7 @@ import (
 
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/agent/session"
+	"github.com/curfew-proxy/curfew/internal/orderreport"
 	"github.com/curfew-proxy/curfew/test/internal/sso"
 )
 
@@ -41,12 +42,15 @@ func testProcesses(t *testing.T, b *sso.Tab) {
 	res := api.KillResult{DryRun: true, Sessions: []session.ID{{1}}, Verified: true, ProcessList: list,
 		Processes: api.ProcessCounts{Ended: 120}, Untracked: []string{"bastion"}, Kubernetes: []string{"kube"}}
 
-	restore := fakeAnswer(t, b, "v1/kill", res)
+	restore := fakeAnswer(t, b, "v1/kill", struct {
+		api.KillResult
+		Unseen string `json:"unseen"`
+	}{res, orderreport.Unseen(res)})
 	defer restore()
 	b.PressInRow(t, "End the session of bob")
 	b.Shows(t, "#kill-processes", "It also ends 120 processes", "sleep as deploy on db1: 3",
-		"<img src=x> as root on db2: 1", "a\uFFFDb as root", "and 113 more", "through bastion may still run",
-		"tokens that were made through kube go on")
+		"<img src=x> as root on db2: 1", "a\uFFFDb as root", "and 113 more", "processes started through bastion",
+		"tokens made through kube")
 	b.Screenshot(t, "dashboard-kill-processes", "light")
 	b.Size(t, 360, 740)
 	defer b.Size(t, 1320, 790)
@@ -57,13 +61,11 @@ func testProcesses(t *testing.T, b *sso.Tab) {
 	list[len(list)-1].Outcome = api.OutcomeLeft
 	res.Nodes = []api.KilledNode{res.AsNode("db1"), res.AsNode("db2")}
 	res.Nodes[1].Processes = api.ProcessCounts{Ended: 5, Left: 1}
-	res.Verdict = new(api.Judge(api.KillRequest{}, res))
 
-	fakeAnswer(t, b, "v1/kill", res)
+	fakeAnswer(t, b, "v1/kill", orderreport.Kill{Result: res}.Report())
 	b.Do(t, chromedp.Click(chromedp.CSS("#kill-confirm")))
-	b.Shows(t, "#notice.bad", "1 process could not be ended on db2", "through bastion may still run",
-		"tokens that were made through kube go on",
-		"Processes: 125 ended, 1 left\n• dd as root on db2: 1 left, PID 4705\n• sleep as deploy on db1: 3\n• <img src=x>")
+	b.Shows(t, "#notice.bad", "1 process could not be ended on db2", "processes started through bastion",
+		"tokens made through kube", "125 processes ended", "dd as root on db2: 1 left, PID 4705")
 	b.Holds(t, fitsScreen)
 	b.Screenshot(t, "phone-killed-processes", "light")
 

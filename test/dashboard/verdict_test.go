@@ -5,13 +5,13 @@ package dashboard
 import (
 	"encoding/json"
 	"fmt"
-	"strings"
 	"testing"
 
 	"github.com/chromedp/chromedp"
 	"github.com/chromedp/chromedp/kb"
 
 	"github.com/curfew-proxy/curfew/agent/api"
+	"github.com/curfew-proxy/curfew/internal/orderreport"
 	"github.com/curfew-proxy/curfew/test/internal/harness"
 	"github.com/curfew-proxy/curfew/test/internal/sso"
 )
@@ -26,17 +26,13 @@ func testVerdicts(t *testing.T, b *sso.Tab) {
 		other.Name = "gw-2"
 		res := api.KillResult{Verified: true}
 		res.Nodes = []api.KilledNode{res.AsNode("gw-1"), other}
-		res.Verdict = new(api.Judge(api.KillRequest{}, res))
-		encoded, err := json.Marshal(res)
+		encoded, err := json.Marshal(orderreport.Kill{Request: api.KillRequest{Subject: "alice"}, Result: res}.Report())
 		if err != nil {
 			t.Fatal(err)
 		}
 
-		script := fmt.Sprintf(`import("./kill.js").then(m => JSON.stringify(m.outcome(%s)))`, encoded)
-		shown, err := sso.Run(b, chromedp.Evaluate[string](script, chromedp.EvalAwaitPromise))
-		if err != nil || !strings.Contains(shown, want) || !strings.Contains(shown, `"bad":true`) {
-			t.Errorf("want %q, but the page says %s, %v", want, shown, err)
-		}
+		b.Eval(t, fmt.Sprintf(`void import("./verdict.js").then(m => m.showReport(%s))`, encoded))
+		b.Shows(t, "#notice.bad > strong:first-child", "Access may not be over: "+want)
 	}
 }
 
@@ -54,7 +50,7 @@ func testEndOfOneConnection(t *testing.T, b *sso.Tab, agent *harness.Agent) {
 	b.Do(t, chromedp.SendKeys(chromedp.CSS("#cut-reason"), "runaway"))
 	b.Screenshot(t, "phone-cut", "light")
 	b.Do(t, chromedp.KeyEvent(kb.Enter))
-	b.Shows(t, "#notice", "The session goes on: 1 connection destroyed", "none is left")
+	b.Shows(t, "#notice.good", "1 connection ended", "The session goes on")
 
 	harness.Eventually(t, "one connection less", func() error {
 		after, err := agent.Control.Status(t.Context())

@@ -54,7 +54,7 @@ func testUpgradeDuringASlowCancel(t *testing.T, f *fixture) {
 	a.MustCurfew(t, "upgrade", "--run", a.Dir+"/run")
 
 	<-kill.Exited()
-	if !strings.Contains(kill.Output(), "1 may still run") {
+	if !strings.Contains(kill.Output(), "1 statement may still run") {
 		t.Errorf("the kill has no report: %s", kill.Output())
 	}
 	release(1)

@@ -109,8 +109,8 @@ var story = []string{
 
 	`$ curfew kill --subject alice --reason "laptop stolen"`,
 	"alice  clock", // a row of the report
-	"ended 1 session",
-	"acknowledged", "acknowledged", "acknowledged",
+	"1 session and 3 connections ended on 3 nodes",
+	"Access may not be over",
 	"exits with 3",
 	"closed with code 1008",
 	`an operator ended it (killed): "laptop stolen"`,

@@ -24,8 +24,7 @@ func TestBreakGlassKeepsTheReason(t *testing.T) {
 	made, creds := r.CreateSession(t, "alice", time.Hour)
 	conn := mustConnect(t, r.addr, creds)
 	res := r.MustCurfew(t, "kill", "--local", "--subject", "alice", "--reason", "laptop stolen", "--run", filepath.Join(r.Dir, "run"))
-	counted := strings.Contains(res.Stdout, "1 connection destroyed") || strings.Contains(res.Stdout, "1 gone already") // the agent destroys the connection at the same time
-	if strings.Contains(res.Stdout, "invalid") || !counted {
+	if strings.Contains(res.Stdout, "invalid") || !strings.Contains(res.Stdout, "1 connection ended on this host") {
 		t.Errorf("the report:\n%s", res.Stdout)
 	}
 	mustAbort(t, conn)

@@ -55,7 +55,7 @@ func (o *office) testStatements(t *testing.T) {
 	psql := o.psql(t, "db", "postgres", granted)
 	kit.Eventually(t, "the other statements", func() bool { return runs(standing) && runs(granted) })
 
-	mustContain(t, revoke(t, o.gateway, id), "1 connection ended", "1 cancelled, 0 may still run")
+	mustContain(t, revoke(t, o.gateway, id), "1 connection and 1 statement ended")
 	mustContain(t, finalOutput(t, psql), "your grant for db was revoked: all done")
 	if runs(granted) {
 		t.Error("the statement under the grant still runs")

@@ -9,7 +9,7 @@ import (
 	"testing"
 )
 
-const survivors = "pods, their processes and tokens that were made through kube go on"
+const survivors = "pods and tokens made through kube"
 
 // openAll opens a stream of each kind.
 func (l *laptop) openAll(prefix string) map[string]*running {

@@ -70,7 +70,7 @@ func (r *round) setOverseasScene(v *databaseService, node int) (send func() repl
 
 	return func() reply {
 		res := r.front.Curfew(r.t, "kill", selector, fmt.Sprint("--wait=", harness.Timeout))
-		if res.Code != 0 || !strings.Contains(res.Stdout, "1 cancelled, 0 may still run") {
+		if res.Code != 0 || !strings.Contains(res.Stdout, "1 statement ended") {
 			r.fault("the kill has not waited for its cancel: %+v", res)
 		}
 		return reply{res.Code, res.Stderr}

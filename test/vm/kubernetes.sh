@@ -215,7 +215,7 @@ test_exec() {
 	done
 
 	play kill 's/$/ | tee report/'
-	grep 'pods, their processes and tokens that were made through kube go on' report
+	grep 'pods and tokens made through kube' report
 	for websocket in "${!clients[@]}"; do
 		status=0
 		wait "${clients[$websocket]}" || status=$?

@@ -82,7 +82,7 @@ func TestProcessesAreListedWithoutArguments(t *testing.T) {
 	h.awaitReview()
 	h.mustRun("perl", "root")
 
-	for _, command := range []string{"processes", "kill --dry-run", "kill"} {
+	for _, command := range []string{"processes", "kill --dry-run", "kill --verbose"} {
 		text := must(t, "curfew", append(strings.Fields(command), "--subject", "lea")...)
 		t.Logf("curfew %s\n%s", command, text)
 		if !strings.Contains(text, "perl") || !strings.Contains(text, account) || strings.Contains(text, secret) {

@@ -6,7 +6,6 @@ export class APIError extends Error {
   constructor(body, status) {
     super(body.hint ? `${body.message}. Hint: ${body.hint}` : body.message);
     this.status = status;
-    this.kill = body.kill;
   }
 }
 
@@ -30,25 +29,19 @@ export async function ask(path) {
   return parse(await (await request(path, { headers: { "X-Curfew-Active": "1" } })).text());
 }
 
-export async function post(path, body) {
-  const headers = { "Content-Type": "application/json" };
+export async function post(path, body, more = {}) {
+  const headers = { "Content-Type": "application/json", ...more };
   return parse(await (await request(path, { method: "POST", headers, body: JSON.stringify(body) })).text());
 }
 
 /**
- * order sends a kill or a lock. One that has begun and then failed has a result too, whose verdict has the failure.
+ * order sends a kill, a lock, an unlock or a revocation. The agent answers with the report that the command line
+ * would print. The answer to a dry run is its result.
  * @param {string} path
  * @param {object} body
  * @returns {Promise<any>}
  */
-export async function order(path, body) {
-  try {
-    return await post(path, body);
-  } catch (error) {
-    if (error.kill) return error.kill;
-    throw error;
-  }
-}
+export const order = (path, body) => post(path, body, { "X-Curfew-Report": "1" });
 
 // follow calls each for every event, from those that the agent still has, until the connection ends.
 export async function follow(since, each) {

@@ -4,7 +4,7 @@ import { isolate } from "./bidi.js";
 import { byID, element, plural, words } from "./dom.js";
 import { label } from "./label.js";
 import { target } from "./locks.js";
-import { timeOf } from "./parts.js";
+import { localTimes, timeOf } from "./parts.js";
 import { summary } from "./processes.js";
 import { Search } from "./search.js";
 import { statements } from "./statements.js";
@@ -36,12 +36,13 @@ function subjects(r) {
 }
 
 function what(r) {
-  if (r.grant) return [r.action, isolate(r.reason), isolate(r.message)].filter(Boolean).join(": ");
+  const message = isolate(r.grant || r.lock ? localTimes(r.message) : r.message);
+  if (r.grant) return [r.action, isolate(r.reason), message].filter(Boolean).join(": ");
 
   const processes = summary(r.processes);
   if (!r.kill) {
     const unchecked = r.processes?.error && `not checked: ${isolate(r.processes.error)}`;
-    const parts = [words(r.action), isolate(words(r.reason)), isolate(r.message), r.verdict && problems(r.verdict),
+    const parts = [words(r.action), isolate(words(r.reason)), message, r.verdict && problems(r.verdict),
       processes, unchecked];
     return parts.filter(Boolean).join(": ");
   }

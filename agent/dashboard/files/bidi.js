@@ -23,6 +23,16 @@ export function isolate(text = "") {
   return rightToLeft.test(plain) ? `\u2068${plain}\u2069` : plain;
 }
 
+const rightToLeftWords = new RegExp(`${rightToLeft.source}+(?: +${rightToLeft.source}+)*`, "gu");
+
+/**
+ * isolateNames is isolate for a sentence of the agent, which has the names in it already.
+ * @param {string} sentence
+ * @returns {string}
+ */
+export const isolateNames = (sentence) =>
+  disarm(sentence).replace(/[\p{Cc}\u2029]/gu, " ").replace(rightToLeftWords, (words) => isolate(words));
+
 /**
  * parse reads JSON of the agent, and disarms its texts. Subjects stay exact, because requests name users by them: show
  * them with isolate.

@@ -1,12 +1,13 @@
 // A dialog that asks before an action.
 
 import { byID, notify } from "./dom.js";
+import { showReport } from "./verdict.js";
 
 /**
  * confirmThen shows a dialog. After a yes it calls act, shows what that returns, and calls reload.
  * @param {string} id of the dialog
  * @param {string} failed begins the message after an error
- * @param {() => Promise<{text: string, bad: boolean}>} act
+ * @param {() => Promise<import("./verdict.js").Report>} act
  * @param {() => Promise<void>} reload
  */
 export function confirmThen(id, failed, act, reload) {
@@ -18,8 +19,7 @@ export function confirmThen(id, failed, act, reload) {
     if (box.returnValue !== "yes") return;
 
     try {
-      const { text, bad } = await act();
-      notify(text, bad);
+      showReport(await act());
     } catch (error) {
       notify(`${failed}: ${/** @type {Error} */ (error).message}`, true);
     }

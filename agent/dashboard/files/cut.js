@@ -4,7 +4,6 @@ import { order } from "./api.js";
 import { confirmThen } from "./confirm.js";
 import { byID, element } from "./dom.js";
 import { confirmByEnter } from "./enter.js";
-import { outcome } from "./kill.js";
 
 /** @typedef {{id: number, node: string, service: string, source: string}} Connection */
 
@@ -33,13 +32,10 @@ export function cutButton(connection, user, reload) {
 
 /**
  * @param {Connection} connection
- * @returns {Promise<{text: string, bad: boolean}>}
+ * @returns {Promise<import("./verdict.js").Report>}
  */
-async function cut({ id, node }) {
-  const result = await order("kill", { connection: id, node, reason: field("cut-reason").value });
-  if (result.verdict.over && !result.connections) return { text: "The connection has ended already.", bad: false };
-
-  return outcome(result);
+function cut({ id, node }) {
+  return order("kill", { connection: id, node, reason: field("cut-reason").value });
 }
 
 confirmByEnter("cut");

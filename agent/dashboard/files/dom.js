@@ -73,7 +73,7 @@ export function clock(time) {
 export function notify(text, bad = false) {
   const notice = byID("notice");
   notice.textContent = text;
-  notice.classList.toggle("bad", bad);
+  notice.className = bad ? "bad" : "";
   notice.hidden = text === "";
 }
 

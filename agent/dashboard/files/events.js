@@ -4,6 +4,7 @@ import { follow } from "./api.js";
 import { isolate } from "./bidi.js";
 import { byID, clock, count, element, words } from "./dom.js";
 import { label, namesakes } from "./label.js";
+import { localTimes } from "./parts.js";
 
 const keptRecent = 8;
 const keptAll = 500;
@@ -48,6 +49,7 @@ const describe = {
 
 // show adds an event to both lists.
 function show(event) {
+  if (event.type !== "session-ended") event = { ...event, detail: localTimes(event.detail) }; // that one has a person's words
   const [level, text, detail] = (describe[event.type] || ((e) => ["warn", `${words(e.type)}: ${e.detail}`]))(event);
   const about = [clock(event.time), event.source, isolate(detail)].filter(Boolean).join(" · ");
   const item = () => element("li", { className: level }, element("div", {}, text, element("small", {}, about)));

@@ -2,15 +2,12 @@
 
 // The grants in force: the list, and the dialogs that give and revoke one.
 
-import { get, post } from "./api.js";
+import { get, order, post } from "./api.js";
 import { isolate } from "./bidi.js";
 import { confirmThen } from "./confirm.js";
-import { duration, element, notify, plural } from "./dom.js";
+import { duration, element, notify } from "./dom.js";
 import { confirmByEnter } from "./enter.js";
 import { emptyRow, field, moment, part } from "./parts.js";
-import { inClusters } from "./processes.js";
-import { statements } from "./statements.js";
-import { explain } from "./verdict.js";
 
 /** @typedef {{issuer: string, subject: string, email?: string, email_unverified?: boolean}} Person */
 /** @typedef {{roles?: string[], user?: Person, may_give?: string[], may_take?: string[]}} Caller */
@@ -44,7 +41,7 @@ const holderOf = (/** @type {Grant} */ g) => isolate(safeName(g.user));
 const samePerson = (a, b) => a?.issuer === b.issuer && a?.subject === b.subject;
 
 /** stillHeld describes a grant that an order has left in force. */
-export const stillHeld = (/** @type {Grant} */ g) =>
+const stillHeld = (/** @type {Grant} */ g) =>
   `${holderOf(g)} keeps the grant ${g.name} from ${isolate(g.by)} until ${moment(g.until)}.`;
 
 /**
@@ -118,27 +115,12 @@ function row(g, all) {
 
 /**
  * @param {Grant} g
- * @returns {Promise<{text: string, bad: boolean}>}
+ * @returns {Promise<import("./verdict.js").Report>}
  */
-async function revoke(g) {
+function revoke(g) {
   const byName = { who: g.user.subject, issuer: g.user.issuer, name: g.name };
   const which = field("revoke-all").checked ? byName : { id: g.id };
-  const answer = await post("grants/revoke", { ...which, reason: field("revoke-reason").value });
-
-  /** @type {{destroyed: number, gone: number}[]} */
-  const nodes = answer.result.nodes ?? [answer.result];
-  let ended = plural(nodes.reduce((sum, n) => sum + n.destroyed + n.gone, 0), "connection");
-  if (answer.requests) ended += ` and ${plural(answer.requests, "web request")}`;
-
-  const trouble = [explain(answer.result.verdict)].filter(Boolean);
-  if (answer.remaining) trouble.push("But access goes on:", ...answer.remaining.map(stillHeld));
-
-  let what = `${g.name} of ${holderOf(g)}`;
-  if (answer.older) what += ` (${answer.older.length + 1} grants)`;
-  const sentences = [`Revoked ${what}: ${ended} ended${statements(answer.result).suffix}.`, ...trouble];
-  if (answer.ssh_services) sentences.push(`What the person has started through ${answer.ssh_services.join(", ")} goes on.`);
-  sentences.push(inClusters(answer.result));
-  return { text: sentences.filter(Boolean).join(" "), bad: trouble.length > 0 };
+  return order("grants/revoke", { ...which, reason: field("revoke-reason").value });
 }
 
 async function give() {

@@ -1,12 +1,10 @@
 // The dialog that ends sessions. It first shows what would end.
 
-import { order, post } from "./api.js";
-import { caveats } from "./caveats.js";
-import { byID, element, notify, plural, took } from "./dom.js";
+import { order } from "./api.js";
+import { byID, element, notify, plural } from "./dom.js";
 import { confirmByEnter } from "./enter.js";
-import { counts, forecast, inClusters, lines, notes, processesOf, untracked } from "./processes.js";
-import { statements } from "./statements.js";
-import { explain } from "./verdict.js";
+import { forecast, lines, notes, processesOf } from "./processes.js";
+import { showReport } from "./verdict.js";
 
 let selected; // the session of the dialog
 let name = ""; // of its user, as the list shows it
@@ -33,7 +31,7 @@ async function preview() {
   text.textContent = "Looking for connections…";
   byID("kill-processes").replaceChildren();
   try {
-    const found = await post("kill", { ...request(), dry_run: true });
+    const found = await order("kill", { ...request(), dry_run: true });
     if (number !== latest) return;
     const services = [...new Set((found.connections || []).map((c) => c.service))].join(", ");
     const to = services ? ` to ${services}` : "";
@@ -56,39 +54,13 @@ function showProcesses(found) {
   const paragraph = (/** @type {string} */ text) => text && element("p", {}, text);
 
   const parts = [paragraph(forecast(report)), items.length && element("ul", {}, ...items)];
-  parts.push(...[...notes(report), untracked(found), inClusters(found)].map(paragraph));
+  parts.push(...[...notes(report), found.unseen].map(paragraph));
   byID("kill-processes").replaceChildren(...parts.filter(Boolean));
-}
-
-// outcome describes the result of a kill on all nodes. Bad says that the administrator has more to do.
-export function outcome(result) {
-  const { text, bad } = endOf(result);
-  const more = caveats(result);
-  const sentences = [result.lock && "The lock is made.", text, ...more].filter(Boolean).join(" ");
-
-  const report = processesOf(result);
-  const processes = counts(report) && [`Processes: ${counts(report)}`, ...lines(report)].join("\n• ");
-  const paragraphs = [sentences, processes, ...notes(report), untracked(result), inClusters(result)];
-  return { text: paragraphs.filter(Boolean).join("\n"), bad: bad || more.length > 0 || report.shared > 0 };
-}
-
-function endOf(result) {
-  const nodes = result.nodes?.length ? result.nodes : [result];
-  const destroyed = nodes.reduce((sum, n) => sum + n.destroyed, 0);
-  const oneConnection = !result.sessions?.length && result.connections?.length;
-  const sessions = oneConnection ? "The session goes on" : `${plural((result.sessions || []).length, "session")} ended`;
-  const ended = `${sessions}: ${plural(destroyed, "connection")} destroyed in ${took(result.took_seconds)}`;
-
-  const { suffix } = statements(result);
-  const trouble = explain(result.verdict);
-  if (trouble) return { text: `${ended}${suffix}. ${trouble}`, bad: true };
-  return { text: `${ended}, and none is left${suffix}.`, bad: false };
 }
 
 async function end() {
   try {
-    const { text, bad } = outcome(await order("kill", { ...request(), reason: byID("kill-reason").value }));
-    notify(text, bad);
+    showReport(await order("kill", { ...request(), reason: byID("kill-reason").value }));
   } catch (error) {
     notify(`${byID("kill-lock").checked ? "Not locked" : "Not ended"}: ${error.message}`, true);
   }

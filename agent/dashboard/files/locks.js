@@ -1,14 +1,12 @@
 // The locks in force: the list, and the dialogs that make and lift one.
 
-import { get, order, post } from "./api.js";
+import { get, order } from "./api.js";
 import { isolate } from "./bidi.js";
 import { duration, element } from "./dom.js";
 import { confirmThen } from "./confirm.js";
 import { confirmByEnter } from "./enter.js";
-import { outcome } from "./kill.js";
 import { label, namesakes } from "./label.js";
 import { moment } from "./parts.js";
-import { problems } from "./verdict.js";
 
 /**
  * @typedef {object} Lock
@@ -86,7 +84,7 @@ function row(lock, suffix, mayKill) {
  * ask shows a dialog as confirmThen does, and then fetches the locks again.
  * @param {string} id
  * @param {string} failed
- * @param {() => Promise<{text: string, bad: boolean}>} act
+ * @param {() => Promise<import("./verdict.js").Report>} act
  */
 const ask = (id, failed, act) => confirmThen(id, failed, act, () => loadLocks(true));
 
@@ -96,18 +94,13 @@ const ask = (id, failed, act) => confirmThen(id, failed, act, () => loadLocks(tr
  */
 function askToLift(lock, name) {
   input("unlock-title").textContent = `Lift the lock on ${name}?`;
-  ask("unlock", "Not unlocked", async () => {
-    const result = await post("unlock", { id: lock.id, reason: input("unlock-reason").value });
-    const trouble = problems(result.verdict);
-    const lifted = `The lock on ${name} is lifted`;
-    return { text: trouble ? `${lifted} here, but: ${trouble}.` : `${lifted}.`, bad: trouble !== "" };
-  });
+  ask("unlock", "Not unlocked", () => order("unlock", { id: lock.id, reason: input("unlock-reason").value }));
 }
 
-input("lock-open").addEventListener("click", () => ask("lock", "Not locked", async () => outcome(await order("locks", {
+input("lock-open").addEventListener("click", () => ask("lock", "Not locked", () => order("locks", {
   [input("lock-kind").value]: input("lock-name").value.trim(),
   for_seconds: Number(input("lock-for").value),
   reason: input("lock-reason").value,
-}))));
+})));
 confirmByEnter("lock");
 confirmByEnter("unlock");

@@ -17,6 +17,10 @@ const dates = new Intl.DateTimeFormat("en-GB", { dateStyle: "medium" });
 /** moment returns a date with the time of day, in the browser's zone. */
 export const moment = (/** @type {string} */ time) => `${dates.format(new Date(time))}, ${clock(time)}`;
 
+/** localTimes puts the times in a text of the agent, which are in UTC, into the browser's zone. */
+export const localTimes = (/** @type {string} */ text = "") =>
+  text.replace(/\b\d{4}-\d\d-\d\dT\d\d:\d\d:\d\dZ/g, (time) => (Date.parse(time) ? moment(time) : time));
+
 /** timeOf is moment in two lines, for a table. */
 export const timeOf = (/** @type {string} */ time) =>
   element("time", { dateTime: time }, clock(time), element("small", {}, dates.format(new Date(time))));

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// The processes that people have started through SSH, in a kill. The Go package proclist does the same.
+// The processes that people have started through SSH, in a dry run or an audit record. The Go package proclist does the same.
 
 import { isolate } from "./bidi.js";
 import { count } from "./dom.js";
@@ -38,36 +38,23 @@ import { count } from "./dom.js";
 /** @typedef {Counts & {list?: Process[], survivors?: Survivors}} Report the lists can be shorter than the counts say */
 
 /**
+ * The answer to a dry run.
  * @typedef {object} KillResult
- * @property {boolean} [dry_run]
  * @property {Counts} [processes]
  * @property {Process[]} [process_list]
- * @property {{state: string, processes?: Counts}[]} [nodes]
  * @property {Survivors} [survivors]
- * @property {string[]} [untracked_services]
- * @property {string[]} [kubernetes_services]
+ * @property {string} [unseen] what Curfew cannot see
  */
 
 const maxNamed = 5; // PIDs, groups or services
 
 /**
- * processesOf adds up the processes of all nodes, as api.KillResult.AllProcesses does.
+ * processesOf returns the processes that a dry run has found on all nodes.
  * @param {KillResult} result
  * @returns {Report}
  */
-export function processesOf(result) {
-  const list = result.process_list ?? [];
-  const { survivors } = result;
-  if (result.dry_run) return { ended: 0, left: 0, lost: 0, ...result.processes, list, survivors };
-
-  const answered = (result.nodes ?? []).filter((n) => !["silent", "passed", "sent"].includes(n.state));
-  const nodes = answered.length ? answered : [result];
-  /** @param {"ended" | "left" | "lost" | "shared" | "spared"} field */
-  const sum = (field) => nodes.reduce((total, n) => total + (n.processes?.[field] ?? 0), 0);
-  return {
-    ended: sum("ended"), left: sum("left"), lost: sum("lost"), shared: sum("shared"), spared: sum("spared"),
-    list, survivors,
-  };
+export function processesOf({ processes, process_list: list = [], survivors }) {
+  return { ended: 0, left: 0, lost: 0, ...processes, list, survivors };
 }
 
 /**
@@ -136,7 +123,7 @@ export function lines(report) {
  * @param {Report} report
  * @returns {string}
  */
-export function counts(report) {
+function counts(report) {
   return [
     report.ended + report.left + report.lost > 0 && `${count(report.ended)} ended, ${count(report.left)} left`,
     report.spared && `${count(report.spared)} spared`,
@@ -210,9 +197,6 @@ export function summary(report) {
 export function forecast(report) {
   const total = report.ended + report.left;
   const sentences = [];
-  if (report.error) sentences.push(`Processes were not checked everywhere: ${isolate(report.error)}.`);
-  if (report.unseen) sentences.push("Processes were not checked on stopped or silent nodes.");
-  if (report.lost) sentences.push(`The kernel has lost track of ${countProcesses(report.lost)}.`);
   if (report.spared) sentences.push(`It spares ${countProcesses(report.spared)} of containers or mounts.`);
   if (total) sentences.push(`It also ends ${countProcesses(total)} started through SSH:`);
   return sentences.join(" ");
@@ -220,28 +204,3 @@ export function forecast(report) {
 
 /** @param {number} n */
 const countProcesses = (n) => (n === 1 ? "1 process" : `${count(n)} processes`);
-
-/**
- * untracked returns a sentence about the SSH services whose processes no kill ends. It is empty if there are none.
- * @param {KillResult} result
- * @returns {string}
- */
-export function untracked(result) {
-  const services = result.untracked_services ?? [];
-  if (!services.length) return "";
-
-  const lack = services.length === 1 ? "the service lacks" : "these services lack";
-  return `Processes started through ${shorten(services)} may still run: ${lack} the setting “processes”.`;
-}
-
-/**
- * inClusters returns a sentence about what outlives a kill in Kubernetes. It is empty if the people have no cluster.
- * @param {KillResult} result
- * @returns {string}
- */
-export function inClusters(result) {
-  const services = result.kubernetes_services ?? [];
-  if (!services.length) return "";
-
-  return `Pods, their processes and tokens that were made through ${shorten(services)} go on.`;
-}

@@ -1,6 +1,8 @@
 // Shows the agent's verdict on an order. The dashboard does not judge results itself.
 
-import { isolate } from "./bidi.js";
+import { isolate, isolateNames } from "./bidi.js";
+import { element, notify } from "./dom.js";
+import { part } from "./parts.js";
 
 /**
  * @typedef {object} Verdict
@@ -24,14 +26,27 @@ export function problems(verdict) {
 }
 
 /**
- * explain returns the problems and what to do about them, in sentences. It is empty if there are none.
- * @param {Verdict} verdict
- * @returns {string}
+ * The agent's words about an order, from the Go package orderreport.
+ * @typedef {object} Report
+ * @property {"good" | "warn" | "bad"} level
+ * @property {string} verdict
+ * @property {string[]} [details]
+ * @property {string} [unseen]
+ * @property {string[]} [warnings]
+ * @property {string[]} [hints]
  */
-export function explain(verdict) {
-  if (!verdict.problems?.length) return "";
 
-  const title = verdict.over ? "Warning" : "Access may not be over";
-  const hints = [...new Set(verdict.problems.map((p) => `Hint: ${isolate(p.hint)}.`))];
-  return [`${title}: ${problems(verdict)}.`, ...hints].join(" ");
+/**
+ * showReport shows a report above the page: the verdict first, in its colour.
+ * @param {Report} report
+ */
+export function showReport({ level, verdict, details = [], unseen, warnings = [], hints = [] }) {
+  const lines = [...warnings.map((text) => `warning: ${text}`), ...details, ...hints.map((text) => `hint: ${text}`)];
+  if (unseen) lines.push(unseen);
+
+  notify(verdict);
+  part("notice").className = level;
+  part("notice").replaceChildren(
+    element("strong", {}, isolateNames(verdict)),
+    ...lines.map((line) => element("span", {}, isolateNames(line))));
 }

@@ -7,10 +7,8 @@ import (
 	"slices"
 
 	"github.com/curfew-proxy/curfew/agent/api"
-	"github.com/curfew-proxy/curfew/agent/authz"
 	"github.com/curfew-proxy/curfew/agent/config"
 	"github.com/curfew-proxy/curfew/agent/internal/roster"
-	"github.com/curfew-proxy/curfew/agent/session"
 	"github.com/curfew-proxy/curfew/internal/nodelabel"
 	"github.com/curfew-proxy/curfew/internal/servicename"
 )
@@ -41,33 +39,38 @@ func (c *Catalog) CannotSpare() (names []string) {
 	return names
 }
 
-// ProcessesFor is Processes, but Untracked and Kubernetes have only the services whose rules could admit one of the
-// users, or that they are known to have used. Used has the keys of those services, by member. At a member that is not
-// in it, they may have used all.
-func (c *Catalog) ProcessesFor(users []session.Identity, used map[roster.ID][]string) Processes {
-	admits := map[*Service]bool{} // there can be thousands of connectors for one
+// ProcessesFor is Processes, but Untracked and Kubernetes have only the services that some people may have used. Used has
+// the keys of those services, by member. At a member that is not in it, they may have used all.
+func (c *Catalog) ProcessesFor(used map[roster.ID][]string) Processes {
 	return c.processes(func(r replica) bool {
 		key := r.Name
 		if r.connector != nil {
 			key = servicename.KeyForConnectors(key)
 		}
 
-		if yes, known := admits[r.Service]; !known || (!yes && r.mayRead("connector")) {
-			admits[r.Service] = c.mayAdmit(r, users)
-		}
 		keys, knows := used[roster.ID(r.member.ID)]
-		return admits[r.Service] || !knows || slices.Contains(keys, key)
+		return !knows || slices.Contains(keys, key)
 	})
 }
 
-func (c *Catalog) mayAdmit(r replica, users []session.Identity) bool {
-	program, err := c.rules[keyOf(r.Service)]()
-	if err != nil {
-		return true // a rule of a later release
+// TCPServices returns the keys of a member's services whose protocol Curfew does not read.
+func (c *Catalog) TCPServices(id roster.ID) (keys []string) {
+	m := c.byID[string(id)]
+	if m == nil || m.Offer == nil {
+		return nil
 	}
-	return slices.ContainsFunc(users, func(user session.Identity) bool {
-		return program.MayAllow(r.input(authz.Input{Session: &session.Session{Identity: user}}))
-	})
+
+	for _, s := range m.Services {
+		if s.Protocol == config.ProtocolTCP {
+			keys = append(keys, s.Name)
+		}
+	}
+	for _, s := range m.ForConnectors {
+		if s.Protocol == config.ProtocolTCP {
+			keys = append(keys, servicename.KeyForConnectors(s.Name))
+		}
+	}
+	return keys
 }
 
 // processes leaves the replicas out of Untracked and Kubernetes that do not matter.

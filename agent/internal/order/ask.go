@@ -119,8 +119,7 @@ func (x *Executor) answer(ctx context.Context, q question) (a answer) {
 	if q.ListConnections && q.began == 0 { // the node that takes the order has its own
 		a.Connections = x.connectionsEndedBy(ctx, q.End)
 	}
-	a.Used = x.used.by(q.UsedBy)
-	a.UsedSince = x.used.since
+	a.Used, a.UsedSince = x.used.by(q.UsedBy)
 	a.Processes = <-processes
 	return a
 }

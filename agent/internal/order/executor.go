@@ -63,7 +63,9 @@ type Config struct {
 	// CannotSpare is catalog.Catalog.CannotSpare.
 	CannotSpare func() []string
 	// TrackingFor is catalog.Catalog.ProcessesFor.
-	TrackingFor func(users []session.Identity, used map[roster.ID][]string) Tracking
+	TrackingFor func(used map[roster.ID][]string) Tracking
+	// TCPServices is catalog.Catalog.TCPServices.
+	TCPServices func(roster.ID) []string
 	// HasConnector reports whether this node knows a connector. It is needed for Order.GoneConnectors.
 	HasConnector func(name string) bool
 	// RemovedMayServe returns api.KillResult.RemovedMayServe.

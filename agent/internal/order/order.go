@@ -9,6 +9,7 @@
 //	ask.go, statements.go     statements that may still run, on all nodes; stopped.go for stopped ones
 //	answer.go, clear.go       what each node says about them; those that an administrator has checked
 //	processes.go              what people have started through SSH, on all nodes
+//	used.go, unseen.go        where people may have left work that Curfew cannot see
 //	connection.go             the kill of one connection
 //	grant.go, revokedcuts.go  the revocation of a grant; what each node has ended for it
 //	record.go                 the audit record, the event and the metric

@@ -49,6 +49,7 @@ func (r *run) prove(ctx context.Context) {
 		r.result.Nodes = r.allNodes(r.result.Nodes)
 	}
 	r.addAnswers(statements)
+	r.result.AllClear = r.isAllClear(statements)
 }
 
 // findMissed reports whether the order has ended sessions or extensions that were too new for this node.

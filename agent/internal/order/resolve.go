@@ -46,6 +46,17 @@ func usersOf(req api.KillRequest) session.Match {
 	return session.Match{Name: req.Subject}
 }
 
+// namedPeople returns the known people of a kill that selects by their name alone.
+func (r *run) namedPeople() []session.Identity {
+	req := r.Request
+	if req.Subject == "" || req.Selectors() != (api.KillRequest{Issuer: req.Issuer, Subject: req.Subject}) {
+		return nil
+	}
+
+	people, _ := r.Table.Resolve(usersOf(req))
+	return people
+}
+
 // cutoffs returns the cutoffs of an order, with the other fields of as. The zero Match stands for everybody. A name gets
 // a cutoff for each of its known owners. One more holds the name itself, for owners that are still unknown here.
 func (x *Executor) cutoffs(who session.Match, as session.Cutoff) []session.Cutoff {

@@ -14,12 +14,12 @@ import (
 	"github.com/curfew-proxy/curfew/internal/servicename"
 )
 
-// A kill warns of the SSH services and Kubernetes clusters whose processes it cannot end, if its people may have used
-// them. The rules say which ones they can use. But people often lose their groups before they are killed, so each node
-// also remembers their uses.
+// A kill names the SSH services and Kubernetes clusters whose processes it cannot end, if its people may have used
+// them. The rules do not tell: people often lose their groups before they are killed, and use few of the hosts that
+// they may use. So each node remembers their uses, in memory.
 
 const (
-	// maxJudged is the largest number of sessions for which a kill evaluates the rules.
+	// maxJudged is the largest number of sessions for whose users a kill asks.
 	maxJudged = 10
 	// maxUsers is how many people a node remembers at least, and half of how many it remembers at most.
 	maxUsers = 10_000
@@ -27,10 +27,10 @@ const (
 
 // usedServices has the keys of the services that people have used through this process. The zero value is empty.
 type usedServices struct {
-	since time.Time // the start of this process
-
 	mu            sync.Mutex
 	recent, older map[person][]string
+	since         time.Time // no later use is forgotten
+	recentSince   time.Time // zero until older has been filled
 }
 
 // NoteUse records that a user has connected to a service of this node.
@@ -41,8 +41,10 @@ func (x *Executor) NoteUse(user *session.Identity, service string) {
 
 	u.mu.Lock()
 	defer u.mu.Unlock()
-	if u.recent == nil || len(u.recent) >= maxUsers {
-		u.older = u.recent
+	if len(u.recent) >= maxUsers {
+		u.forgetOlderLocked()
+	}
+	if u.recent == nil {
 		u.recent = map[person][]string{}
 	}
 
@@ -53,6 +55,16 @@ func (x *Executor) NoteUse(user *session.Identity, service string) {
 	u.recent[who] = keys
 }
 
+func (u *usedServices) forgetOlderLocked() {
+	if u.older != nil {
+		u.since = u.recentSince
+	}
+
+	u.older = u.recent
+	u.recent = nil
+	u.recentSince = time.Now()
+}
+
 func (u *usedServices) ofLocked(who person) []string {
 	if keys, ok := u.recent[who]; ok {
 		return keys
@@ -60,27 +72,35 @@ func (u *usedServices) ofLocked(who person) []string {
 	return u.older[who]
 }
 
-func (u *usedServices) by(users []session.Identity) (keys []string) {
+// by returns all that some users have used since a time.
+func (u *usedServices) by(users []session.Identity) (keys []string, since time.Time) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	for _, user := range users[:min(len(users), maxJudged)] {
 		keys = append(keys, u.ofLocked(personOf(&user))...)
 	}
-	return keys
+	return keys, u.since
 }
 
-// users returns the users of a kill's sessions, or nil if there are too many or one is unknown.
+// users returns the people of a kill, or nil if there are too many or one is unknown.
 func (r *run) users() (list []session.Identity) {
 	if r.Kind != Kill || r.Request.All || len(r.result.Sessions) > maxJudged {
 		return nil
 	}
 
-	for _, id := range r.result.Sessions {
+	list = r.namedPeople() // they may have no live session
+	for _, id := range union(slices.Clip(r.result.Sessions), r.byID) {
 		s, _ := r.Table.ByID(id) // it also returns a session that has ended
 		if s.Identity.Subject == "" {
 			return nil
 		}
-		list = append(list, s.Identity)
+		if !slices.ContainsFunc(list, func(i session.Identity) bool { return personOf(&i) == personOf(&s.Identity) }) {
+			list = append(list, s.Identity)
+		}
+	}
+
+	if len(list) > maxJudged {
+		return nil
 	}
 	return list
 }
@@ -99,11 +119,9 @@ func (r *run) mayHaveUsed(tracking Tracking, all answers) Tracking {
 		return tracking
 	}
 
-	begun := r.Clock.Wall()
-	for _, id := range r.result.Sessions {
-		if s, _ := r.Table.ByID(id); s.Created.Before(begun) {
-			begun = s.Created
-		}
+	begun, known := r.firstSignIn(users)
+	if !known {
+		return tracking
 	}
 
 	used := map[roster.ID][]string{}
@@ -112,5 +130,22 @@ func (r *run) mayHaveUsed(tracking Tracking, all answers) Tracking {
 			used[id] = a.Used
 		}
 	}
-	return r.TrackingFor(users, used)
+	return r.TrackingFor(used)
+}
+
+// firstSignIn returns the beginning of the oldest session that the table has of some users. Sessions that have ended
+// count too, because jobs outlive them.
+func (r *run) firstSignIn(users []session.Identity) (begun time.Time, known bool) {
+	begun = r.Clock.Wall()
+	for _, user := range users {
+		sessions := r.Table.Select(session.Selector{Issuer: user.Issuer, Subject: user.Subject}, true)
+		if len(sessions) == 0 {
+			return begun, false
+		}
+
+		if oldest := sessions[0].Session.Created; oldest.Before(begun) {
+			begun = oldest
+		}
+	}
+	return begun, true
 }

@@ -53,22 +53,29 @@ func (r Report) Summary() string {
 	case c.GoOn > 0:
 		parts = append(parts, fmt.Sprintf("%d still running", c.GoOn))
 	}
-	if c.Lost > 0 {
+	if c.Lost > 0 && !r.DryRun { // orderreport.Unseen has those of a dry run
 		parts = append(parts, fmt.Sprintf("%d lost track of", c.Lost))
-	}
-
-	// A dry run has no verdict that would say this.
-	if r.DryRun && c.Error != "" {
-		parts = append(parts, "not checked everywhere: "+c.Error)
-	}
-	if r.DryRun && c.Unseen {
-		parts = append(parts, "not checked on stopped or silent nodes")
 	}
 
 	if len(parts) == 0 {
 		return ""
 	}
 	return "processes: " + strings.Join(parts, ", ")
+}
+
+// Remarkable returns the report without the processes that have simply ended.
+func (r Report) Remarkable() Report {
+	r.Counts.Ended = 0
+	r.List = slices.DeleteFunc(slices.Clone(r.List), func(p api.Process) bool {
+		return p.Outcome != api.OutcomeLeft && p.Shared == ""
+	})
+
+	for _, p := range r.List {
+		if p.Outcome != api.OutcomeLeft {
+			r.Counts.Ended++
+		}
+	}
+	return r
 }
 
 // Lines returns a line for each of the first groups of processes, and a last one that counts all others.
@@ -118,27 +125,6 @@ func (r Report) Brief() string {
 		names = append(names[:min(len(names), maxNamed)], "...")
 	}
 	return r.Summary() + " (" + strings.Join(names, "; ") + ")"
-}
-
-// Kubernetes returns a line about what outlives an order in clusters. It is empty if there are none.
-func Kubernetes(services []string) string {
-	if len(services) == 0 {
-		return ""
-	}
-	return fmt.Sprintf("pods, their processes and tokens that were made through %s go on", Shorten(services))
-}
-
-// Untracked returns a line about the SSH services whose processes no order ends. It is empty if there are none.
-func Untracked(services []string) string {
-	if len(services) == 0 {
-		return ""
-	}
-
-	lack := "the service lacks"
-	if len(services) > 1 {
-		lack = "these services lack"
-	}
-	return fmt.Sprintf(`processes started through %s may still run: %s the setting "processes"`, Shorten(services), lack)
 }
 
 // Shorten lists the first names, and counts the others.

@@ -1,0 +1,32 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package control
+
+import (
+	"net/http"
+
+	"github.com/curfew-proxy/curfew/agent/api"
+	"github.com/curfew-proxy/curfew/internal/orderreport"
+)
+
+// The dashboard shows the same words about an order as the command line. It asks for them with this header, and gets
+// them in place of the result. The header is no part of the API: the page always comes from the same program.
+const headerReport = "X-Curfew-Report"
+
+func wantsReport(r *http.Request) bool { return r.Header.Get(headerReport) != "" }
+
+// reportKill returns the answer to a kill for the dashboard. A kill that has begun and then failed has a report, too.
+func reportKill(req api.KillRequest, res api.KillResult, err error) (any, error) {
+	res, err = api.KillOutcome(res, err)
+	if err != nil {
+		return nil, err
+	}
+
+	if req.DryRun { // the dialog has its own words for what would end
+		return struct {
+			api.KillResult
+			Unseen string `json:"unseen,omitempty"`
+		}{res, orderreport.Unseen(res)}, nil
+	}
+	return orderreport.Kill{Request: req, Result: res}.ReportWithLock(), nil
+}

@@ -1,0 +1,76 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package orderreport
+
+import (
+	"fmt"
+	"strings"
+
+	"github.com/curfew-proxy/curfew/agent/api"
+	"github.com/curfew-proxy/curfew/internal/proclist"
+	"github.com/curfew-proxy/curfew/internal/shell"
+)
+
+func firstOf[T any](list []T) []T { return list[:min(len(list), maxListed)] }
+
+// addStatements describes the statements whose end is not proven. The verdict counts them.
+func (r *Report) addStatements(res api.KillResult) {
+	r.addRunning(res.Running, res.DryRun)
+
+	for _, s := range firstOf(res.NotVisible) {
+		r.Details = append(r.Details, describeStatement(s))
+	}
+}
+
+func (r *Report) addRunning(list []api.RunningStatement, dryRun bool) {
+	for _, s := range firstOf(list) {
+		r.Details = append(r.Details, describeStatement(s))
+	}
+
+	if len(list) > 0 && !dryRun {
+		r.Hints = append(r.Hints, "if a statement is gone at the database and still reported: "+
+			"curfew clear-statement "+shell.Quote(fmt.Sprint(list[0].Connection))+" --reason TEXT")
+	}
+}
+
+func describeStatement(s api.RunningStatement) string {
+	why, _, _ := strings.Cut(s.Why, "; look for the statement") // the verdict has that advice
+	return "statement of " + NameStatement(s) + ": " + why
+}
+
+// NameStatement says how to find a statement, at its server and in commands.
+func NameStatement(s api.RunningStatement) string {
+	line := s.User + " on " + s.Service
+	if s.Account != "" {
+		line += " as " + s.Account
+	}
+	if s.ServerID != 0 {
+		line += fmt.Sprintf(", ID %d at the server", s.ServerID)
+	}
+	return fmt.Sprintf("%s, connection %d", line, s.Connection)
+}
+
+// addProcesses names the programs that are left, spared or shared. With all, it also names the others.
+func (r *Report) addProcesses(processes proclist.Report, all bool) {
+	if !all {
+		processes = processes.Remarkable()
+	}
+
+	for _, line := range processes.Lines(maxListed) {
+		r.Details = append(r.Details, "processes: "+line)
+	}
+}
+
+// addPassed names the nodes that the verdict does not count, although nothing has failed there.
+func (r *Report) addPassed(nodes []api.KilledNode) {
+	var passed []string
+	for _, n := range nodes {
+		if n.State == api.KillPassed {
+			passed = append(passed, n.Name)
+		}
+	}
+
+	if len(passed) > 0 {
+		r.Details = append(r.Details, "passed over, and serving nobody until caught up: "+proclist.Shorten(passed))
+	}
+}

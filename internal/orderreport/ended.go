@@ -1,0 +1,97 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package orderreport
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/curfew-proxy/curfew/agent/api"
+)
+
+// counts lists some amounts for a sentence. It leaves out each zero.
+type counts []string
+
+func (c *counts) add(n int, noun string) {
+	if n > 0 {
+		*c = append(*c, count(n, noun))
+	}
+}
+
+func (c counts) String() string {
+	switch len(c) {
+	case 0:
+		return "nothing"
+	case 1:
+		return c[0]
+	}
+	return strings.Join(c[:len(c)-1], ", ") + " and " + c[len(c)-1]
+}
+
+// describeEnded says what has ended on all nodes, and how fast.
+func describeEnded(res api.KillResult, webRequests int, where string) string {
+	connections := res.Totals()
+
+	var ended counts
+	ended.add(len(res.Sessions), "session")
+	ended.add(connections.Destroyed+connections.Gone, "connection")
+	ended.add(webRequests, "web request")
+	ended.add(res.Statements().Cancelled, "statement")
+	ended.add(res.AllProcesses().Ended, "process")
+
+	if len(ended) == 0 {
+		return "nothing was ended" + where
+	}
+	return fmt.Sprintf("%s ended%s, in %s", ended, where, Took(slowest(res)))
+}
+
+// describeForecast says what the kill of a dry run would do.
+func describeForecast(req api.KillRequest, res api.KillResult) string {
+	var found counts
+	found.add(len(res.Sessions), "session")
+	found.add(len(res.Connections), "connection")
+	if req.Connection == 0 && len(res.Connections) > 0 { // other nodes are not asked for theirs
+		found[len(found)-1] += " on this node"
+	}
+	found.add(res.Statements().MayRun, "statement")
+	found.add(res.Processes.Ended+res.Processes.Left, "process")
+
+	if req.Connection != 0 {
+		return fmt.Sprintf("this would end %s, and leave the session", found)
+	}
+	return fmt.Sprintf("this would end %s", found)
+}
+
+// where names the one node that has carried out an order, or counts them. It is empty without a cluster.
+func where(nodes []api.KilledNode) string {
+	reported := slices.DeleteFunc(slices.Clone(nodes), func(n api.KilledNode) bool {
+		return n.State != api.KillAcknowledged && n.State != api.KillUnstored
+	})
+
+	switch len(reported) {
+	case 0:
+		return ""
+	case 1:
+		return " on " + reported[0].Name
+	}
+	return " on " + count(len(reported), "node")
+}
+
+// slowest returns the longest time that any node has reported.
+func slowest(res api.KillResult) time.Duration {
+	took := res.Took
+	for _, n := range res.Nodes {
+		took = max(took, n.Acknowledged, n.Took)
+	}
+	return took.Duration()
+}
+
+// Took formats the time that an order has taken.
+func Took(d time.Duration) string {
+	if ms := d.Round(time.Millisecond).Milliseconds(); ms < 1000 {
+		return fmt.Sprintf("%d ms", max(ms, 1))
+	}
+	return fmt.Sprintf("%.1f s", d.Seconds())
+}

@@ -1,0 +1,171 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package orderreport
+
+import (
+	"slices"
+	"strings"
+
+	"github.com/curfew-proxy/curfew/agent/api"
+	"github.com/curfew-proxy/curfew/internal/proclist"
+)
+
+// Kill is a kill or a lock with its result.
+type Kill struct {
+	Request api.KillRequest
+	Result  api.KillResult
+
+	Local   bool   // it was made without the agent
+	Verbose bool   // the details also name the programs that have ended
+	Repeat  string // as in Words, but never with --local
+}
+
+// Report puts the kill into words.
+func (k Kill) Report() Report {
+	res := k.Result
+	processes := proclist.Of(res)
+
+	var r Report
+	if res.Noted {
+		r.Details = append(r.Details,
+			"a note is left for the agent: sessions that match and have no connection here end when it runs again")
+	}
+	r.addStatements(res)
+	r.addProcesses(processes, k.Verbose || res.DryRun)
+	r.addPassed(res.Nodes)
+
+	r.Unseen = k.unseen()
+	r.Warnings = append(k.waysBack(), processes.Notes(maxListed)...)
+
+	verdict := res.Judged(k.Request)
+	r.conclude(verdict, k.words(verdict))
+
+	if r.Level == Good && (k.Local || (k.FoundNothing() && !res.AllClear)) {
+		r.Level = Warn
+	}
+	return r
+}
+
+// ReportWithLock is Report for a view that does not describe the lock itself.
+func (k Kill) ReportWithLock() Report {
+	r := k.Report()
+	if l := k.Result.Lock; l != nil {
+		r.Details = slices.Insert(r.Details, 0, "locked "+l.Target())
+	}
+	return r
+}
+
+// FoundNothing reports whether the kill has neither ended nor locked anything. Unless it has failed, its exit code is 1.
+func (k Kill) FoundNothing() bool {
+	res := k.Result
+	return !res.Matched() && !res.Noted && res.Lock == nil && res.Failure == ""
+}
+
+// The words with which the verdict on a failure begins.
+const (
+	AccessDoubt     = "Access may not be over"
+	DryRunDoubt     = "The dry run is incomplete"
+	RevocationDoubt = "The revocation is incomplete"
+	UnlockDoubt     = "The unlock is incomplete"
+)
+
+func doubtOf(req api.KillRequest) string {
+	switch {
+	case req.DryRun:
+		return DryRunDoubt
+	case endsWholeAccess(req):
+		return AccessDoubt
+	}
+	return "The kill is incomplete"
+}
+
+// endsWholeAccess reports whether a request leaves its people nothing. A group or a service selects only sessions.
+func endsWholeAccess(req api.KillRequest) bool {
+	selectors := req.Selectors()
+	selectors.Issuer = ""
+
+	onlyPerson := req.Subject != "" && selectors == api.KillRequest{Subject: req.Subject}
+	locksPerson := req.Lock && req.Session != ""
+	return !req.SpareProcesses && (req.All || onlyPerson || locksPerson)
+}
+
+func (k Kill) words(verdict api.Verdict) Words {
+	req := k.Request
+	res := k.Result
+	ended := describeEnded(res, 0, k.where())
+	w := Words{Done: capitalize(ended), Doubt: doubtOf(req), Partial: ended, Repeat: k.Repeat}
+
+	switch {
+	case k.FoundNothing():
+		return k.wordsForNothing(w)
+
+	case res.DryRun:
+		w.Partial = describeForecast(req, res)
+		w.Done = "Dry run: " + w.Partial
+		w.After = "Nothing has ended."
+
+	case k.Local:
+		w.After = "Access may go on elsewhere, and statements may still run. " +
+			strings.TrimSuffix("When an agent answers, repeat the kill there: "+k.Repeat, ": ")
+
+	case !verdict.Over:
+		w.After = "Access may not be over on the other nodes."
+
+	case req.Connection != 0:
+		w.After = "The session goes on."
+
+	case lockedNobody(res):
+		w.Done = "The lock is made, but it has matched nobody"
+
+	case endsWholeAccess(req):
+		w.Done = "Access is over: " + ended
+
+	case req.SpareProcesses:
+		w.After = "Jobs on SSH hosts go on."
+
+	case req.Session != "":
+		w.After = "Any other sessions of that user go on."
+
+	default:
+		w.After = "Sessions that do not match go on."
+	}
+	return w
+}
+
+// wordsForNothing is mostly for the repeat of a kill. A statement that is no longer listed was not always undone.
+func (k Kill) wordsForNothing(w Words) Words {
+	const mayHaveCommitted = "A statement that has ended by itself may have committed."
+
+	switch {
+	case k.Request.Connection != 0:
+		w.Done = "No live connection matches"
+		w.Partial = "no live connection matches on the nodes that answered"
+		return w
+
+	case !k.Result.AllClear:
+		w.Done = "No live session matches"
+
+	case endsWholeAccess(k.Request):
+		w.Done = "Access is over: no session is live, and no statement runs now"
+		w.After = mayHaveCommitted
+
+	default:
+		w.Done = "That session has ended before, and no statement of its user runs now"
+		w.After = mayHaveCommitted
+	}
+
+	w.Partial = "no live session matches on the nodes that answered"
+	return w
+}
+
+func (k Kill) where() string {
+	if k.Local {
+		return " on this host"
+	}
+	return where(k.Result.Nodes)
+}
+
+// lockedNobody reports whether the name in a lock may be misspelt.
+func lockedNobody(res api.KillResult) bool {
+	return res.Lock != nil && len(res.Lock.Users) == 0 && !res.Matched()
+}

@@ -1,0 +1,95 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package verdict
+
+import (
+	"fmt"
+	"regexp"
+	"strings"
+	"testing"
+
+	"github.com/curfew-proxy/curfew/test/internal/harness"
+	"github.com/curfew-proxy/curfew/test/internal/netfault"
+)
+
+// mustMatch compares all that a command has printed with an expression.
+func mustMatch(t *testing.T, res harness.Result, code int, want string) {
+	t.Helper()
+	if res.Code != code || !regexp.MustCompile(`\A`+want+`\n\z`).MatchString(res.Stdout+res.Stderr) {
+		t.Errorf("want status %d and %q, got %d:\n%s%s", code, want, res.Code, res.Stdout, res.Stderr)
+	}
+}
+
+func TestTheAnswerOfThreeNodes(t *testing.T) {
+	t.Parallel()
+	s := startSite(t, harness.ClusterConfig{Nodes: 3})
+	alice := s.signIn(t, "alice")
+	for _, n := range s.Nodes {
+		alice.connect(t, n)
+	}
+
+	mustMatch(t, s.front.Curfew(t, "kill", "--subject", "alice"), 0, `SESSION .*\n(\w+ +alice +echo .*\n){3}`+
+		`out of Curfew's sight, and may go on: work that was begun in echo; see .*\n`+
+		`Access is over: 1 session and 3 connections ended on 3 nodes, in [\d.]+ m?s, with 1 warning\.\n`+
+		`warning: alice can come back with a new token; .*`)
+
+	// Only the node that has the connection knows its service.
+	bob := s.signIn(t, "bob")
+	bob.connect(t, s.back)
+	bob.noteConnection(t, s.back)
+	mustMatch(t, s.front.Curfew(t, "kill", "--connection", bob.connection), 0,
+		`SESSION .*\n.*\n.* begun in echo; .*\n1 connection ended on `+s.back.Name+`, in .*\. The session goes on\.`)
+
+	if out := s.front.MustCurfew(t, "kill", "--subject", "bob").Stdout; strings.Contains(out, "echo") {
+		t.Errorf("no connection was cut, but the kill names a service:\n%s", out)
+	}
+
+	// The tile of the dashboard has these, although only one of their connections was on this node.
+	harness.Eventually(t, "the last kills", func() error {
+		if status, err := s.front.Control.Status(t.Context()); len(status.Kills) != 3 {
+			return fmt.Errorf("%+v, %v", status.Kills, err)
+		}
+		return nil
+	})
+
+	check(t, netfault.Cut(s.Net, 1))
+	silent := s.front.Curfew(t, "kill", "--subject", "bob", "--wait", "1s")
+	if silent.Code != 3 || strings.Contains(silent.Stdout+silent.Stderr, "no statement runs") {
+		t.Errorf("a node has not answered: %+v", silent)
+	}
+}
+
+func TestTheAdvisedRepeat(t *testing.T) {
+	t.Parallel()
+	s := startSite(t, harness.ClusterConfig{Nodes: 3, Services: shop})
+	s.startDatabase(t)
+	s.signIn(t, "alice").beginStatement(t)
+
+	first := s.front.Curfew(t, "kill", "--subject", "alice")
+	advice := regexp.MustCompile(`error: Access may not be over: 1 statement may still run on ` + s.back.Name +
+		`.* repeat the kill: curfew (.*)\n\z`).FindStringSubmatch(first.Stderr)
+	serverID := regexp.MustCompile(`ID (\d+) at the server`).FindStringSubmatch(first.Stdout)
+	if first.Code != 3 || advice == nil || serverID == nil {
+		t.Fatalf("%+v", first)
+	}
+
+	_, err := s.database.ExecContext(t.Context(), "KILL "+serverID[1])
+	check(t, err)
+
+	var repeat harness.Result
+	harness.Eventually(t, "the end of the statement", func() error {
+		repeat = s.front.Curfew(t, strings.Fields(advice[1])...)
+		if repeat.Code == 3 {
+			return fmt.Errorf("%+v", repeat)
+		}
+		return nil
+	})
+
+	const committed = `no statement.* runs now.*\. A statement that has ended by itself may have committed\.`
+	mustMatch(t, repeat, 1, `Access is over: no session is live, and `+committed+`(\nwarning: .*)?`)
+
+	session := strings.Fields(strings.Split(first.Stdout, "\n")[1])[0]
+	mustMatch(t, s.front.Curfew(t, "kill", session), 1, `That session has ended before, and `+committed)
+
+	mustMatch(t, s.front.Curfew(t, "kill", "--subject", "nobody"), 1, `error: no live session matches\nhint: .*`)
+}
