@@ -31,7 +31,7 @@ func (c counts) String() string {
 }
 
 // describeEnded says what has ended on all nodes, and how fast.
-func describeEnded(res api.KillResult, webRequests int, where string) string {
+func describeEnded(res api.KillResult, webRequests int, where string) (text string, endedAny bool) {
 	connections := res.Totals()
 
 	var ended counts
@@ -42,9 +42,9 @@ func describeEnded(res api.KillResult, webRequests int, where string) string {
 	ended.add(res.AllProcesses().Ended, "process")
 
 	if len(ended) == 0 {
-		return "nothing was ended" + where
+		return "nothing had to end" + where, false
 	}
-	return fmt.Sprintf("%s ended%s, in %s", ended, where, Took(slowest(res)))
+	return fmt.Sprintf("%s ended%s, in %s", ended, where, Took(slowest(res))), true
 }
 
 // describeForecast says what the kill of a dry run would do.

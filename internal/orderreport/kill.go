@@ -92,8 +92,12 @@ func endsWholeAccess(req api.KillRequest) bool {
 func (k Kill) words(verdict api.Verdict) Words {
 	req := k.Request
 	res := k.Result
-	ended := describeEnded(res, 0, k.where())
-	w := Words{Done: capitalize(ended), Doubt: doubtOf(req), Partial: ended, Repeat: k.Repeat}
+	ended, endedAny := describeEnded(res, 0, k.where())
+
+	w := Words{Done: capitalize(ended), Doubt: doubtOf(req), Repeat: k.Repeat}
+	if endedAny {
+		w.Partial = ended
+	}
 
 	switch {
 	case k.FoundNothing():

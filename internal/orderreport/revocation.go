@@ -21,10 +21,12 @@ func OfRevocation(res api.RevokeResult, repeat string) Report {
 	if len(res.Older) > 0 {
 		what += fmt.Sprintf(" (%d grants)", len(res.Older)+1)
 	}
-	ended := describeEnded(res.Result, res.Requests, where(res.Result.Nodes))
+	ended, endedAny := describeEnded(res.Result, res.Requests, where(res.Result.Nodes))
 
-	w := Words{Done: "Revoked " + what + ": " + ended, After: "The sessions go on.", Doubt: RevocationDoubt,
-		Partial: what + ": " + ended, Repeat: repeat}
+	w := Words{Done: "Revoked " + what + ": " + ended, After: "The sessions go on.", Doubt: RevocationDoubt, Repeat: repeat}
+	if endedAny {
+		w.Partial = ended
+	}
 	if len(res.Remaining) > 0 {
 		w.After = "But access goes on, through another grant."
 	}

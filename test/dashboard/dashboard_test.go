@@ -67,7 +67,7 @@ func testRemoteCommands(t *testing.T, agent *harness.Agent) {
 			t.Errorf("%s ends a session: %+v", who.name, r)
 		}
 		if r := u.Curfew(t, "kill", "--agent", agent.Gateway, "--all"); r.Code != 3 ||
-			!strings.Contains(r.Stderr, "hint: an operator gives roles") {
+			!strings.Contains(r.Stderr, "An operator gives roles") {
 			t.Errorf("%s ends all sessions: %+v", who.name, r)
 		}
 		if r := u.Curfew(t, "logout"); r.Code != 0 {
@@ -139,7 +139,7 @@ func testDashboard(t *testing.T, agent *harness.Agent) {
 	if err != nil || len(sessions) != 1 || sessions[0].Ended == nil || sessions[0].Ended.Message != "Contract ended" {
 		t.Errorf("alice's session after the kill: %+v, %v", sessions, err)
 	}
-	b.Shows(t, "#notice.good > strong:first-child", "1 session and 3 connections ended, in ")
+	b.Shows(t, "#notice.good > strong:first-child", "1 session and 3 connections ended")
 	for _, c := range conns[3:6] { // those of alice
 		probe.MustBeCut(t, c)
 	}

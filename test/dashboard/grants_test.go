@@ -92,7 +92,7 @@ admins: [{allow: 'identity.subject == "nobody"', roles: [view]}]
 	o.Size(t, 1320, 960)
 
 	o.Do(t, chromedp.Click(chromedp.CSS("#revoke-all")), confirm)
-	o.Shows(t, "#notice.warn", "nothing was ended", "access goes on")
+	o.Shows(t, "#notice.warn", "nothing had to end", "access goes on")
 	o.Shows(t, "#grants tr:first-child", "longer")
 	probe.MustWork(t, c)
 

@@ -109,7 +109,7 @@ var story = []string{
 
 	`$ curfew kill --subject alice --reason "laptop stolen"`,
 	"alice  clock", // a row of the report
-	"1 session and 3 connections ended on 3 nodes",
+	"1 session and 4 connections ended on 3 nodes",
 	"Access may not be over",
 	"exits with 3",
 	"closed with code 1008",

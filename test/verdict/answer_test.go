@@ -73,7 +73,7 @@ func TestTheAdvisedRepeat(t *testing.T) {
 		t.Fatalf("%+v", first)
 	}
 
-	_, err := s.database.ExecContext(t.Context(), "KILL "+serverID[1])
+	_, err := s.database.ExecContext(t.Context(), "KILL QUERY "+serverID[1])
 	check(t, err)
 
 	var repeat harness.Result

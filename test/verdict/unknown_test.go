@@ -29,9 +29,9 @@ func TestAnAdministratorClearsAStatement(t *testing.T) {
 		{"kill --subject alice", 3, "connection " + alice.connection},
 		{"clear-statement " + alice.connection, 2, "--reason"},
 		{"clear-statement 7 --reason typo", 1, "no statement was found for connection 7"},
-		{"kill --subject alice", 3, "clear-statement CONNECTION"},
+		{"kill --subject alice", 3, "clear-statement " + alice.connection},
 		{"clear-statement --reason only-sleeps " + alice.connection, 0, "cleared: alice on shop"},
-		{"kill --subject alice", 1, "no live session"},
+		{"kill --subject alice", 1, "no statement runs now"},
 	} {
 		res := s.front.Curfew(t, strings.Fields(step.command)...)
 		if res.Code != step.code || !strings.Contains(res.Stdout+res.Stderr, step.prints) {
