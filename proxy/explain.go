@@ -3,15 +3,14 @@
 package proxy
 
 import (
-	"strings"
-	"unicode"
-
 	"github.com/curfew-proxy/curfew/agent/session"
 	"github.com/curfew-proxy/curfew/internal/endtext"
+	"github.com/curfew-proxy/curfew/internal/listing"
+	"github.com/curfew-proxy/curfew/internal/oneline"
 	"github.com/curfew-proxy/curfew/proxy/internal/wire"
 )
 
-// maxNotice is the maximum length of the message and of the hint of a notice, in bytes.
+// maxNotice is the maximum length of a notice without its hint, in bytes. It can quote a long text of an operator.
 const maxNotice = 160
 
 // explain returns the notice for a refusal, or for the end of a connection.
@@ -45,19 +44,6 @@ func alertFor(reason session.Reason, err error) uint8 {
 }
 
 func newNotice(message, hint string) wire.Notice {
-	return wire.Notice{Message: oneLine("curfew: " + message), Hint: oneLine(hint)}
-}
-
-// oneLine makes a text safe for every protocol: it replaces control characters, and cuts the text at maxNotice bytes.
-func oneLine(text string) string {
-	text = strings.Map(func(c rune) rune {
-		if unicode.IsControl(c) {
-			return ' '
-		}
-		return c
-	}, strings.ToValidUTF8(text, "?"))
-	if len(text) <= maxNotice {
-		return text
-	}
-	return strings.ToValidUTF8(text[:maxNotice-3], "") + "..."
+	message, hint = oneline.Fit(listing.Shorten("curfew: "+message, maxNotice), hint)
+	return wire.Notice{Message: message, Hint: hint}
 }

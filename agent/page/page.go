@@ -15,6 +15,7 @@ import (
 	"sync"
 
 	"github.com/curfew-proxy/curfew/internal/lazy"
+	"github.com/curfew-proxy/curfew/internal/shell"
 )
 
 var (
@@ -32,9 +33,9 @@ var (
 )
 
 // Write answers a request with a page. Message and hint are sentences without a full stop, with commands in backquotes. The hint may be
-// empty. Pages with a status of 400 and above look like errors.
+// empty, or end with a colon and a command. Pages with a status of 400 and above look like errors.
 func Write(w http.ResponseWriter, status int, title, message, hint string) {
-	write(w, status, map[string]any{"Title": title, "Message": markCommands(message), "Hint": markCommands(hint)})
+	write(w, status, map[string]any{"Title": title, "Message": markCommands(message), "Hint": newHint(hint)})
 }
 
 // Link is a link to another page.
@@ -47,7 +48,7 @@ func WriteLinks(w http.ResponseWriter, status int, title, message string, links 
 
 // WriteWithLink is Write with a link that leads on.
 func WriteWithLink(w http.ResponseWriter, status int, title, message, hint string, next Link) {
-	write(w, status, map[string]any{"Title": title, "Message": markCommands(message), "Hint": markCommands(hint),
+	write(w, status, map[string]any{"Title": title, "Message": markCommands(message), "Hint": newHint(hint),
 		"Links": []Link{next}})
 }
 
@@ -90,6 +91,17 @@ func render(w http.ResponseWriter, status int, content map[string]any) {
 	writeHeader(w, status)
 	content["Style"], content["Bad"] = template.CSS(style), status >= http.StatusBadRequest
 	_ = page().Execute(w, content) // the browser may be gone
+}
+
+// hintView is a hint for the template. A command at its end gets a block of its own, without a full stop.
+type hintView struct {
+	Sentence template.HTML
+	Command  string
+}
+
+func newHint(text string) hintView {
+	sentence, command := shell.CutCommand(text)
+	return hintView{markCommands(sentence), command}
 }
 
 // markCommands escapes a sentence, and puts its commands into code elements.

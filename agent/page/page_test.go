@@ -55,3 +55,14 @@ func TestWriteForm(t *testing.T) {
 		t.Errorf("another page has the policy %q:\n%s", csp, w.Body)
 	}
 }
+
+// People copy a command, so it gets no full stop and keeps its backquotes.
+func TestCommandAtTheEndOfAHint(t *testing.T) {
+	w := httptest.NewRecorder()
+	Write(w, 403, "t", "m", "run this: curfew grant \"\\`<b>\\`\" prod")
+
+	want := "<p>run this:</p>\n<pre>curfew grant &#34;\\`&lt;b&gt;\\`&#34; prod</pre>\n"
+	if !strings.Contains(w.Body.String(), want) {
+		t.Errorf("no %q in\n%s", want, w.Body)
+	}
+}

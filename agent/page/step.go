@@ -36,7 +36,7 @@ const (
 func WriteStep(w http.ResponseWriter, status int, title, message, hint string, step Step, next Link) {
 	w.Header().Set("Content-Security-Policy", stepPolicy)
 	w.Header().Set("Referrer-Policy", "no-referrer")
-	content := map[string]any{"Title": title, "Message": markCommands(message), "Hint": markCommands(hint),
+	content := map[string]any{"Title": title, "Message": markCommands(message), "Hint": newHint(hint),
 		"Links": []Link{next}, "Step": step, "Script": template.JS(stepScript)}
 	if step != StepLink && step != StepRetry {
 		content["Next"] = next.URL

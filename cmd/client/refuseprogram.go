@@ -62,15 +62,18 @@ var deniedCodes = []string{api.CodeSessionEnded, api.CodeUnknownKey, api.CodeNoC
 
 // reasonFor returns an error as a program shows it. If the user has several agents, its hint names this one.
 func (a *Agent) reasonFor(why error) portrefusal.Reason {
-	text := "curfew: " + describe(why)
-	login := "curfew login " + shell.Quote(a.Address.String())
-	if len(KnownAgents(a.Store.home)) > 1 && !strings.Contains(text, login) {
-		text = strings.ReplaceAll(text, "curfew login", login)
+	reason := portrefusal.Reason{Text: "curfew: " + why.Error()}
+	if e, ok := errors.AsType[*api.Error](why); ok {
+		reason = portrefusal.Reason{Text: "curfew: " + e.Message, Hint: e.Hint, Denied: slices.Contains(deniedCodes, e.Code)}
 	}
 
-	e, ok := errors.AsType[*api.Error](why)
-	return portrefusal.Reason{Text: text, Denied: ok && slices.Contains(deniedCodes, e.Code)}
+	login := "curfew login " + shell.Quote(a.Address.String())
+	if len(KnownAgents(a.Store.home)) > 1 && !strings.Contains(describe(why), login) {
+		reason.Text = strings.ReplaceAll(reason.Text, "curfew login", login)
+		reason.Hint = strings.ReplaceAll(reason.Hint, "curfew login", login)
+	}
+	return reason
 }
 
 // sshRefusal returns the message for an SSH client.
-func (a *Agent) sshRefusal(why error) []byte { return sshrefusal.Message(a.reasonFor(why).Text) }
+func (a *Agent) sshRefusal(why error) []byte { return sshrefusal.Message(a.reasonFor(why).String()) }

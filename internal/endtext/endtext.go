@@ -10,6 +10,7 @@ import (
 
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/agent/session"
+	"github.com/curfew-proxy/curfew/internal/shell"
 )
 
 // Alert is the description of a TLS alert (RFC 8446, section 6.2). It is all that a client without a protocol gets.
@@ -96,9 +97,9 @@ func find(reason session.Reason, why error) Text {
 
 // APIError returns the text in the style of the command line.
 func (t Text) APIError() *api.Error {
-	hint, isSentence := strings.CutSuffix(t.Hint, ".")
-	if isSentence { // otherwise it can end with a command, whose quotes are for the shell
-		hint = strings.ReplaceAll(hint, `"`, "`")
+	hint := t.Hint
+	if _, command := shell.CutCommand(hint); command == "" && strings.HasSuffix(hint, ".") {
+		hint = strings.ReplaceAll(strings.TrimSuffix(hint, "."), `"`, "`")
 	}
 	if hint != "" {
 		hint = strings.ToLower(hint[:1]) + hint[1:]

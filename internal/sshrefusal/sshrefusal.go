@@ -8,8 +8,8 @@ import (
 	"bytes"
 	"encoding/binary"
 	"slices"
-	"strings"
-	"unicode"
+
+	"github.com/curfew-proxy/curfew/internal/oneline"
 )
 
 const (
@@ -18,17 +18,15 @@ const (
 	hostNotAllowed = 1 // OpenSSH hides the text of some other codes
 	blockSize      = 8
 	minPadding     = 4
-	maxText        = 400 // OpenSSH shows no more
 )
 
 // IsClient reports whether the first bytes of a stream are those of SSH.
 func IsClient(first []byte) bool { return bytes.HasPrefix(first, []byte("SSH-")) }
 
 // Message returns all that a server sends to refuse a client. Afterwards, read what the client sends: it gives up
-// without a word if a write fails.
+// without a word if a write fails. A text with a hint must come from oneline.Fit, or its end can be lost.
 func Message(text string) []byte {
-	text = strings.Join(strings.FieldsFunc(text, unicode.IsControl), " ")
-	text = strings.ToValidUTF8(text[:min(len(text), maxText)], "")
+	text, _ = oneline.Fit(text, "")
 	payload := binary.BigEndian.AppendUint32([]byte{msgDisconnect}, hostNotAllowed)
 	payload = binary.BigEndian.AppendUint32(payload, uint32(len(text)))
 	payload = append(payload, text...)

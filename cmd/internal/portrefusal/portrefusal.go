@@ -15,26 +15,27 @@ import (
 	"net/netip"
 	"net/url"
 	"strings"
-	"unicode"
 
 	"github.com/curfew-proxy/curfew/internal/kubeapi"
+	"github.com/curfew-proxy/curfew/internal/oneline"
 	"github.com/curfew-proxy/curfew/internal/sshrefusal"
 )
 
 // Reason is why a connection is refused, or has ended.
 type Reason struct {
-	Text string // with the hint
+	Text string
+	Hint string // may be empty
 	// Denied means that the user lacks access. Otherwise another attempt can succeed.
 	Denied bool
 }
 
-// maxText keeps a message within MySQL's limit of 512 bytes.
-const maxText = 400
-
-// line returns the text as one line that is safe in every protocol.
-func (r Reason) line() string {
-	text := strings.Join(strings.FieldsFunc(r.Text, unicode.IsControl), " ")
-	return strings.ToValidUTF8(text[:min(len(text), maxText)], "")
+// String returns the text and the hint as one line that is safe in every protocol.
+func (r Reason) String() string {
+	text, hint := oneline.Fit(r.Text, r.Hint)
+	if hint == "" {
+		return text
+	}
+	return text + "; " + hint
 }
 
 // Func refuses a program that has got no byte yet. It reads from the start of the program's stream, as far as the
@@ -43,7 +44,7 @@ type Func func(program net.Conn, why Reason) error
 
 // SSH is a Func.
 func SSH(program net.Conn, why Reason) error {
-	_, err := program.Write(sshrefusal.Message(why.Text))
+	_, err := program.Write(sshrefusal.Message(why.String()))
 	return err
 }
 
@@ -61,7 +62,7 @@ func MySQL(program net.Conn, why Reason) error {
 	}
 
 	body := binary.LittleEndian.AppendUint16([]byte{0xff}, number)
-	body = append(body, why.line()...)
+	body = append(body, why.String()...)
 	header := binary.LittleEndian.AppendUint32(nil, uint32(len(body))) // the last byte is the sequence number
 	_, err := program.Write(append(header, body...))
 	return err
@@ -97,7 +98,7 @@ func answerRequest(program net.Conn, why Reason, answer failure) error {
 		return fmt.Errorf("read request: %w", err)
 	}
 
-	message := why.line()
+	message := why.String()
 	if !isLocal(request.Host) { // a web page can point its own name to this port, and then read the answer
 		message = "curfew: this port has no connection to its service; run `curfew status`"
 	}

@@ -96,7 +96,7 @@ func EndPostgres(program io.Writer, last [PostgresTail]byte, why Reason) error {
 func fatal(program io.Writer, code string, why Reason) error {
 	const lengthSize = 4
 
-	fields := "SFATAL\x00" + "VFATAL\x00" + "C" + code + "\x00" + "M" + why.line() + "\x00" + "\x00"
+	fields := "SFATAL\x00" + "VFATAL\x00" + "C" + code + "\x00" + "M" + why.String() + "\x00" + "\x00"
 	message := binary.BigEndian.AppendUint32([]byte{'E'}, uint32(lengthSize+len(fields)))
 	_, err := program.Write(append(message, fields...))
 	return err

@@ -20,7 +20,7 @@ const (
 // Redis is a Func. It answers each command with the error, because clients such as ioredis ignore errors of the first
 // commands that they send. The first answer does not wait for its command.
 func Redis(program net.Conn, why Reason) error {
-	reply := "-ERR " + why.line() + "\r\n"
+	reply := "-ERR " + why.String() + "\r\n"
 	if _, err := io.WriteString(program, reply); err != nil {
 		return err
 	}
