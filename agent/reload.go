@@ -86,7 +86,12 @@ func (p *proxyProcess) reload(ctx context.Context, r *enforcer.Reload, reviews *
 
 // compare says what differs between two configurations. Moved has further keys that need a restart.
 func (p *proxyProcess) compare(old, next *runtimeConfig, moved []string) (note rundir.ReloadNote, briefAdvice string) {
-	note.Advice, briefAdvice = limitchange.Explain(old.Config, next.Config)
+	limits, briefLimits := limitchange.Explain(old.Config, next.Config)
+	inForce := api.GrantsInForce(p.table.Grants(), p.clock.Wall())
+	kept, briefKept := limitchange.ExplainGrants(old.Config, next.Config, inForce)
+	note.Advice = strings.TrimSpace(limits + "\n" + kept)
+	briefAdvice = strings.TrimSpace(briefLimits + "\n" + briefKept)
+
 	note.NeedsRestart = append(needRestart(p.initial, next), moved...)
 	note.Changed = slices.DeleteFunc(changedKeys(old, next),
 		func(key string) bool { return slices.Contains(note.NeedsRestart, key) })

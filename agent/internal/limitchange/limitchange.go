@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package limitchange tells an operator after a reload whom each changed limit applies to. It only compares two
-// configurations.
+// Package limitchange tells an operator after a reload whom each changed limit applies to, and who keeps a grant.
+// It only compares two configurations.
 package limitchange
 
 import (
