@@ -3,6 +3,7 @@
 package api
 
 import (
+	"net/url"
 	"slices"
 	"strings"
 	"time"
@@ -144,6 +145,17 @@ func (n GrantNeed) Hint() string {
 		command += " --agent " + shell.Quote(n.Agent)
 	}
 	return lead + ": " + command + afterFlags
+}
+
+// Link returns the address of the dashboard's dialog for the grant, or "" if only root gives it. The values are in the
+// fragment, so they reach no log and no identity provider.
+func (n GrantNeed) Link() string {
+	if n.Agent == "" {
+		return ""
+	}
+
+	values := url.Values{"who": {n.Who}, "name": {n.Name}}
+	return "https://" + strings.TrimSuffix(n.Agent, ":443") + PathAdmin + "#grants?" + values.Encode()
 }
 
 // GrantNeeds returns the entries of NeedsGrants.

@@ -27,7 +27,8 @@ func Handler() http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		h := w.Header()
 		h.Set("Content-Security-Policy", policy)
-		h.Set("Cache-Control", "no-cache") // the files can change with each version of the agent
+		h.Set("Cache-Control", "no-cache")                 // the files can change with each version of the agent
+		h.Set("Cross-Origin-Opener-Policy", "same-origin") // or the page with a link could refill an open dialog
 		h.Set("Referrer-Policy", "no-referrer")
 		h.Set("X-Content-Type-Options", "nosniff")
 		server.ServeHTTP(w, r)

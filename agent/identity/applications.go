@@ -14,6 +14,7 @@ import (
 	"github.com/curfew-proxy/curfew/agent/page"
 	"github.com/curfew-proxy/curfew/agent/session"
 	"github.com/curfew-proxy/curfew/internal/endtext"
+	"github.com/curfew-proxy/curfew/internal/shell"
 )
 
 // Applications signs browsers in to web applications. It implements web.Pages of package proxy, which has checked the host of each
@@ -152,10 +153,15 @@ func (a *Applications) Refuse(w http.ResponseWriter, r *http.Request, why error)
 	}
 
 	title := http.StatusText(status)
-	if errors.As(why, new(*endtext.ClosedError)) {
+	var dialog page.Link
+	if closed, ok := errors.AsType[*endtext.ClosedError](why); ok {
 		title = "Closed"
+		dialog = page.Link{Text: "to ask for it, send this link to somebody who may give it", URL: closed.Grant.Link()}
 	}
-	page.WriteWithLink(w, status, title, message, hint, next)
+	if _, command := shell.CutCommand(hint); dialog.URL != "" && command != "" {
+		hint = "if you may take the grant, open the link yourself. This command does the same: " + command
+	}
+	page.WriteWithAddress(w, status, title, message, hint, dialog, next)
 }
 
 // ServeHTTP serves the paths of the sign-in.

@@ -48,8 +48,14 @@ func WriteLinks(w http.ResponseWriter, status int, title, message string, links 
 
 // WriteWithLink is Write with a link that leads on.
 func WriteWithLink(w http.ResponseWriter, status int, title, message, hint string, next Link) {
+	WriteWithAddress(w, status, title, message, hint, Link{}, next)
+}
+
+// WriteWithAddress is WriteWithLink with an address that the user can send to somebody else. The page shows its Text
+// as a sentence, and then its URL in full. Without a URL, it shows neither.
+func WriteWithAddress(w http.ResponseWriter, status int, title, message, hint string, address, next Link) {
 	write(w, status, map[string]any{"Title": title, "Message": markCommands(message), "Hint": newHint(hint),
-		"Links": []Link{next}})
+		"Address": address, "Links": []Link{next}})
 }
 
 // submit is the script of WriteForm.

@@ -139,11 +139,17 @@ async function give() {
   notify([`${holderOf(g)} has the grant ${g.name} until ${moment(g.until)}.`, ...trouble].join(" "), trouble.length > 0);
 }
 
-part("grant-open").addEventListener("click", () => {
+/** openGrantDialog shows the empty dialog for a new grant. */
+export function openGrantDialog() {
   dialog.querySelector("form")?.reset();
+  part("grant-link").replaceChildren();
+  part("grant-link").hidden = true;
   part("grant-error").textContent = "";
+  field("grant-confirm").disabled = false;
   dialog.showModal();
-});
+}
+
+part("grant-open").addEventListener("click", openGrantDialog);
 
 // After a mistake, the dialog stays open with all that was typed.
 dialog.addEventListener("submit", async (event) => {

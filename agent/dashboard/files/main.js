@@ -11,6 +11,7 @@ import { offerDrill } from "./drill.js";
 import { followEvents } from "./events.js";
 import { openExplanation } from "./explain.js";
 import { countConnections, loadFigures } from "./figures.js";
+import { openGrantLink } from "./grantlink.js";
 import { loadGrants, offerGrants } from "./grants.js";
 import { showEnforcing } from "./health.js";
 import { loadLocks } from "./locks.js";
@@ -135,6 +136,7 @@ function showView() {
     forms[view](new URLSearchParams(query));
   }
   update();
+  if (name === "grants") openGrantLink(new URLSearchParams(query)); // an open dialog would hold up the update
 }
 
 async function signOut() {

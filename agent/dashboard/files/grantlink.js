@@ -1,0 +1,54 @@
+// SPDX-License-Identifier: Apache-2.0
+
+// The link in a refusal, which fills in the dialog for a grant: #grants?who=PERSON&name=GRANT.
+//
+// Anybody can make such a link. So it sets neither the length nor the reason, and the dialog needs a reason.
+
+import { isolate } from "./bidi.js";
+import { element, notify } from "./dom.js";
+import { openGrantDialog } from "./grants.js";
+import { field, part } from "./parts.js";
+
+/** As in the configuration. */
+const validName = /^[a-z0-9][a-z0-9._-]{0,62}$/;
+
+/** A subject or an address has up to 255 characters. None may be invisible, or move its neighbours. */
+const validWho = /^[^\p{C}\p{Zl}\p{Zp}\p{Default_Ignorable_Code_Point}]{1,255}$/u;
+
+/**
+ * openGrantLink shows the dialog with the values of a link, if it has any. It gives nothing.
+ * @param {URLSearchParams} link
+ */
+export function openGrantLink(link) {
+  if (link.size === 0) return;
+
+  const who = link.get("who")?.trim() ?? "";
+  const name = link.get("name") ?? "";
+  if (!validWho.test(who) || !validName.test(name)) {
+    /** @type {HTMLDialogElement} */ (part("grant")).close();
+    notify("This link names no valid person and grant. Ask for the link in the refusal.", true);
+    return;
+  }
+
+  openGrantDialog();
+  field("grant-who").value = who;
+  field("grant-name").value = name; // without such an option, none is selected
+
+  // The field can hide the end of a long name.
+  const note = part("grant-link");
+  note.append("A link asks for ", element("b", {}, name), " for ", element("b", {}, isolate(who)), ". ",
+    "Anybody can make such a link, so check the name.");
+  if (/[^ -~]/.test(who)) note.append(" It has characters outside of ASCII, which can look like others.");
+  note.hidden = false;
+
+  if (field("grant-name").value !== name) {
+    part("grant-error").textContent = "You may neither give nor take this grant. Send the link to somebody who may.";
+    field("grant-confirm").disabled = true;
+    field("grant-cancel").focus();
+    return;
+  }
+
+  field("grant-reason").focus();
+  // A reload must not ask for the same grant again.
+  part("grant").addEventListener("close", () => history.replaceState(null, "", "#grants"), { once: true });
+}
