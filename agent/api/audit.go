@@ -105,7 +105,8 @@ type AuditRecord struct {
 	Lock *AuditedLock `json:"lock,omitempty"`
 	// Grant is the grant that was given or revoked. It is nil for other actions.
 	Grant *Grant `json:"grant,omitempty"`
-	// Services has up to 100 whose rules read that grant.
+	// Services has up to 100 whose rules read that grant. For a kill, a lock or another order, it has those whose
+	// connections have ended.
 	//
 	// It is a pointer, so that records can be compared.
 	Services *[]string `json:"services,omitempty"`
@@ -221,13 +222,20 @@ func (q *AuditQuery) Matches(r *AuditRecord) bool {
 
 // isAbout reports whether a record concerns a service. Settings and grants concern it at each of its connectors.
 func (r *AuditRecord) isAbout(service string) bool {
+	isMeant := func(name string) bool { return servicename.Matches(name, service) }
+
 	switch plain := servicename.Plain(service); {
-	case r.Services != nil:
+	case r.Services != nil && (r.Action == AuditGrant || r.Action == AuditRevoke):
 		return slices.Contains(*r.Services, plain)
 	case r.Action == AuditPolicy:
 		return r.Service == plain
+	case r.Services != nil && slices.ContainsFunc(*r.Services, isMeant):
+		return true
+	case r.Kill != nil: // earlier releases wrote no Services
+		isCut := func(c KilledConnection) bool { return isMeant(c.Service) }
+		return isMeant(r.Service) || isMeant(r.Kill.Selected.Service) || slices.ContainsFunc(r.Kill.Connections, isCut)
 	}
-	return servicename.Matches(r.Service, service)
+	return isMeant(r.Service)
 }
 
 // AuditResult has the selected records of all nodes, oldest first.

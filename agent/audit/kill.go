@@ -123,6 +123,11 @@ func (r *Recorder) killRecords(req api.KillRequest, res api.KillResult, t api.Ki
 	if sizeOf(nodes) < recordSize/3 {
 		common.Nodes, nodes = nodes, nil
 	}
+	services := servicesCutBy(&res)
+	if sizeOf(services) < maxServicesSize { // each part then has all
+		record.Services = listOrNil(services)
+		services = nil
+	}
 	record.Kill = &common
 	laterFree := roomBeside(&record)
 	if processes.ProcessCounts != (api.ProcessCounts{}) || !processes.Survivors.IsZero() {
@@ -130,12 +135,16 @@ func (r *Recorder) killRecords(req api.KillRequest, res api.KillResult, t api.Ki
 	}
 
 	sessions, conns := r.describeKilled(&res)
-	for free := roomBeside(&record); len(records) == 0 || len(nodes)+len(sessions)+len(conns) > 0; {
+	for free := roomBeside(&record); len(records) == 0 || len(nodes)+len(services)+len(sessions)+len(conns) > 0; {
 		k, left := common, room{bytes: free, empty: true}
 		k.Part, k.Nodes = len(records)+1, slices.Concat(k.Nodes, fill(&left, &nodes))
+		part := record
+		part.Kill = &k
+		if len(services) > 0 {
+			part.Services = listOrNil(fill(&left, &services))
+		}
 		k.Sessions, k.Connections = fill(&left, &sessions), fill(&left, &conns)
-		record.Kill = &k
-		records = append(records, record)
+		records = append(records, part)
 
 		record.Processes = nil
 		free = laterFree

@@ -17,6 +17,7 @@ import (
 	"github.com/curfew-proxy/curfew/agent/audit/trail"
 	"github.com/curfew-proxy/curfew/agent/session"
 	"github.com/curfew-proxy/curfew/cmd/text"
+	"github.com/curfew-proxy/curfew/internal/listing"
 	"github.com/curfew-proxy/curfew/internal/proclist"
 	"github.com/curfew-proxy/curfew/internal/shell"
 )
@@ -106,7 +107,12 @@ func auditRow(r *api.AuditRecord, people auditedPeople) []string {
 	if r.Source.IsValid() {
 		from = r.Source.Addr().String()
 	}
-	return []string{r.Time.Local().Format(time.DateTime), r.Node, r.Action, r.By, auditedWho(r, people), r.Service,
+
+	service := r.Service
+	if r.Services != nil {
+		service = listing.FirstFew(*r.Services, ", ")
+	}
+	return []string{r.Time.Local().Format(time.DateTime), r.Node, r.Action, r.By, auditedWho(r, people), service,
 		from, auditedWhat(r)}
 }
 

@@ -53,7 +53,9 @@ func TestOffice(t *testing.T) {
 	t.Run("DatabaseAccountHasTheHint", o.testDatabaseAccount)
 	t.Run("SSHAccount", o.testSSHAccount)
 	t.Run("RuleAboutPaths", o.testRuleAboutPaths)
-	t.Run("KillListsGrants", o.testKillListsGrants) // last, because it ends carol's session
+	t.Run("SearchByService", o.testSearchByService)
+	t.Run("KillListsGrants", o.testKillListsGrants) // late, because it ends carol's session
+	t.Run("ReloadNamesHolders", o.testReloadNamesHolders)
 }
 
 func startOffice(t *testing.T) *office {

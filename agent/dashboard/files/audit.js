@@ -19,7 +19,7 @@ export const auditSearch = new Search({
 });
 
 function row(r) {
-  const place = [r.service, r.source?.replace(/:\d+$/, ""), r.node].filter(Boolean).join(" · ");
+  const place = [r.services ? firstFew(r.services) : r.service, r.source?.replace(/:\d+$/, ""), r.node].filter(Boolean).join(" · ");
   return element("tr", {},
     element("td", {}, timeOf(r.time)),
     element("td", {}, isolate(r.by) || "–"), element("td", {}, subjects(r) || "–"),
@@ -32,6 +32,11 @@ function subjects(r) {
   const names = [...new Set((r.kill?.sessions || r.sessions || []).map(label))];
   if (!names.length && !r.subject) names.push(...new Set(r.processes?.list?.map((p) => isolate(p.user))));
   if (!names.length) return label(r) || isolate(r.kill?.selected?.subject);
+  return firstFew(names);
+}
+
+/** @param {string[]} names */
+function firstFew(names) {
   return names.slice(0, 3).join(", ") + (names.length > 3 ? ` and ${names.length - 3} more` : "");
 }
 
@@ -43,7 +48,7 @@ function what(r) {
   if (!r.kill) {
     const unchecked = r.processes?.error && `not checked: ${isolate(r.processes.error)}`;
     const parts = [words(r.action), isolate(words(r.reason)), message, r.verdict && problems(r.verdict),
-      processes, unchecked];
+      processes, unchecked, r.grants && `by the grant ${r.grants.join(", ")}`];
     return parts.filter(Boolean).join(": ");
   }
   const { destroyed, proof } = totals(r);
