@@ -7,9 +7,12 @@ package agent
 import (
 	"context"
 	"net/netip"
+	"time"
 
 	"github.com/curfew-proxy/curfew/agent/api"
+	"github.com/curfew-proxy/curfew/agent/authz"
 	"github.com/curfew-proxy/curfew/agent/config"
+	"github.com/curfew-proxy/curfew/agent/internal/catalog"
 	"github.com/curfew-proxy/curfew/agent/internal/grants"
 	"github.com/curfew-proxy/curfew/agent/session"
 	"github.com/curfew-proxy/curfew/internal/endtext"
@@ -45,6 +48,17 @@ func (p *sessionParts) reviewGrants(holder session.Identity) {
 	if p.authorizer != nil { // before that, nothing is open
 		p.authorizer.ReviewGrants(context.Background(), holder)
 	}
+}
+
+// recordGrantedRequest is authz.AuthorizerConfig.RequestGranted.
+func (p *proxyProcess) recordGrantedRequest(r *authz.OpenRequest, s session.Session, grants []string) {
+	p.audit.RequestGranted(&s, r.Service, r.Source, r.Method, r.Path, grants)
+}
+
+// grantEnd is identity.Config.GrantEnd.
+func (p *proxyProcess) grantEnd(s session.Session, source netip.Addr, service string, limit time.Time) *api.AccessEnd {
+	return p.fleet.Get().GrantEnd(catalog.EndsQuery{Session: s, Source: source, Service: service,
+		Grants: p.table.GrantsOf(&s.Identity), Now: p.clock.Wall(), Limit: limit})
 }
 
 // setPolicyEnd is authz.AuthorizerConfig.SetDeadline. An end by a revocation needs a proof.

@@ -251,7 +251,7 @@ func (p *proxyProcess) recall(stored []session.Session) []session.Session {
 func (p *proxyProcess) setUpPolicy() error {
 	p.authorizer = authz.NewAuthorizer(authz.AuthorizerConfig{Table: p.table, Clock: p.clock, Log: p.log,
 		Count: p.metrics.PolicyAnswer, Cut: p.terminator.Cut, SetDeadline: p.setPolicyEnd, Labels: p.hub.Labels,
-		RequestRefused: p.recordRefusedRequest, OfferedGrants: p.offeredGrants})
+		RequestRefused: p.recordRefusedRequest, RequestGranted: p.recordGrantedRequest, OfferedGrants: p.offeredGrants})
 	return useNow(p.authorizer.Prepare(p.initial.policy()))
 }
 

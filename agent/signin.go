@@ -89,7 +89,7 @@ func (p *proxyProcess) setUpSignIn() (err error) {
 		UserRefused: p.audit.UserRefused, LastRefusal: p.audit.LastRefusal, Confirmation: p.revalidation.confirmation,
 		Sites: p.fleet.sites, Cluster: p.fleet, Continued: p.registry.Continued, AccessEnds: p.accessEnds,
 		KeepActive: p.keepActive, ServiceRefused: p.recordRefusal, LostTunnels: p.newLostTunnels().Report,
-		TunnelEnd: p.explainTunnelEnd, CatalogWithClosed: p.fleet.catalogWithClosed,
+		TunnelEnd: p.explainTunnelEnd, CatalogWithClosed: p.fleet.catalogWithClosed, GrantEnd: p.grantEnd,
 		Endorsements: p.fleet.succession.Endorsements, GrantsOf: p.table.GrantsOf, WithActivity: p.table.WithActivity,
 		MaxAuthAge: func() time.Duration { return p.config.Load().Sessions.MaxAuthAge },
 		SignSSH:    p.sshAccounts.signerFor(""), SignSSHAs: p.sshAccounts.signerFor, Touch: p.touch, IsAdmin: p.usesDashboard})

@@ -67,13 +67,16 @@ const (
 	// AuditRevoke means that a grant was ended before its time; `verdict` has the result. Without that field, the grant
 	// was never given, because its record came too late.
 	AuditRevoke = "revoke"
+	// AuditRequest means that policy allowed a web request only because of the grants in `grants`. The message has the
+	// method and the path. Further requests by the same grants are summed up.
+	AuditRequest = "request"
 )
 
 // AuditActions lists all actions.
 func AuditActions() []string {
 	return []string{AuditSignIn, AuditConnection, AuditClose, AuditRefusal, AuditEnd, AuditKill, AuditPolicy,
 		AuditCluster, AuditGap, AuditLock, AuditUnlock, AuditCertificate, AuditKeepActive, AuditOrder, AuditStatement,
-		AuditProcesses, AuditKeep, AuditDrill, AuditGrant, AuditRevoke}
+		AuditProcesses, AuditKeep, AuditDrill, AuditGrant, AuditRevoke, AuditRequest}
 }
 
 // AuditRecord is one entry of the audit trail: who did what, to whom, from where and why. It always has
@@ -152,7 +155,7 @@ type AuditRecord struct {
 	// GroupsLeftOut counts the groups that did not fit into the record.
 	GroupsLeftOut int `json:"groups_left_out,omitempty"`
 
-	// Grants names the grants that have allowed a connection, each as in `prod (5x2xxwjfp2ba)`.
+	// Grants names the grants that have allowed a connection or a request, each as in `prod (5x2xxwjfp2ba)`.
 	//
 	// It is a pointer, so that records can be compared.
 	Grants *[]string `json:"grants,omitempty"`

@@ -101,7 +101,7 @@ type AuditedAccess struct {
 	// Summed means that some connections have no records of their own, so the access can have had pauses.
 	Summed bool `json:"summed,omitempty"`
 
-	// Grants names the grants that have allowed the connections.
+	// Grants names the grants that have allowed the connections, or some of their web requests.
 	//
 	// It is a pointer, so that accesses can be compared.
 	Grants *[]string `json:"grants,omitempty"`

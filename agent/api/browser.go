@@ -15,6 +15,8 @@ type BrowserStatus struct {
 	// Access is set if policy ends the use of this application within ten minutes. It has no time left if a rule
 	// refuses the user now. An end that an extension would move appears only in the second half of its time.
 	Access *AccessEnd `json:"access,omitempty"`
+	// Grant is set if a grant ends within ten minutes, and the rule may then refuse some paths or methods.
+	Grant *AccessEnd `json:"grant,omitempty"`
 }
 
 // Further values of BrowserStatus.State, and those of its Warning.

@@ -5,10 +5,11 @@
 package audit
 
 import (
-	"fmt"
+	"net/netip"
 	"strings"
 
 	"github.com/curfew-proxy/curfew/agent/api"
+	"github.com/curfew-proxy/curfew/agent/session"
 	"github.com/curfew-proxy/curfew/proxy"
 )
 
@@ -21,14 +22,26 @@ const variantRequest = "request"
 // RequestRefused records that policy has refused one request to a web application. The path has no query. Its
 // connection stays open, so the metrics and the events do not count it. The refusal must have a session and an error.
 func (r *Recorder) RequestRefused(c proxy.Refused, method, path string) {
-	if i := strings.IndexAny(path, ";#"); i >= 0 { // what follows can be a secret, as in ;jsessionid=
-		path = path[:i+1] + "..."
-	}
-
 	why := strings.TrimPrefix(c.Err.Error(), string(c.Reason)+": ")
-	message := fmt.Sprintf("%s %s: %s", cut(method, maxMethod), cut(path, maxMessage), cut(why, maxMessage))
+	message := describeRequest(method, path) + ": " + cut(why, maxMessage)
 
 	record := api.AuditRecord{Action: api.AuditRefusal, Session: c.Session.ID, Service: c.Service, Source: c.Source,
 		Reason: string(c.Reason), Message: message, Decision: c.Decision}
 	r.addRepeated(namesOf(&c.Session.Identity).record(record), occurrence{variant: variantRequest})
+}
+
+// RequestGranted records a request that policy has allowed only because of some grants. The path has no query. The
+// record of its connection is not enough, because that can be older than the grants.
+func (r *Recorder) RequestGranted(s *session.Session, service string, source netip.AddrPort, method, path string,
+	grants []string) {
+	record := api.AuditRecord{Action: api.AuditRequest, Session: s.ID, Service: service, Source: source,
+		Message: describeRequest(method, path), Grants: &grants}
+	r.addRepeated(namesOf(&s.Identity).record(record), occurrence{})
+}
+
+func describeRequest(method, path string) string {
+	if i := strings.IndexAny(path, ";#"); i >= 0 { // what follows can be a secret, as in ;jsessionid=
+		path = path[:i+1] + "..."
+	}
+	return cut(method, maxMethod) + " " + cut(path, maxMessage)
 }

@@ -36,6 +36,9 @@ type AuthorizerConfig struct {
 	Labels func(connector string) (labels map[string]string, known bool)
 	// RequestRefused records that policy has refused or ended a web request. It must not block, and may be nil.
 	RequestRefused func(r *OpenRequest, s session.Session, decision string, why error)
+	// RequestGranted records a web request that has needed grants, which are named as by GrantsBehind. It must not
+	// block, and may be nil.
+	RequestGranted func(r *OpenRequest, s session.Session, grants []string)
 	// OfferedGrants returns the grants that the members give, for the hints in refusals. It may be nil.
 	OfferedGrants func() []api.GrantNeed
 }

@@ -109,6 +109,25 @@ func (in Input) GrantEndingAt(end time.Time) string {
 	return ""
 }
 
+// NextEndForRequests returns the first grant to end by a limit that some requests may need. It leaves out a grant that
+// another one extends, and one whose end ends the connection, too: AllowsUntil finds that.
+func (p *Program) NextEndForRequests(in Input, limit time.Time) (_ session.TimedGrant, found bool) {
+	held := in.inForce()
+	slices.SortFunc(held, func(a, b session.TimedGrant) int { return a.Until.Compare(b.Until) })
+
+	for _, g := range held {
+		if !p.seesRequest || !p.ReadsGrant(g.Name) || g.Until.After(limit) {
+			continue
+		}
+
+		in.Now = g.Until.Add(precision)
+		if !slices.Contains(in.grantNames(), g.Name) && p.undecided(in) {
+			return g, true
+		}
+	}
+	return session.TimedGrant{}, false
+}
+
 // withGrants returns the same rules for one person, whose grants they need not look up.
 func (s *Set) withGrants(held HeldGrants) *Set {
 	fixed := *s

@@ -163,3 +163,61 @@ func TestGiversAreNoAdministrators(t *testing.T) {
 		}
 	})
 }
+
+func TestOnlyRequestsThatNeedAGrantAreRecorded(t *testing.T) {
+	inSimulatedTime(t, func(r *timeRig) {
+		var got []string
+		r.RequestGranted = func(request *OpenRequest, s session.Session, grants []string) {
+			got = append(append(got, s.Identity.Subject, request.Path), grants...)
+		}
+
+		r.reload(Rule{Allow: `request.path == "/" || "staff" in identity.groups || ` + withProd})
+		alice := r.signIn("alice")
+		bob := r.signIn("bob", "staff")
+		ofAlice, ofBob := r.connect(alice), r.connect(bob)
+		g := r.give(alice, "prod", time.Hour)
+		r.give(alice, "other", time.Hour)
+		r.give(bob, "prod", time.Hour)
+
+		for _, path := range []string{"/", "/admin"} {
+			r.request(alice, ofAlice, path, false)
+			r.request(bob, ofBob, path, false)
+		}
+		if want := []string{"alice", "/admin", "prod (" + g.ID + ")"}; !slices.Equal(got, want) {
+			t.Errorf("recorded %q, want %q", got, want)
+		}
+	})
+}
+
+func TestNextEndForRequests(t *testing.T) {
+	const forWriting = `request.method == "GET" || ` + withProd
+
+	now := time.Now()
+	prod := func(left time.Duration) session.TimedGrant {
+		return session.TimedGrant{Name: "prod", Until: now.Add(left)}
+	}
+	soon := prod(time.Minute)
+
+	for _, c := range []struct {
+		name, rule string
+		held       HeldGrants
+		want       bool
+	}{
+		{"ends soon", forWriting, HeldGrants{soon}, true},
+		{"ends late", forWriting, HeldGrants{prod(time.Hour)}, false},
+		{"is extended", forWriting, HeldGrants{soon, prod(time.Hour)}, false},
+		{"is not read", forWriting, HeldGrants{{Name: "other", Until: soon.Until}}, false},
+		{"is not needed", forWriting + ` || identity.subject == "alice"`, HeldGrants{soon}, false},
+		{"ends the connection", `request.method == "GET" && ` + withProd, HeldGrants{soon}, false},
+	} {
+		program, err := CompileWeb(c.rule)
+		if err != nil {
+			t.Fatal(err)
+		}
+
+		in := Input{Session: &session.Session{Identity: session.Identity{Subject: "alice"}}, Now: now, Grants: &c.held}
+		if _, found := program.NextEndForRequests(in, now.Add(10*time.Minute)); found != c.want {
+			t.Errorf("a grant that %s: %t", c.name, found)
+		}
+	}
+}

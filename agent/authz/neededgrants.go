@@ -105,7 +105,29 @@ func (a *Authorizer) GrantsBehind(c *session.Connection) (names []string) {
 	}
 
 	r, in := rules.find(&s, c.Service, c.Source)
-	for _, g := range r.grantsBehind(in, c.Accounts) {
+	return r.grantsBehind(in, c.Accounts).forRecords()
+}
+
+// recordGrants reports the grants without which the rules would have refused a request, if there are any.
+func (a *Authorizer) recordGrants(rules *Set, request *OpenRequest) {
+	if a.RequestGranted == nil || !rules.clockUseOf(request.Service).readsGrants {
+		return
+	}
+	s, err := a.Table.ByKey(request.Key)
+	if err != nil {
+		return // its connection ends
+	}
+
+	r, in := rules.find(&s, request.Service, request.Source)
+	in.Request = &request.Request
+	if needed := r.grantsBehind(in, nil); len(needed) > 0 {
+		a.RequestGranted(request, s, needed.forRecords())
+	}
+}
+
+// forRecords returns the value of api.AuditRecord.Grants.
+func (held HeldGrants) forRecords() (names []string) {
+	for _, g := range held {
 		names = append(names, g.Name+" ("+g.ID+")")
 	}
 	return names

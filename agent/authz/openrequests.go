@@ -143,10 +143,14 @@ func (a *Authorizer) BeginRequest(r *OpenRequest) error {
 		if a.refusalLog.Allow() {
 			a.Log.Info("request refused", a.requestAttrs(r, decision, err)...)
 		}
-	} else if p.changesByItself(r.Service) {
+		return err
+	}
+
+	a.recordGrants(p.rules, r)
+	if p.changesByItself(r.Service) {
 		a.watchRequest(r)
 	}
-	return err
+	return nil
 }
 
 // FinishRequest notes that a request is over.

@@ -51,6 +51,15 @@ func (h *Handler) endOfSite(r *http.Request, v *cookieSession) *api.AccessEnd {
 	return &ends[0]
 }
 
+// endOfGrant returns the value of api.BrowserStatus.Grant.
+func (h *Handler) endOfGrant(r *http.Request, v *cookieSession) *api.AccessEnd {
+	site := h.siteAt(r.Host)
+	if site == nil || !v.live() || h.cfg.GrantEnd == nil {
+		return nil
+	}
+	return h.cfg.GrantEnd(v.Session, sourceOf(r).Addr(), site.Service, h.cfg.Clock.Wall().Add(session.WarnBefore))
+}
+
 func (h *Handler) endsWithin(span time.Duration, r *http.Request, s session.Session, service string) (
 	_ []api.AccessEnd, allowed bool) {
 	if h.cfg.AccessEnds == nil {

@@ -93,6 +93,8 @@ type Config struct {
 	LastRefusal func(id session.ID, service string) string
 	// AccessEnds may be nil.
 	AccessEnds AccessEnds
+	// GrantEnd returns api.BrowserStatus.Grant for the ends up to a limit. It may be nil.
+	GrantEnd func(s session.Session, source netip.Addr, service string, limit time.Time) *api.AccessEnd
 	// CatalogWithClosed is Cluster.CatalogFor with the services that are closed now. It may be nil.
 	CatalogWithClosed func(session.Session, netip.AddrPort) api.Catalog
 	// MaxAuthAge returns registry.Settings.MaxAuthAge. It may be nil.

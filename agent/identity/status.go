@@ -26,6 +26,7 @@ func (h *Handler) status(w http.ResponseWriter, r *http.Request, v *cookieSessio
 
 	status := h.statusOf(v)
 	status.Access = h.endOfSite(r, v)
+	status.Grant = h.endOfGrant(r, v)
 	writeJSON(w, http.StatusOK, status)
 }
 

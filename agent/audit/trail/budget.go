@@ -64,7 +64,7 @@ func classOf(r *api.AuditRecord) class {
 		if !r.ByAdmin { // givers and takers are no administrators
 			return classSession
 		}
-	case api.AuditConnection, api.AuditClose, api.AuditKeepActive, api.AuditStatement:
+	case api.AuditConnection, api.AuditClose, api.AuditKeepActive, api.AuditStatement, api.AuditRequest:
 		return classConnection
 	case api.AuditRefusal:
 		if r.Session.IsZero() && r.Subject == "" && r.By == "" {

@@ -71,6 +71,33 @@ func (c *Catalog) Ends(q EndsQuery) (list []api.AccessEnd, allowed bool) {
 	return list, allowed
 }
 
+// GrantEnd returns the value of api.BrowserStatus.Grant for the web application of a query. It needs neither Engine nor
+// InUse.
+func (c *Catalog) GrantEnd(q EndsQuery) *api.AccessEnd {
+	if len(q.Grants) == 0 {
+		return nil
+	}
+	user := authz.Input{Session: &q.Session, Source: q.Source, Now: q.Now, Grants: &q.Grants}
+
+	for _, e := range c.entries {
+		for _, r := range e.replicas {
+			if e.ambiguous || !c.selects(q.Service, e, r) {
+				continue
+			}
+			program, _, known := c.rules.programsOf(r.Service)
+			if !known {
+				continue
+			}
+
+			if g, found := program.NextEndForRequests(r.input(user), q.Limit); found {
+				return &api.AccessEnd{Service: q.Service, Grant: g.Name, At: g.Until.UTC(),
+					Left: api.Seconds(g.Until.Sub(q.Now))}
+			}
+		}
+	}
+	return nil
+}
+
 // spareUnused corrects the ends of a service whose connections are all at this node: an unused account cuts none.
 func (q EndsQuery) spareUnused(r replica, ends []api.AccessEnd) {
 	for i, end := range ends {

@@ -130,7 +130,6 @@ func (l accessList) add(h *history, live int) {
 	}
 
 	names := user.Issuer + user.Subject + user.UserName + user.UPN + user.Email + h.service + h.account
-	size := accessSize + len(names) + len(strings.Join(h.grants, `","`))
 	for i, a := range h.accesses {
 		lasts := live > 0 && h.isOpen() && i == len(h.accesses)-1
 		longest := a
@@ -142,6 +141,7 @@ func (l accessList) add(h *history, live int) {
 		l.noteDoubts(&longest, addsUp)
 		if longest.reach().overlaps(l.q) {
 			at := position{a.first, l.snap.node, a.line}
+			size := accessSize + len(names) + len(strings.Join(union(h.grants, a.laterGrants), `","`))
 			l.page.add(result[api.AuditedAccess]{at, h.describe(a, l.snap.node, lasts), size})
 		}
 	}
@@ -166,8 +166,8 @@ func (h *history) describe(a access, node string, lasts bool) api.AuditedAccess 
 		UPN: h.user.UPN, Email: h.user.Email, Session: a.session, Service: h.service, Account: h.account,
 		Source: h.source, From: a.first, FromUnknown: a.open < 0, Connections: a.opened - min(a.open, 0),
 		Summed: len(a.sums) > 0}
-	if len(h.grants) > 0 {
-		d.Grants = new(h.grants)
+	if grants := union(h.grants, a.laterGrants); len(grants) > 0 {
+		d.Grants = &grants
 	}
 
 	switch {

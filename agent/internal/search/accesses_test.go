@@ -427,3 +427,33 @@ func TestEachGrantHasAccessesOfItsOwn(t *testing.T) {
 		t.Errorf("accesses: %q, want %q", got, want)
 	}
 }
+
+func TestAccessNamesAGrantThatIsNewerThanItsConnection(t *testing.T) {
+	n := newCluster(t, 1, 1<<20).nodes[0]
+	for i, r := range []api.AuditRecord{
+		{Action: api.AuditConnection, Service: "wiki"},
+		{Action: api.AuditClose, Service: "wiki"},
+		{Action: api.AuditConnection, Service: "wiki"},
+		{Action: api.AuditConnection, Service: "db"},
+		{Action: api.AuditRequest, Service: "wiki", Grants: &[]string{"prod (a)"}},
+		{Action: api.AuditClose, Service: "wiki"},
+		{Action: api.AuditClose, Service: "db"},
+	} {
+		r.Time = monday.Add(time.Duration(i) * time.Minute)
+		r.Subject = "alice"
+		n.write(r)
+	}
+
+	// After a day, a search makes the accesses again from their lines.
+	n.write(api.AuditRecord{Time: monday.Add(24 * time.Hour), Action: api.AuditSignIn})
+	n.nextFile()
+	n.write(api.AuditRecord{Time: monday.Add(25 * time.Hour), Action: api.AuditSignIn})
+
+	var got []string
+	for _, a := range n.allAccesses(period(monday, time.Time{}, 10)) {
+		got = append(got, fmt.Sprint(a.Service, " ", a.Grants))
+	}
+	if want := []string{"wiki <nil>", "wiki &[prod (a)]", "db <nil>"}; !slices.Equal(got, want) {
+		t.Errorf("accesses: %q, want %q", got, want)
+	}
+}

@@ -51,6 +51,7 @@ type access struct {
 	sums         []pausedSum // clones share it, so never change it in place
 	closed       time.Time   // of the last close
 	reason       string      // of the last close
+	laterGrants  []string    // that its requests have needed; clones share it, too
 
 	// An access with open connections cannot have outlasted its session, or a crash.
 	endedBy time.Time
@@ -71,6 +72,8 @@ func (t tracker) add(r *api.AuditRecord, line uint64, at place) {
 		h := t.historyOf(r)
 		h.add(accessOf(r, line))
 		h.lines = append(h.lines, at)
+	case r.Action == api.AuditRequest && r.Grants != nil && r.Repeats.Since.IsZero(): // a sum comes too late
+		t.addGrants(r, at)
 	case r.Action == api.AuditEnd:
 		t.endSession(r.Session, r, at)
 		for _, s := range r.Listed() {
@@ -81,6 +84,26 @@ func (t tracker) add(r *api.AuditRecord, line uint64, at place) {
 	case isRestore(r):
 		t.crash(r.Time, limitRestore, at)
 	}
+}
+
+// addGrants gives the grants of a web request to the open accesses that can have carried it.
+func (t tracker) addGrants(r *api.AuditRecord, at place) {
+	for _, h := range t[r.Session] {
+		if h.isOpen() && h.service == r.Service && h.source == r.Source.Addr() {
+			h.latest().laterGrants = union(h.latest().laterGrants, *r.Grants)
+			h.lines = append(h.lines, at)
+		}
+	}
+}
+
+// union returns a list with the names that it lacks. It changes neither list.
+func union(list, names []string) []string {
+	for _, name := range names {
+		if !slices.Contains(list, name) {
+			list = append(slices.Clip(list), name)
+		}
+	}
+	return list
 }
 
 func isCrash(r *api.AuditRecord) bool {
@@ -178,6 +201,7 @@ func merge(a, next access) access {
 	a.opened += next.opened
 	a.open += next.open
 	a.sums = append(slices.Clip(a.sums), next.sums...)
+	a.laterGrants = union(a.laterGrants, next.laterGrants)
 
 	if !next.closed.IsZero() && !next.closed.Before(a.closed) {
 		a.closed = next.closed

@@ -14,6 +14,7 @@
    * @property {boolean} [extendable]
    * @property {string} [reason]
    * @property {{left_seconds: number, extendable?: boolean}} [access]
+   * @property {{left_seconds: number, grant: string}} [grant]
    */
 
   const loaded = Symbol.for("curfew bar");
@@ -95,6 +96,22 @@
    * @returns {{stage: string, text: string, action: string}}
    */
   function content(s) {
+    const whole = sessionContent(s);
+    if (!s.grant || whole.stage === "ended") return whole;
+
+    const stage = s.grant.left_seconds > 60 ? "grant ends soon" : "last minute of grant";
+    const text = `Your grant ${s.grant.grant} ends in ${span(s.grant.left_seconds)}. ` +
+      "Parts of this application may close then.";
+    if (!whole.stage) return { stage, text: `${text} Save your work.`, action: "" };
+    return { stage: `${whole.stage}, ${stage}`, text: `${text} ${whole.text}`, action: whole.action };
+  }
+
+  /**
+   * Returns what the bar says about the session, and about the application as a whole.
+   * @param {Status} s
+   * @returns {{stage: string, text: string, action: string}}
+   */
+  function sessionContent(s) {
     if (s.state !== "live") {
       const text = s.reason ? `Your session has ended: ${s.reason}.` : "Your session has ended.";
       return { stage: "ended", text, action: "Sign in again" };
