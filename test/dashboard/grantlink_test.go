@@ -77,14 +77,10 @@ func TestGrantFromALinkInARefusal(t *testing.T) {
 	carol.Shows(t, "#grants", holder, "prod", "INC-42")
 	carol.Holds(t, "location.hash === '#grants'")
 
-	// Her browser still has the connection from before the grant.
 	alice.Visit(t, d.Site("wiki", "/admin/users?secret=1"))
 	alice.Await(t, barText, "Your grant prod ends in ")
 	alice.Screenshot(t, "phone-grant-ends", "light")
 	sso.MustAudit(t, d.Agent, "request", `wiki .*by grant prod \(\w+\): GET /admin/users\n`)
-	if list := d.Agent.MustCurfew(t, "audit", "accesses").Stdout; !strings.Contains(list, "wiki by grant prod") {
-		t.Errorf("no access has the grant:\n%s", list)
-	}
 
 	d.Agent.MustCurfew(t, "grant", holder, "prod", "--reason", "longer")
 	alice.Holds(t, "fetch('/.curfew/session').then((r) => r.json()).then((s) => s.state === 'live' && !s.grant)")

@@ -16,6 +16,7 @@ import (
 	"github.com/coder/websocket"
 
 	"github.com/curfew-proxy/curfew/test/internal/harness"
+	"github.com/curfew-proxy/curfew/test/internal/sso"
 	"github.com/curfew-proxy/curfew/test/kit/probe"
 )
 
@@ -58,9 +59,27 @@ func (o *office) testRuleAboutPaths(t *testing.T) {
 	visit("/.curfew/sign-in", http.StatusOK)
 	mustContain(t, visit("/admin/", http.StatusForbidden), o.hint())
 
-	id := o.give(t)
 	client := o.alice.Browser.Client()
 	client.Timeout = harness.Timeout // it includes the life of the stream
+	transport := client.Transport.(*http.Transport).Clone()
+	transport.DisableKeepAlives = false
+	defer transport.CloseIdleConnections()
+	get := func(path string) {
+		answer, err := (&http.Client{Transport: transport, Jar: client.Jar, Timeout: harness.Timeout}).Get(site + path)
+		check(t, err)
+		answer.Body.Close()
+	}
+
+	// The connection is older than the grant.
+	get("/")
+	id := o.give(t)
+	get("/admin/users")
+	sso.MustAudit(t, o.host, "request", id+`\): GET /admin/users`)
+	sso.WaitForText(t, id, func() harness.Result { return o.host.Curfew(t, "audit", "accesses") })
+	if opened := o.host.MustCurfew(t, "audit", "--action", "connection").Stdout; strings.Contains(opened, id) {
+		t.Errorf("the browser has opened a new connection:\n%s", opened)
+	}
+
 	stream, err := client.Get(site + "/admin/stream")
 	check(t, err)
 	defer stream.Body.Close()

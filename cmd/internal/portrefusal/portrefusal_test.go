@@ -100,3 +100,15 @@ func TestKubernetesGetsAStatusAndAWarning(t *testing.T) {
 		t.Errorf("a page can read the reason:\n%s", got)
 	}
 }
+
+func TestLongTextLeavesTheCommandWhole(t *testing.T) {
+	why := Reason{Text: strings.Repeat("stolen ", 100), Hint: "sign in again with `curfew login gw.example.com:8443`"}
+	for name, got := range map[string]string{
+		"redis": answerTo(Redis, "", why), "mysql": answerTo(MySQL, "", why), "postgres": answerTo(Postgres, startup, why),
+		"ssh": answerTo(SSH, "", why), "http": answerTo(HTTP, get, why), "kubernetes": answerTo(Kubernetes, get, why),
+	} {
+		if !strings.Contains(got, "...; "+why.Hint) {
+			t.Errorf("%s: %q", name, got)
+		}
+	}
+}
