@@ -26,7 +26,13 @@ import (
 const defaultTrail = "/var/lib/curfew/audit"
 
 func (a *app) newAuditCmd() *cobra.Command {
-	actions := api.AuditActions()
+	const actionsInLine = 8
+
+	var actions []string
+	for line := range slices.Chunk(api.AuditActions(), actionsInLine) {
+		actions = append(actions, strings.Join(line, ", "))
+	}
+
 	var q api.AuditSearch
 	var period periodFlags
 	cmd := &cobra.Command{
@@ -37,7 +43,7 @@ repeated refusals are summed up.
 
 ` + periodHelp + `
 --action is one of:
-  ` + strings.Join(actions[:len(actions)/2+1], ", ") + ",\n  " + strings.Join(actions[len(actions)/2+1:], ", ") + ".",
+  ` + strings.Join(actions, ",\n  ") + ".",
 		Example: `  curfew audit --since 7d --action kill
   curfew audit --since 2026-03-01 --subject alice
   curfew audit --since 2026-03-03 --until 2026-03-04 --service db --limit 0
