@@ -16,7 +16,7 @@ import (
 	"github.com/curfew-proxy/curfew/cmd/client"
 	"github.com/curfew-proxy/curfew/cmd/text"
 	"github.com/curfew-proxy/curfew/internal/listing"
-	"github.com/curfew-proxy/curfew/internal/shell"
+	"github.com/curfew-proxy/curfew/internal/orderreport"
 )
 
 func (a *app) newGrantCmd() *cobra.Command {
@@ -75,7 +75,7 @@ func (a *app) printGranted(res api.GrantResult) error {
 		return a.printJSON(res)
 	}
 
-	fmt.Fprintln(a.out, text.Clean(fmt.Sprintf("%s has the grant %s, which %s", holderOf(g), g.Name, endOfGrant(g))))
+	fmt.Fprintln(a.out, text.Clean(fmt.Sprintf("%s has the grant %s, which %s", orderreport.Holder(g), g.Name, endOfGrant(g))))
 	if len(res.Services) > 0 {
 		fmt.Fprintln(a.out, "rules that read it:", text.Clean(listing.FirstFew(res.Services, ", ")))
 	}
@@ -84,9 +84,6 @@ func (a *app) printGranted(res api.GrantResult) error {
 	_, err := fmt.Fprintln(a.out, text.Clean(a.aim("to end it earlier: "+revoke.Command())))
 	return err
 }
-
-// holderOf names a person in the way in which curfew grant takes it.
-func holderOf(g api.Grant) string { return cmp.Or(g.User.Verified().Email, g.User.Subject) }
 
 func endOfGrant(g api.Grant) limits { return limits{deadline: g.Until, left: g.Left.Duration()} }
 
@@ -110,7 +107,7 @@ and those that you may give. The audit trail has earlier ones.`,
 
 			t := newTable(a.out, "ID", "WHO", "GRANT", "ENDS", "BY", "REASON")
 			for _, g := range list {
-				t.row(g.ID, holderOf(g), g.Name, text.In(g.Left.Duration()), g.By, g.Reason)
+				t.row(g.ID, orderreport.Holder(g), g.Name, text.In(g.Left.Duration()), g.By, g.Reason)
 			}
 			return t.flush()
 		},
@@ -144,11 +141,7 @@ func (a *app) printOwnGrants(held []api.Grant, services []client.Access) {
 
 // warnOfGrants names grants that a command has left in force.
 func (a *app) warnOfGrants(list []api.Grant) {
-	for _, g := range list[:min(len(list), maxListed)] {
-		a.warnf("%s keeps the grant %s from %s, which %s; %s", holderOf(g), g.Name, g.By, endOfGrant(g),
-			a.aim("to end it: curfew revoke "+shell.Quote(g.ID)))
-	}
-	if len(list) > maxListed {
-		a.warnf("%s", a.aim("more grants stay in force; list them with: curfew grants"))
+	for _, warning := range orderreport.GrantsLeft(list) {
+		a.warnf("%s", a.aim(warning))
 	}
 }

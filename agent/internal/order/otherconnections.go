@@ -19,7 +19,8 @@ import (
 const listTimeout = 100 * time.Millisecond
 
 func (r *run) listsOtherConnections() bool {
-	return r.Kind == Kill && !r.Drill && slices.ContainsFunc(r.result.Nodes, func(n api.KilledNode) bool {
+	endsSessions := r.Kind != Revocation && r.Kind != Removal
+	return endsSessions && !r.Drill && slices.ContainsFunc(r.result.Nodes, func(n api.KilledNode) bool {
 		return n.ID != string(r.self.ID) && n.Destroyed+n.Gone+n.Left > 0
 	})
 }
