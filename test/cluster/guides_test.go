@@ -40,8 +40,8 @@ func (r *rig) follow(t *testing.T, page, heading string, code int) {
 		changes := strings.HasPrefix(command, "cluster ")
 
 		run := func() error {
-			res := r.nodes[slices.Index(guideHosts, host)].Curfew(t, strings.Fields(command)...)
-			got := strings.ReplaceAll(res.Stdout+res.Stderr, r.nodes[1].ConfigPath(), "/etc/curfew/curfew.yaml")
+			res := r.nodes[slices.Index(guideHosts, host)].Screen(t, strings.Fields(command)...)
+			got := strings.ReplaceAll(res.Stdout, r.nodes[1].ConfigPath(), "/etc/curfew/curfew.yaml")
 			for i, name := range guideHosts {
 				got = strings.ReplaceAll(got, r.nodes[i].Name, name)
 			}

@@ -25,10 +25,10 @@ func shell(t *testing.T, command string) {
 	}
 }
 
-// hinted returns the first group of a regular expression in the hint of an output.
+// hinted returns the first group of a regular expression in the hint or the verdict of an output.
 func hinted(t *testing.T, output, expression string) string {
 	t.Helper()
-	m := regexp.MustCompile(`hint: .*` + expression).FindStringSubmatch(output)
+	m := regexp.MustCompile(`(?:hint|error): .*` + expression).FindStringSubmatch(output)
 	if m == nil {
 		t.Fatalf("no hint like %s in:\n%s", expression, output)
 	}

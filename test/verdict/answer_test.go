@@ -12,11 +12,11 @@ import (
 	"github.com/curfew-proxy/curfew/test/internal/netfault"
 )
 
-// mustMatch compares all that a command has printed with an expression.
+// mustMatch compares the whole result of Screen with an expression.
 func mustMatch(t *testing.T, res harness.Result, code int, want string) {
 	t.Helper()
-	if res.Code != code || !regexp.MustCompile(`\A`+want+`\n\z`).MatchString(res.Stdout+res.Stderr) {
-		t.Errorf("want status %d and %q, got %d:\n%s%s", code, want, res.Code, res.Stdout, res.Stderr)
+	if res.Code != code || !regexp.MustCompile(`\A`+want+`\n\z`).MatchString(res.Stdout) {
+		t.Errorf("want status %d and %q, got %d:\n%s", code, want, res.Code, res.Stdout)
 	}
 }
 
@@ -28,16 +28,16 @@ func TestTheAnswerOfThreeNodes(t *testing.T) {
 		alice.connect(t, n)
 	}
 
-	mustMatch(t, s.front.Curfew(t, "kill", "--subject", "alice"), 0, `SESSION .*\n(\w+ +alice +echo .*\n){3}`+
+	mustMatch(t, s.front.Screen(t, "kill", "--subject", "alice"), 0, `SESSION .*\n(\w+ +alice +echo .*\n){3}`+
 		`out of Curfew's sight, and may go on: work that was begun in echo; see .*\n`+
-		`Access is over: 1 session and 3 connections ended on 3 nodes, in [\d.]+ m?s, with 1 warning\.\n`+
-		`warning: alice can come back with a new token; .*`)
+		`warning: alice can come back with a new token; .*\n`+
+		`Access is over: 1 session and 3 connections ended on 3 nodes, in [\d.]+ m?s, with 1 warning\.`)
 
 	// Only the node that has the connection knows its service.
 	bob := s.signIn(t, "bob")
 	bob.connect(t, s.back)
 	bob.noteConnection(t, s.back)
-	mustMatch(t, s.front.Curfew(t, "kill", "--connection", bob.connection), 0,
+	mustMatch(t, s.front.Screen(t, "kill", "--connection", bob.connection), 0,
 		`SESSION .*\n.*\n.* begun in echo; .*\n1 connection ended on `+s.back.Name+`, in .*\. The session goes on\.`)
 
 	if out := s.front.MustCurfew(t, "kill", "--subject", "bob").Stdout; strings.Contains(out, "echo") {
@@ -78,7 +78,7 @@ func TestTheAdvisedRepeat(t *testing.T) {
 
 	var repeat harness.Result
 	harness.Eventually(t, "the end of the statement", func() error {
-		repeat = s.front.Curfew(t, strings.Fields(advice[1])...)
+		repeat = s.front.Screen(t, strings.Fields(advice[1])...)
 		if repeat.Code == 3 {
 			return fmt.Errorf("%+v", repeat)
 		}
@@ -86,10 +86,10 @@ func TestTheAdvisedRepeat(t *testing.T) {
 	})
 
 	const committed = `no statement.* runs now.*\. A statement that has ended by itself may have committed\.`
-	mustMatch(t, repeat, 1, `Access is over: no session is live, and `+committed+`(\nwarning: .*)?`)
+	mustMatch(t, repeat, 1, `Access is over: no session is live, and `+committed)
 
 	session := strings.Fields(strings.Split(first.Stdout, "\n")[1])[0]
-	mustMatch(t, s.front.Curfew(t, "kill", session), 1, `That session has ended before, and `+committed)
+	mustMatch(t, s.front.Screen(t, "kill", session), 1, `That session has ended before, and `+committed)
 
-	mustMatch(t, s.front.Curfew(t, "kill", "--subject", "nobody"), 1, `error: no live session matches\nhint: .*`)
+	mustMatch(t, s.front.Screen(t, "kill", "--subject", "nobody"), 1, `error: no live session matches\nhint: .*`)
 }

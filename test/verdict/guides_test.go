@@ -41,8 +41,8 @@ func follow(t *testing.T, agent *harness.Agent, page, heading string, code int) 
 			args = append(args, cmp.Or(match[1], match[2]))
 		}
 
-		res := agent.Curfew(t, args...)
-		got := strings.ReplaceAll(res.Stdout+res.Stderr, agent.Name, "gw")
+		res := agent.Screen(t, args...)
+		got := strings.ReplaceAll(res.Stdout, agent.Name, "gw")
 		if normalized(got) != normalized(shown) || res.Code != code {
 			t.Errorf("%s shows:\n%sbut the command exits with %d, and prints:\n%s", page, block, res.Code, got)
 		}

@@ -265,6 +265,14 @@ func (a *Agent) MustCurfew(t testing.TB, args ...string) Result {
 	return a.Operator().MustCurfew(t, args...)
 }
 
+// Screen runs a curfew command for this agent. Stdout has both of its outputs, in the order that a terminal shows.
+func (a *Agent) Screen(t testing.TB, args ...string) Result {
+	t.Helper()
+
+	l := a.Operator()
+	return l.Run(t, l.Exec(t, "sh", append([]string{"-c", `exec "$@" 2>&1`, "sh", l.Program}, args...)...))
+}
+
 // KillJSON runs "curfew kill" and decodes its JSON output.
 func (a *Agent) KillJSON(t testing.TB, args ...string) (api.KillResult, Result) {
 	t.Helper()
