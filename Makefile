@@ -158,10 +158,10 @@ bench-cluster: setup beside
 	$(GO) test ./test/fleet -run '^$$' -bench Fleet -benchtime 1x
 	$(COMPARE) -turns 1 ./test/connectors .
 
-# Makes the pictures in the documents anew. dist/pictures has screenshots of all views.
+# Makes the pictures in the documents anew, in about two minutes.
 pictures: setup build
 	mkdir -p dist/pictures
-	$(GO) test ./test/dashboard -run 'TestAdministrators|SecurityOfficer|Grants' -count=1 -pictures $(CURDIR)/dist/pictures
+	$(GO) test ./test/dashboard -run TestPictures -count=1 -pictures $(CURDIR)/dist/pictures
 	for picture in docs/images/*.png; do cp dist/pictures/$${picture##*/} $$picture; done
 	$(GO) test ./test/house -run Chart -count=1 -update
 

@@ -6,17 +6,12 @@ package dashboard
 
 import (
 	"crypto/tls"
-	"encoding/base64"
 	"errors"
-	"flag"
 	"fmt"
-	"html"
 	"io"
 	"net"
 	"path/filepath"
-	"regexp"
 	"strings"
-	"sync"
 	"testing"
 	"time"
 
@@ -154,7 +149,6 @@ func testDashboard(t *testing.T, agent *harness.Agent) {
 	testLocksView(t, b, agent)
 	checkNoFault(t, b, agent)
 	b.Do(t, chromedp.Click(chromedp.CSS("#sign-out")), chromedp.WaitVisible(chromedp.CSS("#notice a")))
-	terminalPicture(t, b, agent, conns)
 }
 
 // checkNoFault checks that the dashboard requested only files of the agent, and broke neither its policy nor anything else.
@@ -216,11 +210,6 @@ func testAuditView(t testing.TB, b *sso.Tab) {
 func populate(t testing.TB, agent *harness.Agent) (conns []net.Conn) {
 	t.Helper()
 
-	soon := 30 * time.Minute // it must outlast the test
-	if flag.Lookup("pictures").Value.String() != "" {
-		soon = 270 * time.Second // the page marks such a session
-	}
-
 	for _, p := range []struct {
 		name, group string
 		left        time.Duration
@@ -228,7 +217,7 @@ func populate(t testing.TB, agent *harness.Agent) (conns []net.Conn) {
 		bytes       int // on each
 	}{
 		{"grace", "sre", 11 * time.Hour, 0, 0}, {"erin", "analysts", 7*time.Hour + 50*time.Minute, 2, 640 << 10}, {"backup", "machines", 41 * time.Minute, 1, 8 << 20},
-		{"alice", "dba", 5*time.Hour + 13*time.Minute, 3, 1200 << 10}, {"bob", "contractors", soon, 1, 12 << 10},
+		{"alice", "dba", 5*time.Hour + 13*time.Minute, 3, 1200 << 10}, {"bob", "contractors", 30 * time.Minute, 1, 12 << 10},
 	} {
 		_, credentials := agent.CreateSession(t, p.name, p.left, "--group", p.group)
 		for range p.connections {
@@ -245,59 +234,4 @@ func populate(t testing.TB, agent *harness.Agent) (conns []net.Conn) {
 		}
 	}
 	return conns
-}
-
-// keepBusy sends blocks through a connection to the echo service, until the connection ends.
-func keepBusy(c net.Conn, block []byte) {
-	_ = c.SetDeadline(time.Now().Add(harness.Timeout)) // fails on a closed connection only
-	for range time.Tick(20 * time.Millisecond) {
-		_, _ = c.Write(block) // the read fails, too
-		if _, err := io.ReadFull(c, block); err != nil {
-			return
-		}
-	}
-}
-
-// terminalPicture takes a picture of curfew top, with traffic on some connections. It closes them.
-func terminalPicture(t *testing.T, b *sso.Tab, agent *harness.Agent, conns []net.Conn) {
-	t.Helper()
-	var sending sync.WaitGroup
-	defer sending.Wait()
-	for i, c := range conns {
-		defer c.Close()
-		sending.Go(func() { keepBusy(c, make([]byte, 16<<10>>i)) })
-	}
-	terminal := agent.Operator()
-	terminal.Env = append(terminal.Env, "CLICOLOR_FORCE=1", "TERM=xterm-256color") // the output is no terminal
-	r := terminal.MustCurfew(t, "top", "--once", "--interval", "500ms")
-	if !strings.Contains(r.Stdout, "erin") || !strings.Contains(r.Stdout, "orders-db 2") {
-		t.Errorf("top: %s", r.Stdout)
-	}
-	page := `<style>body { margin: 0; padding: 14px 18px; background: #16181d; color: #d7dae0 } pre { font: 13px/1.5 monospace; margin: 0 }</style><pre>` + htmlOf(r.Stdout) + `</pre>`
-	b.Size(t, 965, 325)
-	b.Do(t, chromedp.Navigate("data:text/html;charset=utf-8;base64,"+base64.StdEncoding.EncodeToString([]byte(page))))
-	b.Screenshot(t, "top", "dark")
-}
-
-var escapes = regexp.MustCompile("\x1b\\[([0-9;]*)m")
-
-// htmlOf returns the output of a program for a terminal as HTML.
-func htmlOf(output string) string {
-	styles := map[string]string{"1": "font-weight:bold", "2": "opacity:.6", "7": "filter:invert(1)", "31": "color:#ff8077", "32": "color:#45c268", "33": "color:#f0a640"}
-	open := 0
-	return escapes.ReplaceAllStringFunc(html.EscapeString(output), func(code string) string {
-		var css []string
-		for _, n := range strings.Split(escapes.FindStringSubmatch(code)[1], ";") {
-			if style := styles[n]; style != "" {
-				css = append(css, style)
-			}
-		}
-		if len(css) > 0 {
-			open++
-			return `<span style="` + strings.Join(css, ";") + `">`
-		}
-		closing := strings.Repeat("</span>", open)
-		open = 0
-		return closing
-	})
 }

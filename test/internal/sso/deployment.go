@@ -39,9 +39,6 @@ func Deploy(t testing.TB, services, provider, extra string) *Deployment {
 	d.Options.Port = peers.FreePort(t)
 	d.Provider = oidc.Start(t, d.Options)
 	d.Config = harness.Config{Gateway: gateway, Services: services, Extra: ProviderYAML(t, d.Provider.Issuer, provider, extra)}
-	if *pictures != "" {
-		d.Config.Name = "gw-1"
-	}
 	d.Agent = harness.Start(t, d.Config)
 	return d
 }
