@@ -291,7 +291,8 @@ type KillResult struct {
 	Lock *Lock `json:"lock,omitempty"`
 	// ComeBack has up to MaxListed users of Sessions who can get a new session without a password.
 	ComeBack []ComeBack `json:"come_back,omitempty"`
-	// Created has the sessions that the users have created as administrators. They go on.
+	// Created has the sessions that the users have created as administrators, and those that were created under their
+	// names. They go on.
 	Created []CreatedSession `json:"created_sessions,omitempty"`
 	// Grants has up to MaxListed grants that the users hold or have given. They stay in force.
 	Grants []Grant `json:"grants,omitempty"`
@@ -339,8 +340,8 @@ type KillResult struct {
 	OtherConnections []KilledConnection `json:"other_connections,omitempty"`
 	// Survivors describes the processes that go on, on all nodes.
 	Survivors Survivors `json:"survivors,omitzero"`
-	// TCPServices names the services with the protocol `tcp` whose connections the order has ended. What their servers
-	// have begun can go on.
+	// TCPServices names the services with the protocol `tcp` whose connections the order has ended. If a kill finds no
+	// session, it names those that the person has used. What their servers have begun can go on.
 	TCPServices []string `json:"tcp_services,omitempty"`
 	// AllClear means that a kill has found nothing, although it knows the person or the session, and that each member
 	// has answered about statements.

@@ -136,7 +136,7 @@ func (n *Node) Token(_ context.Context, req api.TokenRequest, by api.Caller) (ap
 	}
 	expires := n.cfg.Clock.Wall().Add(req.TTL.Duration())
 	n.cfg.Log.Info("token created", "uses", req.Uses, "expires", expires, "by", by.Name)
-	n.cfg.Changed(by, fmt.Sprintf("token to join, good for %d, until %s", req.Uses, expires.Format(time.DateTime)))
+	n.cfg.Changed(by, fmt.Sprintf("token to join, good for %d, until %s", req.Uses, expires.UTC().Format(time.RFC3339)))
 	return api.TokenResult{Token: token.Text(), Expires: expires}, nil
 }
 

@@ -285,7 +285,7 @@ func (a *app) showChange(answer any, verdict *api.Verdict, running []api.Running
 		return err
 	}
 
-	words := orderreport.Words{Doubt: "The removal is incomplete", Partial: done, Repeat: a.repeat()}
+	words := orderreport.Words{Doubt: "The removal is incomplete", Partial: done}
 	words.Done, words.After, _ = strings.Cut(done, "; ")
 	return cmp.Or(a.showVerdict(orderreport.Of(*verdict, words, running...)), err)
 }

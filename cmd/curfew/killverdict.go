@@ -48,7 +48,6 @@ func noMatch(req api.KillRequest, res api.KillResult, notAsked string) error {
 
 	if notAsked != "" {
 		none.err = fmt.Errorf("%w on this node; there may be some on %s", none.err, notAsked)
-		none.hint = "leave out --no-wait to wait for all nodes"
 	}
 
 	if len(res.Near) > 0 {

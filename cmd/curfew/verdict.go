@@ -59,15 +59,20 @@ func (a *app) say(line string) {
 }
 
 // notRepeated has the flags that a repeat leaves out. Method aim adds those that name the agent.
-var notRepeated = []string{"socket", "agent", "run", "instance", "local", "yes"}
+var notRepeated = []string{"socket", "agent", "run", "instance", "local", "lock", "for"}
 
-// repeat returns the command line that repeats the running order, at an agent.
+// repeat returns the command line that repeats the running order, at an agent. For a lock that is a kill, because each
+// repeat would add a lock.
 func (a *app) repeat() string {
 	if a.running == nil {
 		return ""
 	}
 
-	words := []string{a.running.CommandPath()}
+	words := strings.Fields(a.running.CommandPath())
+	if a.running.Name() == "lock" {
+		words[1] = "kill"
+	}
+
 	a.running.Flags().Visit(func(f *pflag.Flag) {
 		switch value := f.Value.String(); {
 		case slices.Contains(notRepeated, f.Name):

@@ -12,6 +12,7 @@ import (
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/cmd/text"
 	"github.com/curfew-proxy/curfew/internal/orderreport"
+	"github.com/curfew-proxy/curfew/internal/shell"
 )
 
 // notice is the answer to the last order. It takes the place of the last events and the keys, until the next key.
@@ -33,7 +34,12 @@ func (n notice) lines(width, height int) []string {
 	var lines []string
 	add := func(style lipgloss.Style, lead string, texts ...string) {
 		for _, line := range slices.DeleteFunc(slices.Clone(texts), func(s string) bool { return s == "" }) {
-			wrapped := style.Width(width).PaddingLeft(1).Render(lead + text.Clean(line))
+			sentence, command := shell.CutCommand(text.Clean(line))
+			if command != "" { // it could break at a hyphen otherwise
+				sentence += ":\n" + command
+			}
+
+			wrapped := style.Width(width).PaddingLeft(1).Render(lead + sentence)
 			lines = append(lines, strings.Split(wrapped, "\n")...)
 		}
 	}

@@ -12,6 +12,7 @@ import (
 	"github.com/curfew-proxy/curfew/cmd/internal/namesakes"
 	"github.com/curfew-proxy/curfew/cmd/internal/nodehealth"
 	"github.com/curfew-proxy/curfew/cmd/text"
+	"github.com/curfew-proxy/curfew/internal/lazy"
 )
 
 // page is an index of pages.
@@ -116,8 +117,25 @@ func (m *model) eventTable() *table {
 		if who == "" && e.By == "" && e.Source.IsValid() {
 			who = e.Source.Addr().String()
 		}
-		what := slices.DeleteFunc([]string{e.Service, reason, e.Detail}, func(s string) bool { return s == "" })
+		what := slices.DeleteFunc([]string{e.Service, reason, detailOf(e)}, func(s string) bool { return s == "" })
 		t.add(style, e.Time.Local().Format(time.TimeOnly), name, who, strings.Join(what, ": "))
 	}
 	return t
+}
+
+var utcTime = lazy.Regexp(`\d{4}-\d\d-\d\dT\d\d:\d\d:\d\dZ`)
+
+// detailOf returns the text of an event, with its times in the zone of the first column.
+func detailOf(e api.Event) string {
+	if e.Type == api.EventSessionEnded { // it has a person's words
+		return e.Detail
+	}
+
+	return utcTime().ReplaceAllStringFunc(e.Detail, func(found string) string {
+		at, err := time.Parse(time.RFC3339, found)
+		if err != nil {
+			return found
+		}
+		return at.Local().Format(time.DateTime)
+	})
 }

@@ -243,3 +243,12 @@ func TestTimeLeftDoesNotReadAsIdleTime(t *testing.T) {
 
 	newScreen(t, a, false).check(t, "an idle timeout", "54m30s if idle")
 }
+
+func TestEventsHaveLocalTimes(t *testing.T) {
+	until := time.Date(2027, 1, 4, 9, 4, 13, 0, time.UTC)
+
+	got := detailOf(api.Event{Type: api.EventGrant, Detail: "prod until " + until.Format(time.RFC3339)})
+	if want := "prod until " + until.Local().Format(time.DateTime); got != want {
+		t.Errorf("%q, want %q", got, want)
+	}
+}

@@ -4,6 +4,7 @@ package orderreport
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 
 	"github.com/curfew-proxy/curfew/agent/api"
@@ -15,22 +16,32 @@ func firstOf[T any](list []T) []T { return list[:min(len(list), maxListed)] }
 
 // addStatements describes the statements whose end is not proven. The verdict counts them.
 func (r *Report) addStatements(res api.KillResult) {
-	r.addRunning(res.Running, res.DryRun)
+	r.addRunning(res.Running)
+	r.addRunning(res.NotVisible)
+}
 
-	for _, s := range firstOf(res.NotVisible) {
+func (r *Report) addRunning(list []api.RunningStatement) {
+	for _, s := range firstOf(list) {
 		r.Details = append(r.Details, describeStatement(s))
 	}
 }
 
-func (r *Report) addRunning(list []api.RunningStatement, dryRun bool) {
-	for _, s := range firstOf(list) {
-		r.Details = append(r.Details, describeStatement(s))
+// adviseClearing changes the advice if an order has found only statements that earlier ones have left. A further repeat
+// would not help if the agent cannot see their end.
+func adviseClearing(v api.Verdict, res api.KillResult) api.Verdict {
+	connections := res.Totals()
+	if len(res.Running) == 0 || len(res.Sessions)+connections.Destroyed+connections.Gone > 0 {
+		return v
 	}
 
-	if len(list) > 0 && !dryRun {
-		r.Hints = append(r.Hints, "if a statement is gone at the database and still reported: "+
-			"curfew clear-statement "+shell.Quote(fmt.Sprint(list[0].Connection))+" --reason TEXT")
+	v.Problems = slices.Clone(v.Problems)
+	for i, p := range v.Problems {
+		if p.Kind == api.ProblemStatementMayRun {
+			v.Problems[i].Hint = "stop the statement at the database; if it is gone there and still reported: " +
+				"curfew clear-statement " + shell.Quote(fmt.Sprint(res.Running[0].Connection)) + " --reason TEXT"
+		}
 	}
+	return v
 }
 
 func describeStatement(s api.RunningStatement) string {

@@ -55,13 +55,16 @@ func describeForecast(req api.KillRequest, res api.KillResult) string {
 	if req.Connection == 0 && len(res.Connections) > 0 { // other nodes are not asked for theirs
 		found[len(found)-1] += " on this node"
 	}
-	found.add(res.Statements().MayRun, "statement")
 	found.add(res.Processes.Ended+res.Processes.Left, "process")
 
-	if req.Connection != 0 {
-		return fmt.Sprintf("this would end %s, and leave the session", found)
+	text := "this would end " + found.String()
+	if n := res.Statements().MayRun; n > 0 {
+		text += ", and try to stop " + count(n, "statement")
 	}
-	return fmt.Sprintf("this would end %s", found)
+	if req.Connection != 0 {
+		text += "; the session would go on"
+	}
+	return text
 }
 
 // where names the one node that has carried out an order, or counts them. It is empty without a cluster.

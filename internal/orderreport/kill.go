@@ -17,7 +17,7 @@ type Kill struct {
 
 	Local   bool   // it was made without the agent
 	Verbose bool   // the details also name the programs that have ended
-	Repeat  string // as in Words, but never with --local
+	Repeat  string // as in Words, but with neither --local nor a lock
 }
 
 // Report puts the kill into words.
@@ -37,7 +37,10 @@ func (k Kill) Report() Report {
 	r.Unseen = k.unseen()
 	r.Warnings = append(k.waysBack(), processes.Notes(maxListed)...)
 
-	verdict := res.Judged(k.Request)
+	verdict := adviseClearing(res.Judged(k.Request), res)
+	if verdict.Failed() && len(res.Near) > 0 && res.Lock == nil { // otherwise the error, or the lock's warning, says it
+		r.Warnings = append(r.Warnings, "no known user has this name; did you mean: "+strings.Join(res.Near, ", "))
+	}
 	r.conclude(verdict, k.words(verdict))
 
 	if r.Level == Good && (k.Local || (k.FoundNothing() && !res.AllClear)) {
@@ -101,7 +104,7 @@ func (k Kill) words(verdict api.Verdict) Words {
 
 	switch {
 	case k.FoundNothing():
-		return k.wordsForNothing(w)
+		return k.wordsForNothing(w, verdict)
 
 	case res.DryRun:
 		w.Partial = describeForecast(req, res)
@@ -122,7 +125,7 @@ func (k Kill) words(verdict api.Verdict) Words {
 		w.Done = "The lock is made, but it has matched nobody"
 
 	case endsWholeAccess(req):
-		w.Done = "Access is over: " + ended
+		return claimOver(w, ended, res, verdict)
 
 	case req.SpareProcesses:
 		w.After = "Jobs on SSH hosts go on."
@@ -137,7 +140,7 @@ func (k Kill) words(verdict api.Verdict) Words {
 }
 
 // wordsForNothing is mostly for the repeat of a kill. A statement that is no longer listed was not always undone.
-func (k Kill) wordsForNothing(w Words) Words {
+func (k Kill) wordsForNothing(w Words, verdict api.Verdict) Words {
 	const mayHaveCommitted = "A statement that has ended by itself may have committed."
 
 	switch {
@@ -150,8 +153,8 @@ func (k Kill) wordsForNothing(w Words) Words {
 		w.Done = "No live session matches"
 
 	case endsWholeAccess(k.Request):
-		w.Done = "Access is over: no session is live, and no statement runs now"
 		w.After = mayHaveCommitted
+		w = claimOver(w, "no session is live, and no statement runs now", k.Result, verdict)
 
 	default:
 		w.Done = "That session has ended before, and no statement of its user runs now"

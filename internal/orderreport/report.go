@@ -5,6 +5,7 @@
 //
 //	report.go      the verdict's sentence, for any order
 //	kill.go        what a kill or a lock has covered
+//	exceptions.go  when a kill without a failure does not say "Access is over"
 //	revocation.go  the same for grants, and for unlocks
 //	ended.go       the counts of what has ended
 //	details.go     the statements, processes and nodes that need attention
@@ -66,7 +67,7 @@ const (
 // may still run.
 func Of(v api.Verdict, w Words, running ...api.RunningStatement) Report {
 	var r Report
-	r.addRunning(running, false)
+	r.addRunning(running)
 	r.conclude(v, w)
 	return r
 }
@@ -144,7 +145,7 @@ func (r *Report) fail(failures []api.OrderProblem, w Words) {
 }
 
 // advisesRepeat matches a hint whose last step is the order itself. Agents do not know the command line.
-var advisesRepeat = lazy.Regexp(`repeat the \w+$`)
+var advisesRepeat = lazy.Regexp(`repeat the (kill|revocation|drill)$`)
 
 // capitalize is only for Curfew's own words: a name must keep its letter case.
 func capitalize(text string) string {

@@ -67,6 +67,22 @@ func TestVerdictsOnKills(t *testing.T) {
 			k.Result.Survivors.Unmarked = []api.UnmarkedProcesses{{Service: "ssh"}}
 		}, Warn, "Access is over: " + ended + ", with 3 warnings."},
 
+		{"a removed node", func(k *Kill) { k.Result.RemovedMayServe = []string{"d"} },
+			Warn, ended + ", with 1 warning. But access may go on at a removed node."},
+
+		{"a repeat, and a created session", func(k *Kill) {
+			k.Result = api.KillResult{AllClear: true, Created: make([]api.CreatedSession, 1)}
+		}, Warn, "No session is live, and no statement runs now, with 1 warning. " +
+			"But access may go on through a created session."},
+
+		{"a power cut", func(k *Kill) { k.Result.StatementsUnknownOn = []string{"b"} },
+			Warn, "Access is over: " + ended + ", with 1 warning. But some statements or processes may still run."},
+
+		{"a statement in a repeat", func(k *Kill) {
+			k.Result = api.KillResult{Verified: true, StatementsMayRun: 1, Running: []api.RunningStatement{{Connection: 7}}}
+		}, Bad, "Access may not be over: 1 statement may still run. Stop the statement at the database; " +
+			"if it is gone there and still reported: curfew clear-statement 7 --reason TEXT"},
+
 		{"what cannot be seen is no warning", func(k *Kill) { k.Result.TCPServices = []string{"mongo"} },
 			Good, "Access is over: " + ended + "."},
 
@@ -117,6 +133,15 @@ func TestVerdictsOnKills(t *testing.T) {
 		if got := k.Report(); got.Verdict != c.want || got.Level != c.level {
 			t.Errorf("%s:\n got %s: %s\nwant %s: %s", c.name, got.Level, got.Verdict, c.level, c.want)
 		}
+	}
+}
+
+func TestASilentNodeHidesNoSlip(t *testing.T) {
+	res := api.KillResult{Near: []string{"alice"}, Nodes: []api.KilledNode{{Name: "c", State: api.KillSilent}}}
+
+	r := Kill{Request: api.KillRequest{Subject: "alcie"}, Result: res}.Report()
+	if r.Level != Bad || !slices.Equal(r.Warnings, []string{"no known user has this name; did you mean: alice"}) {
+		t.Errorf("got %+v", r)
 	}
 }
 

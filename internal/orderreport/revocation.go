@@ -4,6 +4,7 @@ package orderreport
 
 import (
 	"fmt"
+	"slices"
 
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/internal/proclist"
@@ -21,17 +22,15 @@ func OfRevocation(res api.RevokeResult, repeat string) Report {
 	if len(res.Older) > 0 {
 		what += fmt.Sprintf(" (%d grants)", len(res.Older)+1)
 	}
-	ended, endedAny := describeEnded(res.Result, res.Requests, where(res.Result.Nodes))
+	ended, _ := describeEnded(res.Result, res.Requests, where(res.Result.Nodes))
 
-	w := Words{Done: "Revoked " + what + ": " + ended, After: "The sessions go on.", Doubt: RevocationDoubt, Repeat: repeat}
-	if endedAny {
-		w.Partial = ended
-	}
+	w := Words{Done: "Revoked " + what + ": " + ended, After: "The sessions go on.", Doubt: RevocationDoubt,
+		Partial: "revoked " + what + " on the nodes that answered: " + ended, Repeat: repeat}
 	if len(res.Remaining) > 0 {
 		w.After = "But access goes on, through another grant."
 	}
 
-	r.conclude(res.Result.Judged(api.KillRequest{}), w)
+	r.conclude(adviseClearing(res.Result.Judged(api.KillRequest{}), res.Result), w)
 	return r
 }
 
@@ -46,7 +45,12 @@ func OfUnlock(res api.UnlockResult, verdict api.Verdict, target func(*api.Lock) 
 	var r Report
 	r.addPassed(res.Nodes)
 	for _, l := range firstOf(res.Remaining) {
-		r.Warnings = append(r.Warnings, fmt.Sprintf("lock %s on %s stays", l.ID, l.Target()))
+		stays := fmt.Sprintf("lock %s on %s stays", l.ID, l.Target())
+		if slices.ContainsFunc(res.Lifted, func(lifted api.Lock) bool { return lifted.Group == l.Group }) {
+			r.Warnings = append(r.Warnings, stays)
+		} else { // nobody knows whether the person is in that group
+			r.Details = append(r.Details, stays)
+		}
 	}
 
 	r.conclude(verdict, Words{Done: "Lifted " + lifted, Doubt: UnlockDoubt,

@@ -21,8 +21,8 @@ func TestDrillNamesOlderNodes(t *testing.T) {
 		now, old := c.Nodes[0], c.Nodes[1]
 
 		out := now.Curfew(t, "drill")
-		if out.Code != 3 || !strings.Contains(out.Stderr, old.Name+" is too old to take part") ||
-			!strings.Contains(out.Stdout, "1 of 2 nodes passed") {
+		if out.Code != 3 || !strings.Contains(out.Stderr, "The drill has FAILED: "+old.Name+" is too old to take part") ||
+			strings.Count(out.Stdout, "passed") != 1 {
 			t.Errorf("a drill: %+v", out)
 		}
 		if top := now.MustCurfew(t, "top", "--once").Stdout; !strings.Contains(top, "1 too old to tell") {

@@ -30,7 +30,9 @@ func testGuideOnStatements(t *testing.T, f *accountFixture) {
 
 	line, shown, _ := strings.Cut(kit.ManualBlocks(t, "docs/guides/databases.md", "Running statements", "console")[0], "\n")
 	args := strings.Fields(strings.ReplaceAll(strings.TrimPrefix(line, "gw# curfew "), "alice", c.subject))
-	wantShown(t, strings.ReplaceAll(shown, "alice", c.subject), f.agent.MustCurfew(t, args...).Stdout)
+	got := f.agent.MustCurfew(t, args...).Stdout
+	got = strings.Replace(got, ", with 1 warning", "", 1) // this user is a machine, which can come back
+	wantShown(t, strings.ReplaceAll(shown, "alice", c.subject), got)
 	release(0)
 }
 

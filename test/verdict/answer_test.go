@@ -7,6 +7,7 @@ import (
 	"regexp"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/curfew-proxy/curfew/test/internal/harness"
 	"github.com/curfew-proxy/curfew/test/internal/netfault"
@@ -33,6 +34,9 @@ func TestTheAnswerOfThreeNodes(t *testing.T) {
 		`warning: alice can come back with a new token; .*\n`+
 		`Access is over: 1 session and 3 connections ended on 3 nodes, in [\d.]+ m?s, with 1 warning\.`)
 
+	// The first answer could have lacked the service, as after kill --local.
+	mustMatch(t, s.front.Screen(t, "kill", "--subject", "alice"), 1, `.* begun in echo; .*\nAccess is over: no session .*`)
+
 	// Only the node that has the connection knows its service.
 	bob := s.signIn(t, "bob")
 	bob.connect(t, s.back)
@@ -57,6 +61,20 @@ func TestTheAnswerOfThreeNodes(t *testing.T) {
 	if silent.Code != 3 || strings.Contains(silent.Stdout+silent.Stderr, "no statement runs") {
 		t.Errorf("a node has not answered: %+v", silent)
 	}
+}
+
+func TestASessionThatWasCreatedForThePersonGoesOn(t *testing.T) {
+	t.Parallel()
+	s := startSite(t, harness.ClusterConfig{Nodes: 2})
+	s.signIn(t, "alice")
+
+	own, err := s.front.Control.Sessions(t.Context(), "alice", false)
+	check(t, err)
+	created, _ := s.front.CreateSession(t, "alice", time.Hour)
+
+	mustMatch(t, s.front.Screen(t, "kill", "--lock", own[0].ID.String()), 0,
+		`locked .*\nwarning: root has created a session for alice, .*: curfew kill `+created.ID.Short()+`\n`+
+			`1 session ended .*\. But access may go on through a created session\.`)
 }
 
 func TestTheAdvisedRepeat(t *testing.T) {

@@ -158,6 +158,7 @@ async function start() {
   document.body.classList.toggle("only-grants", onlyGrants);
   addEventListener("hashchange", showView);
   document.addEventListener("visibilitychange", () => !document.hidden && update());
+  document.addEventListener("ordered", update);
   byID("filter").addEventListener("input", () => schedule(soon));
   byID("connections-filter").addEventListener("input", () => schedule(soon));
   byID("ending-soon").addEventListener("change", update);

@@ -49,4 +49,5 @@ export function showReport({ level, verdict, details = [], unseen, warnings = []
   part("notice").replaceChildren(
     element("strong", {}, isolateNames(verdict)),
     ...lines.map((line) => element("span", {}, isolateNames(line))));
+  document.dispatchEvent(new Event("ordered"));
 }

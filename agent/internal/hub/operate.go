@@ -56,7 +56,7 @@ func (h *Hub) Token(req api.ConnectorTokenRequest, by api.Caller) (res api.Conne
 	}
 
 	change := fmt.Sprintf("token %s for connectors called %s with the labels {%v}, until %s",
-		g.ID, g.Name, g.Labels, res.Expires.Format(time.DateTime))
+		g.ID, g.Name, g.Labels, res.Expires.UTC().Format(time.RFC3339))
 	if g.Replace {
 		change += "; they may replace absent ones"
 	}

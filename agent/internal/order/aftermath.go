@@ -33,6 +33,8 @@ func (x *Executor) addAftermath(res *api.KillResult, req api.KillRequest, ended 
 	}) {
 		res.Created = append(res.Created, api.CreatedSession{ID: s.ID, Subject: s.Identity.Subject, Creator: s.Creator.Label()})
 	}
+	x.addCreatedFor(res, req, ended)
+
 	_, spared := x.Table.Resolve(usersOf(req))
 	for _, i := range spared {
 		if live, _ := x.Table.CountOf(i.Issuer, i.Subject); live > 0 && len(res.Spared) < api.MaxListed {
@@ -41,6 +43,43 @@ func (x *Executor) addAftermath(res *api.KillResult, req api.KillRequest, ended 
 	}
 	if req.Subject != "" && len(res.Sessions) == 0 {
 		res.Near = x.Near(req.Subject)
+	}
+}
+
+// addCreatedFor adds the sessions that were created under a name of the people. Their issuer is another one, so an order
+// about one person spares them.
+func (x *Executor) addCreatedFor(res *api.KillResult, req api.KillRequest, ended []session.Ended) {
+	var people []session.Identity
+	switch {
+	case req.Subject != "" && req.Selectors() == api.KillRequest{Issuer: req.Issuer, Subject: req.Subject}:
+		people, _ = x.Table.Resolve(usersOf(req))
+	case req.Lock && req.Session != "" && len(ended) > 0:
+		people = []session.Identity{*ended[0].User}
+	}
+
+	var names []string
+	for _, p := range people {
+		names = append(names, p.Subject, p.UserName, p.UPN, p.Email)
+	}
+
+	for _, name := range sortedSet(names) {
+		if name == "" {
+			continue
+		}
+
+		for _, e := range x.Table.Select(session.Selector{Issuer: session.MethodControl, Subject: name}, false) {
+			s := e.Session
+			isListed := slices.ContainsFunc(res.Created, func(c api.CreatedSession) bool { return c.ID == s.ID })
+			if isListed || len(res.Created) >= api.MaxListed {
+				continue
+			}
+
+			created := api.CreatedSession{ID: s.ID, Subject: s.Identity.Subject, Creator: "root"}
+			if s.Creator != nil {
+				created.Creator = s.Creator.Label()
+			}
+			res.Created = append(res.Created, created)
+		}
 	}
 }
 

@@ -173,7 +173,7 @@ func selectLocks(locks []api.Lock, req api.UnlockRequest) []api.Lock {
 // overlaps reports whether a lock may apply to somebody whom one of the others has kept out.
 func overlaps(l *api.Lock, others []api.Lock) bool {
 	return slices.ContainsFunc(others, func(o api.Lock) bool {
-		return l.Group != "" && o.Group == "" ||
+		return l.Group != "" && (o.Group == "" || o.Group == l.Group) ||
 			slices.ContainsFunc(o.Users, func(u api.LockedUser) bool { return slices.Contains(l.Users, u) })
 	})
 }

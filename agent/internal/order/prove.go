@@ -49,6 +49,7 @@ func (r *run) prove(ctx context.Context) {
 		r.result.Nodes = r.allNodes(r.result.Nodes)
 	}
 	r.addAnswers(statements)
+	r.result.TCPServices = r.usedTCPServices(statements)
 	r.result.AllClear = r.isAllClear(statements)
 }
 

@@ -33,7 +33,7 @@ func (r *run) conclude(failure error) Result {
 	if r.SecondCluster != nil && !foundConnection {
 		r.result.SecondCluster = r.SecondCluster()
 	}
-	r.result.TCPServices = r.cutTCPServices()
+	r.result.TCPServices = sortedSet(r.result.TCPServices, r.cutTCPServices())
 	r.judge()
 	if r.Drill {
 		return Result{KillResult: r.result, EndedHere: len(r.ended), Err: failure}

@@ -13,7 +13,7 @@ import (
 	"github.com/curfew-proxy/curfew/internal/servicename"
 )
 
-// cutTCPServices returns api.KillResult.TCPServices. A server such as MongoDB goes on with a write after its client has
+// cutTCPServices names the services for api.KillResult.TCPServices. A server such as MongoDB goes on with a write after its client has
 // gone, and Curfew does not read that protocol.
 func (r *run) cutTCPServices() (names []string) {
 	if r.TCPServices == nil {
@@ -41,9 +41,30 @@ func (r *run) cutTCPServices() (names []string) {
 			}
 		}
 	}
+	return names
+}
 
-	slices.Sort(names)
-	return slices.Compact(names)
+// usedTCPServices takes the place of cutTCPServices in the repeat of a kill. The first answer could not name what a
+// silent node or kill --local has cut.
+func (r *run) usedTCPServices(all answers) (names []string) {
+	if r.TCPServices == nil || len(r.result.Sessions) > 0 {
+		return nil
+	}
+
+	for id, a := range all {
+		for _, key := range r.TCPServices(id) {
+			if slices.Contains(a.Used, key) {
+				names = append(names, servicename.Plain(key))
+			}
+		}
+	}
+	return names
+}
+
+func sortedSet(lists ...[]string) []string {
+	all := slices.Concat(lists...)
+	slices.Sort(all)
+	return slices.Compact(all)
 }
 
 // isAllClear returns api.KillResult.AllClear. "Nothing runs" is said only if every member was able to tell.
