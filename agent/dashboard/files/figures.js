@@ -48,8 +48,8 @@ function showKills(kills) {
   const failed = kills.filter((k) => !k.verified).length;
   byID("figure-kill").textContent = took(last.took_seconds);
   byID("chart-kills").setAttribute("d", kills.map((k, i) => `M${118 - 4 * (kills.length - 1 - i)} 24 V${22 - (20 * k.took_seconds) / slowest}`).join(" "));
-  const proof = failed ? `${failed} not verified` : "no socket left";
-  byID("detail-kill").textContent = kills.length === 1 ? `${clock(last.time)}, ${failed ? "not verified" : "no socket left"}` : `slowest of ${kills.length}: ${took(slowest)}, ${proof}`;
+  const proof = failed ? `${failed} not verified` : "none left";
+  byID("detail-kill").textContent = kills.length === 1 ? `${clock(last.time)}, ${failed ? "not verified" : "none left"}` : `slowest of ${kills.length}: ${took(slowest)}, ${proof}`;
   byID("detail-kill").className = failed ? "warn" : "";
 }
 
