@@ -141,7 +141,7 @@ func (a *app) printOwnGrants(held []api.Grant, services []client.Access) {
 
 // warnOfGrants names grants that a command has left in force.
 func (a *app) warnOfGrants(list []api.Grant) {
-	for _, warning := range orderreport.GrantsLeft(list) {
+	for _, warning := range orderreport.GrantsLeft(list, nil) {
 		a.warnf("%s", a.aim(warning))
 	}
 }

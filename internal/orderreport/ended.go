@@ -51,9 +51,10 @@ func describeEnded(res api.KillResult, webRequests int, where string) (text stri
 func describeForecast(req api.KillRequest, res api.KillResult) string {
 	var found counts
 	found.add(len(res.Sessions), "session")
-	found.add(len(res.Connections), "connection")
-	if req.Connection == 0 && len(res.Connections) > 0 { // other nodes are not asked for theirs
-		found[len(found)-1] += " on this node"
+	if len(found) > 0 && len(res.Connections) > 0 { // other nodes are not asked for theirs
+		found[0] += fmt.Sprintf(" with all connections (%d on this node)", len(res.Connections))
+	} else {
+		found.add(len(res.Connections), "connection")
 	}
 	found.add(res.Processes.Ended+res.Processes.Left, "process")
 

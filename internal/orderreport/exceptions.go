@@ -18,6 +18,7 @@ var mayLeaveWork = []api.ProblemKind{
 }
 
 // claimOver returns the words for a kill of a whole access that has not failed. Proven says what it has shown.
+// If access may go on, w.Done stays.
 func claimOver(w Words, proven string, res api.KillResult, verdict api.Verdict) Words {
 	var ways []string
 	if verdict.Has(api.ProblemRemovedNode) {
@@ -30,12 +31,13 @@ func claimOver(w Words, proven string, res api.KillResult, verdict api.Verdict) 
 		ways = append(ways, "through a created session")
 	}
 
-	w.Done = "Access is over: " + proven
-	switch {
-	case len(ways) > 0:
-		w.Done = capitalize(proven)
+	if len(ways) > 0 {
 		w.After = "But access may go on " + strings.Join(ways, ", or ") + "."
-	case slices.ContainsFunc(mayLeaveWork, verdict.Has):
+		return w
+	}
+
+	w.Done = "Access is over: " + proven
+	if slices.ContainsFunc(mayLeaveWork, verdict.Has) {
 		w.After = "But some statements or processes may still run."
 	}
 	return w

@@ -68,7 +68,7 @@ const (
 func Of(v api.Verdict, w Words, running ...api.RunningStatement) Report {
 	var r Report
 	r.addRunning(running)
-	r.conclude(v, w)
+	r.conclude(adviseClearing(v, api.KillResult{Running: running}), w)
 	return r
 }
 

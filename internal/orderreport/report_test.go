@@ -72,16 +72,15 @@ func TestVerdictsOnKills(t *testing.T) {
 
 		{"a repeat, and a created session", func(k *Kill) {
 			k.Result = api.KillResult{AllClear: true, Created: make([]api.CreatedSession, 1)}
-		}, Warn, "No session is live, and no statement runs now, with 1 warning. " +
-			"But access may go on through a created session."},
+		}, Warn, "Nothing had to end, with 1 warning. But access may go on through a created session."},
 
 		{"a power cut", func(k *Kill) { k.Result.StatementsUnknownOn = []string{"b"} },
 			Warn, "Access is over: " + ended + ", with 1 warning. But some statements or processes may still run."},
 
 		{"a statement in a repeat", func(k *Kill) {
 			k.Result = api.KillResult{Verified: true, StatementsMayRun: 1, Running: []api.RunningStatement{{Connection: 7}}}
-		}, Bad, "Access may not be over: 1 statement may still run. Stop the statement at the database; " +
-			"if it is gone there and still reported: curfew clear-statement 7 --reason TEXT"},
+		}, Bad, "Access may not be over: 1 statement may still run. Stop the statement at the database, and " +
+			"repeat the kill; if it is gone there and still reported, first run: curfew clear-statement 7 --reason TEXT"},
 
 		{"what cannot be seen is no warning", func(k *Kill) { k.Result.TCPServices = []string{"mongo"} },
 			Good, "Access is over: " + ended + "."},
@@ -115,7 +114,8 @@ func TestVerdictsOnKills(t *testing.T) {
 		{"a dry run", func(k *Kill) {
 			k.Result = api.KillResult{DryRun: true, Sessions: k.Result.Sessions, Connections: make([]api.KilledConnection, 2),
 				Processes: api.ProcessCounts{Ended: 3}}
-		}, Good, "Dry run: this would end 1 session, 2 connections on this node and 3 processes. Nothing has ended."},
+		}, Good, "Dry run: this would end 1 session with all connections (2 on this node) and 3 processes. " +
+			"Nothing has ended."},
 
 		{"a repeat", func(k *Kill) { k.Result = api.KillResult{AllClear: true} }, Good,
 			"Access is over: no session is live, and no statement runs now. " +
@@ -142,6 +142,18 @@ func TestASilentNodeHidesNoSlip(t *testing.T) {
 	r := Kill{Request: api.KillRequest{Subject: "alcie"}, Result: res}.Report()
 	if r.Level != Bad || !slices.Equal(r.Warnings, []string{"no known user has this name; did you mean: alice"}) {
 		t.Errorf("got %+v", r)
+	}
+}
+
+func TestOnlyTheGrantsOfAKilledPersonOpenNothing(t *testing.T) {
+	res := onThreeNodes()
+	res.Grants = []api.Grant{{User: session.Identity{Subject: "alice"}}, {User: session.Identity{Subject: "bob"}, By: "alice"}}
+
+	for req, want := range map[api.KillRequest]int{alice: 1, {Session: "aaaa"}: 0, {All: true}: 2} {
+		warnings := Kill{Request: req, Result: res}.Report().Warnings
+		if strings.Count(strings.Join(warnings, "\n"), "opens nothing") != want {
+			t.Errorf("%+v: %q", req, warnings)
+		}
 	}
 }
 
@@ -181,7 +193,8 @@ func TestARevocationSaysThatAnotherGrantStays(t *testing.T) {
 	res := api.RevokeResult{Grant: grant, Requests: 2, Remaining: []api.Grant{grant}, Result: api.KillResult{Verified: true}}
 
 	r := OfRevocation(res, "")
-	const want = "Revoked prod of alice: 2 web requests ended, in 1 ms, with 1 warning. But access goes on, through another grant."
+	const want = "Revoked the grant prod of alice: 2 web requests ended, in 1 ms, with 1 warning. " +
+		"But access goes on, through another grant."
 	const warning = "alice keeps the grant prod from bob for 60 more minutes; to end it: curfew revoke g1"
 	if r.Verdict != want || !slices.Equal(r.Warnings, []string{warning}) {
 		t.Errorf("got %+v", r)

@@ -16,16 +16,16 @@ func OfRevocation(res api.RevokeResult, repeat string) Report {
 	r.addStatements(res.Result)
 	r.addPassed(res.Result.Nodes)
 	r.Unseen = describeUnseen(res.Result, res.SSHServices)
-	r.Warnings = GrantsLeft(res.Remaining)
+	r.Warnings = GrantsLeft(res.Remaining, nil)
 
-	what := res.Grant.Name + " of " + Holder(res.Grant)
+	what := "the grant " + res.Grant.Name + " of " + Holder(res.Grant)
 	if len(res.Older) > 0 {
 		what += fmt.Sprintf(" (%d grants)", len(res.Older)+1)
 	}
 	ended, _ := describeEnded(res.Result, res.Requests, where(res.Result.Nodes))
 
 	w := Words{Done: "Revoked " + what + ": " + ended, After: "The sessions go on.", Doubt: RevocationDoubt,
-		Partial: "revoked " + what + " on the nodes that answered: " + ended, Repeat: repeat}
+		Partial: "revoked " + what + ": " + ended, Repeat: repeat}
 	if len(res.Remaining) > 0 {
 		w.After = "But access goes on, through another grant."
 	}

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/curfew-proxy/curfew/agent/api"
+	"github.com/curfew-proxy/curfew/agent/session"
 	"github.com/curfew-proxy/curfew/internal/shell"
 )
 
@@ -36,7 +37,7 @@ func (k Kill) waysBack() (warnings []string) {
 	for _, s := range res.Created {
 		warn("%s has created a session for %s, which goes on; to end it: curfew kill %s", s.Creator, s.Subject, s.ID.Short())
 	}
-	warnings = append(warnings, GrantsLeft(res.Grants)...)
+	warnings = append(warnings, GrantsLeft(res.Grants, k.hasSignedOut)...)
 
 	if l := res.Lock; l != nil && l.Subject != "" && len(l.Users) == 0 {
 		advice := "it holds for whoever comes with it, but not after a rename before that"
@@ -51,11 +52,21 @@ func (k Kill) waysBack() (warnings []string) {
 	return warnings
 }
 
-// GrantsLeft returns a warning for each grant that a command has left in force.
-func GrantsLeft(list []api.Grant) (warnings []string) {
+// hasSignedOut reports whether the kill has left a person no session. It also lists grants that its people have given.
+func (k Kill) hasSignedOut(user session.Identity) bool {
+	req := k.Request
+	isNamed := req.Subject != "" && user.HasName(req.Subject) && len(k.Result.Spared) == 0
+	return endsWholeAccess(req) && (req.All || isNamed) && k.Result.Judged(req).Over
+}
+
+// GrantsLeft returns a warning for each grant that a command has left in force. IsSignedOut may be nil.
+func GrantsLeft(list []api.Grant, isSignedOut func(holder session.Identity) bool) (warnings []string) {
 	for _, g := range firstOf(list) {
-		warnings = append(warnings, fmt.Sprintf("%s keeps the grant %s from %s for %s; to end it: curfew revoke %s",
-			Holder(g), g.Name, g.By, timeLeft(g.Left.Duration()), shell.Quote(g.ID)))
+		keeps := fmt.Sprintf("%s keeps the grant %s from %s for %s", Holder(g), g.Name, g.By, timeLeft(g.Left.Duration()))
+		if isSignedOut != nil && isSignedOut(g.User) {
+			keeps += ", but it opens nothing without a new sign-in"
+		}
+		warnings = append(warnings, keeps+"; to end it: curfew revoke "+shell.Quote(g.ID))
 	}
 
 	if len(list) > maxListed {

@@ -24,7 +24,8 @@ var (
 	guideHosts = []string{"gw", "db1", "db2"}
 
 	// varying matches numbers, times, addresses, IDs and tokens.
-	varying = regexp.MustCompile(`curfew-join-\S+|\b[0-9a-f]{12}\b|\b[0-9a-z]{10}\b|\b\d[\w.:µ-]*( ago)?|\bnow\b`)
+	varying = regexp.MustCompile(`curfew-join-\S+|\b[0-9a-f]{12}\b|\b[0-9a-z]{10}\b|` +
+		`\b\d[\w.:µ-]*( ago| m?s\b)?|\bnow\b`)
 )
 
 // follow runs the commands in a section of a guide, and compares their output. There, "…" stands for any text.

@@ -12,7 +12,7 @@ import (
 )
 
 // varying matches the IDs of sessions, addresses and durations.
-var varying = regexp.MustCompile(`(?m)^[0-9a-z]{10} |\b[\d.]+(:\d+|[µm]?s)\b`)
+var varying = regexp.MustCompile(`(?m)^[0-9a-z]{10} |\b[\d.]+(:\d+| ?[µm]?s)\b`)
 
 // wantShown compares the output of a command with that in a guide.
 func wantShown(t *testing.T, shown, got string) {

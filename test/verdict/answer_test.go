@@ -75,6 +75,11 @@ func TestASessionThatWasCreatedForThePersonGoesOn(t *testing.T) {
 	mustMatch(t, s.front.Screen(t, "kill", "--lock", own[0].ID.String()), 0,
 		`locked .*\nwarning: root has created a session for alice, .*: curfew kill `+created.ID.Short()+`\n`+
 			`1 session ended .*\. But access may go on through a created session\.`)
+
+	// Her own session has ended now.
+	mustMatch(t, s.front.Screen(t, "kill", "--lock", own[0].ID.String()), 0,
+		`locked .*\nwarning: .*\nNothing had to end .*\. But access may go on through a created session\.`)
+	mustMatch(t, s.front.Screen(t, "kill", own[0].ID.String()), 1, `warning: root has created .*\nThat session .*`)
 }
 
 func TestTheAdvisedRepeat(t *testing.T) {

@@ -20,7 +20,7 @@ import (
 
 var (
 	// varying matches IDs, numbers, times and addresses. Counts of one digit stay.
-	varying  = regexp.MustCompile(`\b([0-9a-z]{10}|[0-9a-z]{12})\b|ID \d+|\b\d[\w.:µ-]+( ago)?|\bnow\b`)
+	varying  = regexp.MustCompile(`\b([0-9a-z]{10}|[0-9a-z]{12})\b|ID \d+|[\d.]+ m?s\b|\b\d[\w.:µ-]+( ago)?|\bnow\b`)
 	argument = regexp.MustCompile(`"([^"]*)"|(\S+)`)
 )
 

@@ -53,8 +53,9 @@ func (x *Executor) addCreatedFor(res *api.KillResult, req api.KillRequest, ended
 	switch {
 	case req.Subject != "" && req.Selectors() == api.KillRequest{Issuer: req.Issuer, Subject: req.Subject}:
 		people, _ = x.Table.Resolve(usersOf(req))
-	case req.Lock && req.Session != "" && len(ended) > 0:
-		people = []session.Identity{*ended[0].User}
+	case req.Session != "" && (req.Lock || len(ended) == 0): // the repeat of a lock is a kill of the ended session
+		s, _, _ := x.Table.Get(req.Session) // an unknown session has no names
+		people = []session.Identity{s.Identity}
 	}
 
 	var names []string
