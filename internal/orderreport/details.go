@@ -76,7 +76,7 @@ func (r *Report) addProcesses(processes proclist.Report, all bool) {
 func (r *Report) addPassed(nodes []api.KilledNode) {
 	var passed []string
 	for _, n := range nodes {
-		if n.State == api.KillPassed {
+		if n.State == api.KillPassed && n.Error == "" { // a removed node has an error, and may serve
 			passed = append(passed, n.Name)
 		}
 	}

@@ -155,6 +155,11 @@ func TestOnlyTheGrantsOfAKilledPersonOpenNothing(t *testing.T) {
 			t.Errorf("%+v: %q", req, warnings)
 		}
 	}
+
+	res.RemovedMayServe = []string{"d"}
+	if r := (Kill{Request: alice, Result: res}).Report(); strings.Contains(r.Warnings[0], "opens nothing") {
+		t.Errorf("a removed node still admits her: %q", r.Warnings)
+	}
 }
 
 func TestEachOfManyFailuresIsNamedOnce(t *testing.T) {

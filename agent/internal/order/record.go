@@ -9,6 +9,7 @@ import (
 
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/agent/session"
+	"github.com/curfew-proxy/curfew/internal/shell"
 )
 
 // Recorder writes the results of orders to the audit trail, the log and the events.
@@ -61,6 +62,9 @@ func (r *run) judge() {
 		switch {
 		case p.Kind == api.ProblemRemovedNode:
 			verdict.Problems[i].Text += members.FormerNote(p.Node)
+		case p.Kind == api.ProblemStatementMayRun && p.NodeID == "" && r.isRemoved(p.Node):
+			verdict.Problems[i].Hint = "stop the statement at the database, and then run: " +
+				"curfew cluster confirm-stopped " + shell.Quote(p.Node)
 		case p.Kind == api.ProblemNodeSilent && members.OwnRemoval() != nil:
 			verdict.Problems[i].Hint = "this node was removed from the cluster, so its orders reach no member: " +
 				"repeat the command on a member"

@@ -162,7 +162,7 @@ func (x *Executor) leftoversOf(q question, node string) leftoverFilter {
 // answersOfRemoved answers for those removed nodes that have left selected statements.
 func (x *Executor) answersOfRemoved(published map[string][]byte,
 	filterFor func(node string) leftoverFilter) removedAnswers {
-	const why = "its node was removed; end the statement at the server, then run: curfew cluster confirm-stopped NODE"
+	const why = "its node was removed, so nobody can see its end"
 
 	all := removedAnswers{}
 	for node, leftovers := range published {
@@ -184,6 +184,15 @@ func (r *run) addRemoved(removed removedAnswers) {
 		}
 
 		r.result.Nodes = append(r.result.Nodes, api.KilledNode{Name: node, State: api.KillPassed,
-			Error: "removed from the cluster", StatementsChecked: true, StatementsMayRun: a.MayRun})
+			Error: removedNode, StatementsChecked: true, StatementsMayRun: a.MayRun})
 	}
+}
+
+// removedNode is the Error of a removed node in a result.
+const removedNode = "removed from the cluster"
+
+func (r *run) isRemoved(node string) bool {
+	return slices.ContainsFunc(r.result.Nodes, func(n api.KilledNode) bool {
+		return n.Name == node && n.ID == "" && n.Error == removedNode
+	})
 }
