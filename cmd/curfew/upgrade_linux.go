@@ -18,7 +18,7 @@ import (
 )
 
 // upgradeTimeout is longer than all steps of the agent together may take.
-const upgradeTimeout = 3 * time.Minute
+const upgradeTimeout = 4 * time.Minute
 
 func (a *app) newUpgradeCmd() *cobra.Command {
 	var run string

@@ -45,6 +45,7 @@ func script(t *testing.T, n *harness.Node, condition, command string) []byte {
 }
 
 const (
+	isCheck    = `echo "$*" | grep -q -e --check-upgrade`
 	isProxy    = `[ "$1" = agent-proxy ]`
 	isEnforcer = `[ -n "$CURFEW_RESUME" ]`
 )
@@ -157,6 +158,15 @@ func TestKillsGoOnWhileTheNewProcessHangs(t *testing.T) {
 	harness.Signal(t, hanging, syscall.SIGKILL)
 	<-failed
 	r.stillWorks(t, n, bob, his)
+}
+
+// On a slow host under load, the check gets a small share of one processor. That is no hang.
+func TestSlowCheckIsAwaited(t *testing.T) {
+	t.Parallel()
+	n := start(t, options{}).nodes[0]
+
+	install(t, n, script(t, n, isCheck, "sleep 25"))
+	mustUpgrade(t, n)
 }
 
 func TestPrivilegedProcessGoesBack(t *testing.T) {

@@ -28,8 +28,9 @@ import (
 )
 
 const (
-	// checkTimeout is how long a new program may take to answer the check.
-	checkTimeout = 20 * time.Second
+	// checkTimeout is how long a new program may take to answer the check. It loads BPF programs, and competes with the
+	// proxy process for a processor. Kills go on meanwhile.
+	checkTimeout = time.Minute
 	// maxComplaint is how many bytes of its standard error are reported.
 	maxComplaint = 600
 )
