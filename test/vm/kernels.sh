@@ -19,26 +19,11 @@ root=$work/root
 trap 'rm -rf "$work"' EXIT
 trap 'exit 130' INT TERM
 . test/vm/image.sh
-
-# with_suites runs a program of apt with sources and lists of its own.
-with_suites() {
-	"$1" -o "Dir::Etc::SourceList=$work/apt/sources.list" -o Dir::Etc::SourceParts=- \
-		-o "Dir::State=$work/apt" -o Dir::State::status=/dev/null \
-		-o "Dir::Cache=$work/apt" -o Dir::Cache::pkgcache=pkgcache.bin \
-		-o APT::Architecture=amd64 -o APT::Architectures=amd64 -o APT::Sandbox::User=root \
-		-o Acquire::Languages=none -o Acquire::GzipIndexes=false "${@:2}"
-}
+. test/vm/suites.sh
 
 # list_kernels writes the names of all kernel packages to $work/packages, and their releases to $work/releases.
 list_kernels() {
-	local mirror suite
-	mirror=$(debian_mirror) || { echo "kernels: apt knows no mirror of Debian: run apt-get update on Debian" >&2; exit 1; }
-
-	mkdir -p "$work"/apt/{lists,archives}/partial
-	for suite in "${suites[@]}"; do
-		echo "deb [signed-by=/usr/share/keyrings/debian-archive-keyring.gpg target=Packages] $mirror $suite main"
-	done >"$work/apt/sources.list"
-	with_suites apt-get update -qq --error-on=any # without the backports, an old kernel would pass for the newest
+	read_suites "${suites[@]}"
 
 	with_suites apt-cache pkgnames linux- >"$work/packages"
 	sed -n 's/^linux-image-\([0-9].*-cloud-amd64\)$/\1/p' "$work/packages" | sort -V >"$work/releases"

@@ -6,13 +6,15 @@
 #	vm.sh [--all | --bench] KERNEL...     such as 6.1 or 6.12: Debian's cloud kernels, from the suites that apt uses here
 #
 # Without an option, the guest has one processor, and leaves out the slow tests of what SSH logins start. With --all, it
-# has two, and runs all tests. LOGINS can then set the number of logins in the largest of them.
+# has two, and runs all tests. LOGINS can then set the number of logins in the largest of them. Two processors need
+# QEMU 8.1 or newer; if this machine's is older, the script unpacks Debian's backport into the cache.
 # With --bench, it runs only the benchmarks. Its clock then counts instructions: one for each nanosecond.
 #
 # Images are built once and kept in ~/.cache/curfew-vm, or in $CURFEW_VM_CACHE. A guest works on a copy.
 # CURFEW_VM_FILES can name an archive from files.sh. Then this script compiles nothing, and leaves dist/ alone.
 set -euo pipefail
 mode=short
+emulator=(qemu-system-x86_64)
 processors=(-accel tcg -smp 1)
 case ${1:-} in
 --all)
@@ -33,8 +35,14 @@ packages=podman,crun,containernetworking-plugins,netavark,aardvark-dns,iptables,
 packages+=,sudo,tmux,libpam-systemd,dbus-user-session,sshfs,dropbear-bin,nftables
 work=$(mktemp -d)
 . test/vm/image.sh
+. test/vm/suites.sh
 qemu=
 clean_up() {
+	if [ $? != 0 ] && [ -n "$qemu" ]; then # a panic of the guest's kernel shows only here
+		echo "vm: failed; the last words of QEMU and of the guest's console:" >&2
+		tail -q -n 100 "$work/qemu" "$work/console" >&2 || true
+	fi
+
 	[ -z "$qemu" ] || { kill "$qemu" && wait "$qemu"; } 2>/dev/null || true
 	rm -rf "$work"
 }
@@ -46,11 +54,30 @@ guest() {
 		-o ServerAliveInterval=10 -o ServerAliveCountMax=6 root@127.0.0.1 "$@"
 }
 
+# use_qemu_for_two chooses a QEMU that can run two processors at once. Before 8.1, one processor can go on running code
+# that the other has replaced. A kernel patches itself when a tracepoint gets a program, and then dies of "Oops: int3".
+use_qemu_for_two() {
+	local version deb backport=$cache/qemu-backport new=$work/qemu-backport
+	version=$(qemu-system-x86_64 --version | grep -oE '[0-9]+\.[0-9]+' | sed -n 1p)
+	dpkg --compare-versions "$version" lt 8.1 || return 0
+
+	if [ ! -d "$backport" ]; then
+		read_suites bookworm-backports
+		(cd "$work/apt" && with_suites apt-get download -qq qemu-system-x86 qemu-system-data seabios)
+		for deb in "$work"/apt/*.deb; do
+			dpkg -x "$deb" "$new"
+		done
+		mv "$new" "$backport"
+	fi
+
+	emulator=("$backport/usr/bin/qemu-system-x86_64" -L "$backport/usr/share/qemu" -L "$backport/usr/share/seabios")
+}
+
 # boot starts QEMU on a free port. QEMU always ends with this script.
 boot() {
 	port=$(python3 -c 'import socket; s = socket.socket(); s.bind(("127.0.0.1", 0)); print(s.getsockname()[1])')
 	: >"$work/console" # deletes the output of an earlier boot
-	setpriv --pdeathsig KILL qemu-system-x86_64 "${processors[@]}" -cpu max -m 1024 -nodefaults -no-reboot -display none -serial "file:$work/console" \
+	setpriv --pdeathsig KILL "${emulator[@]}" "${processors[@]}" -cpu max -m 1024 -nodefaults -no-reboot -display none -serial "file:$work/console" \
 		-uuid 00000000-0000-4000-8000-000000000001 \
 		-kernel "$image/vmlinuz" -initrd "$image/initrd" -append "console=ttyS0 quiet panic=5 net.ifnames=0 mitigations=off" \
 		-drive "file=$work/disk,format=raw,if=virtio,cache=unsafe" -drive "file=$files,format=raw,if=virtio,readonly=on" \
@@ -62,12 +89,11 @@ boot() {
 # delays them.
 wait_for_boot() {
 	for ((end = SECONDS + boot_timeout; SECONDS < end; )); do
-		kill -0 "$qemu" || { cat "$work/qemu" >&2; return 1; }
+		kill -0 "$qemu" || return 1
 		grep -aq 'guest login:' "$work/console" && guest true && return
 		sleep 1
 	done
-	echo "vm: the guest did not boot within $boot_timeout s; its console:" >&2
-	tail -n 30 "$work/console" >&2
+	echo "vm: the guest did not boot within $boot_timeout s" >&2
 	return 1
 }
 
@@ -124,6 +150,7 @@ test_kernel() { # VERSION
 }
 
 test/scripts/setup.sh vm
+[ "$mode" != all ] || use_qemu_for_two
 files=${CURFEW_VM_FILES:-$work/files.tar}
 [ -n "${CURFEW_VM_FILES:-}" ] || test/vm/files.sh "$files"
 for kernel; do
