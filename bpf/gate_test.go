@@ -188,6 +188,7 @@ func TestTagRefuses(t *testing.T) {
 // Go's listeners use MPTCP by default. A real MPTCP connection has several TCP sockets, which requests do not reach. A
 // connection that fell back to TCP is gated like any other.
 func TestTagRefusesMPTCP(t *testing.T) {
+	kit.Need(t, kit.MPTCP)
 	t.Parallel()
 	r := newRig(t)
 	r.open(1, time.Hour)

@@ -390,6 +390,7 @@ func TestStrangersCannotHoldUpHandshakes(t *testing.T) {
 
 // TestMPTCP: a client that speaks MPTCP is served over plain TCP, whose socket the gate sees.
 func TestMPTCP(t *testing.T) {
+	kit.Need(t, kit.MPTCP)
 	r := newRig(t, func(r *rig, c *Config) {
 		c.Services = []Service{{Name: "db", Listen: []string{r.addr("db")}, Upstream: Upstream{Address: upstream(t, echo)}}}
 	})

@@ -28,6 +28,7 @@ var (
 	SocketDestroy = newPrivilege("destroy a socket", trySocketDestroy)
 	SocketFilter  = newPrivilege("filter a TCP socket", trySocketFilter)
 	IPv6          = newPrivilege("listen on ::1", tryIPv6)
+	MPTCP         = newPrivilege("open an MPTCP socket", tryMPTCP)
 	BPF           = newPrivilege("use BPF programs in a cgroup", tryBPF)
 )
 
@@ -150,6 +151,19 @@ func tryIPv6() error {
 		return errnoOf(err)
 	}
 	return listener.Close()
+}
+
+// tryMPTCP first turns MPTCP on if the network is that of Isolate, because some kernels have it off by default.
+func tryMPTCP() error {
+	if os.Getenv(isolatedVar) != "" {
+		_ = os.WriteFile("/proc/sys/net/mptcp/enabled", []byte("1"), 0) // the socket shows whether it is on
+	}
+
+	fd, err := unix.Socket(unix.AF_INET, unix.SOCK_STREAM|unix.SOCK_CLOEXEC, unix.IPPROTO_MPTCP)
+	if err != nil {
+		return err
+	}
+	return unix.Close(fd)
 }
 
 // tryBPF loads a program with the newest helper that the agent requires. It attaches nothing.
