@@ -3,6 +3,7 @@
 package gossip
 
 import (
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -12,7 +13,16 @@ func TestJoinAndLeave(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t, lan)
 		defer w.stop()
-		w.startAll(5)
+
+		var reported atomic.Value // the state of node5 in node1's last report
+		w.start(1, func(c *Config) {
+			n := c.Handler.(*node)
+			c.Changed = func() { reported.Store(n.state("node5")) }
+		})
+		for i := 2; i <= 5; i++ {
+			w.start(i)
+		}
+
 		t.Logf("five members after %v", w.eventually("five members", settling, w.whole(5)))
 		n3 := w.nodes["node3"]
 		if err := n3.Leave(5 * time.Second); err != nil {
@@ -23,7 +33,6 @@ func TestJoinAndLeave(t *testing.T) {
 		}
 		n3.stop()
 		delete(w.nodes, "node3")
-		changed := w.nodes["node1"].counted("changed")
 		w.crash("node5")
 		took := w.eventually("one has left, one is dead", 30*time.Second, func() bool {
 			for _, n := range w.nodes {
@@ -34,9 +43,7 @@ func TestJoinAndLeave(t *testing.T) {
 			return true
 		})
 		t.Logf("a death is noticed by all after %v", took)
-		if w.nodes["node1"].counted("changed") == changed {
-			t.Error("Changed was not called")
-		}
+		w.eventually("Changed reports the death", time.Second, func() bool { return reported.Load() == Dead })
 		w.crash("node4")
 		for _, name := range []string{"node4", "node5"} { // memberlist still takes the first for alive, and the second for dead
 			w.nodes["node1"].Forget(name)

@@ -11,6 +11,7 @@ import (
 	"slices"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/curfew-proxy/curfew/gossip/mesh"
@@ -64,7 +65,7 @@ func (w *world) startOn(i int, carrier *memnet.Node, change ...func(*Config)) *n
 	cfg := Config{Name: nameOf(i), Advertise: addrOf(i), Handler: n, Log: slog.New(slog.DiscardHandler),
 		Remember: func(p []mesh.Peer) { n.mu.Lock(); n.peers = p; n.mu.Unlock() },
 		Meta:     func() []byte { return nil }, Removed: func(string) bool { return false },
-		Changed: func() { n.count("changed") }, Count: n.count}
+		Changed: func() {}, Count: n.count}
 	if i != 1 {
 		cfg.Seeds = []string{addrOf(1).String()}
 	}
@@ -203,11 +204,12 @@ func (n *node) member(name string) Member {
 
 func (n *node) state(name string) State { return n.member(name).State }
 
-// eventually waits, in the bubble's time, and returns how long it took.
+// eventually waits, in the bubble's time, and returns how long it took. Before each look, the nodes finish what they do
+// at that instant: their timers often fire together with this one.
 func (w *world) eventually(what string, within time.Duration, ok func() bool) time.Duration {
 	w.t.Helper()
 	began := time.Now()
-	for !ok() {
+	for synctest.Wait(); !ok(); synctest.Wait() {
 		if time.Since(began) > within {
 			for name, n := range w.nodes {
 				w.t.Logf("%s sees %+v", name, n.Members())

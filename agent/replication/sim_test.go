@@ -349,11 +349,12 @@ func (s *sim) create(t *testing.T, at string, key byte, absolute, idle time.Dura
 	return v
 }
 
-// eventually waits until a condition holds, and returns how long that took.
+// eventually waits until a condition holds, and returns how long that took. Before each look, the nodes finish what
+// they do at that instant.
 func eventually(t *testing.T, limit time.Duration, what string, holds func() bool) time.Duration {
 	t.Helper()
 	start := time.Now()
-	for !holds() {
+	for synctest.Wait(); !holds(); synctest.Wait() {
 		if time.Since(start) > limit {
 			t.Fatalf("not within %v: %s", limit, what)
 		}
