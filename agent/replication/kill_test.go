@@ -14,6 +14,7 @@ import (
 )
 
 // All nodes acknowledge and report the kill of a session with connections at each node, although packets are lost.
+// The time of one kill on a lossy network is a matter of chance, so TestKillReachesFiftyInTime checks the speed.
 func TestKillReachesEveryNode(t *testing.T) {
 	for _, nodes := range []int{3, 5} {
 		simulate(t, func(t *testing.T) {
@@ -27,15 +28,11 @@ func TestKillReachesEveryNode(t *testing.T) {
 			s.mu.Lock()
 			s.loss, s.dup = 30, 10
 			s.mu.Unlock()
-			start := time.Now()
 			end := session.End{Reason: session.ReasonKilled, By: "root@control"}
 			if _, err := s.nodes["n0"].table.EndAll([]session.ID{v.ID}, end); err != nil {
 				t.Fatal(err)
 			}
 			results := s.nodes["n0"].engine.Kill(t.Context(), []session.ID{v.ID})
-			if took := time.Since(start); took > 500*time.Millisecond {
-				t.Errorf("the kill took %v", took)
-			}
 			if len(results) != nodes-1 {
 				t.Fatalf("%d results: %+v", len(results), results)
 			}
@@ -59,15 +56,16 @@ func TestKillReachesFiftyInTime(t *testing.T) {
 		s := newSim(t, 50, nil)
 		s.ready(t)
 		var all []session.Session
-		for i := range 8 {
+		for i := range 16 { // with half as many, chance alone would spoil the percentile in one run of some thousands
 			all = append(all, s.create(t, "n1", byte(i+1), time.Hour, 0))
 		}
 		s.same(t, 10*time.Second)
 		s.mu.Lock()
 		s.loss = 20
 		s.mu.Unlock()
-		var after []time.Duration
+		var after, whole []time.Duration
 		for _, v := range all {
+			began := time.Now()
 			if _, err := s.nodes["n0"].table.EndAll([]session.ID{v.ID}, session.End{Reason: session.ReasonKilled}); err != nil {
 				t.Fatal(err)
 			}
@@ -77,10 +75,16 @@ func TestKillReachesFiftyInTime(t *testing.T) {
 				}
 				after = append(after, r.AckedAfter)
 			}
+			whole = append(whole, time.Since(began))
 		}
 		slices.Sort(after)
 		if p99 := after[len(after)*99/100]; p99 > 50*time.Millisecond {
 			t.Errorf("acknowledged within %v", p99)
+		}
+
+		slices.Sort(whole)
+		if median := whole[len(whole)/2]; median > 150*time.Millisecond {
+			t.Errorf("the median kill took %v until the last node's report", median)
 		}
 	})
 }
