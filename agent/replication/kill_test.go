@@ -50,20 +50,21 @@ func TestKillReachesEveryNode(t *testing.T) {
 }
 
 // With fifty nodes and 20 % packet loss in each direction, 99 % of the nodes acknowledge a kill within 50 ms.
+// The median kill has all reports within 80 ms; about 25 ms is usual.
 func TestKillReachesFiftyInTime(t *testing.T) {
 	kit.SkipIfShort(t, "is slow")
 	simulate(t, func(t *testing.T) {
 		s := newSim(t, 50, nil)
 		s.ready(t)
 		var all []session.Session
-		for i := range 16 { // with half as many, chance alone would spoil the percentile in one run of some thousands
+		for i := range 16 { // with 8 kills, chance would fail the 99th percentile in about one run of 3,500
 			all = append(all, s.create(t, "n1", byte(i+1), time.Hour, 0))
 		}
 		s.same(t, 10*time.Second)
 		s.mu.Lock()
 		s.loss = 20
 		s.mu.Unlock()
-		var after, whole []time.Duration
+		var after, untilLastReport []time.Duration
 		for _, v := range all {
 			began := time.Now()
 			if _, err := s.nodes["n0"].table.EndAll([]session.ID{v.ID}, session.End{Reason: session.ReasonKilled}); err != nil {
@@ -75,15 +76,15 @@ func TestKillReachesFiftyInTime(t *testing.T) {
 				}
 				after = append(after, r.AckedAfter)
 			}
-			whole = append(whole, time.Since(began))
+			untilLastReport = append(untilLastReport, time.Since(began))
 		}
 		slices.Sort(after)
 		if p99 := after[len(after)*99/100]; p99 > 50*time.Millisecond {
 			t.Errorf("acknowledged within %v", p99)
 		}
 
-		slices.Sort(whole)
-		if median := whole[len(whole)/2]; median > 150*time.Millisecond {
+		slices.Sort(untilLastReport)
+		if median := untilLastReport[len(untilLastReport)/2]; median > 80*time.Millisecond {
 			t.Errorf("the median kill took %v until the last node's report", median)
 		}
 	})
