@@ -3,7 +3,7 @@
 //go:build linux
 
 // Package agent has the entry points of both processes, and wires the parts of the proxy process. It is the only package
-// that knows all those parts. The code that runs as root is in internal/privileged.
+// that knows all those parts. The code that runs as root is in internal/daemon/privileged.
 //
 //	proxyprocess.go   RunProxy: the unprivileged process, which talks to the network
 //	parts.go          the parts of that process, in the order in which they are made
@@ -22,7 +22,7 @@ import (
 	"github.com/curfew-proxy/curfew/agent/cluster"
 	"github.com/curfew-proxy/curfew/agent/config"
 	"github.com/curfew-proxy/curfew/agent/enforcer"
-	"github.com/curfew-proxy/curfew/agent/internal/privileged"
+	"github.com/curfew-proxy/curfew/agent/internal/daemon/privileged"
 )
 
 // Options of Run.

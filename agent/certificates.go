@@ -15,8 +15,8 @@ import (
 	"time"
 
 	"github.com/curfew-proxy/curfew/agent/cluster"
-	"github.com/curfew-proxy/curfew/agent/internal/legacy"
-	"github.com/curfew-proxy/curfew/agent/internal/succession"
+	"github.com/curfew-proxy/curfew/agent/internal/daemon/legacy"
+	"github.com/curfew-proxy/curfew/agent/internal/members/succession"
 	"github.com/curfew-proxy/curfew/agent/metrics"
 	"github.com/curfew-proxy/curfew/agent/servercert"
 	"github.com/curfew-proxy/curfew/gossip/pki"

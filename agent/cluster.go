@@ -14,7 +14,7 @@ import (
 	"github.com/curfew-proxy/curfew/agent/cluster"
 	"github.com/curfew-proxy/curfew/agent/control"
 	"github.com/curfew-proxy/curfew/agent/identity"
-	"github.com/curfew-proxy/curfew/agent/internal/health"
+	"github.com/curfew-proxy/curfew/agent/internal/check/health"
 	"github.com/curfew-proxy/curfew/agent/internal/order"
 	"github.com/curfew-proxy/curfew/agent/replication"
 	"github.com/curfew-proxy/curfew/agent/session"

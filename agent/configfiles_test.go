@@ -11,7 +11,7 @@ import (
 	"testing"
 
 	"github.com/curfew-proxy/curfew/agent/config"
-	"github.com/curfew-proxy/curfew/agent/internal/settings"
+	"github.com/curfew-proxy/curfew/agent/internal/daemon/settings"
 )
 
 func TestProxyProcessGetsDecodedFiles(t *testing.T) {

@@ -16,10 +16,10 @@ import (
 
 	"github.com/curfew-proxy/curfew/agent/config"
 	"github.com/curfew-proxy/curfew/agent/control"
-	"github.com/curfew-proxy/curfew/agent/internal/catalog"
-	"github.com/curfew-proxy/curfew/agent/internal/hub"
-	"github.com/curfew-proxy/curfew/internal/dialout"
-	"github.com/curfew-proxy/curfew/internal/tcpstate"
+	"github.com/curfew-proxy/curfew/agent/internal/members/catalog"
+	"github.com/curfew-proxy/curfew/agent/internal/tunnel/hub"
+	"github.com/curfew-proxy/curfew/internal/net/tcpstate"
+	"github.com/curfew-proxy/curfew/internal/tunnel/dialout"
 	"github.com/curfew-proxy/curfew/proxy"
 )
 

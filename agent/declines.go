@@ -11,8 +11,8 @@ import (
 	"strings"
 
 	"github.com/curfew-proxy/curfew/agent/api"
-	"github.com/curfew-proxy/curfew/internal/servermark"
-	"github.com/curfew-proxy/curfew/internal/servicename"
+	"github.com/curfew-proxy/curfew/internal/service/servicename"
+	"github.com/curfew-proxy/curfew/internal/tunnel/tunnelhello"
 )
 
 // declines is proxy.Config.Declines. The old process of an upgrade no longer knows the state of the node.
@@ -32,7 +32,7 @@ func (p *proxyProcess) declines(hello *tls.ClientHelloInfo, service string) bool
 
 // wantsAnotherServer checks the mark of a server, and api.ALPNReplicaOf.
 func (p *proxyProcess) wantsAnotherServer(hello *tls.ClientHelloInfo, service string) bool {
-	if mark := firstProtocol(hello, servermark.Prefix); mark != "" && p.fleet.Get().DiffersFromMark(mark, service) {
+	if mark := firstProtocol(hello, tunnelhello.MarkPrefix); mark != "" && p.fleet.Get().DiffersFromMark(mark, service) {
 		return true
 	}
 

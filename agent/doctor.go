@@ -9,8 +9,8 @@ import (
 	"net"
 
 	"github.com/curfew-proxy/curfew/agent/config"
-	"github.com/curfew-proxy/curfew/agent/internal/catalog"
-	"github.com/curfew-proxy/curfew/agent/internal/doctor"
+	"github.com/curfew-proxy/curfew/agent/internal/check/doctor"
+	"github.com/curfew-proxy/curfew/agent/internal/members/catalog"
 	"github.com/curfew-proxy/curfew/agent/sandbox"
 	"github.com/curfew-proxy/curfew/agent/session"
 	"github.com/curfew-proxy/curfew/bpf"

@@ -10,7 +10,7 @@ import (
 	"net/netip"
 
 	"github.com/curfew-proxy/curfew/agent/api"
-	"github.com/curfew-proxy/curfew/agent/internal/drill"
+	"github.com/curfew-proxy/curfew/agent/internal/check/drill"
 	"github.com/curfew-proxy/curfew/agent/session"
 )
 

@@ -18,7 +18,7 @@ import (
 	"github.com/curfew-proxy/curfew/agent/config"
 	"github.com/curfew-proxy/curfew/agent/session"
 	"github.com/curfew-proxy/curfew/gossip/pki"
-	"github.com/curfew-proxy/curfew/internal/shell"
+	"github.com/curfew-proxy/curfew/internal/util/shell"
 )
 
 // seenTokenFile has the hash of the token that cluster.token_file had at the last start.

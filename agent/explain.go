@@ -12,10 +12,10 @@ import (
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/agent/config"
 	"github.com/curfew-proxy/curfew/agent/control"
-	"github.com/curfew-proxy/curfew/agent/internal/explain"
-	"github.com/curfew-proxy/curfew/agent/internal/roster"
-	"github.com/curfew-proxy/curfew/internal/direct"
-	"github.com/curfew-proxy/curfew/internal/listing"
+	"github.com/curfew-proxy/curfew/agent/internal/access/explain"
+	"github.com/curfew-proxy/curfew/agent/internal/members/roster"
+	"github.com/curfew-proxy/curfew/internal/service/direct"
+	"github.com/curfew-proxy/curfew/internal/util/listing"
 )
 
 // offerExplanations lets operators and other nodes ask about the rules.

@@ -16,12 +16,12 @@ import (
 	"github.com/curfew-proxy/curfew/agent/cluster"
 	"github.com/curfew-proxy/curfew/agent/config"
 	"github.com/curfew-proxy/curfew/agent/identity"
-	"github.com/curfew-proxy/curfew/agent/internal/catalog"
-	"github.com/curfew-proxy/curfew/agent/internal/health"
-	"github.com/curfew-proxy/curfew/agent/internal/succession"
+	"github.com/curfew-proxy/curfew/agent/internal/check/health"
+	"github.com/curfew-proxy/curfew/agent/internal/members/catalog"
+	"github.com/curfew-proxy/curfew/agent/internal/members/succession"
 	"github.com/curfew-proxy/curfew/agent/revocation"
 	"github.com/curfew-proxy/curfew/agent/session"
-	"github.com/curfew-proxy/curfew/internal/servermark"
+	"github.com/curfew-proxy/curfew/internal/tunnel/tunnelhello"
 )
 
 // fleet publishes this node's offer, and gives the parts the catalog of all members. It implements identity.Cluster.
@@ -64,7 +64,7 @@ func (f *fleet) self() catalog.Member {
 	o.Connectors = *f.connectors.Load()
 	o.Health = *f.health.Load()
 	o.Drill = f.drill.Load()
-	o.MarkKey = servermark.Key(f.certs.node.ResetKey())
+	o.MarkKey = tunnelhello.MarkKey(f.certs.node.ResetKey())
 	o.Fingerprint, o.Draining = api.FingerprintOf(f.certs.gateway.Chain()...), f.draining.current() != nil
 	o.Anchor = api.FingerprintOf(f.certs.shown().Anchor)
 	o.Endorsement = f.succession.Own()

@@ -12,10 +12,10 @@ import (
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/agent/authz"
 	"github.com/curfew-proxy/curfew/agent/config"
-	"github.com/curfew-proxy/curfew/agent/internal/catalog"
-	"github.com/curfew-proxy/curfew/agent/internal/grants"
+	"github.com/curfew-proxy/curfew/agent/internal/access/grants"
+	"github.com/curfew-proxy/curfew/agent/internal/members/catalog"
 	"github.com/curfew-proxy/curfew/agent/session"
-	"github.com/curfew-proxy/curfew/internal/endtext"
+	"github.com/curfew-proxy/curfew/internal/report/endtext"
 )
 
 // newGrantKeeper makes the part that gives and revokes grants.

@@ -19,8 +19,8 @@ import (
 	"github.com/curfew-proxy/curfew/agent/config"
 	"github.com/curfew-proxy/curfew/agent/identity/apptoken"
 	"github.com/curfew-proxy/curfew/agent/identity/saml"
-	"github.com/curfew-proxy/curfew/agent/internal/handover"
-	"github.com/curfew-proxy/curfew/agent/internal/sshcerts"
+	"github.com/curfew-proxy/curfew/agent/internal/accounts/sshcerts"
+	"github.com/curfew-proxy/curfew/agent/internal/daemon/handover"
 	"github.com/curfew-proxy/curfew/agent/store"
 )
 

@@ -7,7 +7,7 @@ package agent
 import (
 	"context"
 
-	"github.com/curfew-proxy/curfew/agent/internal/losttunnels"
+	"github.com/curfew-proxy/curfew/agent/internal/tunnel/losttunnels"
 	"github.com/curfew-proxy/curfew/agent/session"
 )
 

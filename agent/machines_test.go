@@ -11,7 +11,7 @@ import (
 	"testing"
 
 	"github.com/curfew-proxy/curfew/agent/identity/machine"
-	"github.com/curfew-proxy/curfew/agent/internal/settings"
+	"github.com/curfew-proxy/curfew/agent/internal/daemon/settings"
 	"github.com/curfew-proxy/curfew/test/kit/jwt"
 )
 

@@ -12,7 +12,7 @@ import (
 	"syscall"
 
 	"github.com/curfew-proxy/curfew/agent/atomicfile"
-	"github.com/curfew-proxy/curfew/internal/keyhome"
+	"github.com/curfew-proxy/curfew/internal/trust/keyhome"
 )
 
 // Users type a node's name as a part of its services' names, and their local ports depend on those. So a node takes

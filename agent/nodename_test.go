@@ -12,7 +12,7 @@ import (
 
 	"github.com/curfew-proxy/curfew/agent/cluster"
 	"github.com/curfew-proxy/curfew/agent/config"
-	"github.com/curfew-proxy/curfew/agent/internal/settings"
+	"github.com/curfew-proxy/curfew/agent/internal/daemon/settings"
 )
 
 func TestNodeKeepsItsName(t *testing.T) {

@@ -12,7 +12,7 @@ import (
 
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/agent/config"
-	"github.com/curfew-proxy/curfew/agent/internal/catalog"
+	"github.com/curfew-proxy/curfew/agent/internal/members/catalog"
 )
 
 // offer translates the configuration for package catalog. The addresses are those of the initial configuration.

@@ -12,8 +12,8 @@ import (
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/agent/cluster"
 	"github.com/curfew-proxy/curfew/agent/control"
+	"github.com/curfew-proxy/curfew/agent/internal/members/roster"
 	"github.com/curfew-proxy/curfew/agent/internal/order"
-	"github.com/curfew-proxy/curfew/agent/internal/roster"
 	"github.com/curfew-proxy/curfew/agent/session"
 )
 

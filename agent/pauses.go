@@ -7,7 +7,7 @@ package agent
 import (
 	"time"
 
-	"github.com/curfew-proxy/curfew/agent/internal/pauses"
+	"github.com/curfew-proxy/curfew/agent/internal/members/pauses"
 	"github.com/curfew-proxy/curfew/agent/replication"
 	"github.com/curfew-proxy/curfew/agent/session"
 )

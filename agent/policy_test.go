@@ -18,7 +18,7 @@ import (
 	"github.com/curfew-proxy/curfew/agent/authz"
 	"github.com/curfew-proxy/curfew/agent/config"
 	"github.com/curfew-proxy/curfew/agent/hostclock"
-	"github.com/curfew-proxy/curfew/agent/internal/settings"
+	"github.com/curfew-proxy/curfew/agent/internal/daemon/settings"
 	"github.com/curfew-proxy/curfew/agent/metrics"
 	"github.com/curfew-proxy/curfew/agent/session"
 )

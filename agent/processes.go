@@ -9,8 +9,8 @@ import (
 
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/agent/config"
-	"github.com/curfew-proxy/curfew/internal/logins"
-	"github.com/curfew-proxy/curfew/internal/reaper"
+	"github.com/curfew-proxy/curfew/internal/ssh/logins"
+	"github.com/curfew-proxy/curfew/internal/ssh/reaper"
 )
 
 // newLoginTracker makes the part that ends what people have started through SSH.

@@ -15,9 +15,9 @@ import (
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/agent/enforcer"
 	"github.com/curfew-proxy/curfew/agent/identity"
-	"github.com/curfew-proxy/curfew/agent/internal/configaudit"
-	"github.com/curfew-proxy/curfew/agent/internal/cuts"
-	"github.com/curfew-proxy/curfew/agent/internal/limitchange"
+	"github.com/curfew-proxy/curfew/agent/internal/access/cuts"
+	"github.com/curfew-proxy/curfew/agent/internal/access/limitchange"
+	"github.com/curfew-proxy/curfew/agent/internal/trail/configaudit"
 	"github.com/curfew-proxy/curfew/agent/rundir"
 	"github.com/curfew-proxy/curfew/proxy"
 )

@@ -18,7 +18,7 @@ import (
 	"github.com/curfew-proxy/curfew/agent/identity/openid"
 	"github.com/curfew-proxy/curfew/agent/identity/saml"
 	"github.com/curfew-proxy/curfew/agent/identity/tokenstore"
-	"github.com/curfew-proxy/curfew/agent/internal/settings"
+	"github.com/curfew-proxy/curfew/agent/internal/daemon/settings"
 	"github.com/curfew-proxy/curfew/agent/revocation"
 	"github.com/curfew-proxy/curfew/agent/session"
 )

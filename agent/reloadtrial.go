@@ -14,9 +14,9 @@ import (
 	"github.com/curfew-proxy/curfew/agent/config"
 	"github.com/curfew-proxy/curfew/agent/control"
 	"github.com/curfew-proxy/curfew/agent/identity"
-	"github.com/curfew-proxy/curfew/agent/internal/cuts"
-	"github.com/curfew-proxy/curfew/agent/internal/privileged"
-	"github.com/curfew-proxy/curfew/agent/internal/settings"
+	"github.com/curfew-proxy/curfew/agent/internal/access/cuts"
+	"github.com/curfew-proxy/curfew/agent/internal/daemon/privileged"
+	"github.com/curfew-proxy/curfew/agent/internal/daemon/settings"
 	"github.com/curfew-proxy/curfew/agent/rundir"
 )
 

@@ -14,9 +14,9 @@ import (
 	"github.com/curfew-proxy/curfew/agent/config"
 	"github.com/curfew-proxy/curfew/agent/identity"
 	"github.com/curfew-proxy/curfew/agent/identity/openid"
-	"github.com/curfew-proxy/curfew/agent/internal/catalog"
-	"github.com/curfew-proxy/curfew/agent/internal/outage"
+	"github.com/curfew-proxy/curfew/agent/internal/members/catalog"
 	"github.com/curfew-proxy/curfew/agent/session"
+	"github.com/curfew-proxy/curfew/internal/net/outage"
 )
 
 // revalidationReport tells users and operators how well the providers confirm sessions.

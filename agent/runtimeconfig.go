@@ -12,9 +12,9 @@ import (
 	"strings"
 
 	"github.com/curfew-proxy/curfew/agent/config"
-	"github.com/curfew-proxy/curfew/agent/internal/cuts"
-	"github.com/curfew-proxy/curfew/agent/internal/settings"
-	"github.com/curfew-proxy/curfew/internal/logins"
+	"github.com/curfew-proxy/curfew/agent/internal/access/cuts"
+	"github.com/curfew-proxy/curfew/agent/internal/daemon/settings"
+	"github.com/curfew-proxy/curfew/internal/ssh/logins"
 )
 
 // runtimeConfig is the configuration of the proxy process. Its methods translate it for the parts.

@@ -8,8 +8,8 @@ import (
 	"bytes"
 
 	"github.com/curfew-proxy/curfew/agent/config"
-	"github.com/curfew-proxy/curfew/agent/internal/directory"
 	"github.com/curfew-proxy/curfew/agent/internal/scim"
+	"github.com/curfew-proxy/curfew/agent/internal/scim/directory"
 	"github.com/curfew-proxy/curfew/agent/revocation/signals"
 )
 

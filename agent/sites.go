@@ -15,7 +15,7 @@ import (
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/agent/authz"
 	"github.com/curfew-proxy/curfew/agent/config"
-	"github.com/curfew-proxy/curfew/agent/internal/catalog"
+	"github.com/curfew-proxy/curfew/agent/internal/members/catalog"
 	"github.com/curfew-proxy/curfew/agent/session"
 )
 

@@ -24,12 +24,12 @@ import (
 	"github.com/curfew-proxy/curfew/agent/authz"
 	"github.com/curfew-proxy/curfew/agent/config"
 	"github.com/curfew-proxy/curfew/agent/identity"
-	"github.com/curfew-proxy/curfew/agent/internal/doctor"
-	"github.com/curfew-proxy/curfew/agent/internal/roster"
-	"github.com/curfew-proxy/curfew/agent/internal/signer"
-	"github.com/curfew-proxy/curfew/agent/internal/sshcerts"
+	"github.com/curfew-proxy/curfew/agent/internal/accounts/signer"
+	"github.com/curfew-proxy/curfew/agent/internal/accounts/sshcerts"
+	"github.com/curfew-proxy/curfew/agent/internal/check/doctor"
+	"github.com/curfew-proxy/curfew/agent/internal/members/roster"
 	"github.com/curfew-proxy/curfew/agent/session"
-	"github.com/curfew-proxy/curfew/internal/shell"
+	"github.com/curfew-proxy/curfew/internal/util/shell"
 	"github.com/curfew-proxy/curfew/proxy"
 )
 

@@ -15,8 +15,8 @@ import (
 
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/agent/cluster"
-	"github.com/curfew-proxy/curfew/agent/internal/configaudit"
-	"github.com/curfew-proxy/curfew/agent/internal/settings"
+	"github.com/curfew-proxy/curfew/agent/internal/daemon/settings"
+	"github.com/curfew-proxy/curfew/agent/internal/trail/configaudit"
 	"github.com/curfew-proxy/curfew/agent/session"
 	"github.com/curfew-proxy/curfew/agent/terminator"
 )

@@ -11,8 +11,8 @@ import (
 	"slices"
 
 	"github.com/curfew-proxy/curfew/agent/api"
-	"github.com/curfew-proxy/curfew/agent/internal/health"
-	"github.com/curfew-proxy/curfew/agent/internal/settings"
+	"github.com/curfew-proxy/curfew/agent/internal/check/health"
+	"github.com/curfew-proxy/curfew/agent/internal/daemon/settings"
 )
 
 // setUpHealth makes the part that judges this node. The proxy does not exist yet.

@@ -14,7 +14,7 @@ import (
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/agent/audit/forward"
 	"github.com/curfew-proxy/curfew/agent/identity"
-	"github.com/curfew-proxy/curfew/agent/internal/handover"
+	"github.com/curfew-proxy/curfew/agent/internal/daemon/handover"
 	"github.com/curfew-proxy/curfew/agent/internal/order"
 	"github.com/curfew-proxy/curfew/agent/rundir"
 	"github.com/curfew-proxy/curfew/agent/session"

@@ -16,7 +16,7 @@ import (
 	"github.com/curfew-proxy/curfew/agent/audit/trail"
 	"github.com/curfew-proxy/curfew/agent/control"
 	"github.com/curfew-proxy/curfew/agent/enforcer"
-	"github.com/curfew-proxy/curfew/agent/internal/search"
+	"github.com/curfew-proxy/curfew/agent/internal/trail/search"
 	"github.com/curfew-proxy/curfew/agent/session"
 )
 

@@ -25,7 +25,7 @@ import (
 	"github.com/curfew-proxy/curfew/agent/identity/registry"
 	"github.com/curfew-proxy/curfew/agent/identity/saml"
 	"github.com/curfew-proxy/curfew/agent/session"
-	"github.com/curfew-proxy/curfew/internal/upstreamcert"
+	"github.com/curfew-proxy/curfew/internal/service/upstreamcert"
 	"github.com/curfew-proxy/curfew/proxy"
 )
 

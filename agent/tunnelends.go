@@ -9,8 +9,8 @@ import (
 	"errors"
 
 	"github.com/curfew-proxy/curfew/agent/api"
-	"github.com/curfew-proxy/curfew/agent/internal/handover"
-	"github.com/curfew-proxy/curfew/agent/internal/tunnelends"
+	"github.com/curfew-proxy/curfew/agent/internal/daemon/handover"
+	"github.com/curfew-proxy/curfew/agent/internal/tunnel/tunnelends"
 	"github.com/curfew-proxy/curfew/agent/session"
 	"github.com/curfew-proxy/curfew/proxy"
 )

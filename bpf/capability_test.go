@@ -16,7 +16,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/curfew-proxy/curfew/agent/session"
-	"github.com/curfew-proxy/curfew/internal/bpffs"
+	"github.com/curfew-proxy/curfew/internal/kernel/bpffs"
 )
 
 func init() { roles["capable"], roles["hidden"] = capableMain, hiddenMain }

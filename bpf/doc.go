@@ -5,7 +5,7 @@
 //
 // The package owns the BPF programs and maps, their pins, and the gated cgroup. It knows sockets, session numbers and
 // deadlines (CLOCK_BOOTTIME), and nothing of users and policy. Of Curfew, it imports only agent/session,
-// internal/bpffs and internal/fuse.
+// internal/kernel/bpffs and internal/kernel/fuse.
 //
 // Load, Objects, Destroyer and Pinned need privileges and run in the enforcer process. Tagger runs in the unprivileged
 // proxy process. Linux only.

@@ -11,8 +11,8 @@ import (
 	"github.com/cilium/ebpf/link"
 
 	"github.com/curfew-proxy/curfew/agent/session"
-	"github.com/curfew-proxy/curfew/internal/lazy"
-	"github.com/curfew-proxy/curfew/internal/verifier"
+	"github.com/curfew-proxy/curfew/internal/kernel/verifier"
+	"github.com/curfew-proxy/curfew/internal/util/lazy"
 )
 
 // Config configures Load. Only Instance is required.

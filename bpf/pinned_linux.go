@@ -13,7 +13,7 @@ import (
 	"github.com/cilium/ebpf/link"
 
 	"github.com/curfew-proxy/curfew/agent/session"
-	"github.com/curfew-proxy/curfew/internal/bpffs"
+	"github.com/curfew-proxy/curfew/internal/kernel/bpffs"
 )
 
 // Pinned gives access to an instance through its pins. It works while the processes of the agent hang, are stopped, dead or

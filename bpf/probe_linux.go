@@ -13,9 +13,9 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/curfew-proxy/curfew/agent/session"
-	"github.com/curfew-proxy/curfew/internal/bpffs"
-	"github.com/curfew-proxy/curfew/internal/fuse"
-	"github.com/curfew-proxy/curfew/internal/verifier"
+	"github.com/curfew-proxy/curfew/internal/kernel/bpffs"
+	"github.com/curfew-proxy/curfew/internal/kernel/fuse"
+	"github.com/curfew-proxy/curfew/internal/kernel/verifier"
 )
 
 // ProbeItem is a feature of the host that Curfew uses.

@@ -11,7 +11,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/curfew-proxy/curfew/internal/tcpstate"
+	"github.com/curfew-proxy/curfew/internal/net/tcpstate"
 )
 
 func TestNoShortTimersBeforeADeadline(t *testing.T) {

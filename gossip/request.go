@@ -13,7 +13,7 @@ import (
 	"time"
 
 	"github.com/curfew-proxy/curfew/gossip/mesh"
-	"github.com/curfew-proxy/curfew/internal/stall"
+	"github.com/curfew-proxy/curfew/internal/net/stall"
 )
 
 // Limits of requests.

@@ -10,7 +10,7 @@ import (
 	"slices"
 
 	"github.com/curfew-proxy/curfew/agent/session"
-	"github.com/curfew-proxy/curfew/internal/stall"
+	"github.com/curfew-proxy/curfew/internal/net/stall"
 	"github.com/curfew-proxy/curfew/proxy/internal/proxyheader"
 	"github.com/curfew-proxy/curfew/proxy/internal/wire"
 )

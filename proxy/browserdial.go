@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"github.com/curfew-proxy/curfew/agent/session"
-	"github.com/curfew-proxy/curfew/internal/upstreamcert"
+	"github.com/curfew-proxy/curfew/internal/service/upstreamcert"
 	"github.com/curfew-proxy/curfew/proxy/web"
 )
 

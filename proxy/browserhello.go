@@ -6,7 +6,7 @@ import (
 	"crypto/tls"
 	"slices"
 
-	"github.com/curfew-proxy/curfew/internal/tunnelhello"
+	"github.com/curfew-proxy/curfew/internal/tunnel/tunnelhello"
 )
 
 // Extensions of TLS that tell libraries apart.

@@ -13,8 +13,8 @@ import (
 
 	"github.com/curfew-proxy/curfew/agent/quota"
 	"github.com/curfew-proxy/curfew/agent/session"
-	"github.com/curfew-proxy/curfew/internal/dialout"
-	"github.com/curfew-proxy/curfew/internal/tcpstate"
+	"github.com/curfew-proxy/curfew/internal/net/tcpstate"
+	"github.com/curfew-proxy/curfew/internal/tunnel/dialout"
 )
 
 // A connector dials the gateway's port, and its socket later becomes the upstream's socket of one connection. So the

@@ -4,9 +4,8 @@ package proxy
 
 import (
 	"github.com/curfew-proxy/curfew/agent/session"
-	"github.com/curfew-proxy/curfew/internal/endtext"
-	"github.com/curfew-proxy/curfew/internal/listing"
-	"github.com/curfew-proxy/curfew/internal/oneline"
+	"github.com/curfew-proxy/curfew/internal/report/endtext"
+	"github.com/curfew-proxy/curfew/internal/util/listing"
 	"github.com/curfew-proxy/curfew/proxy/internal/wire"
 )
 
@@ -44,6 +43,6 @@ func alertFor(reason session.Reason, err error) uint8 {
 }
 
 func newNotice(message, hint string) wire.Notice {
-	message, hint = oneline.Fit(listing.Shorten("curfew: "+message, maxNotice), hint)
+	message, hint = listing.FitLine(listing.Shorten("curfew: "+message, maxNotice), hint)
 	return wire.Notice{Message: message, Hint: hint}
 }

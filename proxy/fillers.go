@@ -7,8 +7,8 @@ import (
 	"slices"
 	"time"
 
-	"github.com/curfew-proxy/curfew/internal/filler"
-	"github.com/curfew-proxy/curfew/internal/tcpstate"
+	"github.com/curfew-proxy/curfew/internal/net/tcpstate"
+	"github.com/curfew-proxy/curfew/internal/tunnel/filler"
 )
 
 // Balancers and proxies cut connections without payload, whatever their TCP keepalives. So a periodic pass sends a

@@ -13,8 +13,8 @@ import (
 	"time"
 
 	"github.com/curfew-proxy/curfew/agent/session"
-	"github.com/curfew-proxy/curfew/internal/filler"
-	"github.com/curfew-proxy/curfew/internal/tcpstate"
+	"github.com/curfew-proxy/curfew/internal/net/tcpstate"
+	"github.com/curfew-proxy/curfew/internal/tunnel/filler"
 	"github.com/curfew-proxy/curfew/test/kit"
 	"github.com/curfew-proxy/curfew/test/kit/probe"
 )

@@ -8,7 +8,7 @@ import (
 	"sync/atomic"
 
 	"github.com/curfew-proxy/curfew/agent/session"
-	"github.com/curfew-proxy/curfew/internal/servicename"
+	"github.com/curfew-proxy/curfew/internal/service/servicename"
 )
 
 // After an upgrade, two proxies serve the same services: the new one has the listeners, and the old one its connections.

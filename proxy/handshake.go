@@ -12,9 +12,9 @@ import (
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/agent/quota"
 	"github.com/curfew-proxy/curfew/agent/session"
-	"github.com/curfew-proxy/curfew/internal/dialout"
-	"github.com/curfew-proxy/curfew/internal/filler"
-	"github.com/curfew-proxy/curfew/internal/tunnelhello"
+	"github.com/curfew-proxy/curfew/internal/tunnel/dialout"
+	"github.com/curfew-proxy/curfew/internal/tunnel/filler"
+	"github.com/curfew-proxy/curfew/internal/tunnel/tunnelhello"
 	"github.com/curfew-proxy/curfew/proxy/internal/wire"
 )
 

@@ -10,7 +10,7 @@ import (
 	"net"
 	"time"
 
-	"github.com/curfew-proxy/curfew/internal/upstreamcert"
+	"github.com/curfew-proxy/curfew/internal/service/upstreamcert"
 	"github.com/curfew-proxy/curfew/proxy/internal/wire"
 )
 

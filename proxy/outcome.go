@@ -7,8 +7,8 @@ import (
 	"time"
 
 	"github.com/curfew-proxy/curfew/agent/session"
+	"github.com/curfew-proxy/curfew/internal/net/tcpstate"
 	"github.com/curfew-proxy/curfew/internal/statements"
-	"github.com/curfew-proxy/curfew/internal/tcpstate"
 	"github.com/curfew-proxy/curfew/proxy/internal/wire"
 )
 

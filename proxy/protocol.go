@@ -3,7 +3,7 @@
 package proxy
 
 import (
-	"github.com/curfew-proxy/curfew/internal/sshrefusal"
+	"github.com/curfew-proxy/curfew/internal/ssh/sshrefusal"
 	"github.com/curfew-proxy/curfew/proxy/internal/postgres"
 	"github.com/curfew-proxy/curfew/proxy/internal/redis"
 	"github.com/curfew-proxy/curfew/proxy/internal/ssh"

@@ -7,7 +7,7 @@ import (
 	"sync"
 	"syscall"
 
-	"github.com/curfew-proxy/curfew/internal/tcpstate"
+	"github.com/curfew-proxy/curfew/internal/net/tcpstate"
 )
 
 // A peer can send its last bytes and reset its connection, for example to refuse an upload. The kernel still has those

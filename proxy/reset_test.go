@@ -7,7 +7,7 @@ import (
 	"testing"
 
 	"github.com/curfew-proxy/curfew/agent/session"
-	"github.com/curfew-proxy/curfew/internal/tcpstate"
+	"github.com/curfew-proxy/curfew/internal/net/tcpstate"
 	"github.com/curfew-proxy/curfew/test/kit"
 )
 

@@ -11,7 +11,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/curfew-proxy/curfew/internal/tunnelhello"
+	"github.com/curfew-proxy/curfew/internal/tunnel/tunnelhello"
 	"github.com/curfew-proxy/curfew/proxy/internal/mysql"
 	"github.com/curfew-proxy/curfew/proxy/internal/wire"
 	"github.com/curfew-proxy/curfew/proxy/web"

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/curfew-proxy/curfew/agent/session"
-	"github.com/curfew-proxy/curfew/internal/sshpenalty"
+	"github.com/curfew-proxy/curfew/internal/ssh/sshpenalty"
 )
 
 // refusalPatience is enough to read what a server has already sent.

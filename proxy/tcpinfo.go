@@ -7,7 +7,7 @@ import (
 	"net"
 
 	"github.com/curfew-proxy/curfew/agent/session"
-	"github.com/curfew-proxy/curfew/internal/tcpstate"
+	"github.com/curfew-proxy/curfew/internal/net/tcpstate"
 )
 
 // stateOf returns the state of the socket at one end.

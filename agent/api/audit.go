@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/curfew-proxy/curfew/agent/session"
-	"github.com/curfew-proxy/curfew/internal/servicename"
+	"github.com/curfew-proxy/curfew/internal/service/servicename"
 )
 
 // Actions in the audit trail, with the fields of their records that need a remark.

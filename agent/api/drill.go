@@ -7,7 +7,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/curfew-proxy/curfew/internal/nodelabel"
+	"github.com/curfew-proxy/curfew/internal/util/listing"
 )
 
 // DrillResult is the result of a drill: a kill and a deadline, each with a stream through every node.
@@ -75,7 +75,7 @@ type LastDrill struct {
 // JudgeDrill returns the verdict on a drill. Kill is the verdict on its kill. A node whose state is DrillPassed
 // gets DrillFailed if there is a problem with it.
 func JudgeDrill(nodes []DrilledNode, kill Verdict) Verdict {
-	labels := nodelabel.All(nodes, func(n DrilledNode) (name, id string) { return n.Name, n.ID })
+	labels := listing.NodeLabels(nodes, func(n DrilledNode) (name, id string) { return n.Name, n.ID })
 
 	var problems []OrderProblem
 	for i, node := range nodes {

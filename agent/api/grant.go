@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/curfew-proxy/curfew/agent/session"
-	"github.com/curfew-proxy/curfew/internal/shell"
+	"github.com/curfew-proxy/curfew/internal/util/shell"
 )
 
 // Grant gives one person a name for a time. Rules find that name in the variable `grants`.

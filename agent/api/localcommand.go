@@ -5,7 +5,7 @@ package api
 import (
 	"strings"
 
-	"github.com/curfew-proxy/curfew/internal/shell"
+	"github.com/curfew-proxy/curfew/internal/util/shell"
 )
 
 // LocalCommand returns the command that repeats a kill on one host, without its agent. It never selects more than r.

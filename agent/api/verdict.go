@@ -8,7 +8,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/curfew-proxy/curfew/internal/nodelabel"
+	"github.com/curfew-proxy/curfew/internal/util/listing"
 )
 
 // Verdict says whether an order has taken access away. An order is a kill, a lock, a webhook, a deactivation, a
@@ -90,7 +90,7 @@ func Judge(req KillRequest, res KillResult) Verdict {
 
 // labelsOf returns the name of each node, with its short ID if another one has that name too.
 func labelsOf(nodes []KilledNode) []string {
-	return nodelabel.All(nodes, func(n KilledNode) (name, id string) { return n.Name, n.ID })
+	return listing.NodeLabels(nodes, func(n KilledNode) (name, id string) { return n.Name, n.ID })
 }
 
 const notVerified = "the kill could not be verified"

@@ -5,7 +5,7 @@ package api
 import (
 	"fmt"
 
-	"github.com/curfew-proxy/curfew/internal/lazy"
+	"github.com/curfew-proxy/curfew/internal/util/lazy"
 )
 
 // versioned finds the version of the API at the beginning of a path.

@@ -10,7 +10,7 @@ import (
 	"slices"
 
 	"github.com/curfew-proxy/curfew/agent/api"
-	"github.com/curfew-proxy/curfew/internal/servicename"
+	"github.com/curfew-proxy/curfew/internal/service/servicename"
 )
 
 // maxServicesSize is the room for the services of an order in one record, in bytes.

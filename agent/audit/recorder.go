@@ -18,7 +18,7 @@ import (
 	"github.com/curfew-proxy/curfew/agent/metrics"
 	"github.com/curfew-proxy/curfew/agent/session"
 	"github.com/curfew-proxy/curfew/agent/terminator"
-	"github.com/curfew-proxy/curfew/internal/servicename"
+	"github.com/curfew-proxy/curfew/internal/service/servicename"
 	"github.com/curfew-proxy/curfew/proxy"
 )
 

@@ -6,7 +6,7 @@ import (
 	"net/netip"
 	"slices"
 
-	"github.com/curfew-proxy/curfew/agent/internal/sshledger"
+	"github.com/curfew-proxy/curfew/agent/internal/accounts/sshledger"
 	"github.com/curfew-proxy/curfew/agent/session"
 )
 

@@ -13,7 +13,7 @@ import (
 	"cel.dev/cel-go/parser"
 
 	"github.com/curfew-proxy/curfew/agent/api"
-	"github.com/curfew-proxy/curfew/internal/listing"
+	"github.com/curfew-proxy/curfew/internal/util/listing"
 )
 
 // Limits of the explanation of one rule.

@@ -13,7 +13,7 @@ import (
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/agent/authz/opa"
 	"github.com/curfew-proxy/curfew/agent/session"
-	"github.com/curfew-proxy/curfew/internal/servicename"
+	"github.com/curfew-proxy/curfew/internal/service/servicename"
 )
 
 // explainAhead limits how far an explanation looks for the end of a rule about the time.

@@ -11,7 +11,7 @@ import (
 
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/agent/session"
-	"github.com/curfew-proxy/curfew/internal/endtext"
+	"github.com/curfew-proxy/curfew/internal/report/endtext"
 )
 
 const withProd = `"prod" in grants`

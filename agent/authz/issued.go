@@ -8,7 +8,7 @@ import (
 	"slices"
 	"sync"
 
-	"github.com/curfew-proxy/curfew/agent/internal/sshledger"
+	"github.com/curfew-proxy/curfew/agent/internal/accounts/sshledger"
 	"github.com/curfew-proxy/curfew/agent/session"
 )
 

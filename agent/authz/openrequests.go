@@ -11,7 +11,7 @@ import (
 
 	"github.com/curfew-proxy/curfew/agent/authz/opa"
 	"github.com/curfew-proxy/curfew/agent/session"
-	"github.com/curfew-proxy/curfew/internal/servicename"
+	"github.com/curfew-proxy/curfew/internal/service/servicename"
 )
 
 // OpenRequest is a request to a web application that is under way. A websocket or a stream stays one until it ends.

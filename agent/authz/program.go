@@ -13,7 +13,7 @@ import (
 	"cel.dev/cel-go/common/types"
 
 	"github.com/curfew-proxy/curfew/agent/session"
-	"github.com/curfew-proxy/curfew/internal/lazy"
+	"github.com/curfew-proxy/curfew/internal/util/lazy"
 )
 
 // Program is the compiled policy of a service. It is safe for concurrent use.

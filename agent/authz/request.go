@@ -14,7 +14,7 @@ import (
 
 	"github.com/curfew-proxy/curfew/agent/authz/opa"
 	"github.com/curfew-proxy/curfew/agent/session"
-	"github.com/curfew-proxy/curfew/internal/lazy"
+	"github.com/curfew-proxy/curfew/internal/util/lazy"
 )
 
 // The variables of a request.

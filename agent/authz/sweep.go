@@ -12,7 +12,7 @@ import (
 
 	"github.com/curfew-proxy/curfew/agent/authz/opa"
 	"github.com/curfew-proxy/curfew/agent/session"
-	"github.com/curfew-proxy/curfew/internal/servicename"
+	"github.com/curfew-proxy/curfew/internal/service/servicename"
 )
 
 var (

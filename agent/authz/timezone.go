@@ -14,7 +14,7 @@ import (
 	"cel.dev/cel-go/common/types/ref"
 	"cel.dev/cel-go/interpreter"
 
-	"github.com/curfew-proxy/curfew/internal/lazy"
+	"github.com/curfew-proxy/curfew/internal/util/lazy"
 )
 
 // calendarFields has the functions of CEL that take a time zone. Some count from zero, unlike Go.

@@ -9,8 +9,8 @@ import (
 	"strings"
 
 	"github.com/curfew-proxy/curfew/agent/api"
-	"github.com/curfew-proxy/curfew/agent/internal/roster"
-	"github.com/curfew-proxy/curfew/internal/shell"
+	"github.com/curfew-proxy/curfew/agent/internal/members/roster"
+	"github.com/curfew-proxy/curfew/internal/util/shell"
 )
 
 // This file tells operators which members are missing, and what helps. Users get errNotReady, which names no member.

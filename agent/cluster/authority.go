@@ -17,8 +17,8 @@ import (
 
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/agent/cluster/internal/standing"
-	"github.com/curfew-proxy/curfew/agent/internal/fanout"
-	"github.com/curfew-proxy/curfew/agent/internal/roster"
+	"github.com/curfew-proxy/curfew/agent/internal/members/fanout"
+	"github.com/curfew-proxy/curfew/agent/internal/members/roster"
 	"github.com/curfew-proxy/curfew/gossip/mesh"
 	"github.com/curfew-proxy/curfew/gossip/pki"
 )

@@ -8,10 +8,10 @@ import (
 	"time"
 
 	"github.com/curfew-proxy/curfew/agent/api"
-	"github.com/curfew-proxy/curfew/agent/internal/fanout"
-	"github.com/curfew-proxy/curfew/agent/internal/roster"
+	"github.com/curfew-proxy/curfew/agent/internal/members/fanout"
+	"github.com/curfew-proxy/curfew/agent/internal/members/roster"
 	"github.com/curfew-proxy/curfew/gossip/pki"
-	"github.com/curfew-proxy/curfew/internal/dialout"
+	"github.com/curfew-proxy/curfew/internal/tunnel/dialout"
 )
 
 // Connectors are no members. The cluster only carries their requests for certificates, and their removals.

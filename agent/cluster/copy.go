@@ -14,9 +14,9 @@ import (
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/agent/cluster/internal/standing"
 	"github.com/curfew-proxy/curfew/agent/cluster/internal/wait"
-	"github.com/curfew-proxy/curfew/agent/internal/roster"
+	"github.com/curfew-proxy/curfew/agent/internal/members/roster"
 	"github.com/curfew-proxy/curfew/gossip/pki"
-	"github.com/curfew-proxy/curfew/internal/keyhome"
+	"github.com/curfew-proxy/curfew/internal/trust/keyhome"
 )
 
 // A node is its key. If two hosts have the same key, one acknowledges a kill while the other goes on serving. There are

@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/curfew-proxy/curfew/agent/cluster/internal/escrow"
-	"github.com/curfew-proxy/curfew/agent/internal/roster"
+	"github.com/curfew-proxy/curfew/agent/internal/members/roster"
 	"github.com/curfew-proxy/curfew/agent/replication"
 	"github.com/curfew-proxy/curfew/agent/session"
 	"github.com/curfew-proxy/curfew/gossip"

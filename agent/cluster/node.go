@@ -4,8 +4,8 @@
 // (certificates), agent/replication (sessions) and the parts below. What it needs from the rest of the agent is
 // in Config.
 //
-//	agent/internal/roster  the list of members
-//	agent/internal/fanout  questions from node to node
+//	agent/internal/members/roster  the list of members
+//	agent/internal/members/fanout  questions from node to node
 //	internal/standing      records, promises, leases and catching up
 //	internal/confirm       which members have stored an order
 //	internal/escrow        how the key of the tokens outlives a reboot
@@ -49,13 +49,13 @@ import (
 	"github.com/curfew-proxy/curfew/agent/cluster/internal/escrow"
 	"github.com/curfew-proxy/curfew/agent/cluster/internal/forward"
 	"github.com/curfew-proxy/curfew/agent/cluster/internal/standing"
-	"github.com/curfew-proxy/curfew/agent/internal/fanout"
-	"github.com/curfew-proxy/curfew/agent/internal/roster"
+	"github.com/curfew-proxy/curfew/agent/internal/members/fanout"
+	"github.com/curfew-proxy/curfew/agent/internal/members/roster"
 	"github.com/curfew-proxy/curfew/agent/replication"
 	"github.com/curfew-proxy/curfew/agent/session"
 	"github.com/curfew-proxy/curfew/gossip"
 	"github.com/curfew-proxy/curfew/gossip/mesh"
-	"github.com/curfew-proxy/curfew/internal/servicename"
+	"github.com/curfew-proxy/curfew/internal/service/servicename"
 )
 
 const (

@@ -10,7 +10,7 @@ import (
 	"path/filepath"
 
 	"github.com/curfew-proxy/curfew/agent/atomicfile"
-	"github.com/curfew-proxy/curfew/agent/internal/roster"
+	"github.com/curfew-proxy/curfew/agent/internal/members/roster"
 	"github.com/curfew-proxy/curfew/gossip/mesh"
 )
 

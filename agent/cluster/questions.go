@@ -11,8 +11,8 @@ import (
 
 	"github.com/curfew-proxy/curfew/agent/cluster/internal/confirm"
 	"github.com/curfew-proxy/curfew/agent/cluster/internal/forward"
-	"github.com/curfew-proxy/curfew/agent/internal/fanout"
-	"github.com/curfew-proxy/curfew/agent/internal/roster"
+	"github.com/curfew-proxy/curfew/agent/internal/members/fanout"
+	"github.com/curfew-proxy/curfew/agent/internal/members/roster"
 )
 
 const (

@@ -13,8 +13,8 @@ import (
 	"time"
 
 	"github.com/curfew-proxy/curfew/agent/api"
-	"github.com/curfew-proxy/curfew/agent/internal/roster"
-	"github.com/curfew-proxy/curfew/internal/listing"
+	"github.com/curfew-proxy/curfew/agent/internal/members/roster"
+	"github.com/curfew-proxy/curfew/internal/util/listing"
 )
 
 // A member that has lost its state, and was not told to join, begins a second cluster. Its former members go on

@@ -12,8 +12,8 @@ import (
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/agent/cluster/internal/standing"
 	"github.com/curfew-proxy/curfew/agent/cluster/internal/wait"
-	"github.com/curfew-proxy/curfew/agent/internal/fanout"
-	"github.com/curfew-proxy/curfew/agent/internal/roster"
+	"github.com/curfew-proxy/curfew/agent/internal/members/fanout"
+	"github.com/curfew-proxy/curfew/agent/internal/members/roster"
 )
 
 // Nodes with one secret form a cluster without an operator. Each derives the root from the secret, so each is an

@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/curfew-proxy/curfew/agent/session"
-	"github.com/curfew-proxy/curfew/internal/servicename"
+	"github.com/curfew-proxy/curfew/internal/service/servicename"
 )
 
 // strict suspends strict services while no majority of the cluster answers, because other nodes may have ended sessions. Safe for

@@ -11,10 +11,10 @@ import (
 	"reflect"
 	"slices"
 
-	"github.com/curfew-proxy/curfew/internal/authority"
-	"github.com/curfew-proxy/curfew/internal/dialout"
-	"github.com/curfew-proxy/curfew/internal/lazy"
-	"github.com/curfew-proxy/curfew/internal/loopback"
+	"github.com/curfew-proxy/curfew/internal/service/loopback"
+	"github.com/curfew-proxy/curfew/internal/trust/authority"
+	"github.com/curfew-proxy/curfew/internal/tunnel/dialout"
+	"github.com/curfew-proxy/curfew/internal/util/lazy"
 )
 
 // Account is an account at the server of a service. The agent logs its users in.

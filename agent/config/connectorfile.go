@@ -10,9 +10,9 @@ import (
 	"reflect"
 	"strings"
 
-	"github.com/curfew-proxy/curfew/agent/internal/spelling"
-	"github.com/curfew-proxy/curfew/internal/dialout"
-	"github.com/curfew-proxy/curfew/internal/lazy"
+	"github.com/curfew-proxy/curfew/internal/tunnel/dialout"
+	"github.com/curfew-proxy/curfew/internal/util/lazy"
+	"github.com/curfew-proxy/curfew/internal/util/spelling"
 )
 
 // Connector is the content of a connector's own file.

@@ -6,8 +6,8 @@ import (
 	"fmt"
 	"strings"
 
-	"github.com/curfew-proxy/curfew/internal/dialout"
-	"github.com/curfew-proxy/curfew/internal/servicename"
+	"github.com/curfew-proxy/curfew/internal/service/servicename"
+	"github.com/curfew-proxy/curfew/internal/tunnel/dialout"
 )
 
 // MaxConnectorServices limits the services with Connectors, because each one exists for thousands of hosts.

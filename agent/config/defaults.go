@@ -13,7 +13,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/curfew-proxy/curfew/internal/tcpstate"
+	"github.com/curfew-proxy/curfew/internal/net/tcpstate"
 )
 
 // Default returns the defaults that do not depend on other keys. See complete for the others.

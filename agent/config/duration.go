@@ -10,7 +10,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/curfew-proxy/curfew/internal/lazy"
+	"github.com/curfew-proxy/curfew/internal/util/lazy"
 )
 
 // durationPart matches one number with its unit.

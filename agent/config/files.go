@@ -16,8 +16,8 @@ import (
 	"slices"
 
 	"github.com/curfew-proxy/curfew/agent/identity/openid"
-	"github.com/curfew-proxy/curfew/agent/internal/textfile"
 	"github.com/curfew-proxy/curfew/agent/servercert"
+	"github.com/curfew-proxy/curfew/internal/util/textfile"
 )
 
 // hasModes is false on systems without permission bits.

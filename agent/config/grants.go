@@ -7,7 +7,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/curfew-proxy/curfew/internal/lazy"
+	"github.com/curfew-proxy/curfew/internal/util/lazy"
 )
 
 // Grant declares a name that people can get for a time. Rules find it in the variable "grants".

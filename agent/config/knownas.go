@@ -5,7 +5,7 @@ package config
 import (
 	"fmt"
 
-	"github.com/curfew-proxy/curfew/internal/knownas"
+	"github.com/curfew-proxy/curfew/internal/service/knownas"
 )
 
 // checkKnownAs checks the addresses that users can redirect to services. Each can lead to only one.

@@ -5,7 +5,7 @@ package config
 import (
 	"cmp"
 
-	"github.com/curfew-proxy/curfew/internal/dialout"
+	"github.com/curfew-proxy/curfew/internal/tunnel/dialout"
 )
 
 // Kubernetes says that a web application is the API server of a cluster. The agent logs in there, and acts as the user.

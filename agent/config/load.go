@@ -14,7 +14,7 @@ import (
 
 	"github.com/goccy/go-yaml/ast"
 
-	"github.com/curfew-proxy/curfew/agent/internal/textfile"
+	"github.com/curfew-proxy/curfew/internal/util/textfile"
 )
 
 // Hooks has the checks that need other packages.

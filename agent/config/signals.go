@@ -6,7 +6,7 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/curfew-proxy/curfew/internal/lazy"
+	"github.com/curfew-proxy/curfew/internal/util/lazy"
 )
 
 // Signal is a transmitter of security events: OpenID Shared Signals.

@@ -2,7 +2,7 @@
 
 package config
 
-import "github.com/curfew-proxy/curfew/agent/internal/spelling"
+import "github.com/curfew-proxy/curfew/internal/util/spelling"
 
 // suggest returns the candidate that is most similar to a misspelt word, or "".
 func suggest(have string, candidates []string) string {

@@ -8,7 +8,7 @@ import (
 	"strings"
 	"unicode/utf8"
 
-	"github.com/curfew-proxy/curfew/agent/internal/textfile"
+	"github.com/curfew-proxy/curfew/internal/util/textfile"
 )
 
 // DecodeText returns the contents of a file that a person has saved as UTF-8 without a byte order mark. It reads

@@ -14,7 +14,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/curfew-proxy/curfew/internal/tcpstate"
+	"github.com/curfew-proxy/curfew/internal/net/tcpstate"
 )
 
 // maxSocketPath is what fits into a sockaddr_un with its terminating zero, in bytes.

@@ -10,7 +10,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/curfew-proxy/curfew/internal/lazy"
+	"github.com/curfew-proxy/curfew/internal/util/lazy"
 )
 
 // HeaderEncodingPercent is the value of Service.HeaderEncoding that keeps identity headers in ASCII.

@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/curfew-proxy/curfew/agent/api"
-	"github.com/curfew-proxy/curfew/internal/servicename"
+	"github.com/curfew-proxy/curfew/internal/service/servicename"
 )
 
 // audit returns records of the audit trail of all nodes. The parameters are the fields of api.AuditQuery.

@@ -20,7 +20,7 @@ import (
 	"time"
 
 	"github.com/curfew-proxy/curfew/agent/api"
-	"github.com/curfew-proxy/curfew/internal/stall"
+	"github.com/curfew-proxy/curfew/internal/net/stall"
 )
 
 // Limits of a client. The times are those without progress.

@@ -15,7 +15,7 @@ import (
 
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/agent/session"
-	"github.com/curfew-proxy/curfew/internal/listing"
+	"github.com/curfew-proxy/curfew/internal/util/listing"
 )
 
 // maxNamedSessions is how many sessions a query names. For a longer list, it asks about all.

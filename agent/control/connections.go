@@ -15,8 +15,8 @@ import (
 
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/agent/session"
-	"github.com/curfew-proxy/curfew/internal/listing"
-	"github.com/curfew-proxy/curfew/internal/servicename"
+	"github.com/curfew-proxy/curfew/internal/service/servicename"
+	"github.com/curfew-proxy/curfew/internal/util/listing"
 )
 
 // connectionQuery selects and orders connections. Nodes send it to each other in JSON.

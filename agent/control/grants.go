@@ -9,7 +9,7 @@ import (
 	"strings"
 
 	"github.com/curfew-proxy/curfew/agent/api"
-	"github.com/curfew-proxy/curfew/internal/orderreport"
+	"github.com/curfew-proxy/curfew/internal/report/orderreport"
 )
 
 // Grants lists, gives and revokes grants. It decides itself what a caller may do. Its errors are like those of an Actor.

@@ -6,7 +6,7 @@ import (
 	"net/http"
 
 	"github.com/curfew-proxy/curfew/agent/api"
-	"github.com/curfew-proxy/curfew/internal/orderreport"
+	"github.com/curfew-proxy/curfew/internal/report/orderreport"
 )
 
 // The dashboard shows the same words about an order as the command line. It asks for them with this header, and gets

@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"github.com/curfew-proxy/curfew/agent/api"
-	"github.com/curfew-proxy/curfew/internal/stall"
+	"github.com/curfew-proxy/curfew/internal/net/stall"
 )
 
 // defaultPage is the size of a page if the request has no limit.

@@ -21,7 +21,7 @@ import (
 
 	"github.com/curfew-proxy/curfew/agent/session"
 	"github.com/curfew-proxy/curfew/bpf"
-	"github.com/curfew-proxy/curfew/internal/fuse"
+	"github.com/curfew-proxy/curfew/internal/kernel/fuse"
 )
 
 // HeartbeatInterval is the time between two heartbeats of the proxy process.

@@ -14,7 +14,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/curfew-proxy/curfew/internal/fuse"
+	"github.com/curfew-proxy/curfew/internal/kernel/fuse"
 )
 
 // Otherwise the fuse would kill a healthy proxy process.

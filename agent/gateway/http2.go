@@ -10,7 +10,7 @@ import (
 	"net"
 	"net/http"
 
-	"github.com/curfew-proxy/curfew/internal/h2limit"
+	"github.com/curfew-proxy/curfew/internal/net/h2limit"
 )
 
 // http2Conn is a connection that has negotiated HTTP/2. It hides the TLS: net/http speaks HTTP/2 only on a bare

@@ -13,8 +13,8 @@ import (
 	"github.com/curfew-proxy/curfew/agent/identity/internal/navigate"
 	"github.com/curfew-proxy/curfew/agent/page"
 	"github.com/curfew-proxy/curfew/agent/session"
-	"github.com/curfew-proxy/curfew/internal/endtext"
-	"github.com/curfew-proxy/curfew/internal/shell"
+	"github.com/curfew-proxy/curfew/internal/report/endtext"
+	"github.com/curfew-proxy/curfew/internal/util/shell"
 )
 
 // Applications signs browsers in to web applications. It implements web.Pages of package proxy, which has checked the host of each

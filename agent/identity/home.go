@@ -10,8 +10,8 @@ import (
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/agent/page"
 	"github.com/curfew-proxy/curfew/agent/session"
-	"github.com/curfew-proxy/curfew/internal/endtext"
-	"github.com/curfew-proxy/curfew/internal/listing"
+	"github.com/curfew-proxy/curfew/internal/report/endtext"
+	"github.com/curfew-proxy/curfew/internal/util/listing"
 )
 
 // home is the front page of the gateway.

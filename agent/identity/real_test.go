@@ -27,7 +27,7 @@ import (
 	"github.com/curfew-proxy/curfew/agent/identity/openid"
 	"github.com/curfew-proxy/curfew/agent/session"
 	"github.com/curfew-proxy/curfew/cmd/client"
-	"github.com/curfew-proxy/curfew/internal/demoprovider"
+	"github.com/curfew-proxy/curfew/internal/demo/demoprovider"
 	"github.com/curfew-proxy/curfew/test/kit"
 	"github.com/curfew-proxy/curfew/test/kit/fakeprovider"
 	"github.com/curfew-proxy/curfew/test/kit/oidc"

@@ -14,10 +14,10 @@ import (
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/agent/identity/openid"
 	"github.com/curfew-proxy/curfew/agent/identity/tokenstore"
-	"github.com/curfew-proxy/curfew/agent/internal/outage"
 	"github.com/curfew-proxy/curfew/agent/jose"
 	"github.com/curfew-proxy/curfew/agent/page"
 	"github.com/curfew-proxy/curfew/agent/session"
+	"github.com/curfew-proxy/curfew/internal/net/outage"
 )
 
 // A trial is a sign-in that root begins to see how a provider behaves. It goes the way of all sign-ins, and sends the

@@ -15,7 +15,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/curfew-proxy/curfew/agent/internal/outage"
+	"github.com/curfew-proxy/curfew/internal/net/outage"
 )
 
 // Limits of the client that NewHTTPClient returns. Package go-oidc and x/oauth2 set none.

@@ -8,7 +8,7 @@ import (
 	"net/url"
 	"testing"
 
-	"github.com/curfew-proxy/curfew/agent/internal/outage"
+	"github.com/curfew-proxy/curfew/internal/net/outage"
 )
 
 func TestOutageBehindAProxy(t *testing.T) {

@@ -14,8 +14,8 @@ import (
 	"net/url"
 	"sync"
 
-	"github.com/curfew-proxy/curfew/internal/lazy"
-	"github.com/curfew-proxy/curfew/internal/shell"
+	"github.com/curfew-proxy/curfew/internal/util/lazy"
+	"github.com/curfew-proxy/curfew/internal/util/shell"
 )
 
 var (

@@ -5,7 +5,7 @@ package replication
 import (
 	"time"
 
-	"github.com/curfew-proxy/curfew/agent/internal/pauses"
+	"github.com/curfew-proxy/curfew/agent/internal/members/pauses"
 	"github.com/curfew-proxy/curfew/agent/replication/wire"
 	"github.com/curfew-proxy/curfew/agent/session"
 )

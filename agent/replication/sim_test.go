@@ -15,7 +15,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/curfew-proxy/curfew/agent/internal/pauses"
+	"github.com/curfew-proxy/curfew/agent/internal/members/pauses"
 	"github.com/curfew-proxy/curfew/agent/session"
 )
 

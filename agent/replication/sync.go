@@ -16,7 +16,7 @@ import (
 
 	"github.com/curfew-proxy/curfew/agent/replication/wire"
 	"github.com/curfew-proxy/curfew/agent/session"
-	"github.com/curfew-proxy/curfew/internal/stall"
+	"github.com/curfew-proxy/curfew/internal/net/stall"
 )
 
 // Comparisons (anti-entropy) find changes that outboxes and gossip have missed. A node begins one every second or two with a random

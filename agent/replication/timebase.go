@@ -6,7 +6,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/curfew-proxy/curfew/agent/internal/pauses"
+	"github.com/curfew-proxy/curfew/agent/internal/members/pauses"
 	"github.com/curfew-proxy/curfew/agent/replication/wire"
 	"github.com/curfew-proxy/curfew/agent/session"
 )

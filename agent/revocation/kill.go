@@ -8,7 +8,7 @@ import (
 	"context"
 
 	"github.com/curfew-proxy/curfew/agent/api"
-	"github.com/curfew-proxy/curfew/agent/internal/fanout"
+	"github.com/curfew-proxy/curfew/agent/internal/members/fanout"
 	"github.com/curfew-proxy/curfew/agent/internal/order"
 	"github.com/curfew-proxy/curfew/agent/session"
 	"github.com/curfew-proxy/curfew/agent/terminator"

@@ -8,7 +8,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/curfew-proxy/curfew/internal/tunnelhello"
+	"github.com/curfew-proxy/curfew/internal/tunnel/tunnelhello"
 )
 
 // choice has certificates by their names. It does not change once it is made.

@@ -5,7 +5,7 @@ package session
 import (
 	"slices"
 
-	"github.com/curfew-proxy/curfew/internal/servicename"
+	"github.com/curfew-proxy/curfew/internal/service/servicename"
 )
 
 // A browser has no connection between two requests. So a session remembers the web applications that it has used.

@@ -2,7 +2,7 @@
 
 package session
 
-import "github.com/curfew-proxy/curfew/internal/servicename"
+import "github.com/curfew-proxy/curfew/internal/service/servicename"
 
 // Selector selects sessions. All fields that are set must match. The zero Selector matches nothing.
 type Selector struct {

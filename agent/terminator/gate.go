@@ -13,7 +13,7 @@ import (
 
 	"github.com/curfew-proxy/curfew/agent/session"
 	"github.com/curfew-proxy/curfew/bpf"
-	"github.com/curfew-proxy/curfew/internal/tcpstate"
+	"github.com/curfew-proxy/curfew/internal/net/tcpstate"
 )
 
 // gate keeps the entries of sessions in the kernel. A packet passes only while the entry of its session is open.

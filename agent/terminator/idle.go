@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/curfew-proxy/curfew/agent/session"
-	"github.com/curfew-proxy/curfew/internal/recheck"
+	"github.com/curfew-proxy/curfew/internal/util/recheck"
 )
 
 // firstReport is the time that an old process gets to report the activity of its connections.

@@ -18,9 +18,9 @@ import (
 	"github.com/curfew-proxy/curfew/agent/rundir"
 	"github.com/curfew-proxy/curfew/agent/session"
 	"github.com/curfew-proxy/curfew/bpf"
-	"github.com/curfew-proxy/curfew/internal/logins"
-	"github.com/curfew-proxy/curfew/internal/procmark"
-	"github.com/curfew-proxy/curfew/internal/reaper"
+	"github.com/curfew-proxy/curfew/internal/ssh/logins"
+	"github.com/curfew-proxy/curfew/internal/ssh/procmark"
+	"github.com/curfew-proxy/curfew/internal/ssh/reaper"
 )
 
 // outliveLogin lets "curfew kill --local" finish if it ends the SSH login in which it runs.

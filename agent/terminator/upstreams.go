@@ -10,7 +10,7 @@ import (
 	"net"
 
 	"github.com/curfew-proxy/curfew/agent/session"
-	"github.com/curfew-proxy/curfew/internal/tcpstate"
+	"github.com/curfew-proxy/curfew/internal/net/tcpstate"
 )
 
 var errCut = errors.New("the connection was cut meanwhile")

@@ -14,8 +14,8 @@ import (
 	"strings"
 
 	"github.com/curfew-proxy/curfew/agent/api"
-	"github.com/curfew-proxy/curfew/internal/lazy"
-	"github.com/curfew-proxy/curfew/internal/shell"
+	"github.com/curfew-proxy/curfew/internal/util/lazy"
+	"github.com/curfew-proxy/curfew/internal/util/shell"
 )
 
 // Access says how the user reaches a service. Its methods return what programs need for that.

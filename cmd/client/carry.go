@@ -15,10 +15,10 @@ import (
 	"time"
 
 	"github.com/curfew-proxy/curfew/agent/api"
-	"github.com/curfew-proxy/curfew/cmd/internal/rawsocket"
-	"github.com/curfew-proxy/curfew/internal/sshpenalty"
-	"github.com/curfew-proxy/curfew/internal/stall"
-	"github.com/curfew-proxy/curfew/internal/tcpstate"
+	"github.com/curfew-proxy/curfew/cmd/internal/laptop/rawsocket"
+	"github.com/curfew-proxy/curfew/internal/net/stall"
+	"github.com/curfew-proxy/curfew/internal/net/tcpstate"
+	"github.com/curfew-proxy/curfew/internal/ssh/sshpenalty"
 )
 
 // explainTimeout limits the request that asks the agent why a connection broke.

@@ -16,7 +16,7 @@ import (
 
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/agent/session"
-	"github.com/curfew-proxy/curfew/internal/endtext"
+	"github.com/curfew-proxy/curfew/internal/report/endtext"
 )
 
 // Services returns the services of all nodes that the session may use.

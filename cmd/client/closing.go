@@ -7,7 +7,7 @@ import (
 	"net"
 	"time"
 
-	"github.com/curfew-proxy/curfew/internal/tcpstate"
+	"github.com/curfew-proxy/curfew/internal/net/tcpstate"
 )
 
 // resetOnClose says whether the close of a connection resets it, also at the death of this process. The peer then sees

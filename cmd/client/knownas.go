@@ -11,7 +11,7 @@ import (
 	"strings"
 
 	"github.com/curfew-proxy/curfew/agent/api"
-	"github.com/curfew-proxy/curfew/cmd/internal/addresses"
+	"github.com/curfew-proxy/curfew/cmd/internal/laptop/addresses"
 )
 
 // KnownAddresses returns the addresses that the services of an agent are known as, for `curfew addresses`. With nil

@@ -14,7 +14,7 @@ import (
 	"strings"
 
 	"github.com/curfew-proxy/curfew/agent/api"
-	"github.com/curfew-proxy/curfew/internal/stall"
+	"github.com/curfew-proxy/curfew/internal/net/stall"
 )
 
 // Programs for Kubernetes get a kubeconfig that has only the local port, and no credential. The user's own files stay

@@ -13,9 +13,9 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/curfew-proxy/curfew/cmd/internal/portrefusal"
-	"github.com/curfew-proxy/curfew/cmd/internal/rawsocket"
-	"github.com/curfew-proxy/curfew/internal/tcpstate"
+	"github.com/curfew-proxy/curfew/cmd/internal/laptop/portrefusal"
+	"github.com/curfew-proxy/curfew/cmd/internal/laptop/rawsocket"
+	"github.com/curfew-proxy/curfew/internal/net/tcpstate"
 )
 
 // localConn is a program's connection to a local port. It notes what the program has sent. After the program has closed

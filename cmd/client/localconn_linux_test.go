@@ -10,7 +10,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/curfew-proxy/curfew/internal/tcpstate"
+	"github.com/curfew-proxy/curfew/internal/net/tcpstate"
 	"github.com/curfew-proxy/curfew/test/kit"
 	connprobe "github.com/curfew-proxy/curfew/test/kit/probe"
 )

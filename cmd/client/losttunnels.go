@@ -15,7 +15,7 @@ import (
 	"time"
 
 	"github.com/curfew-proxy/curfew/agent/api"
-	"github.com/curfew-proxy/curfew/internal/tcpstate"
+	"github.com/curfew-proxy/curfew/internal/net/tcpstate"
 )
 
 // A tunnel outlives a pause of the network. But after a change of network, its packets never arrive again, and neither

@@ -13,7 +13,7 @@ import (
 	"time"
 
 	"github.com/curfew-proxy/curfew/agent/api"
-	"github.com/curfew-proxy/curfew/internal/stall"
+	"github.com/curfew-proxy/curfew/internal/net/stall"
 )
 
 // FindMember returns the agent of cfg as a member of a cluster that the user knows by another address. It returns nil

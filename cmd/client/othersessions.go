@@ -8,7 +8,7 @@ import (
 	"sync"
 
 	"github.com/curfew-proxy/curfew/agent/api"
-	"github.com/curfew-proxy/curfew/internal/stall"
+	"github.com/curfew-proxy/curfew/internal/net/stall"
 )
 
 // OtherSessions returns the members at which the user has signed in separately, as earlier releases required. Those in

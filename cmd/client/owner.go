@@ -12,8 +12,8 @@ import (
 	"golang.org/x/time/rate"
 
 	"github.com/curfew-proxy/curfew/agent/api"
-	"github.com/curfew-proxy/curfew/cmd/internal/addresses"
-	"github.com/curfew-proxy/curfew/cmd/internal/sameuser"
+	"github.com/curfew-proxy/curfew/cmd/internal/laptop/addresses"
+	"github.com/curfew-proxy/curfew/cmd/internal/laptop/sameuser"
 )
 
 var errNoSocket = errors.New("its program has closed it already, or is on another network")

@@ -11,8 +11,8 @@ import (
 	"strings"
 
 	"github.com/curfew-proxy/curfew/agent/api"
-	"github.com/curfew-proxy/curfew/cmd/internal/portrefusal"
-	"github.com/curfew-proxy/curfew/internal/shell"
+	"github.com/curfew-proxy/curfew/cmd/internal/laptop/portrefusal"
+	"github.com/curfew-proxy/curfew/internal/util/shell"
 )
 
 // program says how the usual programs for a protocol are called, and which environment variables they read.

@@ -10,7 +10,7 @@ import (
 	"runtime"
 	"sync"
 
-	"github.com/curfew-proxy/curfew/internal/tcpstate"
+	"github.com/curfew-proxy/curfew/internal/net/tcpstate"
 )
 
 // maxReadAhead limits the bytes of one connection that a readAhead holds. It is more than a server's usual buffer.

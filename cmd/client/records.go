@@ -10,7 +10,7 @@ import (
 	"net"
 	"sync"
 
-	"github.com/curfew-proxy/curfew/internal/filler"
+	"github.com/curfew-proxy/curfew/internal/tunnel/filler"
 )
 
 const recordHeaderBytes = 5

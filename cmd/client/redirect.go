@@ -9,8 +9,8 @@ import (
 	"os"
 
 	"github.com/curfew-proxy/curfew/agent/api"
-	"github.com/curfew-proxy/curfew/cmd/internal/addresses"
-	"github.com/curfew-proxy/curfew/internal/shell"
+	"github.com/curfew-proxy/curfew/cmd/internal/laptop/addresses"
+	"github.com/curfew-proxy/curfew/internal/util/shell"
 )
 
 // dialled returns the addresses of a connection to a local port, as the program's socket has them. A redirect hides

@@ -11,7 +11,7 @@ import (
 
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/agent/session"
-	"github.com/curfew-proxy/curfew/internal/endtext"
+	"github.com/curfew-proxy/curfew/internal/report/endtext"
 )
 
 // askWhy returns why a node has ended or refused a tunnel. It returns nil if none has, or the agent is too old to say.

@@ -10,9 +10,9 @@ import (
 	"time"
 
 	"github.com/curfew-proxy/curfew/agent/api"
-	"github.com/curfew-proxy/curfew/cmd/internal/portrefusal"
-	"github.com/curfew-proxy/curfew/internal/shell"
-	"github.com/curfew-proxy/curfew/internal/sshrefusal"
+	"github.com/curfew-proxy/curfew/cmd/internal/laptop/portrefusal"
+	"github.com/curfew-proxy/curfew/internal/ssh/sshrefusal"
+	"github.com/curfew-proxy/curfew/internal/util/shell"
 )
 
 // refuse closes a local connection that has got no tunnel. It tells the program why, if its protocol has words.

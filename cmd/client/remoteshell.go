@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"github.com/curfew-proxy/curfew/agent/api"
-	"github.com/curfew-proxy/curfew/internal/shell"
+	"github.com/curfew-proxy/curfew/internal/util/shell"
 )
 
 // mayLackBrowser reports whether the user may not see a page that OpenBrowser has opened without an error.

@@ -13,7 +13,7 @@ import (
 	"slices"
 
 	"github.com/curfew-proxy/curfew/agent/api"
-	"github.com/curfew-proxy/curfew/internal/endorsement"
+	"github.com/curfew-proxy/curfew/internal/trust/endorsement"
 )
 
 // An operator's certificate gets a new key with each renewal. So a client that knows the agent by its key also keeps

@@ -15,8 +15,8 @@ import (
 
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/cmd/internal/dialer"
-	"github.com/curfew-proxy/curfew/internal/stall"
-	"github.com/curfew-proxy/curfew/internal/tunnelhello"
+	"github.com/curfew-proxy/curfew/internal/net/stall"
+	"github.com/curfew-proxy/curfew/internal/tunnel/tunnelhello"
 )
 
 // route chooses the addresses for a connection, in the order in which to try them.

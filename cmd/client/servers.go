@@ -9,8 +9,8 @@ import (
 	"strings"
 
 	"github.com/curfew-proxy/curfew/agent/api"
-	"github.com/curfew-proxy/curfew/internal/servermark"
-	"github.com/curfew-proxy/curfew/internal/shell"
+	"github.com/curfew-proxy/curfew/internal/tunnel/tunnelhello"
+	"github.com/curfew-proxy/curfew/internal/util/shell"
 )
 
 // Nodes can have different servers under one name, at the same time or one after the other. The client uses only the
@@ -174,7 +174,7 @@ func (v *clusterView) isPart(s api.CatalogService) bool {
 // user's server. The catalog of a tunnel can be days old. The service is a result of find.
 func (v *clusterView) serverMarks(s api.CatalogService, named Address) (marks []string) {
 	if s.Server != "" {
-		marks = append(marks, servermark.New(v.MarkKey, s.Server))
+		marks = append(marks, tunnelhello.Mark(v.MarkKey, s.Server))
 	}
 
 	switch own := common(s.Nodes, v.namesAt(named)); {

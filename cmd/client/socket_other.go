@@ -8,7 +8,7 @@ import (
 	"net"
 	"net/netip"
 
-	"github.com/curfew-proxy/curfew/cmd/internal/sameuser"
+	"github.com/curfew-proxy/curfew/cmd/internal/laptop/sameuser"
 )
 
 // ChecksOwner says whether all local ports can keep other users out on this system. Those of databases with accounts

@@ -4,7 +4,7 @@ package client
 
 import (
 	"github.com/curfew-proxy/curfew/agent/api"
-	"github.com/curfew-proxy/curfew/internal/sshpenalty"
+	"github.com/curfew-proxy/curfew/internal/ssh/sshpenalty"
 )
 
 // sshGreeting is a tunnel whose first read fails with sshpenalty.ErrTurnedAway if sshd refuses the connection. ssh

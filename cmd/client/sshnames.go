@@ -11,7 +11,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/curfew-proxy/curfew/internal/lazy"
+	"github.com/curfew-proxy/curfew/internal/util/lazy"
 )
 
 // sshNamesFile maps the names in the output of `curfew ssh-config` to their agents.

@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"github.com/curfew-proxy/curfew/agent/api"
-	"github.com/curfew-proxy/curfew/internal/sshrefusal"
+	"github.com/curfew-proxy/curfew/internal/ssh/sshrefusal"
 )
 
 // Stdio connects in and out with the service. It returns nil when both have ended their streams, and an *EndedError if

@@ -13,7 +13,7 @@ import (
 	"time"
 
 	"github.com/curfew-proxy/curfew/agent/api"
-	"github.com/curfew-proxy/curfew/internal/endorsement"
+	"github.com/curfew-proxy/curfew/internal/trust/endorsement"
 )
 
 // A pinned client follows a change of the certificate if the root of the agent's cluster endorses the new one. An

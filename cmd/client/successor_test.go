@@ -15,7 +15,7 @@ import (
 
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/gossip/pki"
-	"github.com/curfew-proxy/curfew/internal/endorsement"
+	"github.com/curfew-proxy/curfew/internal/trust/endorsement"
 	"github.com/curfew-proxy/curfew/test/kit/selfsigned"
 )
 

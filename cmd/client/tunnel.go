@@ -14,9 +14,9 @@ import (
 
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/agent/session"
-	"github.com/curfew-proxy/curfew/internal/endtext"
-	"github.com/curfew-proxy/curfew/internal/filler"
-	"github.com/curfew-proxy/curfew/internal/stall"
+	"github.com/curfew-proxy/curfew/internal/net/stall"
+	"github.com/curfew-proxy/curfew/internal/report/endtext"
+	"github.com/curfew-proxy/curfew/internal/tunnel/filler"
 )
 
 // ALPN is the protocol of a tunnel whose TLS server name is its service. All agents accept that.

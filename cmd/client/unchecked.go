@@ -13,7 +13,7 @@ import (
 
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/cmd/internal/dialer"
-	"github.com/curfew-proxy/curfew/internal/endorsement"
+	"github.com/curfew-proxy/curfew/internal/trust/endorsement"
 )
 
 // askUnchecked returns the info of whatever answers at an address, and the chain of that same connection. It shows no

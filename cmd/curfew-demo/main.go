@@ -19,8 +19,8 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/curfew-proxy/curfew/cmd/internal/cli/timeflag"
 	"github.com/curfew-proxy/curfew/cmd/internal/demo"
-	"github.com/curfew-proxy/curfew/cmd/internal/timeflag"
 )
 
 func main() {

@@ -14,7 +14,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/curfew-proxy/curfew/cmd/client"
-	"github.com/curfew-proxy/curfew/cmd/internal/addresses"
+	"github.com/curfew-proxy/curfew/cmd/internal/laptop/addresses"
 	"github.com/curfew-proxy/curfew/cmd/text"
 )
 

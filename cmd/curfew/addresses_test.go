@@ -9,7 +9,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/curfew-proxy/curfew/cmd/internal/addresses"
+	"github.com/curfew-proxy/curfew/cmd/internal/laptop/addresses"
 )
 
 func TestSurveyOfAUserGetsOnlyTheAgentFromRoot(t *testing.T) {

@@ -16,9 +16,9 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/curfew-proxy/curfew/cmd/internal/addresses"
+	"github.com/curfew-proxy/curfew/cmd/internal/laptop/addresses"
 	"github.com/curfew-proxy/curfew/cmd/text"
-	"github.com/curfew-proxy/curfew/internal/shell"
+	"github.com/curfew-proxy/curfew/internal/util/shell"
 )
 
 // The session and the ports are the user's, and only root can install addresses. So a user hands a plan to sudo, and

@@ -9,7 +9,7 @@ import (
 
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/cmd/client"
-	"github.com/curfew-proxy/curfew/cmd/internal/addresses"
+	"github.com/curfew-proxy/curfew/cmd/internal/laptop/addresses"
 	"github.com/curfew-proxy/curfew/cmd/text"
 )
 

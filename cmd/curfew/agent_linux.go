@@ -18,7 +18,7 @@ import (
 	"github.com/curfew-proxy/curfew/agent"
 	"github.com/curfew-proxy/curfew/agent/config"
 	"github.com/curfew-proxy/curfew/agent/terminator"
-	"github.com/curfew-proxy/curfew/cmd/internal/logbuffer"
+	"github.com/curfew-proxy/curfew/cmd/internal/host/logbuffer"
 )
 
 // proxyVerb starts the unprivileged process. Only the agent runs it.

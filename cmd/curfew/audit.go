@@ -17,9 +17,9 @@ import (
 	"github.com/curfew-proxy/curfew/agent/audit/trail"
 	"github.com/curfew-proxy/curfew/agent/session"
 	"github.com/curfew-proxy/curfew/cmd/text"
-	"github.com/curfew-proxy/curfew/internal/listing"
-	"github.com/curfew-proxy/curfew/internal/proclist"
-	"github.com/curfew-proxy/curfew/internal/shell"
+	"github.com/curfew-proxy/curfew/internal/report/proclist"
+	"github.com/curfew-proxy/curfew/internal/util/listing"
+	"github.com/curfew-proxy/curfew/internal/util/shell"
 )
 
 // defaultTrail is the directory of the audit trail unless configured otherwise.

@@ -7,7 +7,7 @@ import (
 	"io"
 
 	"github.com/curfew-proxy/curfew/cmd/text"
-	"github.com/curfew-proxy/curfew/internal/lazy"
+	"github.com/curfew-proxy/curfew/internal/util/lazy"
 )
 
 // byteOrderMark tells Excel that a file is in UTF-8.

@@ -6,7 +6,7 @@ import (
 	"slices"
 
 	"github.com/curfew-proxy/curfew/agent/session"
-	"github.com/curfew-proxy/curfew/cmd/internal/namesakes"
+	"github.com/curfew-proxy/curfew/cmd/internal/cli/namesakes"
 )
 
 // auditedPeople has the users in the results of a search, by their labels.

@@ -13,7 +13,7 @@ import (
 
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/agent/session"
-	"github.com/curfew-proxy/curfew/cmd/internal/timeflag"
+	"github.com/curfew-proxy/curfew/cmd/internal/cli/timeflag"
 	"github.com/curfew-proxy/curfew/cmd/text"
 )
 

@@ -13,11 +13,11 @@ import (
 
 	"github.com/curfew-proxy/curfew/agent/atomicfile"
 	"github.com/curfew-proxy/curfew/agent/config"
-	"github.com/curfew-proxy/curfew/cmd/internal/serversetup"
-	"github.com/curfew-proxy/curfew/internal/authority"
-	"github.com/curfew-proxy/curfew/internal/dialout"
-	"github.com/curfew-proxy/curfew/internal/servicename"
-	"github.com/curfew-proxy/curfew/internal/shell"
+	"github.com/curfew-proxy/curfew/cmd/internal/host/serversetup"
+	"github.com/curfew-proxy/curfew/internal/service/servicename"
+	"github.com/curfew-proxy/curfew/internal/trust/authority"
+	"github.com/curfew-proxy/curfew/internal/tunnel/dialout"
+	"github.com/curfew-proxy/curfew/internal/util/shell"
 )
 
 func (a *app) newAuthorityCmd() *cobra.Command {

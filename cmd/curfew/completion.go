@@ -12,8 +12,8 @@ import (
 
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/agent/control"
-	"github.com/curfew-proxy/curfew/internal/lazy"
-	"github.com/curfew-proxy/curfew/internal/stall"
+	"github.com/curfew-proxy/curfew/internal/net/stall"
+	"github.com/curfew-proxy/curfew/internal/util/lazy"
 )
 
 // completionTimeout limits how long the shell waits for a silent agent.

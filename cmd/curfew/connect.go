@@ -18,7 +18,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/curfew-proxy/curfew/cmd/client"
-	"github.com/curfew-proxy/curfew/cmd/internal/sshterminal"
+	"github.com/curfew-proxy/curfew/cmd/internal/laptop/sshterminal"
 )
 
 // connectFlags are the flags of connect.

@@ -15,9 +15,9 @@ import (
 
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/agent/control"
-	"github.com/curfew-proxy/curfew/cmd/internal/namesakes"
+	"github.com/curfew-proxy/curfew/cmd/internal/cli/namesakes"
 	"github.com/curfew-proxy/curfew/cmd/text"
-	"github.com/curfew-proxy/curfew/internal/servicename"
+	"github.com/curfew-proxy/curfew/internal/service/servicename"
 )
 
 func (a *app) newConnectionsCmd() *cobra.Command {

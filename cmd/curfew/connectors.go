@@ -12,9 +12,9 @@ import (
 
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/cmd/text"
-	"github.com/curfew-proxy/curfew/internal/dialout"
-	"github.com/curfew-proxy/curfew/internal/listing"
-	"github.com/curfew-proxy/curfew/internal/shell"
+	"github.com/curfew-proxy/curfew/internal/tunnel/dialout"
+	"github.com/curfew-proxy/curfew/internal/util/listing"
+	"github.com/curfew-proxy/curfew/internal/util/shell"
 )
 
 func (a *app) newConnectorsCmd() *cobra.Command {

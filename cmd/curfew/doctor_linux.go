@@ -14,7 +14,7 @@ import (
 
 	"github.com/curfew-proxy/curfew/agent"
 	"github.com/curfew-proxy/curfew/agent/api"
-	"github.com/curfew-proxy/curfew/internal/listing"
+	"github.com/curfew-proxy/curfew/internal/util/listing"
 )
 
 func (a *app) newDoctorCmd() *cobra.Command {

@@ -12,7 +12,7 @@ import (
 
 	"github.com/curfew-proxy/curfew/agent"
 	"github.com/curfew-proxy/curfew/agent/api"
-	"github.com/curfew-proxy/curfew/internal/direct"
+	"github.com/curfew-proxy/curfew/internal/service/direct"
 )
 
 // aroundTimeout limits the attempts to reach this host's servers.

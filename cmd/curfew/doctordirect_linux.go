@@ -19,7 +19,7 @@ import (
 	"github.com/curfew-proxy/curfew/agent"
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/cmd/text"
-	"github.com/curfew-proxy/curfew/internal/direct"
+	"github.com/curfew-proxy/curfew/internal/service/direct"
 )
 
 const (

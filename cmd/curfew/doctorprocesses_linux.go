@@ -13,8 +13,8 @@ import (
 	"github.com/curfew-proxy/curfew/agent"
 	"github.com/curfew-proxy/curfew/agent/config"
 	"github.com/curfew-proxy/curfew/agent/rundir"
-	"github.com/curfew-proxy/curfew/internal/reaper"
-	"github.com/curfew-proxy/curfew/internal/sshpenalty"
+	"github.com/curfew-proxy/curfew/internal/ssh/reaper"
+	"github.com/curfew-proxy/curfew/internal/ssh/sshpenalty"
 )
 
 // examineProcesses tests what the setting "processes" needs. It loads no tracing program unless the configuration file

@@ -14,8 +14,8 @@ import (
 
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/cmd/text"
-	"github.com/curfew-proxy/curfew/internal/nodelabel"
-	"github.com/curfew-proxy/curfew/internal/orderreport"
+	"github.com/curfew-proxy/curfew/internal/report/orderreport"
+	"github.com/curfew-proxy/curfew/internal/util/listing"
 )
 
 func (a *app) newDrillCmd() *cobra.Command {
@@ -80,7 +80,7 @@ func (a *app) drillWords(res api.DrillResult) orderreport.Words {
 
 func (a *app) printDrill(res api.DrillResult) error {
 	t := newTable(a.out, "NODE", "RESULT", "KILL: LAST BYTE", "BYTES AFTER", "DEADLINE: LAST BYTE", "BYTES AFTER")
-	labels := nodelabel.All(res.Nodes, func(n api.DrilledNode) (name, id string) { return n.Name, n.ID })
+	labels := listing.NodeLabels(res.Nodes, func(n api.DrilledNode) (name, id string) { return n.Name, n.ID })
 	for i, n := range res.Nodes {
 		state := n.State
 		switch state {

@@ -15,8 +15,8 @@ import (
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/cmd/client"
 	"github.com/curfew-proxy/curfew/cmd/text"
-	"github.com/curfew-proxy/curfew/internal/listing"
-	"github.com/curfew-proxy/curfew/internal/orderreport"
+	"github.com/curfew-proxy/curfew/internal/report/orderreport"
+	"github.com/curfew-proxy/curfew/internal/util/listing"
 )
 
 func (a *app) newGrantCmd() *cobra.Command {

@@ -17,8 +17,8 @@ import (
 
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/cmd/text"
-	"github.com/curfew-proxy/curfew/internal/listing"
-	"github.com/curfew-proxy/curfew/internal/shell"
+	"github.com/curfew-proxy/curfew/internal/util/listing"
+	"github.com/curfew-proxy/curfew/internal/util/shell"
 )
 
 // This file answers the guesses of people who are new to the commands.

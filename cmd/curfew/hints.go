@@ -8,8 +8,8 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/curfew-proxy/curfew/internal/lazy"
-	"github.com/curfew-proxy/curfew/internal/shell"
+	"github.com/curfew-proxy/curfew/internal/util/lazy"
+	"github.com/curfew-proxy/curfew/internal/util/shell"
 )
 
 // suggestion matches a command in a hint. It stands in backticks, or between a colon and a semicolon or the end.

@@ -16,7 +16,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/curfew-proxy/curfew/agent/api"
-	"github.com/curfew-proxy/curfew/internal/procmark"
+	"github.com/curfew-proxy/curfew/internal/ssh/procmark"
 )
 
 func (a *app) newKeepCmd() *cobra.Command {

@@ -12,7 +12,7 @@ import (
 
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/cmd/text"
-	"github.com/curfew-proxy/curfew/internal/procmark"
+	"github.com/curfew-proxy/curfew/internal/ssh/procmark"
 )
 
 // rescued is what "curfew keep --pid" has done for one process.

@@ -12,10 +12,10 @@ import (
 
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/agent/session"
-	"github.com/curfew-proxy/curfew/cmd/internal/namesakes"
+	"github.com/curfew-proxy/curfew/cmd/internal/cli/namesakes"
 	"github.com/curfew-proxy/curfew/cmd/text"
-	"github.com/curfew-proxy/curfew/internal/nodelabel"
-	"github.com/curfew-proxy/curfew/internal/proclist"
+	"github.com/curfew-proxy/curfew/internal/report/proclist"
+	"github.com/curfew-proxy/curfew/internal/util/listing"
 )
 
 // maxListed limits the sessions or connections in a list for people. JSON has all of them.
@@ -141,7 +141,7 @@ func (a *app) printKilledNodes(nodes []api.KilledNode) error {
 		return nil
 	}
 	t := newTable(a.out, "NODE", "STATE", "AFTER", "DESTROYED", "GONE", "LEFT", "TOOK", "CHECK")
-	labels := nodelabel.All(nodes, func(n api.KilledNode) (name, id string) { return n.Name, n.ID })
+	labels := listing.NodeLabels(nodes, func(n api.KilledNode) (name, id string) { return n.Name, n.ID })
 	for i, n := range nodes {
 		n.Name = labels[i]
 		if n.State == api.KillPassed {

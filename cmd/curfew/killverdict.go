@@ -11,7 +11,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/curfew-proxy/curfew/agent/api"
-	"github.com/curfew-proxy/curfew/internal/orderreport"
+	"github.com/curfew-proxy/curfew/internal/report/orderreport"
 )
 
 // concludeKill shows the verdict on a kill, and returns the error for its exit code: see the help of kill.

@@ -12,10 +12,10 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/curfew-proxy/curfew/agent/api"
-	"github.com/curfew-proxy/curfew/cmd/internal/namesakes"
+	"github.com/curfew-proxy/curfew/cmd/internal/cli/namesakes"
 	"github.com/curfew-proxy/curfew/cmd/text"
-	"github.com/curfew-proxy/curfew/internal/orderreport"
-	"github.com/curfew-proxy/curfew/internal/shell"
+	"github.com/curfew-proxy/curfew/internal/report/orderreport"
+	"github.com/curfew-proxy/curfew/internal/util/shell"
 )
 
 const (

@@ -17,7 +17,7 @@ import (
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/cmd/client"
 	"github.com/curfew-proxy/curfew/cmd/text"
-	"github.com/curfew-proxy/curfew/internal/shell"
+	"github.com/curfew-proxy/curfew/internal/util/shell"
 )
 
 // agentEnv names the agent for all users' commands.

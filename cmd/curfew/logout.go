@@ -11,8 +11,8 @@ import (
 
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/cmd/client"
-	"github.com/curfew-proxy/curfew/internal/orderreport"
-	"github.com/curfew-proxy/curfew/internal/shell"
+	"github.com/curfew-proxy/curfew/internal/report/orderreport"
+	"github.com/curfew-proxy/curfew/internal/util/shell"
 )
 
 func (a *app) newLogoutCmd() *cobra.Command {

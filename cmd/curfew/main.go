@@ -14,7 +14,7 @@ import (
 	"os/signal"
 	"syscall"
 
-	"github.com/curfew-proxy/curfew/cmd/internal/timeflag"
+	"github.com/curfew-proxy/curfew/cmd/internal/cli/timeflag"
 )
 
 func main() { os.Exit(run(os.Args[1:], os.Stdout, os.Stderr)) }

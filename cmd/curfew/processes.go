@@ -13,9 +13,9 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/curfew-proxy/curfew/agent/api"
-	"github.com/curfew-proxy/curfew/cmd/internal/namesakes"
+	"github.com/curfew-proxy/curfew/cmd/internal/cli/namesakes"
 	"github.com/curfew-proxy/curfew/cmd/text"
-	"github.com/curfew-proxy/curfew/internal/proclist"
+	"github.com/curfew-proxy/curfew/internal/report/proclist"
 )
 
 func (a *app) newProcessesCmd() *cobra.Command {

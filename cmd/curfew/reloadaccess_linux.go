@@ -9,7 +9,7 @@ import (
 
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/cmd/text"
-	"github.com/curfew-proxy/curfew/internal/listing"
+	"github.com/curfew-proxy/curfew/internal/util/listing"
 )
 
 // printAccessChanges prints who would gain and lose each service.

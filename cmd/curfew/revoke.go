@@ -11,7 +11,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/curfew-proxy/curfew/agent/api"
-	"github.com/curfew-proxy/curfew/internal/orderreport"
+	"github.com/curfew-proxy/curfew/internal/report/orderreport"
 )
 
 func (a *app) newRevokeCmd() *cobra.Command {

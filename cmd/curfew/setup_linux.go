@@ -19,8 +19,8 @@ import (
 
 	"github.com/curfew-proxy/curfew/agent/config"
 	"github.com/curfew-proxy/curfew/agent/identity/openid"
-	"github.com/curfew-proxy/curfew/internal/proxyenv"
-	"github.com/curfew-proxy/curfew/internal/shell"
+	"github.com/curfew-proxy/curfew/internal/net/proxyenv"
+	"github.com/curfew-proxy/curfew/internal/util/shell"
 )
 
 // setup is what the command setup needs to know: from flags, or by asking.

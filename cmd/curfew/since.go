@@ -6,7 +6,7 @@ import (
 	"strconv"
 	"time"
 
-	"github.com/curfew-proxy/curfew/cmd/internal/timeflag"
+	"github.com/curfew-proxy/curfew/cmd/internal/cli/timeflag"
 )
 
 // parseSince reads the value of --since.

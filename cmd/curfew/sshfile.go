@@ -17,12 +17,12 @@ import (
 
 	"github.com/curfew-proxy/curfew/agent/atomicfile"
 	"github.com/curfew-proxy/curfew/cmd/client"
-	"github.com/curfew-proxy/curfew/cmd/internal/sshinclude"
+	"github.com/curfew-proxy/curfew/cmd/internal/laptop/sshinclude"
 	"github.com/curfew-proxy/curfew/cmd/text"
-	"github.com/curfew-proxy/curfew/internal/lazy"
-	"github.com/curfew-proxy/curfew/internal/listing"
-	"github.com/curfew-proxy/curfew/internal/shell"
-	"github.com/curfew-proxy/curfew/internal/stall"
+	"github.com/curfew-proxy/curfew/internal/net/stall"
+	"github.com/curfew-proxy/curfew/internal/util/lazy"
+	"github.com/curfew-proxy/curfew/internal/util/listing"
+	"github.com/curfew-proxy/curfew/internal/util/shell"
 )
 
 // sshFileMark begins each file of ssh-config --install. Files without it are never replaced or removed.

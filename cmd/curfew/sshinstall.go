@@ -13,9 +13,9 @@ import (
 	"strings"
 
 	"github.com/curfew-proxy/curfew/cmd/client"
-	"github.com/curfew-proxy/curfew/cmd/internal/sshinclude"
+	"github.com/curfew-proxy/curfew/cmd/internal/laptop/sshinclude"
 	"github.com/curfew-proxy/curfew/cmd/text"
-	"github.com/curfew-proxy/curfew/internal/listing"
+	"github.com/curfew-proxy/curfew/internal/util/listing"
 )
 
 // sshSetupReport is the JSON of ssh-config --install and --remove.

@@ -14,10 +14,10 @@ import (
 	"github.com/curfew-proxy/curfew/agent"
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/agent/config"
-	"github.com/curfew-proxy/curfew/cmd/internal/localsshd"
-	"github.com/curfew-proxy/curfew/internal/loopback"
-	"github.com/curfew-proxy/curfew/internal/servicename"
-	"github.com/curfew-proxy/curfew/internal/sshpenalty"
+	"github.com/curfew-proxy/curfew/cmd/internal/host/localsshd"
+	"github.com/curfew-proxy/curfew/internal/service/loopback"
+	"github.com/curfew-proxy/curfew/internal/service/servicename"
+	"github.com/curfew-proxy/curfew/internal/ssh/sshpenalty"
 )
 
 // sshdTimeout limits the time for reading the settings of one sshd.

@@ -12,7 +12,7 @@ import (
 
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/cmd/client"
-	"github.com/curfew-proxy/curfew/cmd/internal/sshinclude"
+	"github.com/curfew-proxy/curfew/cmd/internal/laptop/sshinclude"
 )
 
 const (

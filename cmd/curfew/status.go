@@ -16,10 +16,10 @@ import (
 
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/cmd/client"
-	"github.com/curfew-proxy/curfew/cmd/internal/nodehealth"
+	"github.com/curfew-proxy/curfew/cmd/internal/cli/nodehealth"
 	"github.com/curfew-proxy/curfew/cmd/text"
-	"github.com/curfew-proxy/curfew/internal/listing"
-	"github.com/curfew-proxy/curfew/internal/shell"
+	"github.com/curfew-proxy/curfew/internal/util/listing"
+	"github.com/curfew-proxy/curfew/internal/util/shell"
 )
 
 func (a *app) newStatusCmd() *cobra.Command {

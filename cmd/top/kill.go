@@ -11,8 +11,8 @@ import (
 
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/cmd/text"
-	"github.com/curfew-proxy/curfew/internal/orderreport"
-	"github.com/curfew-proxy/curfew/internal/proclist"
+	"github.com/curfew-proxy/curfew/internal/report/orderreport"
+	"github.com/curfew-proxy/curfew/internal/report/proclist"
 )
 
 // dialog asks whether to end a session or a connection. Its default answer is no.

@@ -9,10 +9,10 @@ import (
 	"time"
 
 	"github.com/curfew-proxy/curfew/agent/api"
-	"github.com/curfew-proxy/curfew/cmd/internal/namesakes"
-	"github.com/curfew-proxy/curfew/cmd/internal/nodehealth"
+	"github.com/curfew-proxy/curfew/cmd/internal/cli/namesakes"
+	"github.com/curfew-proxy/curfew/cmd/internal/cli/nodehealth"
 	"github.com/curfew-proxy/curfew/cmd/text"
-	"github.com/curfew-proxy/curfew/internal/lazy"
+	"github.com/curfew-proxy/curfew/internal/util/lazy"
 )
 
 // page is an index of pages.

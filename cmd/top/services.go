@@ -7,7 +7,7 @@ import (
 	"strings"
 
 	"github.com/curfew-proxy/curfew/agent/api"
-	"github.com/curfew-proxy/curfew/internal/listing"
+	"github.com/curfew-proxy/curfew/internal/util/listing"
 )
 
 // serviceLister is an Agent that lists services, as control.Client does.

@@ -12,7 +12,7 @@ import (
 	"charm.land/lipgloss/v2"
 
 	"github.com/curfew-proxy/curfew/agent/api"
-	"github.com/curfew-proxy/curfew/cmd/internal/nodehealth"
+	"github.com/curfew-proxy/curfew/cmd/internal/cli/nodehealth"
 	"github.com/curfew-proxy/curfew/cmd/text"
 )
 

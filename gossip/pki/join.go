@@ -19,7 +19,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/curfew-proxy/curfew/internal/lazy"
+	"github.com/curfew-proxy/curfew/internal/util/lazy"
 )
 
 const (

@@ -11,7 +11,7 @@ import (
 	"sync/atomic"
 
 	"github.com/curfew-proxy/curfew/agent/session"
-	"github.com/curfew-proxy/curfew/internal/h2limit"
+	"github.com/curfew-proxy/curfew/internal/net/h2limit"
 )
 
 // conn is the connection of a browser or a program. It implements session.Relay.

@@ -9,7 +9,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/curfew-proxy/curfew/internal/h2limit"
+	"github.com/curfew-proxy/curfew/internal/net/h2limit"
 )
 
 // Limits of an HTTP/2 connection.

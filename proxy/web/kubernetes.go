@@ -11,9 +11,9 @@ import (
 	"unicode"
 
 	"github.com/curfew-proxy/curfew/agent/session"
-	"github.com/curfew-proxy/curfew/internal/endtext"
-	"github.com/curfew-proxy/curfew/internal/kubeapi"
-	"github.com/curfew-proxy/curfew/internal/shell"
+	"github.com/curfew-proxy/curfew/internal/report/endtext"
+	"github.com/curfew-proxy/curfew/internal/service/kubeapi"
+	"github.com/curfew-proxy/curfew/internal/util/shell"
 )
 
 // Kubernetes makes an application the API server of a cluster. The proxy logs in there with a token, and acts as the

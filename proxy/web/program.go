@@ -11,7 +11,7 @@ import (
 	"strings"
 
 	"github.com/curfew-proxy/curfew/agent/session"
-	"github.com/curfew-proxy/curfew/internal/tunnelhello"
+	"github.com/curfew-proxy/curfew/internal/tunnel/tunnelhello"
 )
 
 // tunnel reports whether the client is "curfew connect". It passes on what a program sends to a local port.

@@ -21,7 +21,7 @@ import (
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/agent/identity"
 	userside "github.com/curfew-proxy/curfew/cmd/client"
-	"github.com/curfew-proxy/curfew/internal/demoprovider"
+	"github.com/curfew-proxy/curfew/internal/demo/demoprovider"
 )
 
 // browser follows redirects, and the pages of a sign-in that lead on by themselves. All hosts are on loopback.

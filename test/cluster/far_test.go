@@ -13,7 +13,7 @@ import (
 
 	"github.com/curfew-proxy/curfew/agent/hostclock"
 	"github.com/curfew-proxy/curfew/agent/session"
-	"github.com/curfew-proxy/curfew/internal/network"
+	"github.com/curfew-proxy/curfew/internal/demo/network"
 	"github.com/curfew-proxy/curfew/test/internal/harness"
 	"github.com/curfew-proxy/curfew/test/internal/netfault"
 	"github.com/curfew-proxy/curfew/test/kit"

@@ -17,7 +17,10 @@ import (
 // the names of fields, and silently drop a field that the reader does not know. So the list "handover" has each field
 // with its type, and the value of each constant. It names types without their packages, so they can move.
 
-const handoverPackage = module + "/agent/internal/handover"
+// isHandover reports whether a path is that of package handover, in this tree or in a release.
+func isHandover(path string) bool {
+	return path == module+"/agent/internal/daemon/handover" || path == module+"/agent/internal/handover"
+}
 
 // handoverTypes are the types that no call reveals: the kind of a frame, and the JSON of the privileged process.
 var handoverTypes = []string{"kind", "inheritance", "checkRequest", "checkResult"}
@@ -41,7 +44,7 @@ func (l lists) addHandover(all []*packages.Package) {
 		for _, file := range p.Syntax {
 			for n := range ast.Preorder(file) {
 				h.addMessages(p.TypesInfo, n)
-				if spec, ok := n.(*ast.ValueSpec); ok && p.PkgPath == handoverPackage {
+				if spec, ok := n.(*ast.ValueSpec); ok && isHandover(p.PkgPath) {
 					h.addSentinels(spec)
 				}
 			}
@@ -56,7 +59,7 @@ func (h handoverList) addMessages(info *types.Info, n ast.Node) {
 		return
 	}
 	f := typeutil.StaticCallee(info, call)
-	if f == nil || f.Pkg() == nil || f.Pkg().Path() != "encoding/gob" && f.Pkg().Path() != handoverPackage {
+	if f == nil || f.Pkg() == nil || f.Pkg().Path() != "encoding/gob" && !isHandover(f.Pkg().Path()) {
 		return
 	}
 	params := f.Signature().Params()

@@ -5,6 +5,7 @@ package compat
 import (
 	"os"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -118,9 +119,18 @@ func TestAPIDiff(t *testing.T) {
 	must(tool(tree, apidiff, "-m", "-w", now, module))(t)
 	each(t, sinceSecond, func(t *testing.T, r release) {
 		for change := range strings.Lines(must(tool(tree, apidiff, "-m", "-incompatible", r.api(t, apidiff), now))(t)) {
-			if !strings.HasPrefix(change, "- ./test/") && !strings.HasPrefix(change, "- package "+module+"/test/") {
+			if !isPrivateMove(change) && !strings.HasPrefix(change, "- ./test/") && !strings.HasPrefix(change, "- package "+module+"/test/") {
 				t.Error(change)
 			}
 		}
 	})
+}
+
+var privateFolder = regexp.MustCompile(regexp.QuoteMeta(module) + `(/\w+)*/internal/(\w+/)*`)
+
+// isPrivateMove reports whether a line of apidiff says only that an internal package is in another folder.
+func isPrivateMove(change string) bool {
+	_, types, _ := strings.Cut(privateFolder.ReplaceAllString(change, "internal/"), ": changed from ")
+	from, to, ok := strings.Cut(strings.TrimSpace(types), " to ")
+	return ok && from == to
 }

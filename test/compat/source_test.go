@@ -23,7 +23,8 @@ import (
 func (l lists) addSource(t *testing.T, dir string) {
 	config := &packages.Config{Dir: dir, Mode: packages.LoadSyntax, Env: append(os.Environ(), "CGO_ENABLED=0")}
 	patterns := []string{"./agent/...", "./bpf/...", "./cmd/...", "./gossip/...", "./proxy/..."}
-	for _, name := range []string{"dialout", "endorsement", "keyhome", "logins", "statements"} { // old releases lack them
+	for _, name := range []string{"dialout", "endorsement", "keyhome", "logins", "statements", // releases differ in these
+		"tunnel/dialout", "trust/endorsement", "trust/keyhome", "ssh/logins"} {
 		withFormats := "./internal/" + name
 		if _, err := os.Stat(filepath.Join(dir, withFormats)); err == nil {
 			patterns = append(patterns, withFormats)

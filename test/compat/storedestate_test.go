@@ -17,8 +17,8 @@ import (
 	"github.com/curfew-proxy/curfew/agent/session"
 	"github.com/curfew-proxy/curfew/agent/store"
 	"github.com/curfew-proxy/curfew/gossip/pki"
-	"github.com/curfew-proxy/curfew/internal/authority"
-	"github.com/curfew-proxy/curfew/internal/dialout"
+	"github.com/curfew-proxy/curfew/internal/trust/authority"
+	"github.com/curfew-proxy/curfew/internal/tunnel/dialout"
 	"github.com/curfew-proxy/curfew/test/internal/harness"
 )
 

@@ -14,7 +14,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
-	"github.com/curfew-proxy/curfew/internal/dialout"
+	"github.com/curfew-proxy/curfew/internal/tunnel/dialout"
 	"github.com/curfew-proxy/curfew/test/internal/harness"
 	"github.com/curfew-proxy/curfew/test/internal/netfault"
 	"github.com/curfew-proxy/curfew/test/kit"

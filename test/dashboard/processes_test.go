@@ -12,7 +12,7 @@ import (
 
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/agent/session"
-	"github.com/curfew-proxy/curfew/internal/orderreport"
+	"github.com/curfew-proxy/curfew/internal/report/orderreport"
 	"github.com/curfew-proxy/curfew/test/internal/sso"
 )
 

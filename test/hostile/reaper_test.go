@@ -20,8 +20,8 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/curfew-proxy/curfew/bpf"
-	"github.com/curfew-proxy/curfew/internal/childsocket"
-	"github.com/curfew-proxy/curfew/internal/reaper"
+	"github.com/curfew-proxy/curfew/internal/net/childsocket"
+	"github.com/curfew-proxy/curfew/internal/ssh/reaper"
 	"github.com/curfew-proxy/curfew/test/kit"
 	"github.com/curfew-proxy/curfew/test/kit/fakemarks"
 	"github.com/curfew-proxy/curfew/test/kit/probe"

@@ -53,11 +53,11 @@ var rules = []rule{{
 	packages:     append(set{"bpf/...", "gossip/...", "internal/..."}, basics...),
 	mayNotImport: set{"proxy/..."},
 }, {
-	reason:   "parts know no Node: ask the members through agent/internal/fanout and agent/internal/roster",
+	reason:   "parts know no Node: ask the members through agent/internal/members/fanout and agent/internal/members/roster",
 	packages: set{"..."},
 	exempt: set{"agent",
-		"agent/internal/catalog", "agent/internal/health", // they read its state
-		"agent/internal/privileged", "agent/internal/settings"}, // they pass its settings on
+		"agent/internal/members/catalog", "agent/internal/check/health", // they read its state
+		"agent/internal/daemon/privileged", "agent/internal/daemon/settings"}, // they pass its settings on
 	mayNotImport: set{"agent/cluster"},
 }, {
 	reason:       "protocols work on bytes, and know no session",
@@ -65,10 +65,10 @@ var rules = []rule{{
 	mayNotImport: set{"agent/session", "agent/api", "proxy", "bpf/..."},
 }, {
 	reason: "code that runs as root may not import code that faces strangers",
-	packages: set{"agent/internal/privileged/...", "agent/enforcer/...", "bpf/...", "agent/internal/signer/...",
-		"internal/procmark/...", "internal/reaper/..."},
+	packages: set{"agent/internal/daemon/privileged/...", "agent/enforcer/...", "bpf/...", "agent/internal/accounts/signer/...",
+		"internal/ssh/procmark/...", "internal/ssh/reaper/..."},
 	mayNotImport: set{"proxy/...", "gossip/...", "agent/identity/...", "agent/gateway/...", "agent/revocation/...",
-		"agent/control/...", "agent/dashboard", "agent/replication/...", "agent/internal/hub", "agent/internal/scim"},
+		"agent/control/...", "agent/dashboard", "agent/replication/...", "agent/internal/tunnel/hub", "agent/internal/scim"},
 }, {
 	reason:       "a released part has a Config of its own, which agent/translate.go fills from the file",
 	packages:     set{"agent/..."},
@@ -77,7 +77,7 @@ var rules = []rule{{
 }, {
 	reason:   "the users' program needs this package, but no code of the agent's relay, policy or cluster",
 	packages: set{"cmd/client/...", "cmd/top/...", "agent/config", "agent/control"},
-	mayNotImport: set{"agent", "agent/authz/...", "agent/internal/fanout", "agent/internal/roster", "bpf/...",
+	mayNotImport: set{"agent", "agent/authz/...", "agent/internal/members/fanout", "agent/internal/members/roster", "bpf/...",
 		"gossip/...", "proxy/...", "agent/gateway", "agent/replication/...", "agent/terminator"},
 }, {
 	reason:       "commands reach the kernel through the agent's parts",

@@ -4,14 +4,14 @@ package main
 
 var (
 	inServerCert   = []string{"./agent/servercert"}
-	inRenewalWatch = []string{"./agent/internal/privileged", "-run", "RenewalWaits|UnusableFiles"}
+	inRenewalWatch = []string{"./agent/internal/daemon/privileged", "-run", "RenewalWaits|UnusableFiles"}
 	inRenewedKey   = []string{"./cmd/client", "-run", "Authorit|RetiresTheOldKey"}
 	inSuccessor    = []string{"./cmd/client", "-run", "HandedOver|HandsTrustOver"}
 )
 
 // certificateMutants has the promises about the operator's certificates.
 var certificateMutants = []mutant{
-	{"certificates: files are used while they are written", "agent/internal/privileged/renewalwatch.go",
+	{"certificates: files are used while they are written", "agent/internal/daemon/privileged/renewalwatch.go",
 		"case err == nil && settled:", "case err == nil && (settled || true):", inRenewalWatch},
 	{"certificates: a chain may lose its end", "agent/servercert/pair.go",
 		"len(cert.Certificate) < len(was.Certificate)", "len(was.Certificate) < 0", inServerCert},
@@ -27,7 +27,7 @@ var certificateMutants = []mutant{
 		"range s.current.Load().defaults", "range s.current.Load().all", inServerCert},
 	{"certificates: a stored authority vouches for any host", "cmd/client/renewedkey.go",
 		"DNSName: addr.Host(), ", "", inRenewedKey},
-	{"certificates: an endorsed authority vouches for any host", "internal/endorsement/endorsement.go",
+	{"certificates: an endorsed authority vouches for any host", "internal/trust/endorsement/endorsement.go",
 		"DNSName: e.Host, ", "", inSuccessor},
 	{"certificates: anybody can endorse a successor", "cmd/client/successor.go",
 		"e.Signer() == *endorser && ", "", inSuccessor},

@@ -18,6 +18,6 @@ var distanceMutants = []mutant{
 		"r.sockets.noteEnd()", "", inPackage("./test/e2e", "LostReset/slow-enforcer")},
 	{"distance: no repeat if the proxy closes before it reads", "proxy/browserupstream.go",
 		"u.deadAtClose = last.State == unix.BPF_TCP_CLOSE", "", inPackage("./proxy", "DestroyedUpstream")},
-	{"distance: single bytes keep a request alive", "internal/stall/stall.go",
-		"left := min(", "left := max(", inPackage("./internal/stall", "RealProgress")},
+	{"distance: single bytes keep a request alive", "internal/net/stall/stall.go",
+		"left := min(", "left := max(", inPackage("./internal/net/stall", "RealProgress")},
 }

@@ -6,11 +6,11 @@ func onRealNodes(test string) []string { return []string{"./test/cluster", "-run
 
 // drillMutants has the promises that a drill finds a node which does not enforce, and that it touches nobody.
 var drillMutants = []mutant{
-	{"drill: the gate is not tested alone", "agent/internal/drill/participant.go",
+	{"drill: the gate is not tested alone", "agent/internal/check/drill/participant.go",
 		"p.gateOpen.Store(open)", "", onRealNodes("DetachedGate")},
-	{"drill: late bytes are not counted", "agent/internal/drill/stream.go",
-		"if a.sent > ended {", "if false {", []string{"./agent/internal/drill"}},
-	{"drill: its kill has a record of its own", "agent/internal/drill/leader.go",
+	{"drill: late bytes are not counted", "agent/internal/check/drill/stream.go",
+		"if a.sent > ended {", "if false {", []string{"./agent/internal/check/drill"}},
+	{"drill: its kill has a record of its own", "agent/internal/check/drill/leader.go",
 		"Drill: true", "Drill: false", onRealNodes("TouchesNobody")},
 	{"drill: its sessions stay in the list", "agent/session/list.go",
 		"if e.isSpentDrill() {", "if false {", onRealNodes("TouchesNobody")},

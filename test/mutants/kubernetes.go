@@ -24,7 +24,7 @@ var kubernetes = []mutant{
 		"s.meter.client && s.download.Add", "false && s.download.Add", withAPIServer("idle/slow_cp")},
 	{"the pings of Kubernetes are payload", "proxy/web/clusterstream.go",
 		"if f.head[0]&controlBit == 0 {", "if true {", inWebSettings},
-	{"a revocation does not name the clusters", "agent/internal/catalog/grants.go",
+	{"a revocation does not name the clusters", "agent/internal/members/catalog/grants.go",
 		"clusters = append(clusters, s.Name)", "", withAPIServer("grant")},
 	{"heartbeats through Kubernetes are activity", "proxy/web/clusterstream.go",
 		"!s.sent.isSPDY ||", "true ||", inWebSettings},

@@ -5,7 +5,7 @@ package main
 // memberMutants has two changes of package fanout. The tests of each caller must notice them by themselves.
 func memberMutants() (list []mutant) {
 	const (
-		file  = "agent/internal/fanout/reply.go"
+		file  = "agent/internal/members/fanout/reply.go"
 		yield = "reply := <-replies\n"
 		loop  = "replies := make(chan Reply[A], len(members))\n"
 
@@ -24,14 +24,14 @@ func memberMutants() (list []mutant) {
 
 	dropped("kill", "./agent/internal/order", "-run", "TestKillHearsEachMember")
 	dropped("removal", "./agent/cluster/internal/confirm", "-run", "TestRemovalHasAnOutcome")
-	dropped("drill", "./agent/internal/drill", "-run", "TestDrillHasARow")
+	dropped("drill", "./agent/internal/check/drill", "-run", "TestDrillHasARow")
 	for _, question := range []string{"kill-connection", "explain", "connections", "audit"} {
 		dropped(question, "./test/verdict", "-run", "TestEachQuestionAtEachMember/cut_off/^"+question)
 	}
 
 	merged("kill", "./agent/internal/order", "-run", "TestKillHearsEachMember")
-	merged("drill", "./agent/internal/drill", "-run", "TestDrillHasARow")
-	merged("audit", "./agent/internal/search", "-run", "TestAMemberDoesNotAnswerForItsNamesake")
+	merged("drill", "./agent/internal/check/drill", "-run", "TestDrillHasARow")
+	merged("audit", "./agent/internal/trail/search", "-run", "TestAMemberDoesNotAnswerForItsNamesake")
 	return append(list, standInMutants...)
 }
 

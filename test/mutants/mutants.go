@@ -174,7 +174,7 @@ var basics = []mutant{
 		" || a.beginTurn(of)", "", []string{"./test/ontime", "-run", "Simulation"}},
 	{"an engine's outage has no grace time", "agent/authz/permit.go",
 		"return sameClaims(p.identity, user)", "return false", []string{"./agent/authz"}},
-	{"an old process keeps the old deadline", "agent/internal/handover/successor.go",
+	{"an old process keeps the old deadline", "agent/internal/daemon/handover/successor.go",
 		"MovesDeadlines: true", "MovesDeadlines: false", []string{"./test/ontime", "-run", "AfterAnUpgrade"}},
 	{"a reload during a connect is ignored", "agent/terminator/register.go",
 		"if t.Stale(c) {", "if c == nil {", []string{"./test/e2e", "-run", "TestReloadDuringConnect"}},

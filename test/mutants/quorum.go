@@ -4,7 +4,7 @@ package main
 
 // withoutMajority is one change, which the tests of each kind of order must notice.
 func withoutMajority(order string) mutant {
-	return mutant{"quorum: passing over needs no majority: " + order, "agent/internal/quorum/quorum.go",
+	return mutant{"quorum: passing over needs no majority: " + order, "agent/cluster/internal/quorum/quorum.go",
 		"return 2*count > total", "return count > 0", []string{"./test/sim", "-run", "TestOrdersShareOneQuorum/" + order}}
 }
 

@@ -10,8 +10,8 @@ var (
 
 // shortCuts has the promises that the short cuts for speed must keep.
 var shortCuts = []mutant{
-	{"uploads: a large window needs no budget", "internal/h2limit/bodies.go",
-		"b.unread >= b.free &&", "false &&", []string{"./internal/h2limit", "-run", "UnreadBodies"}},
+	{"uploads: a large window needs no budget", "internal/net/h2limit/bodies.go",
+		"b.unread >= b.free &&", "false &&", []string{"./internal/net/h2limit", "-run", "UnreadBodies"}},
 	{"sync: a kill's record waits for the window", "agent/audit/trail/server.go",
 		"canWait = canWait && !budgets[entries[i].class].essential", "", inGroupedSync},
 	{"sync: a record is answered before it is on the disk", "agent/audit/trail/server.go",

@@ -16,6 +16,6 @@ var tunnels = []mutant{
 		"upstream.alpn = alpn", "_ = alpn", inTunnels("ClientsProtocol")},
 	{"a closed socket of another user counts as ours", "cmd/client/closedsocket_linux.go",
 		"return socket.UID, nil", "return self, nil", []string{"./cmd/client", "-run", "ClosedSocket"}},
-	{"lsof lists the sockets of all users", "cmd/internal/sameuser/lsof.go",
+	{"lsof lists the sockets of all users", "cmd/internal/laptop/sameuser/lsof.go",
 		`"-a", "-u"`, `"-u"`, []string{"./cmd/client", "-run", "MacKeepsOthers"}},
 }

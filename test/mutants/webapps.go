@@ -30,6 +30,6 @@ var emergency = []mutant{
 		"tea.Batch(m.poll(), ", "tea.Batch(m.fetch(), ", []string{"./cmd/top"}},
 	{"enter after a reason closes the question of top", "cmd/top/kill.go",
 		`d.reason != ""; !d.entered {`, `d.reason != ""; true {`, []string{"./cmd/top"}},
-	{"a list of connections hides a silent node", "agent/internal/fanout/byname.go",
+	{"a list of connections hides a silent node", "agent/internal/members/fanout/byname.go",
 		"silent = append(silent, r.Name)", "", []string{"./test/cluster", "-run", "TestConnectionsOfAllNodes"}},
 }

@@ -18,7 +18,7 @@ import (
 
 	"github.com/chromedp/chromedp"
 
-	"github.com/curfew-proxy/curfew/internal/network"
+	"github.com/curfew-proxy/curfew/internal/demo/network"
 	"github.com/curfew-proxy/curfew/test/internal/harness"
 	"github.com/curfew-proxy/curfew/test/internal/sso"
 	"github.com/curfew-proxy/curfew/test/kit/peers"

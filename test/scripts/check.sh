@@ -25,9 +25,9 @@ go tool staticcheck -tags wine,vm ./...
 
 step "generated files are up to date"
 test/scripts/setup.sh generate
-generated() { sha256sum bpf/*.o bpf/*_bpfel.go internal/procmark/*_bpfel.* agent/replication/wire/*.pb.go; }
+generated() { sha256sum bpf/*.o bpf/*_bpfel.go internal/ssh/procmark/*_bpfel.* agent/replication/wire/*.pb.go; }
 before=$(generated)
-go generate ./bpf ./internal/procmark ./agent/replication/wire
+go generate ./bpf ./internal/ssh/procmark ./agent/replication/wire
 [ "$before" = "$(generated)" ] || { echo "generated files differ from the sources: run 'make generate' and commit" >&2; exit 1; }
 
 step "module files are tidy"

@@ -13,7 +13,7 @@ import (
 
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/gossip/pki"
-	"github.com/curfew-proxy/curfew/internal/dialout"
+	"github.com/curfew-proxy/curfew/internal/tunnel/dialout"
 )
 
 // removal has the authority remove a host by name, and returns the verdict.

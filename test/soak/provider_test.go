@@ -14,7 +14,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/curfew-proxy/curfew/internal/network"
+	"github.com/curfew-proxy/curfew/internal/demo/network"
 	"github.com/curfew-proxy/curfew/test/kit/fakeprovider"
 	"github.com/curfew-proxy/curfew/test/kit/jwt"
 )

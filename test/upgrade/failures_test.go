@@ -14,7 +14,7 @@ import (
 	"testing"
 
 	"github.com/curfew-proxy/curfew/agent/rundir"
-	"github.com/curfew-proxy/curfew/internal/tcpstate"
+	"github.com/curfew-proxy/curfew/internal/net/tcpstate"
 	"github.com/curfew-proxy/curfew/test/internal/harness"
 )
 

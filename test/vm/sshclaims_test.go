@@ -16,8 +16,8 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/curfew-proxy/curfew/bpf"
-	"github.com/curfew-proxy/curfew/internal/procmark"
-	"github.com/curfew-proxy/curfew/internal/reaper"
+	"github.com/curfew-proxy/curfew/internal/ssh/procmark"
+	"github.com/curfew-proxy/curfew/internal/ssh/reaper"
 )
 
 // startKeeper runs the privileged side for systemSSH in this process, with the real programs in the kernel. The test

@@ -22,7 +22,7 @@ import (
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/agent/session"
 	"github.com/curfew-proxy/curfew/bpf"
-	"github.com/curfew-proxy/curfew/internal/network"
+	"github.com/curfew-proxy/curfew/internal/demo/network"
 	"github.com/curfew-proxy/curfew/test/internal/harness"
 )
 

@@ -19,7 +19,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/curfew-proxy/curfew/agent/session"
-	"github.com/curfew-proxy/curfew/internal/network"
+	"github.com/curfew-proxy/curfew/internal/demo/network"
 )
 
 // packet is a captured TCP segment without a reset.

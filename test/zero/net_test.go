@@ -11,7 +11,7 @@ import (
 	"net/netip"
 	"testing"
 
-	"github.com/curfew-proxy/curfew/internal/network"
+	"github.com/curfew-proxy/curfew/internal/demo/network"
 )
 
 // The three hosts, and the two links between them:

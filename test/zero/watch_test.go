@@ -18,7 +18,7 @@ import (
 	"github.com/cilium/ebpf"
 
 	"github.com/curfew-proxy/curfew/agent/session"
-	"github.com/curfew-proxy/curfew/internal/bpffs"
+	"github.com/curfew-proxy/curfew/internal/kernel/bpffs"
 )
 
 // watch polls the kernel's session map, and keeps the last deadline of each session. It reads the map itself, because

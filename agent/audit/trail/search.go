@@ -10,7 +10,7 @@ import (
 	"slices"
 
 	"github.com/curfew-proxy/curfew/agent/api"
-	"github.com/curfew-proxy/curfew/agent/internal/auditline"
+	"github.com/curfew-proxy/curfew/agent/internal/trail/auditline"
 )
 
 // Files returns the paths of the files of a trail, in the order of their lines. Only the last one can grow.

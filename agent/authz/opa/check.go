@@ -7,7 +7,7 @@ import (
 	"context"
 	"net/netip"
 
-	"github.com/curfew-proxy/curfew/internal/servicename"
+	"github.com/curfew-proxy/curfew/internal/service/servicename"
 )
 
 // Check returns why the engine of a service does not work, or nil. The last request to the engine decides. If there was

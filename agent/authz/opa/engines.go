@@ -11,8 +11,8 @@ import (
 
 	"github.com/curfew-proxy/curfew/agent/jose"
 	"github.com/curfew-proxy/curfew/agent/session"
-	"github.com/curfew-proxy/curfew/internal/endtext"
-	"github.com/curfew-proxy/curfew/internal/servicename"
+	"github.com/curfew-proxy/curfew/internal/report/endtext"
+	"github.com/curfew-proxy/curfew/internal/service/servicename"
 )
 
 // Config of the engine of a service.

@@ -12,7 +12,7 @@ import (
 
 	"github.com/curfew-proxy/curfew/agent/identity/internal/profile"
 	"github.com/curfew-proxy/curfew/agent/jose"
-	"github.com/curfew-proxy/curfew/internal/lazy"
+	"github.com/curfew-proxy/curfew/internal/util/lazy"
 )
 
 // SignInTimeout limits how long a user may take to sign in at a provider, with passwords and second factors.

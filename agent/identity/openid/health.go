@@ -10,7 +10,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/curfew-proxy/curfew/internal/lazy"
+	"github.com/curfew-proxy/curfew/internal/util/lazy"
 )
 
 // Errors of Refresh. Any other error says nothing about the user or the client.

@@ -10,7 +10,7 @@ import (
 
 	"github.com/coreos/go-oidc/v3/oidc"
 
-	"github.com/curfew-proxy/curfew/internal/lazy"
+	"github.com/curfew-proxy/curfew/internal/util/lazy"
 )
 
 // This file makes lines of a provider's configuration for hints. Each is complete, because it replaces the present one.

@@ -16,9 +16,9 @@ import (
 	"github.com/crewjam/saml"
 	"golang.org/x/text/encoding/charmap"
 
-	"github.com/curfew-proxy/curfew/agent/internal/outage"
-	"github.com/curfew-proxy/curfew/agent/internal/textfile"
 	"github.com/curfew-proxy/curfew/agent/jose"
+	"github.com/curfew-proxy/curfew/internal/net/outage"
+	"github.com/curfew-proxy/curfew/internal/util/textfile"
 )
 
 // maxMetadata is the maximum length of metadata. Some providers publish 100 KiB.

@@ -10,9 +10,9 @@ import (
 
 	"github.com/curfew-proxy/curfew/agent/identity/internal/groups"
 	"github.com/curfew-proxy/curfew/agent/identity/openid"
-	"github.com/curfew-proxy/curfew/agent/internal/outage"
 	"github.com/curfew-proxy/curfew/agent/jose"
 	"github.com/curfew-proxy/curfew/agent/session"
+	"github.com/curfew-proxy/curfew/internal/net/outage"
 )
 
 const grantRevoked = "the grant is revoked"

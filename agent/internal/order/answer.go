@@ -11,8 +11,8 @@ import (
 	"time"
 
 	"github.com/curfew-proxy/curfew/agent/api"
-	"github.com/curfew-proxy/curfew/agent/internal/roster"
-	"github.com/curfew-proxy/curfew/internal/logins"
+	"github.com/curfew-proxy/curfew/agent/internal/members/roster"
+	"github.com/curfew-proxy/curfew/internal/ssh/logins"
 )
 
 // statementsAnswer is the part of an answer that is about the statements on its node.

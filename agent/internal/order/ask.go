@@ -12,10 +12,10 @@ import (
 	"time"
 
 	"github.com/curfew-proxy/curfew/agent/api"
-	"github.com/curfew-proxy/curfew/agent/internal/fanout"
-	"github.com/curfew-proxy/curfew/agent/internal/roster"
+	"github.com/curfew-proxy/curfew/agent/internal/members/fanout"
+	"github.com/curfew-proxy/curfew/agent/internal/members/roster"
 	"github.com/curfew-proxy/curfew/agent/session"
-	"github.com/curfew-proxy/curfew/internal/logins"
+	"github.com/curfew-proxy/curfew/internal/ssh/logins"
 )
 
 // Sessions are known on all nodes. A connection, and a statement that has outlived its connection, are known only on

@@ -9,8 +9,8 @@ import (
 	"slices"
 
 	"github.com/curfew-proxy/curfew/agent/api"
-	"github.com/curfew-proxy/curfew/agent/internal/fanout"
-	"github.com/curfew-proxy/curfew/agent/internal/roster"
+	"github.com/curfew-proxy/curfew/agent/internal/members/fanout"
+	"github.com/curfew-proxy/curfew/agent/internal/members/roster"
 )
 
 var askToClear = fanout.Question[clearance, []api.RunningStatement]{Topic: "clear-statements", Timeout: askTimeout}

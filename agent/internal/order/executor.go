@@ -12,11 +12,11 @@ import (
 	"time"
 
 	"github.com/curfew-proxy/curfew/agent/api"
-	"github.com/curfew-proxy/curfew/agent/internal/fanout"
-	"github.com/curfew-proxy/curfew/agent/internal/roster"
+	"github.com/curfew-proxy/curfew/agent/internal/members/fanout"
+	"github.com/curfew-proxy/curfew/agent/internal/members/roster"
 	"github.com/curfew-proxy/curfew/agent/session"
 	"github.com/curfew-proxy/curfew/agent/terminator"
-	"github.com/curfew-proxy/curfew/internal/logins"
+	"github.com/curfew-proxy/curfew/internal/ssh/logins"
 )
 
 // Members asks the other nodes about an order. Its methods also work on a node without a cluster.

@@ -11,8 +11,8 @@ import (
 
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/agent/hostclock"
-	"github.com/curfew-proxy/curfew/agent/internal/fanout"
-	"github.com/curfew-proxy/curfew/agent/internal/fanout/fanouttest"
+	"github.com/curfew-proxy/curfew/agent/internal/members/fanout"
+	"github.com/curfew-proxy/curfew/agent/internal/members/fanout/fanouttest"
 	"github.com/curfew-proxy/curfew/agent/session"
 	"github.com/curfew-proxy/curfew/agent/terminator"
 	"github.com/curfew-proxy/curfew/internal/statements"

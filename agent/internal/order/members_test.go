@@ -17,13 +17,13 @@ import (
 
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/agent/hostclock"
-	"github.com/curfew-proxy/curfew/agent/internal/fanout"
-	"github.com/curfew-proxy/curfew/agent/internal/fanout/fanouttest"
-	"github.com/curfew-proxy/curfew/agent/internal/roster"
+	"github.com/curfew-proxy/curfew/agent/internal/members/fanout"
+	"github.com/curfew-proxy/curfew/agent/internal/members/fanout/fanouttest"
+	"github.com/curfew-proxy/curfew/agent/internal/members/roster"
 	"github.com/curfew-proxy/curfew/agent/session"
 	"github.com/curfew-proxy/curfew/agent/terminator"
-	"github.com/curfew-proxy/curfew/internal/logins"
-	"github.com/curfew-proxy/curfew/internal/reaper"
+	"github.com/curfew-proxy/curfew/internal/ssh/logins"
+	"github.com/curfew-proxy/curfew/internal/ssh/reaper"
 	"github.com/curfew-proxy/curfew/test/kit/fakemarks"
 )
 

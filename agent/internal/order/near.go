@@ -10,8 +10,8 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/curfew-proxy/curfew/agent/internal/spelling"
 	"github.com/curfew-proxy/curfew/agent/session"
+	"github.com/curfew-proxy/curfew/internal/util/spelling"
 )
 
 const (

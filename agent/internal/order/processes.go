@@ -11,10 +11,10 @@ import (
 	"strings"
 
 	"github.com/curfew-proxy/curfew/agent/api"
-	"github.com/curfew-proxy/curfew/agent/internal/roster"
+	"github.com/curfew-proxy/curfew/agent/internal/members/roster"
 	"github.com/curfew-proxy/curfew/agent/session"
-	"github.com/curfew-proxy/curfew/internal/logins"
-	"github.com/curfew-proxy/curfew/internal/reaper"
+	"github.com/curfew-proxy/curfew/internal/ssh/logins"
+	"github.com/curfew-proxy/curfew/internal/ssh/reaper"
 )
 
 // What people have started through SSH is known only on its own host, as statements are. The same question asks for both.

@@ -11,10 +11,10 @@ import (
 
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/agent/hostclock"
-	"github.com/curfew-proxy/curfew/agent/internal/fanout"
-	"github.com/curfew-proxy/curfew/agent/internal/roster"
+	"github.com/curfew-proxy/curfew/agent/internal/members/fanout"
+	"github.com/curfew-proxy/curfew/agent/internal/members/roster"
 	"github.com/curfew-proxy/curfew/agent/session"
-	"github.com/curfew-proxy/curfew/internal/logins"
+	"github.com/curfew-proxy/curfew/internal/ssh/logins"
 )
 
 func TestProcessesOfEachNodeReachTheVerdict(t *testing.T) {

@@ -9,7 +9,7 @@ import (
 
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/agent/session"
-	"github.com/curfew-proxy/curfew/internal/shell"
+	"github.com/curfew-proxy/curfew/internal/util/shell"
 )
 
 // Recorder writes the results of orders to the audit trail, the log and the events.

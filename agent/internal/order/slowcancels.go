@@ -10,7 +10,7 @@ import (
 	"slices"
 	"sync"
 
-	"github.com/curfew-proxy/curfew/agent/internal/roster"
+	"github.com/curfew-proxy/curfew/agent/internal/members/roster"
 )
 
 // A cancel takes up to ten round trips to its server, which can be far away. A node answers after about a second all

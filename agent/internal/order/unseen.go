@@ -9,8 +9,8 @@ import (
 	"slices"
 
 	"github.com/curfew-proxy/curfew/agent/api"
-	"github.com/curfew-proxy/curfew/agent/internal/roster"
-	"github.com/curfew-proxy/curfew/internal/servicename"
+	"github.com/curfew-proxy/curfew/agent/internal/members/roster"
+	"github.com/curfew-proxy/curfew/internal/service/servicename"
 )
 
 // cutTCPServices names the services for api.KillResult.TCPServices. A server such as MongoDB goes on with a write after its client has

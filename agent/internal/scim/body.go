@@ -11,7 +11,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/curfew-proxy/curfew/agent/internal/directory"
+	"github.com/curfew-proxy/curfew/agent/internal/scim/directory"
 	"github.com/curfew-proxy/curfew/agent/jose"
 )
 

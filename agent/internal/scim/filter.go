@@ -13,7 +13,7 @@ import (
 	grammar "github.com/scim2/filter-parser/v2"
 
 	"github.com/curfew-proxy/curfew/agent/session"
-	"github.com/curfew-proxy/curfew/internal/lazy"
+	"github.com/curfew-proxy/curfew/internal/util/lazy"
 )
 
 // The library parses filters and paths: RFC 7644, sections 3.4.2.2 and 3.5.2. It does not decode the escapes of

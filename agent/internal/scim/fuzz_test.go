@@ -10,7 +10,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/curfew-proxy/curfew/agent/internal/directory"
+	"github.com/curfew-proxy/curfew/agent/internal/scim/directory"
 )
 
 // says reports whether a body has a word, in any letter case and with any escapes.

@@ -10,7 +10,7 @@ import (
 	"net/http"
 	"slices"
 
-	"github.com/curfew-proxy/curfew/agent/internal/directory"
+	"github.com/curfew-proxy/curfew/agent/internal/scim/directory"
 )
 
 // The agent stores the names of groups, but not their members: the provider's tokens decide who is in a group.

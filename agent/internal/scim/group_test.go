@@ -11,7 +11,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/curfew-proxy/curfew/agent/internal/fanout"
+	"github.com/curfew-proxy/curfew/agent/internal/members/fanout"
 	"github.com/curfew-proxy/curfew/agent/internal/order"
 	"github.com/curfew-proxy/curfew/agent/session"
 )

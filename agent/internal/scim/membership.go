@@ -10,9 +10,9 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/curfew-proxy/curfew/agent/internal/directory"
+	"github.com/curfew-proxy/curfew/agent/internal/scim/directory"
 	"github.com/curfew-proxy/curfew/agent/session"
-	"github.com/curfew-proxy/curfew/internal/lazy"
+	"github.com/curfew-proxy/curfew/internal/util/lazy"
 )
 
 // To check a session again can end it: without a refresh token, nobody can ask the provider. So a removal from a group

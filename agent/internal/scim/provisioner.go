@@ -13,8 +13,8 @@ import (
 	"time"
 
 	"github.com/curfew-proxy/curfew/agent/api"
-	"github.com/curfew-proxy/curfew/agent/internal/directory"
 	"github.com/curfew-proxy/curfew/agent/internal/order"
+	"github.com/curfew-proxy/curfew/agent/internal/scim/directory"
 	"github.com/curfew-proxy/curfew/agent/jose"
 	"github.com/curfew-proxy/curfew/agent/session"
 )

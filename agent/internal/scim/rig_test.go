@@ -19,10 +19,10 @@ import (
 
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/agent/hostclock"
-	"github.com/curfew-proxy/curfew/agent/internal/directory"
-	"github.com/curfew-proxy/curfew/agent/internal/fanout/fanouttest"
+	"github.com/curfew-proxy/curfew/agent/internal/members/fanout/fanouttest"
+	"github.com/curfew-proxy/curfew/agent/internal/members/roster"
 	"github.com/curfew-proxy/curfew/agent/internal/order"
-	"github.com/curfew-proxy/curfew/agent/internal/roster"
+	"github.com/curfew-proxy/curfew/agent/internal/scim/directory"
 	"github.com/curfew-proxy/curfew/agent/session"
 )
 

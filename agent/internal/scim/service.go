@@ -16,9 +16,9 @@ import (
 	"sync"
 	"time"
 
-	"github.com/curfew-proxy/curfew/agent/internal/directory"
-	"github.com/curfew-proxy/curfew/agent/internal/fanout"
-	"github.com/curfew-proxy/curfew/agent/internal/roster"
+	"github.com/curfew-proxy/curfew/agent/internal/members/fanout"
+	"github.com/curfew-proxy/curfew/agent/internal/members/roster"
+	"github.com/curfew-proxy/curfew/agent/internal/scim/directory"
 	"github.com/curfew-proxy/curfew/agent/session"
 )
 

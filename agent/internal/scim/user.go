@@ -11,8 +11,8 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/curfew-proxy/curfew/agent/internal/directory"
 	"github.com/curfew-proxy/curfew/agent/internal/order"
+	"github.com/curfew-proxy/curfew/agent/internal/scim/directory"
 	"github.com/curfew-proxy/curfew/agent/session"
 )
 

@@ -7,7 +7,7 @@ import (
 	"encoding/json"
 	"slices"
 
-	"github.com/curfew-proxy/curfew/agent/internal/directory"
+	"github.com/curfew-proxy/curfew/agent/internal/scim/directory"
 	"github.com/curfew-proxy/curfew/agent/jose"
 )
 

@@ -8,7 +8,7 @@ import (
 	"net/http"
 	"strings"
 
-	"github.com/curfew-proxy/curfew/internal/lazy"
+	"github.com/curfew-proxy/curfew/internal/util/lazy"
 )
 
 // bearerToken is the grammar of RFC 6750, section 2.1.

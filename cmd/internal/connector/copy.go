@@ -14,9 +14,9 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/curfew-proxy/curfew/internal/dialout"
-	"github.com/curfew-proxy/curfew/internal/keyhome"
-	"github.com/curfew-proxy/curfew/internal/shell"
+	"github.com/curfew-proxy/curfew/internal/trust/keyhome"
+	"github.com/curfew-proxy/curfew/internal/tunnel/dialout"
+	"github.com/curfew-proxy/curfew/internal/util/shell"
 )
 
 // A connector is its key, so a clone of its host would get its connections. As for members, there are two defences. The

@@ -11,8 +11,8 @@ import (
 	"path/filepath"
 	"testing"
 
-	"github.com/curfew-proxy/curfew/internal/dialout"
-	"github.com/curfew-proxy/curfew/internal/keyhome"
+	"github.com/curfew-proxy/curfew/internal/trust/keyhome"
+	"github.com/curfew-proxy/curfew/internal/tunnel/dialout"
 )
 
 func TestTwoMembersProveACopyAndOneDoesNot(t *testing.T) {

@@ -15,7 +15,7 @@ import (
 	"time"
 
 	"github.com/curfew-proxy/curfew/agent/api"
-	"github.com/curfew-proxy/curfew/internal/dialout"
+	"github.com/curfew-proxy/curfew/internal/tunnel/dialout"
 )
 
 const newTokenHint = "give it a new token, from an authority: curfew cluster token --connector NAME"

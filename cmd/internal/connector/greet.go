@@ -16,9 +16,9 @@ import (
 
 	"github.com/curfew-proxy/curfew/cmd/internal/dialer"
 	"github.com/curfew-proxy/curfew/gossip/pki"
-	"github.com/curfew-proxy/curfew/internal/dialout"
-	"github.com/curfew-proxy/curfew/internal/filler"
-	"github.com/curfew-proxy/curfew/internal/tcpstate"
+	"github.com/curfew-proxy/curfew/internal/net/tcpstate"
+	"github.com/curfew-proxy/curfew/internal/tunnel/dialout"
+	"github.com/curfew-proxy/curfew/internal/tunnel/filler"
 )
 
 const (

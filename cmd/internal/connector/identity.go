@@ -22,7 +22,7 @@ import (
 	"syscall"
 
 	"github.com/curfew-proxy/curfew/agent/atomicfile"
-	"github.com/curfew-proxy/curfew/internal/dialout"
+	"github.com/curfew-proxy/curfew/internal/tunnel/dialout"
 )
 
 const stateFile = "connector.json"

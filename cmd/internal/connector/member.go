@@ -13,7 +13,7 @@ import (
 	"time"
 
 	"github.com/curfew-proxy/curfew/cmd/internal/dialer"
-	"github.com/curfew-proxy/curfew/internal/dialout"
+	"github.com/curfew-proxy/curfew/internal/tunnel/dialout"
 )
 
 // A handshake is the most costly thing that a connector asks of a member. So failures must not multiply handshakes, or

@@ -14,7 +14,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/curfew-proxy/curfew/internal/dialout"
+	"github.com/curfew-proxy/curfew/internal/tunnel/dialout"
 )
 
 // The listener stands for an overloaded member: each handshake fails after a while.

@@ -13,7 +13,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/curfew-proxy/curfew/internal/filler"
+	"github.com/curfew-proxy/curfew/internal/tunnel/filler"
 )
 
 // crypto/tls makes a system call for each record. A fast stream gets larger buffers, so that eight records share one.

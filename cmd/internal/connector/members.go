@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"github.com/curfew-proxy/curfew/gossip/pki"
-	"github.com/curfew-proxy/curfew/internal/dialout"
+	"github.com/curfew-proxy/curfew/internal/tunnel/dialout"
 )
 
 // Each Welcome lists the members. One member may be stolen, so its word alone takes no other from the connector: that

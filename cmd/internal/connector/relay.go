@@ -15,9 +15,9 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/curfew-proxy/curfew/internal/dialout"
-	"github.com/curfew-proxy/curfew/internal/filler"
-	"github.com/curfew-proxy/curfew/internal/tcpstate"
+	"github.com/curfew-proxy/curfew/internal/net/tcpstate"
+	"github.com/curfew-proxy/curfew/internal/tunnel/dialout"
+	"github.com/curfew-proxy/curfew/internal/tunnel/filler"
 )
 
 // lastMessageTime is how long a short message may take that has arrived just before a reset.

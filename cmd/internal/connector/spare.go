@@ -14,8 +14,8 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/curfew-proxy/curfew/internal/dialout"
-	"github.com/curfew-proxy/curfew/internal/tcpstate"
+	"github.com/curfew-proxy/curfew/internal/net/tcpstate"
+	"github.com/curfew-proxy/curfew/internal/tunnel/dialout"
 )
 
 // Each user's connection adds an extra spare for a while, so that the next burst finds enough.

@@ -16,7 +16,7 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/curfew-proxy/curfew/internal/dialout"
+	"github.com/curfew-proxy/curfew/internal/tunnel/dialout"
 )
 
 // cancelWindow is how long after its last connection a server can still get a cancel.

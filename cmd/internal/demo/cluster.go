@@ -19,7 +19,7 @@ import (
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/agent/session"
 	"github.com/curfew-proxy/curfew/cmd/client"
-	"github.com/curfew-proxy/curfew/internal/network"
+	"github.com/curfew-proxy/curfew/internal/demo/network"
 )
 
 // clusterSize is the number of agents in the cluster.

@@ -8,7 +8,7 @@ import (
 	"context"
 
 	"github.com/curfew-proxy/curfew/agent/api"
-	"github.com/curfew-proxy/curfew/internal/shell"
+	"github.com/curfew-proxy/curfew/internal/util/shell"
 )
 
 // endAll ends the streams of the last step, so that the next round counts only its own.

@@ -17,7 +17,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/curfew-proxy/curfew/cmd/client"
-	"github.com/curfew-proxy/curfew/internal/demoprovider"
+	"github.com/curfew-proxy/curfew/internal/demo/demoprovider"
 )
 
 // ServeConfig is the configuration of Serve.

@@ -22,7 +22,7 @@ import (
 	"github.com/curfew-proxy/curfew/agent/session"
 	"github.com/curfew-proxy/curfew/bpf"
 	"github.com/curfew-proxy/curfew/cmd/client"
-	"github.com/curfew-proxy/curfew/internal/demoprovider"
+	"github.com/curfew-proxy/curfew/internal/demo/demoprovider"
 )
 
 // These are the names of the demo's user and service.

@@ -21,7 +21,7 @@ import (
 
 	"github.com/curfew-proxy/curfew/agent/hostclock"
 	"github.com/curfew-proxy/curfew/agent/session"
-	"github.com/curfew-proxy/curfew/internal/network"
+	"github.com/curfew-proxy/curfew/internal/demo/network"
 )
 
 // Both ends of a stream send a stamp every interval. A stamp contains the value of CLOCK_BOOTTIME at its sending.

@@ -19,7 +19,7 @@ import (
 	"golang.org/x/net/proxy"
 
 	"github.com/curfew-proxy/curfew/agent/api"
-	"github.com/curfew-proxy/curfew/internal/proxyenv"
+	"github.com/curfew-proxy/curfew/internal/net/proxyenv"
 )
 
 // proxyPorts has the default port of each kind of proxy that the client can use.

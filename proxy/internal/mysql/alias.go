@@ -8,7 +8,7 @@ import (
 	"slices"
 	"strconv"
 
-	"github.com/curfew-proxy/curfew/internal/lazy"
+	"github.com/curfew-proxy/curfew/internal/util/lazy"
 )
 
 // Aliases has the connection IDs that clients of one user were told instead of the server's.

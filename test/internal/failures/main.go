@@ -16,7 +16,7 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/curfew-proxy/curfew/internal/shell"
+	"github.com/curfew-proxy/curfew/internal/util/shell"
 )
 
 // These limits keep the summary on one screen. The whole output stands above it.

@@ -11,7 +11,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/curfew-proxy/curfew/internal/network"
+	"github.com/curfew-proxy/curfew/internal/demo/network"
 	"github.com/curfew-proxy/curfew/test/internal/netfault"
 )
 

@@ -15,7 +15,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/curfew-proxy/curfew/agent/session"
-	"github.com/curfew-proxy/curfew/internal/procmark"
+	"github.com/curfew-proxy/curfew/internal/ssh/procmark"
 )
 
 // Habit says how a process behaves.

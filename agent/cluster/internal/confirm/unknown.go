@@ -9,7 +9,7 @@ import (
 	"maps"
 	"slices"
 
-	"github.com/curfew-proxy/curfew/agent/internal/roster"
+	"github.com/curfew-proxy/curfew/agent/internal/members/roster"
 	"github.com/curfew-proxy/curfew/agent/replication"
 	"github.com/curfew-proxy/curfew/gossip/pki"
 )

@@ -14,8 +14,8 @@ import (
 	"time"
 
 	"github.com/curfew-proxy/curfew/agent/hostclock"
-	"github.com/curfew-proxy/curfew/agent/internal/fanout/fanouttest"
-	"github.com/curfew-proxy/curfew/agent/internal/roster"
+	"github.com/curfew-proxy/curfew/agent/internal/members/fanout/fanouttest"
+	"github.com/curfew-proxy/curfew/agent/internal/members/roster"
 	"github.com/curfew-proxy/curfew/test/kit"
 )
 

@@ -7,8 +7,8 @@ import (
 	"sync"
 	"time"
 
-	"github.com/curfew-proxy/curfew/agent/internal/quorum"
-	"github.com/curfew-proxy/curfew/agent/internal/roster"
+	"github.com/curfew-proxy/curfew/agent/cluster/internal/quorum"
+	"github.com/curfew-proxy/curfew/agent/internal/members/roster"
 )
 
 // KeepLastWord is how long the last word of a removed node counts. A stolen one cannot make its removal fail for longer.

@@ -6,7 +6,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/curfew-proxy/curfew/agent/internal/quorum"
+	"github.com/curfew-proxy/curfew/agent/cluster/internal/quorum"
 	"github.com/curfew-proxy/curfew/agent/session"
 )
 

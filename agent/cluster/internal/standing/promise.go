@@ -8,10 +8,10 @@ import (
 	"slices"
 	"time"
 
+	"github.com/curfew-proxy/curfew/agent/cluster/internal/quorum"
 	"github.com/curfew-proxy/curfew/agent/cluster/internal/wait"
-	"github.com/curfew-proxy/curfew/agent/internal/fanout"
-	"github.com/curfew-proxy/curfew/agent/internal/quorum"
-	"github.com/curfew-proxy/curfew/agent/internal/roster"
+	"github.com/curfew-proxy/curfew/agent/internal/members/fanout"
+	"github.com/curfew-proxy/curfew/agent/internal/members/roster"
 )
 
 // This file makes promises. Package quorum has the rules.

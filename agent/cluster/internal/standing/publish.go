@@ -10,9 +10,9 @@ import (
 	"time"
 
 	"github.com/curfew-proxy/curfew/agent/api"
+	"github.com/curfew-proxy/curfew/agent/cluster/internal/quorum"
 	"github.com/curfew-proxy/curfew/agent/cluster/internal/wait"
-	"github.com/curfew-proxy/curfew/agent/internal/quorum"
-	"github.com/curfew-proxy/curfew/agent/internal/roster"
+	"github.com/curfew-proxy/curfew/agent/internal/members/roster"
 )
 
 // spreadTimeout limits the wait for a member that gets a new record.

@@ -10,8 +10,8 @@ import (
 	"fmt"
 	"net/netip"
 
-	"github.com/curfew-proxy/curfew/agent/internal/quorum"
-	"github.com/curfew-proxy/curfew/agent/internal/roster"
+	"github.com/curfew-proxy/curfew/agent/cluster/internal/quorum"
+	"github.com/curfew-proxy/curfew/agent/internal/members/roster"
 	"github.com/curfew-proxy/curfew/gossip/pki"
 )
 

@@ -13,8 +13,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/curfew-proxy/curfew/agent/internal/fanout/fanouttest"
-	"github.com/curfew-proxy/curfew/agent/internal/roster"
+	"github.com/curfew-proxy/curfew/agent/internal/members/fanout/fanouttest"
+	"github.com/curfew-proxy/curfew/agent/internal/members/roster"
 	"github.com/curfew-proxy/curfew/gossip/pki"
 )
 

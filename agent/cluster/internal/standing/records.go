@@ -15,7 +15,7 @@ import (
 
 	"github.com/curfew-proxy/curfew/agent/atomicfile"
 	"github.com/curfew-proxy/curfew/agent/cluster/internal/wait"
-	"github.com/curfew-proxy/curfew/agent/internal/roster"
+	"github.com/curfew-proxy/curfew/agent/internal/members/roster"
 )
 
 // recordsFile has the records of all members, this node included.

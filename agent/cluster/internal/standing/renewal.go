@@ -11,9 +11,9 @@ import (
 	"time"
 
 	"github.com/curfew-proxy/curfew/agent/atomicfile"
+	"github.com/curfew-proxy/curfew/agent/cluster/internal/quorum"
 	"github.com/curfew-proxy/curfew/agent/cluster/internal/wait"
-	"github.com/curfew-proxy/curfew/agent/internal/quorum"
-	"github.com/curfew-proxy/curfew/agent/internal/roster"
+	"github.com/curfew-proxy/curfew/agent/internal/members/roster"
 	"github.com/curfew-proxy/curfew/agent/session"
 )
 

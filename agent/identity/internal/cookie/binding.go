@@ -10,7 +10,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/curfew-proxy/curfew/internal/lazy"
+	"github.com/curfew-proxy/curfew/internal/util/lazy"
 )
 
 // bindingPrefix begins the names of the cookies that bind sign-ins to a browser. Tabs that open together have no such

@@ -1,0 +1,211 @@
+// SPDX-License-Identifier: Apache-2.0
+
+//go:build linux
+
+package health
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/curfew-proxy/curfew/agent/api"
+	"github.com/curfew-proxy/curfew/agent/audit"
+	"github.com/curfew-proxy/curfew/agent/config"
+	"github.com/curfew-proxy/curfew/agent/identity/saml"
+	"github.com/curfew-proxy/curfew/internal/net/outage"
+	"github.com/curfew-proxy/curfew/internal/report/endtext"
+	"github.com/curfew-proxy/curfew/internal/util/listing"
+)
+
+// HintConnector is the hint if a connector does not reach an upstream.
+const HintConnector = "check the server, and that the connector allows this address"
+
+const hintMajority = "bring the missing members back, or remove those that are lost; see: curfew nodes"
+
+// problemList collects problems.
+type problemList []api.Problem
+
+func (l *problemList) add(about, text, hint string) {
+	*l = append(*l, api.Problem{About: about, Text: text, Hint: hint})
+}
+
+// Problems returns what an operator should correct. The status, the dashboard, the metrics and curfew doctor show it.
+// Ready is false if the agent does not accept new connections, or drains.
+func (m *Monitor) Problems() (list []api.Problem, ready bool) {
+	serving, ready := m.servingProblems()
+	return slices.Concat(serving, m.clusterProblems(), m.partProblems()), ready
+}
+
+// servingProblems says why this node does not serve as a member should.
+func (m *Monitor) servingProblems() (list problemList, ready bool) {
+	if err := m.Listeners(); err != nil {
+		list.add("listeners", err.Error(), "see the agent's log: journalctl -u curfew")
+	}
+	if d := m.Drain(); d != nil {
+		list = append(list, drainProblem(d))
+	}
+	if p := m.Cluster.Expired(); p != nil {
+		ready = len(list) == 0 && m.Cluster.Ready() == nil
+		return append(list, *p), ready
+	}
+	if p := m.Cluster.CatchingUp(); p != nil {
+		return append(list, *p), false
+	}
+	if err := m.Cluster.Ready(); err != nil {
+		list.add("cluster", err.Error(), HintOf(err))
+		return list, false
+	}
+	ready = len(list) == 0
+
+	if err := m.Cluster.Removal(); err != nil { // it serves on
+		list.add("cluster", err.Error(),
+			"let the node join again with a token, or remove cluster.serve_removed from its configuration")
+	}
+	return list, ready
+}
+
+// clusterProblems returns the problems that each member sees for itself. So this node does not publish them.
+func (m *Monitor) clusterProblems() (list problemList) {
+	if m.Cluster.Expired() != nil {
+		return nil // its view of the others is out of date
+	}
+
+	list = m.Cluster.SecondClusterProblems()
+	if names := m.Cluster.Suspended(); len(names) > 0 {
+		list.add("cluster", "no majority answers, so strict services refuse connections: "+listing.FirstFew(names, ", "),
+			hintMajority)
+	}
+	if silent := m.Cluster.Silent(); len(silent) > 0 {
+		list.add("cluster", "no answer from "+strings.Join(silent, ", "), "start them again; "+m.Cluster.LostHint())
+	}
+	if names := m.Cluster.RemovedMayServe(); len(names) > 0 {
+		for i, name := range names {
+			names[i] += m.Cluster.ByID().Fanout.Members.FormerNote(name)
+		}
+		list.add("cluster", "removed, but may still serve users: "+strings.Join(names, ", "),
+			"stop the agent there, or switch the host off; then run on an authority: curfew cluster confirm-stopped NODE")
+	}
+	if m.Table.Count() >= m.MaxSessions {
+		list.add("sessions", fmt.Sprintf("the limit of %d is reached, so only administrators can sign in", m.MaxSessions),
+			"raise sessions.max on each node, and run there: curfew upgrade")
+	}
+	return append(list, m.CatalogProblems()...)
+}
+
+// partProblems returns the problems of this node's parts, and of the servers that they use.
+func (m *Monitor) partProblems() (list problemList) {
+	c := m.Settings()
+
+	if m.Table.Suspending() && m.Cluster.Expired() == nil {
+		list.add("cluster",
+			"this node refuses sessions that may have timed out, though it still lists them as live (no-news)",
+			hintMajority)
+	}
+	if n := m.Table.SuspendedByClock(); n > 0 {
+		list.add("clock",
+			fmt.Sprintf("the wall clock has jumped forward, as after a pause of this host; "+
+				"sessions past their end by that clock are refused, though still listed as live: %d (clock-step)", n),
+			"if the clock is right, their users sign in again; if not, correct it, and the sessions go on")
+	}
+	for _, text := range c.Certificates().PasswordProblems {
+		list.add("password_file", text, "correct the file; the agent uses it within seconds")
+	}
+
+	return slices.Concat(Enforcement(m.InKernel, m.GateOpen()).Problems, list, m.recordingProblems(), m.statementProblems(),
+		m.serviceProblems(c.Services), m.providerProblems(), m.OtherProblems(),
+		diskProblems("state", c.State), diskProblems("audit.dir", c.Audit.Dir))
+}
+
+func (m *Monitor) recordingProblems() (list problemList) {
+	if err := m.Trail(); err != nil {
+		list.add("audit trail", err.Error(),
+			"make room on the disk of audit.dir, or raise audit.max_size_mb and run: curfew reload")
+	}
+	if err := m.Receivers(); err != nil {
+		list.add("audit receivers", err.Error(),
+			"check the receivers in audit.syslog and audit.webhook, and the way to them")
+	}
+	if log, ok := m.Log.Handler().(interface{ Health() error }); ok {
+		if err := log.Health(); err != nil {
+			list.add("log", err.Error(), "check the program that reads the agent's standard error, such as journald; "+
+				"if it is gone, restart the agent")
+		}
+	}
+	return list
+}
+
+func (m *Monitor) statementProblems() (list problemList) {
+	if count, oldest := m.Statements.Summary(); count > 0 {
+		text := fmt.Sprintf("%d may still run without a connection; the oldest is of %s at %s: %s",
+			count, oldest.User, oldest.Service, oldest.Why)
+		list.add("statements", text, fmt.Sprintf("list them with: curfew audit --action statement; "+
+			"if the server no longer has the oldest: curfew clear-statement %d --reason TEXT", oldest.Connection))
+	}
+	return list
+}
+
+func (m *Monitor) serviceProblems(services []config.Service) (list problemList) {
+	for _, s := range services {
+		if err := m.EngineFailure(s.Key()); err != nil {
+			list.add("policy engine of "+s.Name, "new connections are refused, because it gives no decision: "+err.Error(),
+				"check the engine at opa.url; open connections go on for the time in opa.revalidate.grace")
+		}
+
+		about := api.AboutUpstream + s.Name
+		switch err := m.UpstreamError(s.Key()); {
+		case err == nil:
+		case errors.Is(err, endtext.ErrUnnamedProvider):
+			list.add(about, err.Error(), "give each provider a name of its own on all nodes, also on stopped ones")
+		case errors.Is(err, audit.ErrLogin) && s.Kubernetes != nil:
+			list.add(about, err.Error(), "try its token with: curfew doctor")
+		case errors.Is(err, audit.ErrLogin):
+			list.add(about, err.Error(), "try each account with: curfew doctor")
+		case s.Connectors != nil:
+			list.add(about, "the last attempt has failed: "+err.Error(), HintConnector)
+		default:
+			list.add(about, fmt.Sprintf("%s was not reached at the last attempt: %v", s.Upstream, err), api.HintUpstream)
+		}
+	}
+	return list
+}
+
+func (m *Monitor) providerProblems() (list problemList) {
+	for _, provider := range m.Providers() {
+		about := "provider " + provider.Name()
+		switch refusal := outage.Refusal(provider); {
+		case provider.Ready():
+		case refusal != nil:
+			list.add(about, "nobody can sign in there: "+refusal.Error(), outage.Hint(refusal, outage.CheckSource))
+		default:
+			list.add(about, "it has not been reached, so nobody can sign in there",
+				"check its issuer, discovery_url or metadata, and that this host reaches it; the log has the error")
+		}
+		if provider, ok := provider.(*saml.Provider); ok {
+			for _, problem := range provider.Problems() {
+				list.add(about, problem.Text, problem.Hint)
+			}
+		}
+	}
+	return list
+}
+
+// drainProblem describes a drain for the status.
+func drainProblem(d *api.Drain) api.Problem {
+	if d.By == "" {
+		return api.Problem{About: api.AboutDrain, Text: "the agent is stopping, and waits for connections to end",
+			Hint: "wait for limits.drain_timeout, or send a second SIGTERM"}
+	}
+	return api.Problem{About: api.AboutDrain, Hint: "put it back with: curfew drain --undo",
+		Text: d.By + " has taken this node out at " + d.Since.Local().Format(time.DateTime) + "; it still serves clients"}
+}
+
+// HintOf returns the hint of an *api.Error, or "".
+func HintOf(err error) string {
+	if e, ok := errors.AsType[*api.Error](err); ok {
+		return e.Hint
+	}
+	return ""
+}

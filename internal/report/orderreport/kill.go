@@ -1,0 +1,184 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package orderreport
+
+import (
+	"slices"
+	"strings"
+
+	"github.com/curfew-proxy/curfew/agent/api"
+	"github.com/curfew-proxy/curfew/internal/report/proclist"
+)
+
+// Kill is a kill or a lock with its result.
+type Kill struct {
+	Request api.KillRequest
+	Result  api.KillResult
+
+	Local   bool   // it was made without the agent
+	Verbose bool   // the details also name the programs that have ended
+	Repeat  string // as in Words, but with neither --local nor a lock
+}
+
+// Report puts the kill into words.
+func (k Kill) Report() Report {
+	res := k.Result
+	processes := proclist.Of(res)
+
+	var r Report
+	if res.Noted {
+		r.Details = append(r.Details,
+			"a note is left for the agent: sessions that match and have no connection here end when it runs again")
+	}
+	r.addStatements(res)
+	r.addProcesses(processes, k.Verbose || res.DryRun)
+	r.addPassed(res.Nodes)
+
+	r.Unseen = k.unseen()
+	r.Warnings = slices.Concat(k.namesakes(), finishedStatements(res), k.waysBack(), processes.Notes(maxListed))
+
+	verdict := adviseClearing(api.JudgeKill(k.Request, res), res)
+	if verdict.Failed() && len(res.Near) > 0 && res.Lock == nil { // otherwise the error, or the lock's warning, says it
+		r.Warnings = append(r.Warnings, "no known user has this name; did you mean: "+strings.Join(res.Near, ", "))
+	}
+	r.conclude(verdict, k.words(verdict))
+
+	if r.Level == Good && (k.Local || (k.FoundNothing() && !res.AllClear)) {
+		r.Level = Warn
+	}
+	return r
+}
+
+// ReportWithLock is Report for a view that does not describe the lock itself.
+func (k Kill) ReportWithLock() Report {
+	r := k.Report()
+	if l := k.Result.Lock; l != nil {
+		r.Details = slices.Insert(r.Details, 0, "locked "+l.Target())
+	}
+	return r
+}
+
+// FoundNothing reports whether the kill has neither ended nor locked anything. Unless it has failed, its exit code is 1.
+func (k Kill) FoundNothing() bool {
+	res := k.Result
+	return !res.Matched() && !res.Noted && res.Lock == nil && res.Failure == ""
+}
+
+// The words with which the verdict on a failure begins.
+const (
+	AccessDoubt     = "Access may not be over"
+	DryRunDoubt     = "The dry run is incomplete"
+	RevocationDoubt = "The revocation is incomplete"
+	UnlockDoubt     = "The unlock is incomplete"
+)
+
+func doubtOf(req api.KillRequest) string {
+	switch {
+	case req.DryRun:
+		return DryRunDoubt
+	case req.EndsWholeAccess():
+		return AccessDoubt
+	}
+	return "The kill is incomplete"
+}
+
+func (k Kill) words(verdict api.Verdict) Words {
+	req := k.Request
+	res := k.Result
+	if k.Local {
+		res.People = peopleOfConnections(res)
+		res.PeopleCount = len(res.People)
+	}
+	ended, endedAny := describeEnded(res, 0, k.where()+forPeople(res))
+
+	w := Words{Done: capitalize(ended), Doubt: doubtOf(req), Repeat: k.Repeat}
+	if len(res.People) > 0 {
+		w.People = namePeople(res)
+	}
+	if endedAny {
+		w.Partial = ended
+	}
+
+	switch {
+	case k.FoundNothing():
+		return k.wordsForNothing(w, verdict)
+
+	case res.DryRun:
+		w.Partial = describeForecast(req, res)
+		w.Done = "Dry run: " + w.Partial
+		w.After = "Nothing has ended."
+
+	case k.Local:
+		w.After = "Access may go on elsewhere, and statements may still run. " +
+			strings.TrimSuffix("When an agent answers, repeat the kill there: "+k.Repeat, ": ")
+
+	case verdict.Has(api.ProblemNotAwaited):
+		w.After = "Access may not be over on the other nodes."
+
+	case req.Connection != 0:
+		w.After = "The session goes on."
+
+	case res.Lock != nil && res.FoundNobody(): // the name may be misspelt
+		w.Done = "The lock is made, but it has matched nobody" + OnOnlyMember(res.OnlyMember)
+
+	case req.EndsWholeAccess():
+		return claimOver(w, ended, verdict)
+
+	case req.SpareProcesses:
+		w.After = "Jobs on SSH hosts go on."
+
+	case req.Session != "":
+		w.After = "Any other sessions of that user go on."
+
+	default:
+		w.After = "Sessions that do not match go on."
+	}
+	return w
+}
+
+// wordsForNothing is mostly for the repeat of a kill. A statement that is no longer listed was not always undone.
+func (k Kill) wordsForNothing(w Words, verdict api.Verdict) Words {
+	const mayHaveCommitted = "A statement that has ended by itself may have committed."
+	const mayBeForgotten = "But an earlier statement may still run: in the last week, a node has given up on one, " +
+		"or has lost its list in a crash. Look for it at the database."
+
+	res := k.Result
+	onlyMember := OnOnlyMember(res.OnlyMember)
+	scope := onlyMember + forPeople(res)
+
+	switch {
+	case k.Request.Connection != 0:
+		w.Done = "No live connection matches" + onlyMember
+		w.Partial = "no live connection matches on the nodes that answered"
+		return w
+
+	case res.StatementsForgotten && k.Request.EndsWholeAccess():
+		w.After = mayBeForgotten
+		w = claimOver(w, "no session is live"+scope, verdict)
+
+	case res.StatementsForgotten:
+		w.Done = "That session has ended before" + scope
+		w.After = mayBeForgotten
+
+	case !res.AllClear:
+		w.Done = "No live session matches" + onlyMember
+
+	case k.Request.EndsWholeAccess():
+		w.After = mayHaveCommitted
+		w = claimOver(w, "no session is live"+scope+", and no statement runs now", verdict)
+
+	default:
+		w.Done = "That session has ended before, and no statement of its user runs now" + scope
+		w.After = mayHaveCommitted
+	}
+
+	w.Partial = "no live session matches on the nodes that answered"
+	return w
+}
+
+func (k Kill) where() string {
+	if k.Local {
+		return " on this host"
+	}
+	return where(k.Result)
+}

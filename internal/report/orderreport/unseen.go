@@ -1,0 +1,58 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package orderreport
+
+import (
+	"strings"
+
+	"github.com/curfew-proxy/curfew/agent/api"
+	"github.com/curfew-proxy/curfew/internal/report/proclist"
+)
+
+const (
+	unseenLead = "out of Curfew's sight, and may go on: "
+	unseenPage = "; see docs/guides/kills.md#what-curfew-cannot-see"
+)
+
+func (k Kill) unseen() string {
+	if k.Local { // it reads no configuration
+		return unseenLead + `work behind tcp services; processes on SSH hosts without the setting "processes"; ` +
+			"pods and tokens in Kubernetes" + unseenPage
+	}
+	return Unseen(k.Result)
+}
+
+// Unseen returns Report.Unseen for a kill that an agent has made.
+func Unseen(res api.KillResult) string { return describeUnseen(res, res.Untracked) }
+
+// describeUnseen returns one line about all that may outlive an order without making it fail. It is empty if there is
+// nothing. SSH names the services whose processes the order does not end.
+func describeUnseen(res api.KillResult, ssh []string) string {
+	var parts []string
+	add := func(what string, names []string) {
+		if len(names) > 0 {
+			parts = append(parts, what+" "+proclist.Shorten(names))
+		}
+	}
+
+	add("work that was begun in", res.TCPServices)
+	add("statements on", res.Statements().Unchecked)
+	add("processes started through", ssh)
+	add("pods and tokens made through", res.Kubernetes)
+
+	// Any other order has a problem for these.
+	if res.DryRun && res.Processes.Unseen {
+		parts = append(parts, "processes on stopped or silent nodes")
+	}
+	if res.DryRun && res.Processes.Lost > 0 {
+		parts = append(parts, count(res.Processes.Lost, "process")+" of which the kernel has lost track")
+	}
+	if res.DryRun && res.Processes.Error != "" {
+		parts = append(parts, "processes that were not checked ("+res.Processes.Error+")")
+	}
+
+	if len(parts) == 0 {
+		return ""
+	}
+	return unseenLead + strings.Join(parts, "; ") + unseenPage
+}
