@@ -10,7 +10,7 @@ import (
 	"path/filepath"
 	"time"
 
-	"github.com/curfew-proxy/curfew/agent/cluster/internal/wait"
+	"github.com/curfew-proxy/curfew/internal/util/wait"
 )
 
 // A proxy process that has crashed or hung is replaced while its agent runs on. To the other members that is a short

@@ -13,12 +13,12 @@ import (
 	"time"
 
 	"github.com/curfew-proxy/curfew/agent/api"
-	"github.com/curfew-proxy/curfew/agent/cluster/internal/wait"
 	"github.com/curfew-proxy/curfew/agent/internal/members/fanout"
 	"github.com/curfew-proxy/curfew/agent/internal/members/roster"
 	"github.com/curfew-proxy/curfew/agent/session"
 	"github.com/curfew-proxy/curfew/gossip"
 	"github.com/curfew-proxy/curfew/gossip/pki"
+	"github.com/curfew-proxy/curfew/internal/util/wait"
 )
 
 // removalPause is the time between two attempts to send a removal to a member.

@@ -8,10 +8,10 @@ import (
 	"sync"
 	"time"
 
-	"github.com/curfew-proxy/curfew/agent/cluster/internal/wait"
 	"github.com/curfew-proxy/curfew/agent/internal/members/fanout"
 	"github.com/curfew-proxy/curfew/agent/internal/members/roster"
 	"github.com/curfew-proxy/curfew/agent/session"
+	"github.com/curfew-proxy/curfew/internal/util/wait"
 )
 
 // A node acknowledges only what it has stored. So a node whose disk has failed looks like one that does not answer. A

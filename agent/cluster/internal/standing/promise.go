@@ -9,9 +9,9 @@ import (
 	"time"
 
 	"github.com/curfew-proxy/curfew/agent/cluster/internal/quorum"
-	"github.com/curfew-proxy/curfew/agent/cluster/internal/wait"
 	"github.com/curfew-proxy/curfew/agent/internal/members/fanout"
 	"github.com/curfew-proxy/curfew/agent/internal/members/roster"
+	"github.com/curfew-proxy/curfew/internal/util/wait"
 )
 
 // This file makes promises. Package quorum has the rules.

@@ -14,8 +14,8 @@ import (
 	"time"
 
 	"github.com/curfew-proxy/curfew/agent/atomicfile"
-	"github.com/curfew-proxy/curfew/agent/cluster/internal/wait"
 	"github.com/curfew-proxy/curfew/agent/internal/members/roster"
+	"github.com/curfew-proxy/curfew/internal/util/wait"
 )
 
 // recordsFile has the records of all members, this node included.
