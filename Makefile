@@ -89,14 +89,14 @@ bench: beside
 	$(GO) run ./test/bench -beside bin/beside/curfew
 	$(GO) run ./test/bench -beside bin/beside/curfew -loads end-fast,tunnel-end-fast -rounds 61
 	$(GO) run ./test/bench -beside bin/beside/curfew -web
-	$(COMPARE) -turns 11 ./test/kills Start
+	$(COMPARE) -turns 11 ./test/bench/kills Start
 	$(COMPARE) ./test/ontime 'ClosingTime|Crowd'
-	$(COMPARE) -turns 5 ./test/kills KillAll
-	$(COMPARE) ./test/scale GroupKill
-	$(COMPARE) -turns 1 ./test/kills 'LastByte|KillOne|ManyClients'
+	$(COMPARE) -turns 5 ./test/bench/kills KillAll
+	$(COMPARE) ./test/bench/scale GroupKill
+	$(COMPARE) -turns 1 ./test/bench/kills 'LastByte|KillOne|ManyClients'
 	$(COMPARE) -turns 1 ./test/dashboard Dashboard
 	$(COMPARE) -turns 1 ./test/signin Logout -benchtime 10x
-	$(COMPARE) -turns 1 ./test/scale Rest
+	$(COMPARE) -turns 1 ./test/bench/scale Rest
 	$(COMPARE) -turns 1 ./test/upgrade Upgrade
 	$(COMPARE) -turns 1 ./test/ontime RulesAboutTime
 	$(COMPARE) -turns 1 ./test/tunnels 'Stdio|ManyServices' -benchtime 5x
@@ -158,7 +158,7 @@ soak: build
 		-artifacts -outputdir $(CURDIR)/dist
 
 bench-cluster: setup beside
-	$(GO) test ./test/scale -run '^$$' -bench Cluster -benchtime 1x -timeout 30m -v
+	$(GO) test ./test/bench/scale -run '^$$' -bench Cluster -benchtime 1x -timeout 30m -v
 	$(GO) test ./test/fleet -run '^$$' -bench Fleet -benchtime 1x
 	$(COMPARE) -turns 1 ./test/connectors .
 

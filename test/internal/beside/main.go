@@ -2,7 +2,7 @@
 
 // Command beside runs a benchmark of real agents with two builds in turns, and prints the ratio of each figure.
 //
-//	go run ./test/internal/beside [-turns 3] ./test/kills KillAll [flags of go test]
+//	go run ./test/internal/beside [-turns 3] ./test/bench/kills KillAll [flags of go test]
 //
 // "make beside" makes both builds.
 package main
@@ -30,7 +30,7 @@ func main() {
 
 	log.SetFlags(0)
 	if flag.NArg() < 2 || *turns < 1 {
-		log.Fatal("beside: name a package and a benchmark, as in: -turns 3 ./test/kills KillAll")
+		log.Fatal("beside: name a package and a benchmark, as in: -turns 3 ./test/bench/kills KillAll")
 	}
 
 	builds := []*build{{dir: *ours}, {dir: *theirs}}

@@ -65,6 +65,7 @@ var plan = map[phase][]string{
 		"test/cluster", "test/databases", "test/signin", "test/zero", "test/hostile", "test/e2e", "test/web",
 		"test/connectors", "test/upgrade", "test/dashboard", "test/fleet", "test/grants", "test/tunnels", "test/saml",
 		"test/certificates", "test/catalog", "bpf", "test/demo", "test/explain", "test/balancer", "test/compat",
+		"test/bench/kills", "test/bench/scale",
 	},
 	longTools: {"test/internal/opa", "test/sim", "test/model"},
 	longAgents: {

@@ -5,11 +5,11 @@
 // Package scale measures a cluster of five real agents with 100,000 sessions: memory, traffic at rest and with active users, the time for a
 // node to catch up, and the speed of kills. It prints its results and only checks that each step succeeds.
 //
-//	go test ./test/scale -run '^$' -bench Cluster -benchtime 1x -timeout 8m
+//	go test ./test/bench/scale -run '^$' -bench Cluster -benchtime 1x -timeout 8m
 //
 // Two of these figures have shorter benchmarks, with several rounds:
 //
-//	go test ./test/scale -run '^$' -bench 'Rest|GroupKill' -benchtime 1x -timeout 8m
+//	go test ./test/bench/scale -run '^$' -bench 'Rest|GroupKill' -benchtime 1x -timeout 8m
 package scale
 
 import (
