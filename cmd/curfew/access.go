@@ -3,6 +3,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -22,7 +23,7 @@ import (
 )
 
 // access returns how the user reaches each service, also those that are closed now.
-func (a *app) access(ctx context.Context, agent *client.Agent) ([]client.Access, error) {
+func access(ctx context.Context, agent *client.Agent) ([]client.Access, error) {
 	return accessWith(ctx, agent, askUp(ctx, agent))
 }
 
@@ -229,4 +230,30 @@ func (a *app) serviceStatus(ctx context.Context, host, service string) error {
 	}
 	_, err = fmt.Fprintf(a.out, "%s asks for another sign-in: %s\n", text.Clean(s.Name), text.Clean(s.Missing))
 	return err
+}
+
+// printOwnGrants is the part of a user's status about grants: those that she holds, and those that she could use.
+func (a *app) printOwnGrants(held []api.Grant, services []client.Access) {
+	for _, g := range held {
+		end := limits{deadline: g.Until, left: g.Left.Duration()}
+		fmt.Fprintln(a.out, text.Clean(fmt.Sprintf("your grant %s (%s) %s", g.Name, g.ID, end)))
+	}
+
+	opens := map[api.GrantNeed][]string{}
+	for _, s := range services {
+		for _, need := range s.GrantNeeds() {
+			name := s.Name
+			if need.Account != "" {
+				name += " as " + need.Account
+			}
+			need.Account = ""
+			opens[need] = append(opens[need], name)
+		}
+	}
+
+	byName := func(x, y api.GrantNeed) int { return cmp.Compare(x.Name, y.Name) }
+	for _, need := range slices.SortedFunc(maps.Keys(opens), byName) {
+		fmt.Fprintln(a.out, text.Clean("the grant "+need.Name+" would open "+listing.FirstFew(opens[need], ", ")))
+		fmt.Fprintln(a.out, " ", text.Clean(need.Hint()))
+	}
 }

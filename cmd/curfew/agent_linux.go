@@ -106,7 +106,7 @@ func (a *app) newProxyCmd() *cobra.Command {
 			return withLog(level, format, func(log *slog.Logger) error {
 				// A service manager sends signals to both processes. This one ignores them, because the privileged process
 				// tells it to drain.
-				err := agent.RunProxy(context.WithoutCancel(c.Context()), buildVersion().Version, log.With("process", "proxy"))
+				err := agent.RunProxy(context.WithoutCancel(c.Context()), c.Root().Version, log.With("process", "proxy"))
 				if err != nil {
 					return &hinted{err: err, code: agent.ProxyExitCode(err)}
 				}

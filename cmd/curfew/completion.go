@@ -102,7 +102,7 @@ func (a *app) ownServiceNames(ctx context.Context, c *cobra.Command, word string
 		return serviceNames(ctx, a.client(), word)
 	}
 
-	services, err := a.access(ctx, agent)
+	services, err := access(ctx, agent)
 	for _, s := range services {
 		names = append(names, s.Name)
 	}

@@ -21,11 +21,11 @@ import (
 	"github.com/curfew-proxy/curfew/cmd/text"
 )
 
-// The default paths of the configurations of an agent and of a connector.
-const (
-	defaultConfig          = "/etc/curfew/curfew.yaml"
-	defaultConnectorConfig = "/etc/curfew/connector.yaml"
-)
+// defaultConfig is the default path of an agent's configuration.
+const defaultConfig = "/etc/curfew/curfew.yaml"
+
+// defaultConnectorConfig is the default path of a connector's configuration.
+const defaultConnectorConfig = "/etc/curfew/connector.yaml"
 
 func (a *app) newConfigCmd() *cobra.Command {
 	cmd := &cobra.Command{

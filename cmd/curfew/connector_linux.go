@@ -31,7 +31,7 @@ root nor an open port, and honours HTTPS_PROXY. See docs/guides/connectors.md.`,
 			}
 			return withLog(level, format, func(log *slog.Logger) error {
 				cfg.Log = log
-				cfg.Version = buildVersion().Version
+				cfg.Version = c.Root().Version
 				return connector.Run(c.Context(), cfg)
 			})
 		},

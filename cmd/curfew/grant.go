@@ -5,15 +5,12 @@ package main
 import (
 	"cmp"
 	"fmt"
-	"maps"
-	"slices"
 	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
 
 	"github.com/curfew-proxy/curfew/agent/api"
-	"github.com/curfew-proxy/curfew/cmd/client"
 	"github.com/curfew-proxy/curfew/cmd/text"
 	"github.com/curfew-proxy/curfew/internal/report/orderreport"
 	"github.com/curfew-proxy/curfew/internal/util/listing"
@@ -75,7 +72,8 @@ func (a *app) printGranted(res api.GrantResult) error {
 		return a.printJSON(res)
 	}
 
-	fmt.Fprintln(a.out, text.Clean(fmt.Sprintf("%s has the grant %s, which %s", orderreport.Holder(g), g.Name, endOfGrant(g))))
+	end := limits{deadline: g.Until, left: g.Left.Duration()}
+	fmt.Fprintln(a.out, text.Clean(fmt.Sprintf("%s has the grant %s, which %s", orderreport.Holder(g), g.Name, end)))
 	if len(res.Services) > 0 {
 		fmt.Fprintln(a.out, "rules that read it:", text.Clean(listing.FirstFew(res.Services, ", ")))
 	}
@@ -84,8 +82,6 @@ func (a *app) printGranted(res api.GrantResult) error {
 	_, err := fmt.Fprintln(a.out, text.Clean(a.aim("to end it earlier: "+revoke.Command())))
 	return err
 }
-
-func endOfGrant(g api.Grant) limits { return limits{deadline: g.Until, left: g.Left.Duration()} }
 
 func (a *app) newGrantsCmd() *cobra.Command {
 	return &cobra.Command{
@@ -111,31 +107,6 @@ and those that you may give. The audit trail has earlier ones.`,
 			}
 			return t.flush()
 		},
-	}
-}
-
-// printOwnGrants is the part of a user's status about grants: those that she holds, and those that she could use.
-func (a *app) printOwnGrants(held []api.Grant, services []client.Access) {
-	for _, g := range held {
-		fmt.Fprintln(a.out, text.Clean(fmt.Sprintf("your grant %s (%s) %s", g.Name, g.ID, endOfGrant(g))))
-	}
-
-	opens := map[api.GrantNeed][]string{}
-	for _, s := range services {
-		for _, need := range s.GrantNeeds() {
-			name := s.Name
-			if need.Account != "" {
-				name += " as " + need.Account
-			}
-			need.Account = ""
-			opens[need] = append(opens[need], name)
-		}
-	}
-
-	byName := func(x, y api.GrantNeed) int { return cmp.Compare(x.Name, y.Name) }
-	for _, need := range slices.SortedFunc(maps.Keys(opens), byName) {
-		fmt.Fprintln(a.out, text.Clean("the grant "+need.Name+" would open "+listing.FirstFew(opens[need], ", ")))
-		fmt.Fprintln(a.out, " ", text.Clean(need.Hint()))
 	}
 }
 

@@ -89,6 +89,3 @@ func option(flag, value string) string {
 	}
 	return " --" + flag + " " + shell.Quote(value)
 }
-
-// killByName is the form of kill --local that the hint of a hung agent has.
-const killByName = "curfew kill --local --subject NAME"

@@ -183,3 +183,6 @@ func (a *app) kill(ctx context.Context, req api.KillRequest, local bool, target 
 	}
 	return a.concludeKill(orderreport.Kill{Request: req, Result: res, Local: local, Verbose: a.verbose, Repeat: a.repeat()})
 }
+
+// killByName is the form of kill --local that the hint of a hung agent has.
+const killByName = "curfew kill --local --subject NAME"

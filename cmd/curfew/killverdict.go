@@ -6,6 +6,7 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -58,18 +59,13 @@ func noMatch(req api.KillRequest, res api.KillResult, notAsked string) error {
 }
 
 // guardKill makes all errors of the commands that end access pass killFailed, also those of finding the agent.
-func (a *app) guardKill(root *cobra.Command) {
-	for _, name := range []string{"kill", "lock", "drill", "revoke"} {
-		cmd, _, _ := root.Find([]string{name}) // it exists
-		run := cmd.RunE
-		cmd.RunE = func(c *cobra.Command, args []string) error {
-			err := run(c, args)
-			if !a.started { // the command line is not valid
-				return err
-			}
-			return a.asVerdict(killFailed(err))
-		}
+func (a *app) guardKill(cmd *cobra.Command) {
+	if !slices.Contains([]string{"kill", "lock", "drill", "revoke"}, cmd.Name()) {
+		return
 	}
+
+	run := cmd.RunE
+	cmd.RunE = func(c *cobra.Command, args []string) error { return a.asVerdict(killFailed(run(c, args))) }
 }
 
 // asVerdict turns the error of an order that has no result into a verdict. Other errors stay as they are.

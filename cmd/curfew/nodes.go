@@ -86,7 +86,7 @@ func (a *app) printNodes(info api.ClusterInfo, links bool) error {
 	fmt.Fprintf(a.out, "last drill: %s\n", nodehealth.Drill(info.Drill))
 	for _, n := range info.Nodes {
 		for _, p := range n.Problems {
-			a.printMemberProblem(api.NodeProblem{Node: n.Name, Problem: p})
+			nodehealth.PrintMemberProblem(a.out, api.NodeProblem{Node: n.Name, Problem: p})
 		}
 	}
 	for _, w := range info.Warnings {

@@ -29,6 +29,27 @@ const (
 // standIn reports whether a member at which the user has some rights can take a command in place of the named one.
 type standIn func(api.Caller) bool
 
+// reachAgent makes a command, and those below it, find the agent of --agent before they run.
+func (a *app) reachAgent(cmd *cobra.Command) {
+	if run := cmd.RunE; run != nil {
+		cmd.RunE = func(c *cobra.Command, args []string) error {
+			if a.agent != "" {
+				if err := a.connectRemote(c.Context(), a.standInFor(c, args)); err != nil {
+					return err
+				}
+			}
+
+			err := run(c, args)
+			a.suggestAgentFlag(c, err)
+			return err
+		}
+	}
+
+	for _, sub := range cmd.Commands() {
+		a.reachAgent(sub)
+	}
+}
+
 // standInFor returns nil for a command that is about the named node, or whose result depends on it.
 func (a *app) standInFor(c *cobra.Command, args []string) standIn {
 	withRole := func(role string) standIn {

@@ -68,7 +68,6 @@ has found a refusal.`,
 	flags.StringVar(&a.socket, "socket", cmp.Or(os.Getenv("CURFEW_SOCKET"), defaultSocket), "the agent's control socket")
 	a.addCommands(root)
 	a.guard(root)
-	a.guardKill(root)
 	a.addCompletions(root)
 	return root
 }
@@ -84,6 +83,8 @@ func (a *app) addCommands(root *cobra.Command) {
 	for _, cmd := range remote {
 		acceptGuesses(cmd)
 		cmd.PersistentFlags().StringVar(&a.agent, "agent", "", "HOST[:PORT] of an agent to administer over the network, after curfew login")
+		a.reachAgent(cmd)
+		a.guardKill(cmd)
 	}
 	kill.MarkFlagsMutuallyExclusive("agent", "local")
 	for _, group := range []struct {
@@ -113,15 +114,7 @@ func (a *app) guard(cmd *cobra.Command) {
 				return fmt.Errorf("--output %q: want text or json", a.output)
 			}
 			a.started = true
-			if a.agent != "" {
-				if err := a.connectRemote(c.Context(), a.standInFor(c, args)); err != nil {
-					return err
-				}
-			}
-
-			err := run(c, args)
-			a.suggestAgentFlag(c, err)
-			return err
+			return run(c, args)
 		}
 	}
 	for _, sub := range cmd.Commands() {

@@ -10,6 +10,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/curfew-proxy/curfew/agent/api"
+	"github.com/curfew-proxy/curfew/cmd/internal/cli/nodehealth"
 	"github.com/curfew-proxy/curfew/internal/util/listing"
 )
 
@@ -35,7 +36,7 @@ CONNECTIONS counts those at this node.`,
 				return a.printJSON(list)
 			}
 			err = a.printServiceInfos(list)
-			for _, warning := range serviceWarnings(list) {
+			for _, warning := range nodehealth.ServiceWarnings(list) {
 				a.warnf("%s", warning)
 			}
 			return err
@@ -53,21 +54,6 @@ var serviceList = searchList[api.ServiceInfo]{
 	},
 	remove: func(string) string { return hintEditServices },
 	add:    hintEditServices,
-}
-
-// serviceWarnings returns each warning once, because a service has the same one at all of its connectors.
-func serviceWarnings(list []api.ServiceInfo) (warnings []string) {
-	for _, s := range list {
-		if s.Warning != nil {
-			warnings = append(warnings, s.Warning.String()+"; "+s.Warning.Hint)
-		}
-		if name, _ := api.SplitService(s.Name); s.RulesDiffer {
-			warnings = append(warnings, "the rules of "+name+" differ between its nodes, and ALLOW is that of one; "+
-				"see: curfew nodes")
-		}
-	}
-	slices.Sort(warnings)
-	return slices.Compact(warnings)
 }
 
 func (a *app) printServiceInfos(list []api.ServiceInfo) error {

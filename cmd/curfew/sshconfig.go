@@ -57,7 +57,7 @@ is 4 if your session has ended. See docs/guides/clients.md.`,
 			if install {
 				return a.installSSHConfig(c.Context(), agent, dryRun)
 			}
-			list, err := a.access(c.Context(), agent)
+			list, err := access(c.Context(), agent)
 			if err != nil {
 				return err
 			}

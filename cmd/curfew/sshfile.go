@@ -175,7 +175,7 @@ func (a *app) rewriteSSHFile(ctx context.Context, address client.Address, old ss
 	if err != nil {
 		return old, err
 	}
-	list, err := a.access(ctx, agent)
+	list, err := access(ctx, agent)
 	if err != nil {
 		return old, err
 	}

@@ -55,7 +55,7 @@ func (a *app) installSSHConfig(ctx context.Context, agent *client.Agent, dryRun 
 	if err != nil {
 		return err
 	}
-	list, err := a.access(ctx, agent)
+	list, err := access(ctx, agent)
 	if err != nil {
 		return err
 	}

@@ -223,15 +223,9 @@ func (a *app) printAgent(st *api.Status) {
 		fmt.Fprintf(a.out, "%-12s %s\n%-12s hint: %s\n", "problem:", text.Clean(p.String()), "", text.Clean(a.aim(p.Hint)))
 	}
 	for _, p := range st.MemberProblems {
-		a.printMemberProblem(p)
+		nodehealth.PrintMemberProblem(a.out, p)
 	}
 	for _, p := range st.Limitations {
 		fmt.Fprintf(a.out, "%-12s %s\n%-12s hint: %s\n", "warning:", text.Clean(p.String()), "", text.Clean(a.aim(p.Hint)))
 	}
-}
-
-// printMemberProblem leaves the commands in the hint as they are, because they are for that member's host.
-func (a *app) printMemberProblem(p api.NodeProblem) {
-	fmt.Fprintf(a.out, "%-12s %s\n", "problem:", text.Clean(p.String()))
-	fmt.Fprintf(a.out, "%-12s hint for that host: %s\n", "", text.Clean(p.Hint))
 }

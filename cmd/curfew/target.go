@@ -25,10 +25,8 @@ func (a *app) checkTarget(c *cobra.Command, args []string) error {
 	a.running = c
 	_, name, _ := strings.Cut(c.CommandPath(), " ")
 	switch {
-	case name == "reload", name == "upgrade":
+	case name == "reload", name == "upgrade", name == "kill" && c.Flag("local").Value.String() == "true":
 		return a.followSocket(c, "run")
-	case name == "kill" && c.Flag("local").Value.String() == "true":
-		return killFailed(a.followSocket(c, "run"))
 	case name == "audit verify":
 		if a.agent != "" {
 			a.warnf("--agent has no effect: this checks the trail of this host, not that of %s", a.agent)
@@ -83,8 +81,15 @@ func (a *app) followSocket(c *cobra.Command, flag string) error {
 		return flags.Set(flag, dir)
 	case flags.Changed("socket"):
 		a.started = true // the command line is valid
-		return hint(fmt.Errorf("cannot find the directory of an agent with the socket %s", a.socket),
-			"name it with --%s: the socket leads there only while the agent runs, and must be in its run directory", flag)
+		failed := &hinted{
+			err: fmt.Errorf("cannot find the directory of an agent with the socket %s", a.socket),
+			hint: "name it with --" + flag +
+				": the socket leads there only while the agent runs, and must be in its run directory",
+		}
+		if c.Name() == "kill" { // its code 1 means that no session matches
+			failed.code = exitLeft
+		}
+		return failed
 	}
 	a.warnf("CURFEW_SOCKET has no effect: no agent was found for %s; using --%s %s", a.socket, flag, c.Flag(flag).Value)
 	return nil

@@ -113,9 +113,10 @@ func TestUpAtLogin(t *testing.T) {
 	if err != nil || !strings.Contains(string(unit), `/curfew" up --foreground --agent `+host+"\n") {
 		t.Errorf("the unit: %v\n%s", err, unit)
 	}
-	env := filepath.Join(filepath.Dir(written.Unit), upEnvironment)
+	const envName = "curfew-up.env"
+	env := filepath.Join(filepath.Dir(written.Unit), envName)
 	if got, _ := os.ReadFile(env); !bytes.Contains(got, []byte(`https_proxy="http://alice:s%40cret@127.0.0.1:1"`)) ||
-		!bytes.Contains(unit, []byte(upEnvironment)) {
+		!bytes.Contains(unit, []byte(envName)) {
 		t.Errorf("the unit does not get the proxy:\n%s%s", unit, got)
 	}
 	if info, err := os.Stat(env); err != nil || info.Mode().Perm() != 0o600 {

@@ -1,10 +1,13 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package nodehealth words the health of nodes and the last drill, for the commands and for "curfew top".
+// Package nodehealth words the health of nodes and their services, and the last drill, for the commands and for
+// "curfew top".
 package nodehealth
 
 import (
 	"fmt"
+	"io"
+	"slices"
 
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/cmd/text"
@@ -34,4 +37,25 @@ func Drill(d *api.LastDrill) string {
 		return fmt.Sprintf("passed on %s, %s", text.Count(d.Nodes, "node"), text.Ago(d.Time))
 	}
 	return fmt.Sprintf("FAILED %s: %s", text.Ago(d.Time), text.Clean(d.Failures))
+}
+
+// PrintMemberProblem leaves the commands in the hint as they are, because they are for that member's host.
+func PrintMemberProblem(w io.Writer, p api.NodeProblem) {
+	fmt.Fprintf(w, "%-12s %s\n", "problem:", text.Clean(p.String()))
+	fmt.Fprintf(w, "%-12s hint for that host: %s\n", "", text.Clean(p.Hint))
+}
+
+// ServiceWarnings returns each warning once, because a service has the same one at all of its connectors.
+func ServiceWarnings(list []api.ServiceInfo) (warnings []string) {
+	for _, s := range list {
+		if s.Warning != nil {
+			warnings = append(warnings, s.Warning.String()+"; "+s.Warning.Hint)
+		}
+		if name, _ := api.SplitService(s.Name); s.RulesDiffer {
+			warnings = append(warnings, "the rules of "+name+" differ between its nodes, and ALLOW is that of one; "+
+				"see: curfew nodes")
+		}
+	}
+	slices.Sort(warnings)
+	return slices.Compact(warnings)
 }
