@@ -41,7 +41,7 @@ var libraries = map[string][]string{
 	"cel.dev/":                          {"agent/authz"},
 	"github.com/goccy/go-yaml":          {"agent/config"},
 	"github.com/prometheus/":            {"agent/metrics"},
-	"github.com/spf13/":                 {"cmd/curfew", "cmd/curfew-demo", "cmd/internal/cli/timeflag"},
+	"github.com/spf13/":                 {"cmd/curfew", "cmd/curfew-demo", "cmd/internal/cli", "cmd/internal/cli/timeflag"},
 	"github.com/scim2/":                 {"agent/internal/scim"},
 	"go.etcd.io/bbolt":                  {"agent/store"},
 	"github.com/elastic/go-seccomp-bpf": {"agent/sandbox"},
