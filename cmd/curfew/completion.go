@@ -12,6 +12,9 @@ import (
 
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/agent/control"
+	"github.com/curfew-proxy/curfew/cmd/internal/cli"
+	"github.com/curfew-proxy/curfew/cmd/internal/cli/admincmd"
+	"github.com/curfew-proxy/curfew/cmd/internal/cli/usercmd"
 	"github.com/curfew-proxy/curfew/internal/net/stall"
 	"github.com/curfew-proxy/curfew/internal/util/lazy"
 )
@@ -31,7 +34,7 @@ type nameSource func(ctx context.Context, c *cobra.Command, word string) ([]stri
 // addCompletions makes shells offer services, people, nodes and sessions for a command and those below it.
 func (a *app) addCompletions(cmd *cobra.Command) {
 	services := a.fromAgent(serviceNames)
-	if !administers(cmd) {
+	if !cli.Administers(cmd) {
 		services = a.ownServiceNames
 	}
 
@@ -85,24 +88,23 @@ func completeFirst(source nameSource) cobra.CompletionFunc {
 // fromAgent asks the agent that the command line names.
 func (a *app) fromAgent(ask func(ctx context.Context, agent *control.Client, word string) ([]string, error)) nameSource {
 	return func(ctx context.Context, _ *cobra.Command, word string) ([]string, error) {
-		if a.agent != "" {
-			if err := a.connectRemote(ctx, nil); err != nil {
-				return nil, err
-			}
+		agent, err := admincmd.Client(ctx, a.App)
+		if err != nil {
+			return nil, err
 		}
-		return ask(ctx, a.client(), word)
+		return ask(ctx, agent, word)
 	}
 }
 
 // ownServiceNames returns the services that the user may use. For root on an agent's host, they are the agent's.
 func (a *app) ownServiceNames(ctx context.Context, c *cobra.Command, word string) (names []string, err error) {
 	host, _ := c.Flags().GetString("agent") // empty without that flag
-	agent, err := a.userAgent(ctx, host)
+	agent, err := a.UserAgent(ctx, host)
 	if err != nil {
-		return serviceNames(ctx, a.client(), word)
+		return serviceNames(ctx, a.LocalClient(), word)
 	}
 
-	services, err := access(ctx, agent)
+	services, err := usercmd.Access(ctx, agent)
 	for _, s := range services {
 		names = append(names, s.Name)
 	}
@@ -162,7 +164,6 @@ func sessionIDs(ctx context.Context, agent *control.Client, word string) (ids []
 	return ids, err
 }
 
-// nodeNames first reads the services, because the list of nodes waits for silent ones.
 func grantIDs(ctx context.Context, agent *control.Client, _ string) (ids []string, err error) {
 	grants, err := agent.Grants(ctx)
 	for _, g := range grants {
@@ -171,6 +172,7 @@ func grantIDs(ctx context.Context, agent *control.Client, _ string) (ids []strin
 	return ids, err
 }
 
+// nodeNames first reads the services, because the list of nodes waits for silent ones.
 func nodeNames(ctx context.Context, agent *control.Client, _ string) (names []string, err error) {
 	services, err := agent.Services(ctx)
 	for _, s := range services {

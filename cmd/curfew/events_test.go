@@ -15,6 +15,7 @@ import (
 	"testing"
 
 	"github.com/curfew-proxy/curfew/agent/api"
+	"github.com/curfew-proxy/curfew/cmd/internal/cli"
 )
 
 // follow runs curfew events --follow until end, which is called when the first event was printed,
@@ -36,7 +37,7 @@ func follow(t *testing.T, end func(a *scriptAgent, interrupt func())) (code int,
 	ctx, interrupt := context.WithCancel(t.Context())
 	r, w := io.Pipe()
 	var errOut bytes.Buffer
-	a := &app{out: w, err: &errOut}
+	a := &app{App: &cli.App{Out: w, Err: &errOut}}
 	root := a.newRootCmd()
 	root.SetArgs([]string{"events", "--follow", "--socket", agent.socket})
 	done := make(chan error, 1)
@@ -53,12 +54,12 @@ func follow(t *testing.T, end func(a *scriptAgent, interrupt func())) (code int,
 	for lines.Scan() {
 		t.Errorf("another line: %q", lines.Text())
 	}
-	return a.report(<-done), errOut.String()
+	return a.Report(<-done), errOut.String()
 }
 
 func TestFollowUntilInterrupted(t *testing.T) {
 	code, stderr := follow(t, func(_ *scriptAgent, interrupt func()) { interrupt() })
-	if code != exitOK || stderr != "" {
+	if code != cli.ExitOK || stderr != "" {
 		t.Errorf("exit code %d, %q; want 0 and silence", code, stderr)
 	}
 }
@@ -66,7 +67,7 @@ func TestFollowUntilInterrupted(t *testing.T) {
 // A monitor that follows must notice that nothing can come any more.
 func TestFollowUntilTheAgentStops(t *testing.T) {
 	code, stderr := follow(t, func(a *scriptAgent, _ func()) { a.stop() })
-	if code != exitError || !strings.Contains(stderr, "the agent has stopped") {
+	if code != cli.ExitError || !strings.Contains(stderr, "the agent has stopped") {
 		t.Errorf("exit code %d, %q; want 1 and that the agent has stopped", code, stderr)
 	}
 }

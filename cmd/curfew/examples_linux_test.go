@@ -13,6 +13,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/curfew-proxy/curfew/cmd/internal/cli"
 	"github.com/curfew-proxy/curfew/cmd/internal/cli/timeflag"
 )
 
@@ -22,7 +23,7 @@ var usesCurfew = regexp.MustCompile(`(?:^|&& |exec \S+ -- |ProxyCommand=')(curfe
 // Every command in the documents, and in the examples of the help texts, has a name, arguments and flags that exist.
 func TestExamplesAreValidCommands(t *testing.T) {
 	texts := map[string]string{}
-	addExamples((&app{}).newRootCmd(), texts)
+	addExamples((&app{App: &cli.App{}}).newRootCmd(), texts)
 	documents, err := filepath.Glob("../../docs/*/*.md")
 	if err != nil || len(documents) == 0 {
 		t.Fatal("no documents", err)
@@ -72,7 +73,7 @@ func checkCommand(t *testing.T, line string) error {
 	if err != nil {
 		t.Fatalf("%s: %v", line, err)
 	}
-	root := (&app{}).newRootCmd()
+	root := (&app{App: &cli.App{}}).newRootCmd()
 	timeflag.ExtendDurations(root)
 	root.SetOut(io.Discard)
 	root.SetErr(io.Discard)

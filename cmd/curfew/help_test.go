@@ -7,6 +7,8 @@ import (
 	"testing"
 
 	"github.com/spf13/cobra"
+
+	"github.com/curfew-proxy/curfew/cmd/internal/cli"
 )
 
 // Every command explains itself and shows how it is used.
@@ -31,5 +33,5 @@ func TestEveryCommandHasHelp(t *testing.T) {
 			visit(sub)
 		}
 	}
-	visit((&app{}).newRootCmd())
+	visit((&app{App: &cli.App{}}).newRootCmd())
 }

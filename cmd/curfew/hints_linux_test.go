@@ -20,6 +20,7 @@ import (
 	"testing"
 
 	"github.com/curfew-proxy/curfew/agent/api"
+	"github.com/curfew-proxy/curfew/cmd/internal/cli"
 	"github.com/curfew-proxy/curfew/cmd/text"
 	"github.com/curfew-proxy/curfew/internal/util/shell"
 )
@@ -70,7 +71,7 @@ func checkHint(t *testing.T, command string) error {
 	args := slices.DeleteFunc(shellWords(t, "sh", command)[1:], func(word string) bool { return word == "--local" })
 	if slices.Contains([]string{"kill", "lock", "unlock", "sessions", "audit", "events", "drain", "cluster"}, args[0]) {
 		var said strings.Builder
-		if run(append([]string{"--socket", t.TempDir() + "/none"}, args...), io.Discard, &said) == exitUsage {
+		if run(append([]string{"--socket", t.TempDir() + "/none"}, args...), io.Discard, &said) == cli.ExitUsage {
 			return fmt.Errorf("%s", &said)
 		}
 	}
@@ -146,7 +147,7 @@ func textOf(e ast.Expr, joined map[ast.Expr]bool) string {
 		return textOf(e.X, joined) + textOf(e.Y, joined)
 	case *ast.CallExpr:
 		switch types.ExprString(e.Fun) {
-		case "option":
+		case "option", "Option", "cli.Option":
 			return " --" + textOf(e.Args[0], joined) + " VALUE"
 		case "shell.Args":
 			return "VALUE" + strings.Repeat(" VALUE", len(e.Args)-1)
@@ -199,13 +200,13 @@ func TestHintsKeepTheirAgent(t *testing.T) {
 		{"login h", "run `curfew login --device[ h]` again, or `curfew login h --forget`"},
 		{"connect db --agent h", "run `curfew login[ h]` or `curfew extend[ --agent h]`"},
 	} {
-		a := &app{}
+		a := &app{App: &cli.App{}}
 		c, args, _ := a.newRootCmd().Find(strings.Fields(tc.command))
 		if err := c.ParseFlags(args); err != nil {
 			t.Fatal(err)
 		}
-		a.running = c
-		got := a.aim(regexp.MustCompile(`\[.*?\]`).ReplaceAllString(tc.hint, ""))
+		a.Running = c
+		got := a.Aim(regexp.MustCompile(`\[.*?\]`).ReplaceAllString(tc.hint, ""))
 		if got != strings.NewReplacer("[", "", "]", "").Replace(tc.hint) {
 			t.Errorf("%s: got %s, want %s", tc.command, got, tc.hint)
 		}

@@ -19,6 +19,7 @@ import (
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/agent/session"
 	"github.com/curfew-proxy/curfew/cmd/client"
+	"github.com/curfew-proxy/curfew/cmd/internal/cli"
 )
 
 // signInServer is a fake agent that signs everybody in at once.
@@ -179,7 +180,7 @@ func TestUsersCommands(t *testing.T) {
 	for _, env := range []string{"HOME", "XDG_CONFIG_HOME", "AppData"} {
 		t.Setenv(env, home)
 	}
-	t.Setenv(agentEnv, "")
+	t.Setenv(cli.AgentEnv, "")
 	fp := api.FingerprintOf(s.Certificate()).String()
 	host := strings.TrimPrefix(s.URL, "https://")
 	visit := func(url string) {

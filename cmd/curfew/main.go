@@ -3,7 +3,8 @@
 // Command curfew puts identity in front of any TCP service and ends every connection when its
 // session ends: the agent, the operators' commands and the users' client in one program.
 //
-// This package parses flags and prints results. Other packages do the work.
+// This package has the root command and the completions. All other commands are below cmd/internal/cli: they parse flags
+// and print results, and other packages do the work.
 package main
 
 import (
@@ -14,6 +15,7 @@ import (
 	"os/signal"
 	"syscall"
 
+	"github.com/curfew-proxy/curfew/cmd/internal/cli"
 	"github.com/curfew-proxy/curfew/cmd/internal/cli/timeflag"
 )
 
@@ -23,7 +25,7 @@ func main() { os.Exit(run(os.Args[1:], os.Stdout, os.Stderr)) }
 func run(args []string, out, errOut io.Writer) int {
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	defer stop()
-	a := &app{out: out, err: errOut}
+	a := &app{App: &cli.App{Out: out, Err: errOut}}
 	root := a.newRootCmd()
 	root.PersistentPreRunE = a.checkTarget
 	timeflag.ExtendDurations(root)
@@ -32,10 +34,10 @@ func run(args []string, out, errOut io.Writer) int {
 	root.SetErr(errOut)
 	err := root.ExecuteContext(ctx)
 	if err != nil && !a.started { // cobra has refused the command line
-		err = usage("%w", err)
+		err = cli.Usage("%w", err)
 	}
 	if err == context.Canceled { // a wrapped one says more
 		err = errors.New("interrupted")
 	}
-	return a.report(err)
+	return a.Report(err)
 }

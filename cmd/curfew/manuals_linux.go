@@ -13,6 +13,8 @@ import (
 	"time"
 
 	"github.com/spf13/cobra/doc"
+
+	"github.com/curfew-proxy/curfew/cmd/internal/cli"
 )
 
 // With the build tag manuals, this program only writes the man pages and the completions of the shells, for the packages. Its
@@ -20,13 +22,13 @@ import (
 func init() {
 	if len(os.Args) != 2 {
 		fmt.Fprintln(os.Stderr, "usage: go run -tags manuals ./cmd/curfew DIRECTORY")
-		os.Exit(exitUsage)
+		os.Exit(cli.ExitUsage)
 	}
 	if err := writeManuals(os.Args[1]); err != nil {
 		fmt.Fprintln(os.Stderr, "error:", err)
-		os.Exit(exitError)
+		os.Exit(cli.ExitError)
 	}
-	os.Exit(exitOK)
+	os.Exit(cli.ExitOK)
 }
 
 func writeManuals(dir string) error {
@@ -39,7 +41,7 @@ func writeManuals(dir string) error {
 	if err := os.MkdirAll(pages, 0o755); err != nil {
 		return err
 	}
-	root := (&app{}).newRootCmd()
+	root := (&app{App: &cli.App{}}).newRootCmd()
 	return errors.Join(
 		doc.GenManTree(root, &doc.GenManHeader{Section: "1", Date: &date, Source: "Curfew", Manual: "Curfew"}, pages),
 		root.GenBashCompletionFileV2(filepath.Join(dir, "curfew.bash"), true),

@@ -23,22 +23,6 @@ func TestSpan(t *testing.T) {
 	}
 }
 
-// The limit that is reached first comes first.
-func TestLimitsSayWhichIsFirst(t *testing.T) {
-	thursday := time.Date(2026, 3, 5, 18, 22, 0, 0, time.Local)
-	for want, l := range map[string]limits{
-		"ends Thu 18:22 (in 2h)":  {idle: 0, left: 2*time.Hour - time.Millisecond, deadline: thursday},
-		"ends Thu 18:22 (in 30m)": {idle: time.Hour, left: 30 * time.Minute, deadline: thursday},
-		"ends after 1h without activity; at the latest Thu 18:22 (in 12h)":        {idle: time.Hour, left: 12*time.Hour - time.Second, deadline: thursday},
-		"ends after 1h without activity; at the latest 2026-03-05 18:22 (in 30d)": {idle: time.Hour, left: 30 * 24 * time.Hour, deadline: thursday},
-		"ends in 42m unless it is used; at the latest Thu 18:22 (in 12h)":         {idle: time.Hour, left: 12 * time.Hour, deadline: thursday, idleLeft: 42 * time.Minute},
-	} {
-		if got := l.String(); got != want {
-			t.Errorf("%+v: %q, want %q", l, got, want)
-		}
-	}
-}
-
 func TestPrecise(t *testing.T) {
 	for d, want := range map[time.Duration]string{
 		0: "0s", 7: "7ns", 999: "999ns", 1234: "1.23µs", 912345: "912µs", 1234567: "1.23ms", 98765432: "98.8ms", 1234567890: "1.23s", -5: "-5ns",

@@ -19,6 +19,7 @@ import (
 
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/agent/session"
+	"github.com/curfew-proxy/curfew/cmd/internal/cli"
 	"github.com/curfew-proxy/curfew/test/kit"
 )
 
@@ -49,7 +50,7 @@ func TestProcessesAtAnOlderAgent(t *testing.T) {
 
 	var out strings.Builder
 	code := run([]string{"processes", "--socket", socket}, &out, &out)
-	if code != exitError || !strings.Contains(out.String(), "the agent is too old to track processes") {
+	if code != cli.ExitError || !strings.Contains(out.String(), "the agent is too old to track processes") {
 		t.Errorf("exit code %d:\n%s", code, &out)
 	}
 }

@@ -10,6 +10,8 @@ import (
 	"testing"
 
 	"github.com/spf13/cobra"
+
+	"github.com/curfew-proxy/curfew/cmd/internal/cli"
 )
 
 var update = flag.Bool("update", false, "write docs/reference/commands.md")
@@ -35,7 +37,7 @@ func TestCommandReferenceIsCurrent(t *testing.T) {
 
 // commandReference returns the page: the common flags, a table of contents, and the help of each command.
 func commandReference() string {
-	root := (&app{}).newRootCmd()
+	root := (&app{App: &cli.App{}}).newRootCmd()
 	var page strings.Builder
 	fmt.Fprintf(&page, "# Command line\n\n%s\n\n", root.Long)
 	fmt.Fprintf(&page, "These flags work with every command:\n\n```\n%s```\n\n", root.PersistentFlags().FlagUsages())

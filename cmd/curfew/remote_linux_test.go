@@ -18,6 +18,7 @@ import (
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/agent/session"
 	"github.com/curfew-proxy/curfew/cmd/client"
+	"github.com/curfew-proxy/curfew/cmd/internal/cli"
 	"github.com/curfew-proxy/curfew/test/kit/selfsigned"
 )
 
@@ -110,7 +111,7 @@ func TestOnlyCommandsAboutTheClusterFailOver(t *testing.T) {
 
 	for _, command := range []string{"drain", "events", "nodes", "connections -o json", "cluster init", "cluster token",
 		"cluster reset --yes", "sessions create --subject x --out " + t.TempDir(), "grant x other --reason y"} {
-		if code, output := curfew(command); last.requests.Swap(0) > 0 || code != exitError {
+		if code, output := curfew(command); last.requests.Swap(0) > 0 || code != cli.ExitError {
 			t.Errorf("%s exits with %d: %s", command, code, output)
 		}
 	}
@@ -156,7 +157,7 @@ func TestWhenAKillFailsOver(t *testing.T) {
 		curfew := signInAtFirst(t, named, startMember(t, hangs, hangs), startMember(t, onlyView, crashes), other)
 
 		code, output := curfew("kill --subject x")
-		if code != exitLeft || named.requests.Load() != c.atNamed || other.requests.Load() != c.atOther {
+		if code != cli.ExitLeft || named.requests.Load() != c.atNamed || other.requests.Load() != c.atOther {
 			t.Errorf("the named member %s: exit code %d, %d kills there and %d at the other: %s",
 				name, code, named.requests.Load(), other.requests.Load(), output)
 		}
@@ -199,7 +200,7 @@ func TestAgentThatRevokesOnlyByID(t *testing.T) {
 	if _, output := curfew("grant alice prod --reason x"); !strings.Contains(output, "curfew revoke g1 ") {
 		t.Errorf("grant prints: %s", output)
 	}
-	if code, output := curfew("revoke alice prod --issuer sso"); code != exitLeft || !strings.Contains(output, "too old") {
+	if code, output := curfew("revoke alice prod --issuer sso"); code != cli.ExitLeft || !strings.Contains(output, "too old") {
 		t.Errorf("revoke exits with %d: %s", code, output)
 	}
 }
@@ -216,7 +217,7 @@ func TestAStandInDoesNotExplainItsOwnServiceOfThatName(t *testing.T) {
 
 	named.Close()
 	code, output := curfew("explain ssh --subject alice")
-	if code != exitLeft || !strings.Contains(output, "its own service") {
+	if code != cli.ExitLeft || !strings.Contains(output, "its own service") {
 		t.Errorf("the stand-in exits with %d: %s", code, output)
 	}
 	if code, output := curfew("explain ssh.n1 --subject alice"); code != 0 {

@@ -4,21 +4,13 @@ package main
 
 import (
 	"encoding/pem"
-	"errors"
 	"fmt"
 	"net/http"
 	"net/http/httptest"
 	"os"
-	"path/filepath"
-	"slices"
 	"strings"
-	"testing"
 
-	"github.com/goccy/go-yaml"
 	"github.com/rogpeppe/go-internal/testscript"
-
-	"github.com/curfew-proxy/curfew/agent/config"
-	"github.com/curfew-proxy/curfew/gossip/pki"
 )
 
 // providerCmd starts an OpenID provider that has only a discovery document. Its URL is in $ISSUER, and its address in $UPSTREAM.
@@ -44,99 +36,4 @@ func providerCmd(ts *testscript.TestScript, _ bool, _ []string) {
 	ts.Defer(server.Close)
 	ts.Setenv("ISSUER", server.URL)
 	ts.Setenv("UPSTREAM", strings.TrimPrefix(server.URL, "http://"))
-}
-
-func TestSetupWritesAllOrNothing(t *testing.T) {
-	dir := t.TempDir()
-	s := &setup{url: "https://curfew.example.com", issuer: "https://login.example.com", clientID: "it's", secret: "geheim",
-		service: firstService{name: "db", upstream: "10.0.0.5:5432", protocol: "carrier-pigeon"}, allow: "true", path: filepath.Join(dir, "curfew.yaml")}
-	hooks := configHooks(t.Context(), false)
-	err := s.write(hooks, dir, true)
-	if err == nil || !strings.Contains(err.Error(), s.path) || !strings.Contains(err.Error(), "carrier-pigeon") {
-		t.Errorf("a wrong protocol: %v", err)
-	}
-	if left, err := os.ReadDir(dir); len(left) != 0 {
-		t.Errorf("a mistake left %v, %v", left, err)
-	}
-	s.service.protocol = "postgres"
-	if err := s.write(hooks, dir, true); err != nil {
-		t.Fatal(err)
-	}
-	if files, err := os.ReadDir(dir); len(files) != 2 {
-		t.Errorf("files: %v, %v", files, err)
-	}
-	if info, err := os.Stat(filepath.Join(dir, secretName)); err != nil || info.Mode().Perm() != 0o600 {
-		t.Errorf("secret: %v, %v", info, err)
-	}
-	c, err := config.Load(s.path, hooks)
-	if err != nil {
-		t.Fatal(err)
-	}
-	if c.Providers[0].ClientID != "it's" || c.Listen[0].Port() != 443 || c.Providers[0].ClientSecretFile != filepath.Join(dir, secretName) {
-		t.Errorf("configuration: %+v", c)
-	}
-}
-
-// The examples for hosts and for Kubernetes are configurations without mistakes.
-func TestPackagedExamples(t *testing.T) {
-	manifests, err := os.ReadFile("../../packaging/kubernetes/curfew.yaml")
-	if err != nil {
-		t.Fatal(err)
-	}
-	inManifest := filepath.Join(t.TempDir(), "curfew.yaml")
-	for manifest := range strings.SplitSeq(string(manifests), "\n---\n") {
-		var m struct{ Data map[string]string }
-		if err := yaml.Unmarshal([]byte(manifest), &m); err != nil {
-			t.Fatal(err)
-		}
-		if text := m.Data["curfew.yaml"]; text != "" {
-			if err := os.WriteFile(inManifest, []byte(text), 0o600); err != nil {
-				t.Fatal(err)
-			}
-		}
-	}
-	for _, path := range []string{"../../packaging/example.yaml", inManifest} {
-		if _, err := config.Load(path, configHooks(t.Context(), false)); err != nil {
-			t.Error(err)
-		}
-	}
-}
-
-func TestSetupWithATokenNeedsNoProvider(t *testing.T) {
-	dir := t.TempDir()
-	token := pki.Token{Addrs: []string{"127.0.0.1:7946"}, Root: "r", ID: "i", Secret: []byte("s")}.Text()
-	s := &setup{token: token + "\r\n", name: "db1", allow: "true", path: filepath.Join(dir, "curfew.yaml")}
-	for _, value := range []string{"name=ssh,upstream=localhost:22,protocol=ssh", "name=db,upstream=10.0.0.5:1",
-		"name=pool,upstream=127.0.0.1:1,local=false"} {
-		if err := (serviceFlag{s}).Set(value); err != nil {
-			t.Fatal(err)
-		}
-	}
-	hooks := configHooks(t.Context(), false)
-	if err := errors.Join(s.readToken(), s.write(hooks, dir, true)); err != nil {
-		t.Fatal(err)
-	}
-	c, err := config.Load(s.path, hooks) // it refuses a token that others can read
-	if err != nil {
-		t.Fatal(err)
-	}
-	stored, _ := os.ReadFile(c.Cluster.TokenFile)
-	local := []bool{c.Services[0].Local, c.Services[1].Local, c.Services[2].Local}
-	if string(stored) != token+"\n" || len(c.Providers) > 0 || !slices.Equal(local, []bool{true, false, false}) {
-		t.Errorf("token %q, configuration %+v", stored, c)
-	}
-}
-
-func TestSetupPrintsTheExemptionForSSHD(t *testing.T) {
-	for service, want := range map[firstService]string{
-		{protocol: "ssh", upstream: "localhost:22"}: ",127.0.0.1,",
-		{protocol: "ssh", upstream: "10.0.0.5:22"}:  ",NODES",
-	} {
-		var out strings.Builder
-		a := &app{out: &out}
-		s := &setup{url: "https://localhost", service: service}
-		if a.printSetup(s, true) != nil || a.reportJoin(s, true, nil) != nil || strings.Count(out.String(), want) != 2 {
-			t.Errorf("want %q twice:\n%s", want, &out)
-		}
-	}
 }

@@ -3,39 +3,42 @@
 package main
 
 import (
-	"bytes"
+	"context"
 	"errors"
-	"fmt"
-	"io"
+	"net"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"strings"
 	"testing"
 
-	"github.com/curfew-proxy/curfew/agent/api"
-	"github.com/curfew-proxy/curfew/cmd/client"
-	"github.com/curfew-proxy/curfew/test/kit/peers"
+	"github.com/curfew-proxy/curfew/cmd/internal/cli"
 )
 
-// newSSHUser makes a home directory with a configuration for ssh, and returns the path of that file.
-func newSSHUser(t *testing.T, content string) string {
-	home := t.TempDir()
-	t.Setenv("HOME", home)
-	t.Setenv("XDG_CONFIG_HOME", home)
-	t.Setenv("SHELL", "/bin/sh")
-	t.Setenv(agentEnv, "")
-	withHostsInDNS(t)
-	config := filepath.Join(home, ".ssh", "config")
-	if err := errors.Join(os.Mkdir(filepath.Dir(config), 0o700), os.WriteFile(config, []byte(content), 0o600)); err != nil {
-		t.Fatal(err)
-	}
-	return config
+// withoutNameServer makes each query of this process fail before it is sent.
+func withoutNameServer(t *testing.T) {
+	resolver := net.DefaultResolver
+	resolver.PreferGo = true
+	resolver.Dial = func(context.Context, string, string) (net.Conn, error) { return nil, errors.New("no name server") }
+	t.Cleanup(func() {
+		resolver.PreferGo = false
+		resolver.Dial = nil
+	})
 }
 
 func TestSignInsKeepTheInstalledFileCurrent(t *testing.T) {
 	const own = "Compression yes\nHost bastion\n    ProxyCommand curfew connect --stdio bastion"
-	config := newSSHUser(t, own)
+	const mark = "# Written by curfew ssh-config --install."
+	home := t.TempDir()
+	for name, value := range map[string]string{"HOME": home, "XDG_CONFIG_HOME": home, "SHELL": "/bin/sh", cli.AgentEnv: ""} {
+		t.Setenv(name, value)
+	}
+	withoutNameServer(t)
+
+	config := filepath.Join(home, ".ssh", "config")
+	if err := errors.Join(os.Mkdir(filepath.Dir(config), 0o700), os.WriteFile(config, []byte(own), 0o600)); err != nil {
+		t.Fatal(err)
+	}
+
 	s, other := newSignInServer(t), newSignInServer(t)
 	curfew := func(args string, code int, want string) {
 		t.Helper()
@@ -69,7 +72,7 @@ func TestSignInsKeepTheInstalledFileCurrent(t *testing.T) {
 
 	files, _ := filepath.Glob(filepath.Join(filepath.Dir(config), "curfew", "*"))
 	for _, signIn := range []string{"login --no-browser", "extend --no-browser", "login --device"} {
-		if err := os.WriteFile(files[0], []byte(sshFileMark), 0o600); err != nil {
+		if err := os.WriteFile(files[0], []byte(mark), 0o600); err != nil {
 			t.Fatal(err)
 		}
 		curfew(signIn, 0, "new names for ssh: bastion")
@@ -96,48 +99,4 @@ func TestSignInsKeepTheInstalledFileCurrent(t *testing.T) {
 	curfew("logout", 0, "signed out")
 	curfew("ssh-config --remove", 0, "deleted")
 	unchanged()
-}
-
-func TestSSHRunsTheInstalledProgram(t *testing.T) {
-	ssh := peers.Find(t, "ssh")
-	config := newSSHUser(t, "Compression yes\nHost *\n    User alice")
-	program := filepath.Join(t.TempDir(), `O'Neil "100%h" \ $HOME #`, "curfew")
-	script := "#!/bin/sh\necho \"$1\" >>\"$HOME/ran\"\n"
-	err := errors.Join(os.Mkdir(filepath.Dir(program), 0o700), os.WriteFile(program, []byte(script), 0o700))
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Setenv("PATH", "/usr/bin:/bin")
-
-	address, _ := client.ParseAddress("127.0.0.1:1")
-	earlier := sshFile{sshFilePath(filepath.Dir(config), address), fmt.Sprintf(sshFileHeader, program)}
-	agent := &client.Agent{Address: address, Store: client.OpenStore(os.Getenv("HOME"), address)}
-	list := []client.Access{{Service: api.Service{Name: "prod", Protocol: "ssh", Accounts: &[]string{"deploy"}}}}
-	a := &app{out: io.Discard, err: io.Discard}
-	if err := errors.Join(earlier.write(), a.installSSHFile(agent, list, false)); err != nil {
-		t.Fatal(err)
-	}
-
-	out, _ := exec.Command(ssh, "-F", config, "prod").CombinedOutput() // the program ends without an answer
-	if ran, _ := os.ReadFile(os.Getenv("HOME") + "/ran"); string(ran) != "ssh-certificate\nssh-certificate\nconnect\n" {
-		t.Errorf("ssh ran %q: %s", ran, out)
-	}
-	for host, user := range map[string]string{"prod": "deploy", "other": "alice"} {
-		out, err := exec.Command(ssh, "-G", "-F", config, host).CombinedOutput()
-		if !bytes.Contains(out, []byte("\nuser "+user+"\n")) || !bytes.Contains(out, []byte("\ncompression yes\n")) {
-			t.Errorf("settings for %s: %v\n%s", host, err, out)
-		}
-	}
-}
-
-func TestProgramPathIsTheLinkOnPath(t *testing.T) {
-	running, _ := os.Executable()
-	link := filepath.Join(t.TempDir(), "curfew")
-	if err := os.Symlink(running, link); err != nil {
-		t.Fatal(err)
-	}
-	t.Setenv("PATH", filepath.Dir(link))
-	if got, err := programPath("/bin/sh"); got != link {
-		t.Errorf("got %q, %v", got, err)
-	}
 }

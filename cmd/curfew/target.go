@@ -10,68 +10,53 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/curfew-proxy/curfew/cmd/text"
+	"github.com/curfew-proxy/curfew/cmd/internal/cli"
 )
-
-// warnf prints a warning, which does not change the exit code.
-func (a *app) warnf(format string, args ...any) {
-	fmt.Fprintf(a.err, "warning: %s\n", text.Clean(fmt.Sprintf(format, args...)))
-}
 
 // checkTarget runs before each command. Commands inherit --socket and --agent, also those that do not talk to an agent.
 // For these, checkTarget finds the agent's directory, or warns that the flag has no effect. That is not an error,
 // because scripts pass --socket to every command.
 func (a *app) checkTarget(c *cobra.Command, args []string) error {
-	a.running = c
+	a.Running = c
 	_, name, _ := strings.Cut(c.CommandPath(), " ")
 	switch {
 	case name == "reload", name == "upgrade", name == "kill" && c.Flag("local").Value.String() == "true":
 		return a.followSocket(c, "run")
 	case name == "audit verify":
-		if a.agent != "" {
-			a.warnf("--agent has no effect: this checks the trail of this host, not that of %s", a.agent)
+		if a.Agent != "" {
+			a.Warnf("--agent has no effect: this checks the trail of this host, not that of %s", a.Agent)
 		}
 		return a.followSocket(c, "dir")
 	case !c.Flags().Changed("socket"):
 	case c.Flags().Changed("agent") && c.Flag("agent").Value.String() != "":
-		a.warnf("--socket has no effect with --agent")
+		a.Warnf("--socket has no effect with --agent")
 	case name == "doctor", name == "status" && len(args) == 0: // they also work without an agent
-		if _, err := os.Stat(a.socket); err != nil {
-			a.warnf("--socket has no effect: %v", err)
+		if _, err := os.Stat(a.Socket); err != nil {
+			a.Warnf("--socket has no effect: %v", err)
 		}
 	case name == "agent", name == "setup", name == "config check":
-		a.warnf("--socket has no effect on %s: set control_socket in the configuration", c.CommandPath())
-	case !administers(c):
-		a.warnf("--socket has no effect on %s", c.CommandPath())
+		a.Warnf("--socket has no effect on %s: set control_socket in the configuration", c.CommandPath())
+	case !cli.Administers(c):
+		a.Warnf("--socket has no effect on %s", c.CommandPath())
 	}
 	return nil
-}
-
-// administers reports whether a command sends requests to the operators' API.
-func administers(c *cobra.Command) bool {
-	for ; c.HasParent(); c = c.Parent() {
-		if c.Name() == "streams" || c.PersistentFlags().Lookup("agent") != nil {
-			return true
-		}
-	}
-	return false
 }
 
 // followSocket sets the flag "run" or "dir" to the run directory or the audit trail of the agent that --socket or
 // CURFEW_SOCKET names. A flag that the user has set wins.
 func (a *app) followSocket(c *cobra.Command, flag string) error {
 	flags := c.Flags()
-	dir, trail := directoriesOf(a.socket)
+	dir, trail := directoriesOf(a.Socket)
 	if flag == "dir" {
 		dir = trail
 	}
-	if dir == "" && resolve(a.socket) == resolve(defaultSocket) {
+	if dir == "" && resolve(a.Socket) == resolve(cli.DefaultSocket) {
 		return nil // the default agent is stopped or older, and the flag's default fits it
 	}
 	for _, own := range []string{flag, "instance"} {
 		if flags.Changed(own) {
 			if flags.Changed("socket") && !sameFile(dir, c.Flag(own).Value.String()) {
-				a.warnf("--socket has no effect with --%s", own)
+				a.Warnf("--socket has no effect with --%s", own)
 			}
 			return nil
 		}
@@ -81,17 +66,17 @@ func (a *app) followSocket(c *cobra.Command, flag string) error {
 		return flags.Set(flag, dir)
 	case flags.Changed("socket"):
 		a.started = true // the command line is valid
-		failed := &hinted{
-			err: fmt.Errorf("cannot find the directory of an agent with the socket %s", a.socket),
-			hint: "name it with --" + flag +
+		failed := &cli.Hinted{
+			Err: fmt.Errorf("cannot find the directory of an agent with the socket %s", a.Socket),
+			Hint: "name it with --" + flag +
 				": the socket leads there only while the agent runs, and must be in its run directory",
 		}
 		if c.Name() == "kill" { // its code 1 means that no session matches
-			failed.code = exitLeft
+			failed.Code = cli.ExitLeft
 		}
 		return failed
 	}
-	a.warnf("CURFEW_SOCKET has no effect: no agent was found for %s; using --%s %s", a.socket, flag, c.Flag(flag).Value)
+	a.Warnf("CURFEW_SOCKET has no effect: no agent was found for %s; using --%s %s", a.Socket, flag, c.Flag(flag).Value)
 	return nil
 }
 

@@ -6,13 +6,14 @@ import (
 	"path/filepath"
 
 	"github.com/curfew-proxy/curfew/agent/rundir"
+	"github.com/curfew-proxy/curfew/cmd/internal/cli"
 )
 
 // directoriesOf returns the run directory and the audit trail of the agent with a control socket. Each is empty if it
 // is unknown. It does not connect, because the agent may hang.
 func directoriesOf(socket string) (run, trail string) {
 	socket = resolve(socket)
-	for _, run := range []string{filepath.Dir(socket), defaultRun} {
+	for _, run := range []string{filepath.Dir(socket), cli.DefaultRun} {
 		info, err := rundir.Read(run)
 		if info.Socket == "" { // an older agent
 			info.Socket = filepath.Join(run, filepath.Base(socket))
@@ -22,13 +23,4 @@ func directoriesOf(socket string) (run, trail string) {
 		}
 	}
 	return "", ""
-}
-
-// socketOf returns the control socket of the agent with a run directory. It is empty if it is unknown.
-func socketOf(run string) string {
-	if run == "" {
-		return ""
-	}
-	info, _ := rundir.Read(run)
-	return info.Socket
 }

@@ -6,5 +6,3 @@ package main
 
 // directoriesOf finds nothing, because agents run only on Linux.
 func directoriesOf(string) (run, trail string) { return "", "" }
-
-func socketOf(string) string { return "" }

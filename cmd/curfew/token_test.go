@@ -16,6 +16,7 @@ import (
 
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/agent/session"
+	"github.com/curfew-proxy/curfew/cmd/internal/cli"
 )
 
 func (s *signInServer) postToken(w http.ResponseWriter, r *http.Request) {
@@ -39,7 +40,7 @@ func tokenHome(t *testing.T, s *signInServer) (host, file string) {
 	for _, env := range []string{"HOME", "XDG_CONFIG_HOME", "AppData"} {
 		t.Setenv(env, home)
 	}
-	t.Setenv(agentEnv, "")
+	t.Setenv(cli.AgentEnv, "")
 	s.token = "good.token.x"
 	t.Setenv("CURFEW_TEST_TOKEN", s.token)
 	file = filepath.Join(home, "token")
@@ -120,7 +121,7 @@ func TestLoginWatches(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
 	var out, errOut lines
-	a := &app{out: &out, err: &errOut}
+	a := &app{App: &cli.App{Out: &out, Err: &errOut}}
 	root := a.newRootCmd()
 	root.SetArgs([]string{"login", host, "--accept-new", "-o", "json", "--watch", "--token-file", file})
 	done := make(chan error, 1)

@@ -74,12 +74,12 @@ func (a *app) newVersionCmd() *cobra.Command {
 		Args:    cobra.NoArgs,
 		RunE: func(*cobra.Command, []string) error {
 			b := buildVersion()
-			if a.json() {
-				return a.printJSON(b)
+			if a.JSON() {
+				return a.PrintJSON(b)
 			}
-			fmt.Fprintf(a.out, "curfew %s (%s, %s)\n", b.Version, b.Go, b.Platform)
+			fmt.Fprintf(a.Out, "curfew %s (%s, %s)\n", b.Version, b.Go, b.Platform)
 			if b.Revision != "" {
-				fmt.Fprintf(a.out, "revision %s of %s\n", b.Revision, b.Time)
+				fmt.Fprintf(a.Out, "revision %s of %s\n", b.Revision, b.Time)
 			}
 			return nil
 		},

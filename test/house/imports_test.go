@@ -75,8 +75,9 @@ var rules = []rule{{
 	exempt:       set{"agent", "agent/internal/..."},
 	mayNotImport: set{"agent/config"},
 }, {
-	reason:   "the users' program needs this package, but no code of the agent's relay, policy or cluster",
-	packages: set{"cmd/client/...", "cmd/top/...", "agent/config", "agent/control"},
+	reason: "the users' program needs this package, but no code of the agent's relay, policy or cluster",
+	packages: set{"cmd/client/...", "cmd/top/...", "cmd/internal/cli", "cmd/internal/cli/usercmd",
+		"cmd/internal/laptop/...", "agent/config", "agent/control"},
 	mayNotImport: set{"agent", "agent/authz/...", "agent/internal/members/fanout", "agent/internal/members/roster", "bpf/...",
 		"gossip/...", "proxy/...", "agent/gateway", "agent/replication/...", "agent/terminator"},
 }, {
@@ -84,6 +85,16 @@ var rules = []rule{{
 	packages:     set{"cmd/..."},
 	exempt:       set{"cmd/internal/demo"},
 	mayNotImport: set{"bpf/..."},
+}, {
+	reason:       "only cmd/curfew knows all groups of commands: what two groups need belongs in cmd/internal/cli",
+	packages:     set{"cmd/..."},
+	exempt:       set{"cmd/curfew"},
+	mayNotImport: set{"cmd/internal/cli/usercmd", "cmd/internal/cli/admincmd", "cmd/internal/cli/hostcmd"},
+}, {
+	reason:       "a helper in internal/util knows nothing of Curfew: put it into the folder of its subject",
+	packages:     set{"internal/util/..."},
+	mayNotImport: set{"..."},
+	mayImport:    set{"internal/util/..."},
 }}
 
 // brokenRule returns why a package may not import another one of this module, or "".

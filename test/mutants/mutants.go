@@ -210,7 +210,7 @@ var basics = []mutant{
 	{"a restart applies old notes of kill --local", "agent/terminator/localkill.go",
 		"if l.read += n; n > 0 && err == nil {", "if l.read += n; n < 0 && err == nil {",
 		[]string{"./agent/terminator", "-run", "TestNoteIsAppliedOnce"}},
-	{"a closed log ends the agent", "cmd/curfew/agent_linux.go",
+	{"a closed log ends the agent", "cmd/internal/cli/hostcmd/agent_linux.go",
 		"signal.Ignore(syscall.SIGPIPE)", "signal.Reset(syscall.SIGPIPE)",
 		[]string{"./test/e2e", "-run", "TestReaderOfTheLogFails"}},
 }

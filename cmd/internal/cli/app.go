@@ -1,44 +1,32 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package cli has what the groups of commands share.
+// Package cli has what the groups of commands share: the state of one run, output, errors, hints and the ways to an
+// agent. It has no command, and nothing that only one group needs. The groups are usercmd, admincmd and hostcmd.
+//
+//	agent.go              default paths, and the clients of an agent
+//	print.go, format.go   JSON, tables and warnings; times and addresses
+//	exit.go               errors, and their exit codes
+//	hints.go              makes the commands in hints reach the same agent
+//	verdict.go            prints the end of an order's answer
 package cli
 
 import (
-	"fmt"
+	"context"
 	"io"
 
 	"github.com/spf13/cobra"
 
-	"github.com/curfew-proxy/curfew/agent/control"
-	"github.com/curfew-proxy/curfew/cmd/text"
+	"github.com/curfew-proxy/curfew/cmd/client"
 )
 
-// app is one run of the program. Its methods newXCmd return the commands.
-type app struct {
-	out, err io.Writer
-	output   string          // "text" or "json"
-	socket   string          // the agent's control socket
-	agent    string          // administer this one over the network; empty: the one of socket
-	remote   *control.Client // of agent
-	absent   string          // the agent that was named, if another member stands in for it
-	running  *cobra.Command  // nil until the command line is parsed
-	verbose  bool            // the report of an order also has what needs no attention
-	started  bool            // the command line was valid, and a command runs
-}
+// App is one run of the program.
+type App struct {
+	Out, Err io.Writer
+	Output   string         // "text" or "json"
+	Socket   string         // the agent's control socket
+	Agent    string         // administer this one over the network; empty: the one of Socket
+	Running  *cobra.Command // nil until the command line is parsed
 
-// warnf prints a warning, which does not change the exit code.
-func (a *app) warnf(format string, args ...any) {
-	fmt.Fprintf(a.err, "warning: %s\n", text.Clean(fmt.Sprintf(format, args...)))
+	// AfterSignIn runs after each sign-in of the user. It may be nil.
+	AfterSignIn func(context.Context, client.Address)
 }
-
-// administers reports whether a command sends requests to the operators' API.
-func administers(c *cobra.Command) bool {
-	for ; c.HasParent(); c = c.Parent() {
-		if c.Name() == "streams" || c.PersistentFlags().Lookup("agent") != nil {
-			return true
-		}
-	}
-	return false
-}
-
-func socketOf(string) string { return "" }

@@ -7,69 +7,84 @@ import (
 	"errors"
 	"fmt"
 
+	"github.com/spf13/cobra"
+
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/cmd/text"
 )
 
 // Exit codes. Scripts rely on them: they are part of the interface.
 const (
-	exitOK    = 0
-	exitError = 1
-	exitUsage = 2 // the command line is not valid
-	exitLeft  = 3 // not everything could be killed, or it could not be verified
+	ExitOK    = 0
+	ExitError = 1
+	ExitUsage = 2 // the command line is not valid
+	ExitLeft  = 3 // not everything could be killed, or it could not be verified
 	// 4 is client.ExitEnded: the session has ended.
-	exitRestart = 5 // an upgrade needs a restart
+	ExitRestart = 5 // an upgrade needs a restart
 )
 
-// errQuiet makes a command fail without a message.
-var errQuiet = errors.New("failed")
+// ErrQuiet makes a command fail without a message.
+var ErrQuiet = errors.New("failed")
 
-// hinted is an error with a hint and an exit code.
-type hinted struct {
-	err  error
-	hint string // may be empty
-	code int    // 0 means exitError
+// Hinted is an error with a hint and an exit code.
+type Hinted struct {
+	Err  error
+	Hint string // may be empty
+	Code int    // 0 means ExitError
 }
 
-func (h *hinted) Error() string { return h.err.Error() }
-func (h *hinted) Unwrap() error { return h.err }
+func (h *Hinted) Error() string { return h.Err.Error() }
+func (h *Hinted) Unwrap() error { return h.Err }
 
-// hint returns err with a hint.
-func hint(err error, format string, args ...any) error {
-	return &hinted{err: err, hint: fmt.Sprintf(format, args...)}
+// Hint returns err with a hint.
+func Hint(err error, format string, args ...any) error {
+	return &Hinted{Err: err, Hint: fmt.Sprintf(format, args...)}
 }
 
-// usage returns an error for an invalid command line.
-func usage(format string, args ...any) error {
+// Usage returns an error for an invalid command line.
+func Usage(format string, args ...any) error {
 	err := fmt.Errorf(format, args...)
 	advice := "see --help"
-	if h, ok := errors.AsType[*hinted](err); ok {
-		advice = h.hint
+	if h, ok := errors.AsType[*Hinted](err); ok {
+		advice = h.Hint
 	}
-	return &hinted{err: err, hint: advice, code: exitUsage}
+	return &Hinted{Err: err, Hint: advice, Code: ExitUsage}
 }
 
-// report prints err with its hint and returns the exit code.
-func (a *app) report(err error) int {
+// Report prints err with its hint and returns the exit code.
+func (a *App) Report(err error) int {
 	if err == nil {
-		return exitOK
+		return ExitOK
 	}
-	code, advice := exitError, ""
-	var h *hinted
+	code, advice := ExitError, ""
+	var h *Hinted
 	var e *api.Error
 	if errors.As(err, &e) {
 		advice = e.Hint
 	}
 	if errors.As(err, &h) {
-		code = cmp.Or(h.code, exitError)
-		advice = cmp.Or(h.hint, advice)
+		code = cmp.Or(h.Code, ExitError)
+		advice = cmp.Or(h.Hint, advice)
 	}
-	if errors.Is(err, errQuiet) {
+	if errors.Is(err, ErrQuiet) {
 		return code
 	}
-	fmt.Fprintf(a.err, "error: %s\n", text.CleanLines(err.Error()))
+	fmt.Fprintf(a.Err, "error: %s\n", text.CleanLines(err.Error()))
 	if advice != "" {
-		fmt.Fprintf(a.err, "hint: %s\n", text.CleanLines(a.aim(advice)))
+		fmt.Fprintf(a.Err, "hint: %s\n", text.CleanLines(a.Aim(advice)))
 	}
 	return code
+}
+
+// NoSubcommand refuses the arguments of a command with subcommands, because they are misspelt subcommands.
+func NoSubcommand(c *cobra.Command, args []string) error {
+	if len(args) == 0 {
+		return nil
+	}
+	c.SuggestionsMinimumDistance = min(2, len(args[0])/2) // a short word resembles too many
+	err := fmt.Errorf("%s has no command %q", c.CommandPath(), args[0])
+	if near := c.SuggestionsFor(args[0]); len(near) > 0 {
+		return Hint(err, "did you mean: %s %s", c.CommandPath(), near[0])
+	}
+	return err
 }

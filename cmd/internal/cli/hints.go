@@ -20,16 +20,16 @@ var suggestion = lazy.Regexp("(there with|on that node)?(: |`)" +
 // beforeDashes matches a command up to the first "--" that is not in quotes.
 var beforeDashes = lazy.Regexp(`^((?:"(?:\\.|[^"\\])*"|'[^']*'|\\.|[^"'\\])*?) -- `)
 
-// aim makes the commands in a hint reach the same agent as the running command. Agents cannot do that for their own
+// Aim makes the commands in a hint reach the same agent as the running command. Agents cannot do that for their own
 // hints, because they do not know how the user has named them.
-func (a *app) aim(hint string) string {
-	if inPod() {
+func (a *App) Aim(hint string) string {
+	if InPod() {
 		hint = strings.ReplaceAll(hint, "journalctl -u curfew", "kubectl logs POD")
 	}
 	return suggestion().ReplaceAllStringFunc(hint, func(match string) string {
 		parts := suggestion().FindStringSubmatch(match)
 		elsewhere, before, command, after := parts[1], parts[2], parts[3], parts[4]
-		if a.running == nil || elsewhere != "" || len(after) > 1 {
+		if a.Running == nil || elsewhere != "" || len(after) > 1 {
 			return match
 		}
 
@@ -41,49 +41,49 @@ func (a *app) aim(hint string) string {
 	})
 }
 
-// inPod reports whether this process runs in Kubernetes, which sets the variable in each container.
-func inPod() bool { return os.Getenv("KUBERNETES_SERVICE_HOST") != "" }
+// InPod reports whether this process runs in Kubernetes, which sets the variable in each container.
+func InPod() bool { return os.Getenv("KUBERNETES_SERVICE_HOST") != "" }
 
 // targetFor returns what a suggested command needs to reach the agent of the running one, with a space before it.
-func (a *app) targetFor(words []string) string {
-	c, args, err := a.running.Root().Find(words)
+func (a *App) targetFor(words []string) string {
+	c, args, err := a.Running.Root().Find(words)
 	if err != nil || slices.Contains(args, "--agent") {
 		return ""
 	}
-	host := a.given("agent")
-	if a.running.Name() == "login" {
-		host = a.running.Flags().Arg(0)
+	host := a.Given("agent")
+	if a.Running.Name() == "login" {
+		host = a.Running.Flags().Arg(0)
 	}
-	socket, run := option("socket", a.given("socket")), option("run", a.given("run"))
+	socket, run := Option("socket", a.Given("socket")), Option("run", a.Given("run"))
 	switch name := c.Name(); {
 	case name == "login" && host != "" && (len(args) == 0 || strings.HasPrefix(args[0], "-")):
 		return " " + shell.Quote(host)
 	case name == "agent" && socket != "":
 		return " --config FILE" // only the operator knows which one has this socket
 	case name == "setup":
-		return option("config", a.given("config"))
+		return Option("config", a.Given("config"))
 	case name == "reload", name == "upgrade":
 		return cmp.Or(run, socket)
 	case slices.Contains(args, "--local"):
-		return cmp.Or(run+option("instance", a.given("instance")), socket)
+		return cmp.Or(run+Option("instance", a.Given("instance")), socket)
 	case host != "" && c.Flag("agent") != nil:
-		return option("agent", host)
-	case administers(c), name == "doctor", name == "status":
-		return cmp.Or(socket, option("socket", socketOf(a.given("run"))))
+		return Option("agent", host)
+	case Administers(c), name == "doctor", name == "status":
+		return cmp.Or(socket, Option("socket", socketOf(a.Given("run"))))
 	}
 	return ""
 }
 
-// given returns the value of a flag of the running command, if it is set.
-func (a *app) given(flag string) string {
-	if a.running == nil || !a.running.Flags().Changed(flag) {
+// Given returns the value of a flag of the running command, if it is set.
+func (a *App) Given(flag string) string {
+	if a.Running == nil || !a.Running.Flags().Changed(flag) {
 		return ""
 	}
-	return a.running.Flag(flag).Value.String()
+	return a.Running.Flag(flag).Value.String()
 }
 
-// option returns a flag and its quoted value with a space before them, or nothing if the value is empty.
-func option(flag, value string) string {
+// Option returns a flag and its quoted value with a space before them, or nothing if the value is empty.
+func Option(flag, value string) string {
 	if value == "" {
 		return ""
 	}

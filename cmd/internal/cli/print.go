@@ -3,22 +3,22 @@
 package cli
 
 import (
+	"bufio"
 	"fmt"
 	"io"
-	"net/netip"
+	"os"
 	"strings"
 	"text/tabwriter"
-	"time"
 
 	"github.com/curfew-proxy/curfew/cmd/text"
 )
 
-// json reports whether to print JSON.
-func (a *app) json() bool { return a.output == "json" }
+// JSON reports whether to print JSON.
+func (a *App) JSON() bool { return a.Output == "json" }
 
-// printJSON prints v as JSON.
-func (a *app) printJSON(v any) error {
-	enc := text.NewJSONEncoder(a.out)
+// PrintJSON prints v as JSON.
+func (a *App) PrintJSON(v any) error {
+	enc := text.NewJSONEncoder(a.Out)
 	enc.SetIndent("", "  ")
 	enc.SetEscapeHTML(false)
 	return enc.Encode(v)
@@ -29,13 +29,15 @@ type table struct {
 	tw *tabwriter.Writer
 }
 
-func newTable(w io.Writer, header ...string) *table {
+// NewTable begins a table with a header. Nothing is written before Flush.
+func NewTable(w io.Writer, header ...string) *table {
 	t := &table{tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)}
-	t.row(header...)
+	t.Row(header...)
 	return t
 }
 
-func (t *table) row(cells ...string) {
+// Row adds a row. An empty cell shows as "-".
+func (t *table) Row(cells ...string) {
 	for i, c := range cells {
 		if cells[i] = text.Clean(c); cells[i] == "" {
 			cells[i] = "-"
@@ -44,35 +46,16 @@ func (t *table) row(cells ...string) {
 	fmt.Fprintln(t.tw, strings.Join(cells, "\t"))
 }
 
-func (t *table) flush() error { return t.tw.Flush() }
+// Flush writes the table.
+func (t *table) Flush() error { return t.tw.Flush() }
 
-// limits says when a session ends.
-type limits struct {
-	idle     time.Duration // without activity; 0: no limit
-	left     time.Duration // until the deadline
-	deadline time.Time
-	idleLeft time.Duration // until it ends without activity; 0: unknown
+// Warnf prints a warning, which does not change the exit code.
+func (a *App) Warnf(format string, args ...any) {
+	fmt.Fprintf(a.Err, "warning: %s\n", text.Clean(fmt.Sprintf(format, args...)))
 }
 
-func (l limits) String() string {
-	day := "Mon 15:04"
-	if l.left > 6*24*time.Hour { // a weekday would be ambiguous
-		day = "2006-01-02 15:04"
-	}
-	last := fmt.Sprintf("%s (%s)", l.deadline.Local().Format(day), text.In(l.left))
-	switch {
-	case l.idle == 0 || max(l.idle, l.idleLeft) >= l.left:
-		return "ends " + last
-	case l.idleLeft > 0:
-		return fmt.Sprintf("ends %s unless it is used; at the latest %s", text.In(l.idleLeft), last)
-	}
-	return fmt.Sprintf("ends after %s without activity; at the latest %s", text.Span(l.idle), last)
-}
-
-// address formats an address, or returns "" for an unknown one.
-func address(a netip.AddrPort) string {
-	if !a.IsValid() {
-		return ""
-	}
-	return a.String()
+// SaysYes reads the answer to a question from standard input. Everything but "yes" means no.
+func SaysYes() bool {
+	line, err := bufio.NewReader(os.Stdin).ReadString('\n')
+	return err == nil && strings.TrimSpace(line) == "yes"
 }

@@ -1,0 +1,223 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package admincmd
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/curfew-proxy/curfew/agent/api"
+	"github.com/curfew-proxy/curfew/agent/control"
+	"github.com/curfew-proxy/curfew/cmd/internal/cli"
+	"github.com/curfew-proxy/curfew/cmd/internal/cli/namesakes"
+	"github.com/curfew-proxy/curfew/cmd/text"
+	"github.com/curfew-proxy/curfew/internal/service/servicename"
+)
+
+func (a *app) newConnectionsCmd() *cobra.Command {
+	var f control.ConnectionFilter
+	var allNodes bool
+	cmd := &cobra.Command{
+		Use:   "connections",
+		Short: "List the live connections of the cluster, oldest first",
+		Long: `List the live connections of the cluster, oldest first. SENT and RECEIVED count the bytes
+of the client. ACTIVE is the last activity that counts for the idle timeout, so it leaves
+out heartbeats. To end one: curfew kill --connection ID
+
+The list has all connections of this node, and those of other nodes that are among the
+oldest 1,000. A warning says if some are missing.
+
+The JSON has only the connections of this node. With --all-nodes, both forms have the
+oldest 1,000 of the cluster, and the command fails if a node is silent or too old.`,
+		Example: `  curfew connections --service db
+  curfew connections --session 4n6q2x -o json`,
+		Args: cobra.NoArgs,
+		RunE: func(c *cobra.Command, _ []string) error {
+			if _, node := api.SplitService(f.Service); allNodes || node != "" || f.Node != "" {
+				return a.listClusterConnections(c.Context(), f)
+			}
+			return a.listConnections(c.Context(), f)
+		},
+	}
+	cmd.Flags().StringVar(&f.Session, "session", "", "only those of this session (its ID or the beginning of it)")
+	cmd.Flags().StringVar(&f.Service, "service", "", "only those to this service")
+	cmd.Flags().StringVar(&f.Subject, "subject", "", "only those of this user: "+subjectHelp)
+	cmd.Flags().StringVar(&f.Node, "node", "", "those of this node, in the format of --all-nodes")
+	cmd.Flags().BoolVar(&allNodes, "all-nodes", false,
+		"name the node of each, also in the JSON, and fail if a node is missing")
+	return cmd
+}
+
+var connectionColumns = []string{"SESSION", "WHO", "SERVICE", "FROM", "TO", "OPENED", "ACTIVE", "SENT", "RECEIVED", "ID"}
+
+func connectionCells(c api.ConnectionInfo, names namesakes.Index) []string {
+	return []string{c.Session.Short(), names.User(c), c.Service, c.Source.String(),
+		cli.Address(c.Upstream.Tuple.Remote), text.Ago(c.Opened), text.Activity(c.KnownActivity()),
+		text.Bytes(c.BytesFromClient), text.Bytes(c.BytesFromUpstream), strconv.FormatUint(c.ID, 10)}
+}
+
+func (a *app) printConnections(list []api.NodeConnection, withNodes bool) error {
+	names := namesakes.Index{}
+	for _, c := range list {
+		names.AddConnection(c.ConnectionInfo)
+	}
+
+	row := func(node string, cells []string) []string {
+		if withNodes {
+			return append([]string{node}, cells...)
+		}
+		return slices.Clone(cells)
+	}
+	t := cli.NewTable(a.Out, row("NODE", connectionColumns)...)
+	for _, c := range list {
+		t.Row(row(c.Node, connectionCells(c.ConnectionInfo, names))...)
+	}
+	return t.Flush()
+}
+
+func (a *app) listConnections(ctx context.Context, f control.ConnectionFilter) error {
+	if a.JSON() {
+		own, err := a.client().Connections(ctx, f)
+		if err != nil {
+			return err
+		}
+		defer a.warnOfOtherNodes(ctx, f)
+		return a.PrintJSON(own)
+	}
+
+	found, err := a.findConnections(ctx, f)
+	if err != nil {
+		return err
+	}
+	if len(found.Connections) == 0 {
+		defer a.suggestNames(ctx, f.Subject)
+		defer a.warnOfUnknownService(ctx, f.Service)
+	}
+	defer a.warnOfMissing(found)
+	return a.printConnections(found.Connections, found.hasOthers())
+}
+
+// otherNodesTimeout limits how long a silent node delays a script that has asked only about this one.
+const otherNodesTimeout = time.Second
+
+// warnOfOtherNodes follows JSON that counts only the connections of this node. It says if other nodes may have some.
+func (a *app) warnOfOtherNodes(ctx context.Context, f control.ConnectionFilter) {
+	status, err := a.client().Status(ctx)
+	if err != nil {
+		return // the list has been printed
+	}
+
+	ctx, cancel := context.WithTimeout(ctx, otherNodesTimeout)
+	defer cancel()
+	all, err := a.client().ClusterConnections(ctx, f, control.Filter{})
+
+	found := foundConnections{ClusterConnections: all, self: status.Node}
+	mayHaveMore := all.Missing() != "" || all.Total > max(len(all.Connections), status.Connections)
+	if found.hasOthers() || mayHaveMore || errors.Is(err, context.DeadlineExceeded) {
+		a.Warnf("this JSON leaves out the connections of other nodes; for those, add --all-nodes to `curfew sessions` " +
+			"or `curfew connections`")
+	}
+}
+
+// warnOfUnknownService explains an empty list for a service that no node has.
+func (a *app) warnOfUnknownService(ctx context.Context, wanted string) {
+	if wanted == "" {
+		return
+	}
+
+	services, err := a.client().Services(ctx)
+	name, _ := api.SplitService(strings.ToLower(wanted))
+	isWanted := func(s api.ServiceInfo) bool { return servicename.Matches(s.Name, name) }
+	if err == nil && !slices.ContainsFunc(services, isWanted) {
+		a.Warnf("no node has a service %q; %s", wanted, a.Aim("list them with: curfew services"))
+	}
+}
+
+// tooOldForOtherNodes is the warning for an agent without a route about the whole cluster.
+const tooOldForOtherNodes = "the agent is too old to ask other nodes, so this shows only its own connections"
+
+// foundConnections has all connections of the agent, and the oldest ones of the other nodes.
+type foundConnections struct {
+	api.ClusterConnections
+	self   string // the name of the agent
+	tooOld bool   // the agent cannot ask other nodes
+}
+
+func (f foundConnections) hasOthers() bool {
+	return slices.ContainsFunc(f.Connections, func(c api.NodeConnection) bool { return c.Node != f.self })
+}
+
+func (a *app) findConnections(ctx context.Context, f control.ConnectionFilter) (found foundConnections, err error) {
+	agent := a.client()
+	own, err := agent.Connections(ctx, f)
+	if err != nil {
+		return found, err
+	}
+	status, err := agent.Status(ctx)
+	if err != nil {
+		return found, err
+	}
+	found.self = status.Node
+
+	found.ClusterConnections, err = agent.ClusterConnections(ctx, f, control.Filter{})
+	found.tooOld = isNotFound(err)
+	if err != nil && !found.tooOld {
+		return found, err
+	}
+	if !found.tooOld && found.Total == len(found.Connections) {
+		return found, nil
+	}
+
+	// The list of the cluster is cut short. That of this node never is.
+	found.Connections = slices.DeleteFunc(found.Connections, func(c api.NodeConnection) bool { return c.Node == found.self })
+	found.Connections = append(found.Connections, onNode(found.self, own)...)
+	slices.SortStableFunc(found.Connections, func(x, y api.NodeConnection) int { return x.Opened.Compare(y.Opened) })
+	return found, nil
+}
+
+func onNode(node string, connections []api.ConnectionInfo) (list []api.NodeConnection) {
+	for _, c := range connections {
+		list = append(list, api.NodeConnection{ConnectionInfo: c, Node: node})
+	}
+	return list
+}
+
+func (a *app) warnOfMissing(found foundConnections) {
+	if found.tooOld {
+		a.Warnf(tooOldForOtherNodes)
+	}
+	if found.Total > len(found.Connections) {
+		a.Warnf("these are %d of %d; choose fewer with --subject or --service", len(found.Connections), found.Total)
+	}
+	if missing := found.Missing(); missing != "" {
+		a.Warnf("some connections may be missing: %s", missing)
+	}
+}
+
+// listClusterConnections prints the connections of all nodes. It returns an error if some nodes are missing.
+func (a *app) listClusterConnections(ctx context.Context, f control.ConnectionFilter) error {
+	res, err := a.client().ClusterConnections(ctx, f, control.Filter{})
+	if err != nil {
+		return err
+	}
+	if a.JSON() {
+		err = a.PrintJSON(res)
+	} else {
+		err = a.printConnections(res.Connections, true)
+	}
+	if res.Total > len(res.Connections) {
+		a.Warnf("these are %d of %d; choose fewer with --subject or --service", len(res.Connections), res.Total)
+	}
+	if missing := res.Missing(); err == nil && missing != "" {
+		err = cli.Hint(fmt.Errorf("some connections may be missing: %s", missing),
+			"run `curfew connections` there, or `curfew nodes` to see why")
+	}
+	return err
+}

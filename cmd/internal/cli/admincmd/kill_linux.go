@@ -1,0 +1,16 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package admincmd
+
+import (
+	"github.com/curfew-proxy/curfew/agent/api"
+	"github.com/curfew-proxy/curfew/agent/terminator"
+	"github.com/curfew-proxy/curfew/cmd/internal/cli"
+)
+
+func init() {
+	killLocal = func(target localTarget, req api.KillRequest) (api.KillResult, error) {
+		return terminator.KillLocal(terminator.BreakGlass{Run: target.run, RunNamed: target.named, Instance: target.instance,
+			NoteArgs: []string{cli.NoteVerb}}, req)
+	}
+}

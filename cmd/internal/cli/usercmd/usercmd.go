@@ -1,0 +1,23 @@
+// SPDX-License-Identifier: Apache-2.0
+
+// Package usercmd has the commands that sign in and use services.
+package usercmd
+
+import (
+	"github.com/spf13/cobra"
+
+	"github.com/curfew-proxy/curfew/cmd/internal/cli"
+)
+
+// app is one run of the program. Its methods newXCmd return the commands.
+type app struct{ *cli.App }
+
+// Commands returns the commands of this group, for one run of the program.
+func Commands(run *cli.App) []*cobra.Command {
+	a := &app{App: run}
+	a.AfterSignIn = a.refreshSSHFile
+
+	return []*cobra.Command{a.newLoginCmd(), a.newExtendCmd(), a.newLogoutCmd(), a.newStatusCmd(), a.newUpCmd(),
+		a.newDownCmd(), a.newConnectCmd(), a.newEnvCmd(), a.newSSHConfigCmd(), a.newSSHCertificateCmd(),
+		a.newAddressesCmd()}
+}
