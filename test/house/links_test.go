@@ -23,7 +23,8 @@ func TestLinks(t *testing.T) {
 	if err != nil || len(documents) == 0 {
 		t.Fatalf("no documents: %v", err)
 	}
-	for _, name := range []string{"README.md", "docs/README.md", "CONTRIBUTING.md", "SECURITY.md", "test/compat/README.md"} {
+	for _, name := range []string{"README.md", "docs/README.md", "CONTRIBUTING.md", "SECURITY.md", "test/README.md",
+		"test/compat/README.md"} {
 		documents = append(documents, filepath.Join("../..", name))
 	}
 	for _, path := range documents {
@@ -44,7 +45,7 @@ func TestLinks(t *testing.T) {
 // Messages, comments and shipped files name only pages and headings that exist.
 func TestPagesNamedInShippedCode(t *testing.T) {
 	found := 0
-	for _, dir := range []string{"agent", "bpf", "cmd", "gossip", "packaging", "proxy"} {
+	for _, dir := range []string{"agent", "bpf", "cmd", "gossip", "internal", "packaging", "proxy"} {
 		for _, extension := range []string{".go", ".yaml", ".service", ".sh"} {
 			for _, m := range namedPage.FindAllStringSubmatch(readAll(t, dir, extension), -1) {
 				found++

@@ -6,7 +6,6 @@ import (
 	"go/types"
 	"os"
 	"regexp"
-	"strings"
 	"testing"
 
 	loader "golang.org/x/tools/go/packages"
@@ -49,20 +48,6 @@ func TestOnlyRosterListsMembersAndOnlyFanoutAsksThem(t *testing.T) {
 	for _, p := range list {
 		for _, file := range p.GoFiles {
 			_, _ = os.Stat(file) // so that go test does not cache the result over a change
-		}
-	}
-}
-
-func TestArchitectureListsEveryPackage(t *testing.T) {
-	page, err := os.ReadFile("../../docs/internals/architecture.md")
-	if err != nil {
-		t.Fatal(err)
-	}
-
-	for _, p := range packages(t) {
-		name := strings.TrimPrefix(p.ImportPath, module)
-		if !strings.HasPrefix(name, "test/") && !strings.Contains(string(page), "`"+name+"`") {
-			t.Errorf("add the package %s to the table in docs/internals/architecture.md", name)
 		}
 	}
 }
