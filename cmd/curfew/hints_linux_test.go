@@ -26,7 +26,7 @@ import (
 )
 
 var (
-	// offered matches each command that a text offers, also in forms that aim does not know.
+	// offered matches each command that a text offers, also in forms that Aim does not know.
 	offered = regexp.MustCompile("(?m)(?:^ *|[`\">]|(?:[:;&]|\\b(?:[Rr]un|with|use|see|try|then|sudo)) )" +
 		`(curfew [a-z](?: "[^"]*"|'[^']*'|[^;,&#<)\n"'` + "`])*)")
 	// mention matches the texts that name a command or the program, but offer nothing to paste.
@@ -185,7 +185,7 @@ func TestHintsKeepTheirValues(t *testing.T) {
 }
 
 func TestHintsKeepTheirAgent(t *testing.T) {
-	for _, tc := range []struct{ command, hint string }{ // aim adds the text in brackets
+	for _, tc := range []struct{ command, hint string }{ // Aim adds the text in brackets
 		{"kill", "see: curfew nodes"},
 		{"kill --socket /s", "see: curfew nodes[ --socket /s]; or `curfew doctor[ --socket /s]` now"},
 		{"kill --socket /s", `run: curfew lock --subject "a -- \"; b: curfew nodes" --reason x[ --socket /s]`},

@@ -137,7 +137,7 @@ func printPagesAsJSON[T any](w io.Writer, name string, pages *pageStack[T], stat
 	return out.Flush()
 }
 
-// indentedJSON encodes as printJSON does, with a prefix for each line but the first, and no newline at the end.
+// indentedJSON encodes as PrintJSON does, with a prefix for each line but the first, and no newline at the end.
 func indentedJSON(v any, prefix string) ([]byte, error) {
 	var encoded bytes.Buffer
 	enc := text.NewJSONEncoder(&encoded)

@@ -109,7 +109,7 @@ func (a *app) login(ctx context.Context, host string, f loginFlags) error {
 		return err
 	}
 	if host != "" {
-		cfg.Agent, _ = client.FindAddress(ctx, cfg.Home, host) // clientConfig has checked the text
+		cfg.Agent, _ = client.FindAddress(ctx, cfg.Home, host) // ClientConfig has checked the text
 	}
 	cfg.Forget, cfg.Confirm = f.forget, a.confirm(cfg.Agent, f.acceptNew)
 	if f.fingerprint != "" {

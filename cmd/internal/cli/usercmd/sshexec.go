@@ -18,7 +18,7 @@ import (
 // This file has the commands of ssh's Match exec. They take a host name from ssh, as the ProxyCommand does. That runs
 // afterwards and reports all that keeps the user from the service, so they print only the errors of a certificate.
 
-// agentForMatch returns the agent and the service of a host, or errQuiet.
+// agentForMatch returns the agent and the service of a host, or cli.ErrQuiet.
 func (a *app) agentForMatch(ctx context.Context, agentFlag, host string) (*client.Agent, string, error) {
 	target, service, err := a.sshTarget(agentFlag, host)
 	if err != nil || target != agentFlag { // the files in this Match block are not those of the other agent
@@ -164,7 +164,7 @@ func (a *app) storedSSHAccounts(agentFlag, host string) []string {
 	return client.OpenStore(cfg.Home, cfg.Agent).SSHAccounts(host)
 }
 
-// checkStoredCertificate returns errQuiet unless the remote user is among the stored accounts of a host. It asks no
+// checkStoredCertificate returns cli.ErrQuiet unless the remote user is among the stored accounts of a host. It asks no
 // agent. For the form of remote, see remoteUserTokens.
 func (a *app) checkStoredCertificate(agentFlag, host, remote string) error {
 	uid, user, ok := strings.Cut(remote, ":")

@@ -272,7 +272,7 @@ func (a *app) upForeground(ctx context.Context, host string, users upUsers) erro
 	return err
 }
 
-// upAgent is userAgent for ports. Those belong to a store, so that each always leads to the same service. A member
+// upAgent is UserAgent for ports. Those belong to a store, so that each always leads to the same service. A member
 // with a store of its own keeps them.
 func (a *app) upAgent(ctx context.Context, host string) (*client.Agent, error) {
 	cfg, err := a.ClientConfig(cmp.Or(host, os.Getenv(cli.AgentEnv)))
