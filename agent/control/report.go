@@ -7,10 +7,12 @@ import (
 
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/internal/report/orderreport"
+	"github.com/curfew-proxy/curfew/internal/report/proclist"
 )
 
-// The dashboard shows the same words about an order as the command line. It asks for them with this header, and gets
-// them in place of the result. The header is no part of the API: the page always comes from the same program.
+// The dashboard shows the same words about orders and processes as the command line. It asks for them with this header.
+// It gets the report of an order in place of the result, and the texts about processes as further fields of an answer.
+// The header is no part of the API: the page always comes from the same program.
 const headerReport = "X-Curfew-Report"
 
 func wantsReport(r *http.Request) bool { return r.Header.Get(headerReport) != "" }
@@ -22,11 +24,11 @@ func reportKill(req api.KillRequest, res api.KillResult, err error) (any, error)
 		return nil, err
 	}
 
-	if req.DryRun { // the dialog has its own words for what would end
+	if req.DryRun { // the dialog has its own words for the sessions and connections that would end
 		return struct {
-			api.KillResult
+			proclist.KillResult
 			Unseen string `json:"unseen,omitempty"`
-		}{res, orderreport.Unseen(res)}, nil
+		}{proclist.DescribeDryRun(res), orderreport.Unseen(res)}, nil
 	}
 	return orderreport.Kill{Request: req, Result: res}.ReportWithLock(), nil
 }

@@ -12,6 +12,7 @@ import (
 
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/internal/net/stall"
+	"github.com/curfew-proxy/curfew/internal/report/proclist"
 )
 
 // defaultPage is the size of a page if the request has no limit.
@@ -44,6 +45,9 @@ func (s *Server) auditRecords(r *http.Request) (any, error) {
 
 	page, err := s.cfg.Search.Records(r.Context(), q)
 	addVerdicts(page.Records)
+	if wantsReport(r) {
+		return proclist.DescribePage(page), err
+	}
 	return page, err
 }
 

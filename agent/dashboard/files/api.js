@@ -9,6 +9,9 @@ export class APIError extends Error {
   }
 }
 
+// With this header, the agent answers in the words of the command line: see agent/control/report.go.
+const report = { "X-Curfew-Report": "1" };
+
 async function request(path, options) {
   const response = await fetch(`v1/${path}`, { ...options, redirect: "error" });
   if (response.ok) return response;
@@ -17,7 +20,7 @@ async function request(path, options) {
 }
 
 export async function get(path) {
-  return parse(await (await request(path)).text());
+  return parse(await (await request(path, { headers: report })).text());
 }
 
 /**
@@ -26,7 +29,7 @@ export async function get(path) {
  * @returns {Promise<any>}
  */
 export async function ask(path) {
-  return parse(await (await request(path, { headers: { "X-Curfew-Active": "1" } })).text());
+  return parse(await (await request(path, { headers: { ...report, "X-Curfew-Active": "1" } })).text());
 }
 
 export async function post(path, body, more = {}) {
@@ -36,12 +39,12 @@ export async function post(path, body, more = {}) {
 
 /**
  * order sends a kill, a lock, an unlock or a revocation. The agent answers with the report that the command line
- * would print. The answer to a dry run is its result.
+ * would print. The answer to a dry run is its result, with the texts about its processes.
  * @param {string} path
  * @param {object} body
  * @returns {Promise<any>}
  */
-export const order = (path, body) => post(path, body, { "X-Curfew-Report": "1" });
+export const order = (path, body) => post(path, body, report);
 
 // follow calls each for every event, from those that the agent still has, until the connection ends.
 export async function follow(since, each) {

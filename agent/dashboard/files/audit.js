@@ -1,11 +1,10 @@
 // The audit trail of all nodes: who did what, to whom and why.
 
-import { isolate } from "./bidi.js";
+import { isolate, isolateNames } from "./bidi.js";
 import { byID, element, plural, words } from "./dom.js";
 import { label } from "./label.js";
 import { target } from "./locks.js";
 import { localTimes, timeOf } from "./parts.js";
-import { summary } from "./processes.js";
 import { Search } from "./search.js";
 import { statements } from "./statements.js";
 import { problems } from "./verdict.js";
@@ -44,7 +43,7 @@ function what(r) {
   const message = isolate(r.grant || r.lock ? localTimes(r.message) : r.message);
   if (r.grant) return [r.action, isolate(r.reason), message].filter(Boolean).join(": ");
 
-  const processes = summary(r.processes);
+  const processes = isolateNames(r.process_summary ?? "");
   if (!r.kill) {
     const unchecked = r.processes?.error && `not checked: ${isolate(r.processes.error)}`;
     const parts = [words(r.action), isolate(words(r.reason)), message, r.verdict && problems(r.verdict),

@@ -1,9 +1,9 @@
 // The dialog that ends sessions. It first shows what would end.
 
 import { order } from "./api.js";
+import { isolateNames } from "./bidi.js";
 import { byID, element, notify, plural } from "./dom.js";
 import { confirmByEnter } from "./enter.js";
-import { forecast, lines, notes, processesOf } from "./processes.js";
 import { showReport } from "./verdict.js";
 
 let selected; // the session of the dialog
@@ -45,16 +45,15 @@ async function preview() {
 }
 
 /**
- * showProcesses lists the processes of a dry run in the dialog.
- * @param {import("./processes.js").KillResult} found
+ * showProcesses lists the processes of a dry run in the dialog. The texts come from the Go package proclist.
+ * @param {{process_forecast?: string, process_lines?: string[], process_notes?: string[], unseen?: string}} found
  */
 function showProcesses(found) {
-  const report = processesOf(found);
-  const items = lines(report).map((line) => element("li", {}, line));
-  const paragraph = (/** @type {string} */ text) => text && element("p", {}, text);
+  const items = (found.process_lines ?? []).map((line) => element("li", {}, isolateNames(line)));
+  const paragraph = (/** @type {string | undefined} */ text) => text && element("p", {}, isolateNames(text));
 
-  const parts = [paragraph(forecast(report)), items.length && element("ul", {}, ...items)];
-  parts.push(...[...notes(report), found.unseen].map(paragraph));
+  const parts = [paragraph(found.process_forecast), items.length && element("ul", {}, ...items)];
+  parts.push(...[...found.process_notes ?? [], found.unseen].map(paragraph));
   byID("kill-processes").replaceChildren(...parts.filter(Boolean));
 }
 

@@ -3,10 +3,9 @@
 // The people whose jobs on SSH hosts go on after a revocation by their provider.
 
 import { get } from "./api.js";
-import { isolate } from "./bidi.js";
+import { isolateNames } from "./bidi.js";
 import { count, element } from "./dom.js";
 import { part } from "./parts.js";
-import { describeRevoked } from "./processes.js";
 
 const shown = 10;
 
@@ -15,11 +14,9 @@ export async function loadRevoked() {
   const answer = await get("processes").catch(() => undefined); // the other requests report an outage
   if (!answer) return;
 
-  /** @type {import("./processes.js").Revoked[]} */
-  const revoked = answer.revoked ?? [];
-  const items = revoked.slice(0, shown).map((u) => {
-    return element("li", {}, describeRevoked(u), element("small", {}, `To end the jobs: ${isolate(u.command)}`));
-  });
+  /** @type {string[]} */
+  const revoked = answer.process_notes ?? []; // a sentence for each person and node
+  const items = revoked.slice(0, shown).map((note) => element("li", {}, isolateNames(note)));
   if (revoked.length > shown) {
     items.push(element("li", {}, `And ${count(revoked.length - shown)} more; see: curfew processes`));
   }

@@ -1,7 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package proclist describes the processes of an order for people. It does not clean text for terminals. The dashboard
-// does the same in processes.js.
+// Package proclist describes the processes of an order for people. It does not clean text for terminals.
 package proclist
 
 import (
@@ -33,6 +32,14 @@ func Of(res api.KillResult) Report {
 
 // Summary returns a line with the counts. It is empty if there is nothing to say.
 func (r Report) Summary() string {
+	if counts := r.counts(); counts != "" {
+		return "processes: " + counts
+	}
+	return ""
+}
+
+// counts is Summary without its label.
+func (r Report) counts() string {
 	c := r.Counts
 	var parts []string
 	switch {
@@ -56,11 +63,7 @@ func (r Report) Summary() string {
 	if c.Lost > 0 && !r.DryRun { // orderreport.Unseen has those of a dry run
 		parts = append(parts, fmt.Sprintf("%d lost track of", c.Lost))
 	}
-
-	if len(parts) == 0 {
-		return ""
-	}
-	return "processes: " + strings.Join(parts, ", ")
+	return strings.Join(parts, ", ")
 }
 
 // Remarkable returns the report without the processes that have simply ended.
