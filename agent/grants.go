@@ -33,10 +33,6 @@ func (p *sessionParts) readersOfGrant(name string) (all, ssh, clusters []string)
 	return p.fleet.Get().ReadersOf(name)
 }
 
-func (p *sessionParts) mayReadGrant(node, service, grant string) bool {
-	return p.fleet.Get().MayReadGrant(node, service, grant)
-}
-
 // usesDashboard is identity.Config.IsAdmin. Givers and takers get the link, but no other right of an administrator.
 func (p *sessionParts) usesDashboard(s session.Session, source netip.AddrPort) bool {
 	give, take := p.authorizer.GrantRights(s, source)

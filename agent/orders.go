@@ -12,7 +12,6 @@ import (
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/agent/cluster"
 	"github.com/curfew-proxy/curfew/agent/control"
-	"github.com/curfew-proxy/curfew/agent/internal/members/roster"
 	"github.com/curfew-proxy/curfew/agent/internal/order"
 	"github.com/curfew-proxy/curfew/agent/session"
 )
@@ -23,8 +22,7 @@ func (p *proxyProcess) setUpOrders() {
 	c := order.Config{
 		Table: p.table, Clock: p.clock, Terminator: p.terminator, Describe: view.Connection,
 		Recorder: p.audit, RecordRemoval: p.audit.Removed, Count: p.metrics.Order,
-		RecordRevocation: p.audit.Revoked, ReviewGrants: p.reviewGrants, MayReadGrant: p.mayReadGrant,
-		ReadersOf: p.readersOfGrant,
+		RecordRevocation: p.audit.Revoked, ReviewGrants: p.reviewGrants,
 
 		Fanout: p.fanout, Members: p.cluster, AllNodes: p.cluster.AllNodes, Announce: p.cluster.Announce,
 		OfStopped:       p.cluster.ByID().Leftovers,
@@ -32,16 +30,8 @@ func (p *proxyProcess) setUpOrders() {
 		InHurry:         func() bool { return p.drained.Load() || p.handover.HoldsRequests() },
 		SecondCluster:   p.cluster.SecondCluster,
 		OfRemoved:       func() map[string][]byte { return p.cluster.LeftoversOfRemoved("") },
-		ServedBy:        func(node string) []string { return p.fleet.Get().ServedBy(node) },
-		HasDatabases:    func(id roster.ID) bool { return p.fleet.Get().HasDatabases(id) },
-		TCPServices:     func(id roster.ID) []string { return p.fleet.Get().TCPServices(id) },
+		Catalog:         func() order.Catalog { return p.fleet.Get() },
 		Logins:          p.logins,
-		Tracking:        func() order.Tracking { return order.Tracking(p.fleet.Get().Processes()) },
-		CannotSpare:     func() []string { return p.fleet.Get().CannotSpare() },
-		TrackingFor: func(used map[roster.ID][]string) order.Tracking {
-			return order.Tracking(p.fleet.Get().ProcessesFor(used))
-		},
-		LostServiceSince: func(since time.Time) []roster.ID { return p.fleet.Get().LostServiceSince(since) },
 		ProtocolOf: func(key string) string {
 			if s := p.config.Load().ServiceOf(key); s != nil {
 				return userService(s).Protocol

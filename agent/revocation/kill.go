@@ -84,7 +84,10 @@ func (k *Killer) orders() *order.Executor {
 	c := order.Config{
 		Table: k.Table, Clock: k.Clock, Terminator: k.Terminator, Members: k.Cluster, Describe: k.Describe,
 		Recorder: recorder{k}, AllNodes: k.AllNodes, Announce: k.Announce, Reauthenticate: k.Reauthenticate,
-		Fanout: fanout.Alone("", k.Node), ServedBy: k.ServedBy,
+		Fanout: fanout.Alone("", k.Node),
+	}
+	if k.ServedBy != nil {
+		c.Catalog = func() order.Catalog { return killerCatalog{servedBy: k.ServedBy} }
 	}
 	if k.Revoker != nil {
 		c.Raise = k.Revoker.orders().Raise
@@ -93,6 +96,14 @@ func (k *Killer) orders() *order.Executor {
 	}
 	return order.New(c)
 }
+
+// killerCatalog is an order.Catalog that knows only KillerConfig.ServedBy.
+type killerCatalog struct {
+	order.EmptyCatalog
+	servedBy func(node string) []string
+}
+
+func (c killerCatalog) ServedBy(node string) []string { return c.servedBy(node) }
 
 // recorder implements order.Recorder with the functions of a KillerConfig.
 type recorder struct{ *Killer }

@@ -6,8 +6,8 @@ package main
 var grantMutants = []mutant{
 	{"grants: a second start revives those of a backup", "agent/grants.go",
 		"p.store.DeleteCutoffs(dropped)", "nil", []string{"./test/grants", "-run", "RestoreVoids"}},
-	{"grants: a revocation cancels statements at other services", "agent/grants.go",
-		"p.fleet.Get().MayReadGrant(node, service, grant)", "true",
+	{"grants: a revocation cancels statements at other services", "agent/internal/order/grant.go",
+		"servicename.Plain(s.Service), v.Name)", "servicename.Plain(s.Service), v.Name) || isHolder",
 		[]string{"./test/grants", "-run", "Office/Statement"}},
 	{"grants: the end does not reach the kernel", "agent/grants.go",
 		"p.terminator.SetDeadline(c, end)", "c.SetEnd(end)", []string{"./test/grants", "-run", "KernelEnds"}},

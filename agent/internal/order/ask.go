@@ -198,8 +198,8 @@ func (r *run) addAnswers(all answers) {
 
 	for i, n := range res.Nodes {
 		a, hasAnswer := all[roster.ID(n.ID)]
-		if n.State == api.KillPassed && (!hasAnswer || a.silent) && r.HasDatabases != nil {
-			res.Nodes[i].StatementsUnseen = r.HasDatabases(roster.ID(n.ID))
+		if n.State == api.KillPassed && (!hasAnswer || a.silent) && r.Catalog().HasDatabases(roster.ID(n.ID)) {
+			res.Nodes[i].StatementsUnseen = true
 		}
 	}
 	r.addOtherConnections(all)

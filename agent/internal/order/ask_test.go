@@ -43,8 +43,8 @@ func TestTheNewestStatementIsAlwaysListed(t *testing.T) {
 
 func TestAnOrderWarnsOfTheDatabasesOfASilentNode(t *testing.T) {
 	r := run{Executor: New(Config{
-		HasDatabases: func(node roster.ID) bool { return node != "web" },
-		OfStopped:    stoppedMember("stopped", nil),
+		Catalog:   fakeCatalog{databases: []roster.ID{"db", "stopped"}}.get,
+		OfStopped: stoppedMember("stopped", nil),
 	})}
 	r.result.Verified = true
 	for _, name := range []string{"db", "web", "stopped"} {

@@ -51,25 +51,16 @@ type Config struct {
 	Announce func([]session.Ending) (done func())
 	// Fanout reaches the members, and has the name and ID of this node. Without it, this node is alone and has neither.
 	Fanout *fanout.Fanout
+	// Catalog returns the current catalog. Call it for each use. Without it, the catalog is empty.
+	Catalog func() Catalog
 	// OfStopped returns the result of Executor.Leftovers for each stopped member.
 	OfStopped func() map[roster.ID][]byte
 	// OfRemoved is OfStopped for removed nodes, by name. Often only the authority that has taken a node's report knows it.
 	OfRemoved func() map[string][]byte
-	// HasDatabases reports whether a member has services whose statements can outlive their connections.
-	HasDatabases func(roster.ID) bool
-	// Logins ends the processes on this host. Tracking says which members do that.
-	Logins   *logins.Tracker
-	Tracking func() Tracking
-	// CannotSpare is catalog.Catalog.CannotSpare.
-	CannotSpare func() []string
-	// TrackingFor is catalog.Catalog.ProcessesFor.
-	TrackingFor func(used map[roster.ID][]string) Tracking
-	// LostServiceSince is catalog.Catalog.LostServiceSince. It is needed with TrackingFor.
-	LostServiceSince func(time.Time) []roster.ID
+	// Logins ends the processes on this host.
+	Logins *logins.Tracker
 	// ProtocolOf returns the protocol of this node's service with a servicename.Key, or "" if there is none.
 	ProtocolOf func(key string) string
-	// TCPServices is catalog.Catalog.TCPServices.
-	TCPServices func(roster.ID) []string
 	// HasConnector reports whether this node knows a connector. It is needed for Order.GoneConnectors.
 	HasConnector func(name string) bool
 	// RemovedMayServe returns api.KillResult.RemovedMayServe.
@@ -80,17 +71,13 @@ type Config struct {
 	Reauthenticate func() []string
 	// RecordRemoval is needed for a Removal.
 	RecordRemoval func(by api.Caller, change string, verdict api.Verdict)
-	// A Revocation needs these four. The first two are methods of catalog.Catalog.
-	ReadersOf        func(grant string) (all, ssh, clusters []string)
-	MayReadGrant     func(node, service, grant string) bool
+	// A Revocation needs these two, and Catalog.
 	ReviewGrants     func(holder session.Identity)
 	RecordRevocation func(res api.RevokeResult, by api.Caller, reason string) error
 	// InHurry reports whether a stop or a handover waits for the orders. They then wait for no slow cancel.
 	InHurry func() bool
 	// Count counts an order with a verdict.
 	Count func(kind string, over bool)
-	// ServedBy returns the services of any node.
-	ServedBy func(node string) []string
 	// RaiseKill takes the place of the cutoffs of kills, for a revocation.Killer without a Revoker. There are no locks then.
 	RaiseKill func(api.KillRequest, session.End) ([]session.Ending, error)
 }
@@ -111,6 +98,10 @@ func New(c Config) *Executor {
 	if c.Fanout == nil {
 		c.Fanout = fanout.Alone("", "")
 	}
+	if c.Catalog == nil {
+		c.Catalog = func() Catalog { return EmptyCatalog{} }
+	}
+
 	x := &Executor{Config: c, self: c.Fanout.Members.Self(), unproven: make(chan *run, maxUnproven),
 		used: usedServices{since: time.Now()}}
 

@@ -34,7 +34,6 @@ func startWithGrant(t *testing.T, f *fanout.Fanout, id string) *Executor {
 
 	x := New(Config{Fanout: f, Clock: clock, Members: noConfirmations{}, Terminator: ends,
 		Table:            must(session.NewTable(session.TableConfig{Clock: clock})),
-		ReadersOf:        func(string) (_, _, _ []string) { return nil, nil, nil },
 		ReviewGrants:     func(session.Identity) {},
 		RecordRevocation: func(api.RevokeResult, api.Caller, string) error { return nil },
 	})

@@ -34,8 +34,20 @@ func must[T any](value T, err error) T {
 	return value
 }
 
+// fakeCatalog has the same tracking for all people.
+type fakeCatalog struct {
+	EmptyCatalog
+	databases []roster.ID
+	tracking  roster.Tracking
+}
+
+func (c fakeCatalog) get() Catalog                                        { return c }
+func (c fakeCatalog) HasDatabases(id roster.ID) bool                      { return slices.Contains(c.databases, id) }
+func (c fakeCatalog) Processes() roster.Tracking                          { return c.tracking }
+func (c fakeCatalog) ProcessesFor(map[roster.ID][]string) roster.Tracking { return c.tracking }
+
 // startSSHHost starts a member at which a user has one job. Its marks are fake, because the real ones see the whole host.
-func startSSHHost(t *testing.T, f *fanout.Fanout, user string, tracking Tracking) *Executor {
+func startSSHHost(t *testing.T, f *fanout.Fanout, user string, tracking roster.Tracking) *Executor {
 	clock := hostclock.Clock{}
 	log := slog.New(slog.DiscardHandler)
 	sshd := must(net.Listen("tcp", "127.0.0.1:0"))
@@ -69,7 +81,7 @@ func startSSHHost(t *testing.T, f *fanout.Fanout, user string, tracking Tracking
 	kernel.Start(must(kernel.Logins())[0].ID, "job", fakemarks.Obeys)
 
 	return New(Config{Fanout: f, Table: table, Clock: clock, Terminator: new(terminator.Terminator), Logins: tracker,
-		Tracking: func() Tracking { return tracking }})
+		Catalog: fakeCatalog{tracking: tracking}.get})
 }
 
 // This is the row for processes of TestEachQuestionAtEachMember in test/verdict.
@@ -83,10 +95,10 @@ func TestProcessesAtEachMember(t *testing.T) {
 	} {
 		for _, id := range []roster.ID{"1", "3"} { // before and after the ID of its namesake
 			var cluster fanouttest.Cluster
-			tracking := Tracking{Nodes: []roster.Member{{ID: id}, {ID: "2"}}}
+			tracking := roster.Tracking{Nodes: []roster.Member{{ID: id}, {ID: "2"}}}
 			startSSHHost(t, cluster.Add(id, "db"), "ann", tracking)
 			namesake := startSSHHost(t, cluster.Add("2", "db"), "bob", tracking)
-			gateway := New(Config{Fanout: cluster.Add("9", "gw"), Tracking: namesake.Tracking})
+			gateway := New(Config{Fanout: cluster.Add("9", "gw"), Catalog: namesake.Catalog})
 
 			want := "[ann bob], silent: []"
 			if fault != nil {

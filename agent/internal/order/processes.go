@@ -24,11 +24,11 @@ const maxPreviewed = 500
 
 // checkSparing refuses a kill for maintenance unless all members know that kind of end.
 func (x *Executor) checkSparing(req api.KillRequest) error {
-	if !req.SpareProcesses || x.CannotSpare == nil {
+	if !req.SpareProcesses {
 		return nil
 	}
 
-	older := x.CannotSpare()
+	older := x.Catalog().CannotSpare()
 	if len(older) == 0 {
 		return nil
 	}
@@ -128,15 +128,11 @@ func (r *run) addProcesses(all answers) {
 		}
 	}
 
-	var tracking Tracking
-	if r.Tracking != nil {
-		tracking = r.Tracking()
-	}
-
+	tracking := r.Catalog().Processes()
 	used := r.mayHaveUsed(tracking, all)
 	res.Kubernetes = used.Kubernetes
 	if r.Request.SpareProcesses { // then it is no news that processes may go on
-		tracking = Tracking{}
+		tracking = roster.Tracking{}
 	} else {
 		res.Untracked = used.Untracked
 	}
@@ -192,16 +188,9 @@ func addSurvivors(all *api.Survivors, node string, more api.Survivors) {
 	*all = logins.FirstSurvivors(*all)
 }
 
-// Tracking says where orders end processes. It has the fields of catalog.Processes.
-type Tracking struct {
-	Nodes              []roster.Member
-	Tracked, Untracked []string // services
-	Kubernetes         []string
-}
-
-// Processes lists what people have running on all nodes. It needs Config.Tracking.
+// Processes lists what people have running on all nodes.
 func (x *Executor) Processes(ctx context.Context, query api.ProcessQuery) (api.ProcessList, error) {
-	tracking := x.Tracking()
+	tracking := x.Catalog().Processes()
 	list := api.ProcessList{Processes: []api.Process{}, Tracked: tracking.Tracked, Untracked: tracking.Untracked}
 
 	members := slices.DeleteFunc(x.Fanout.Members.Named(query.Node), func(m roster.Member) bool {

@@ -38,11 +38,10 @@ func TestProcessesOfEachNodeReachTheVerdict(t *testing.T) {
 		"no match": {api.ProcessCounts{}, nil, []api.ProblemKind{api.ProblemProcessesUnseen}},
 	} {
 		t.Run(name, func(t *testing.T) {
+			tracking := roster.Tracking{Nodes: []roster.Member{{ID: "off"}, {ID: "there"}}, Untracked: []string{"jump"}}
 			x := New(Config{
 				Fanout: fanout.Alone("", "here"), AllNodes: func([]api.KilledNode) []api.KilledNode { return all },
-				Tracking: func() Tracking {
-					return Tracking{Nodes: []roster.Member{{ID: "off"}, {ID: "there"}}, Untracked: []string{"jump"}}
-				},
+				Catalog: fakeCatalog{tracking: tracking}.get,
 			})
 			r := &run{Executor: x, Order: Order{Kind: Kill, End: session.End{Reason: session.ReasonKilled}}}
 			r.result = api.KillResult{Verified: true, Nodes: slices.Clone(c.listed)}

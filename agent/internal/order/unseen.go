@@ -16,10 +16,6 @@ import (
 // cutTCPServices names the services for api.KillResult.TCPServices. A server such as MongoDB goes on with a write after its client has
 // gone, and Curfew does not read that protocol.
 func (r *run) cutTCPServices() (names []string) {
-	if r.TCPServices == nil {
-		return nil
-	}
-
 	connections := slices.Concat(r.result.Connections, r.result.OtherConnections)
 	listed := map[string]bool{}
 	for _, c := range connections {
@@ -35,7 +31,7 @@ func (r *run) cutTCPServices() (names []string) {
 			continue
 		}
 
-		for _, key := range r.TCPServices(cmp.Or(roster.ID(n.ID), r.self.ID)) {
+		for _, key := range r.Catalog().TCPServices(cmp.Or(roster.ID(n.ID), r.self.ID)) {
 			if listed[key] || !listsAll {
 				names = append(names, servicename.Plain(key))
 			}
@@ -47,12 +43,12 @@ func (r *run) cutTCPServices() (names []string) {
 // usedTCPServices takes the place of cutTCPServices in the repeat of a kill. The first answer could not name what a
 // silent node or kill --local has cut.
 func (r *run) usedTCPServices(all answers) (names []string) {
-	if r.TCPServices == nil || len(r.result.Sessions) > 0 {
+	if len(r.result.Sessions) > 0 {
 		return nil
 	}
 
 	for id, a := range all {
-		for _, key := range r.TCPServices(id) {
+		for _, key := range r.Catalog().TCPServices(id) {
 			if slices.Contains(a.Used, key) {
 				names = append(names, servicename.Plain(key))
 			}

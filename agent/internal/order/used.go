@@ -144,9 +144,9 @@ func onlySubjects(users []session.Identity) (list []session.Identity) {
 }
 
 // mayHaveUsed leaves only those services in Untracked and Kubernetes that the people may have used. In doubt, all stay.
-func (r *run) mayHaveUsed(tracking Tracking, all answers) Tracking {
+func (r *run) mayHaveUsed(tracking roster.Tracking, all answers) roster.Tracking {
 	users := r.users()
-	if len(tracking.Untracked)+len(tracking.Kubernetes) == 0 || users == nil || r.TrackingFor == nil {
+	if len(tracking.Untracked)+len(tracking.Kubernetes) == 0 || users == nil {
 		return tracking
 	}
 
@@ -171,12 +171,12 @@ func (r *run) mayHaveUsed(tracking Tracking, all answers) Tracking {
 	}
 
 	// A member that does not know can only stand for its present services. Others may serve the one that it has lost.
-	for _, id := range r.LostServiceSince(begun) {
+	for _, id := range r.Catalog().LostServiceSince(begun) {
 		if _, knows := used[id]; !knows {
 			return tracking
 		}
 	}
-	return r.TrackingFor(used)
+	return r.Catalog().ProcessesFor(used)
 }
 
 // firstSignIn returns the beginning of the oldest session that the table has of some users. Sessions that have ended

@@ -14,17 +14,8 @@ import (
 	"github.com/curfew-proxy/curfew/internal/util/listing"
 )
 
-// Processes says where orders end the processes that people have started through SSH. All lists are sorted.
-type Processes struct {
-	Nodes []roster.Member // the members with a service that has the setting "processes"
-	// Tracked and Untracked name the SSH services with and without it. Replicas that differ are in both.
-	Tracked, Untracked []string
-	// Kubernetes names the services of Kubernetes clusters. No order ends a pod.
-	Kubernetes []string
-}
-
 // Processes returns what the members have published, also those that are off.
-func (c *Catalog) Processes() Processes { return c.processes(func(replica) bool { return true }) }
+func (c *Catalog) Processes() roster.Tracking { return c.processes(func(replica) bool { return true }) }
 
 // CannotSpare names the members, also those that are off, that have not published Offer.SparesProcesses.
 func (c *Catalog) CannotSpare() (names []string) {
@@ -42,7 +33,7 @@ func (c *Catalog) CannotSpare() (names []string) {
 
 // ProcessesFor is Processes, but Untracked and Kubernetes have only the services that some people may have used. Used has
 // the keys of those services, by member. At a member that is not in it, they may have used all.
-func (c *Catalog) ProcessesFor(used map[roster.ID][]string) Processes {
+func (c *Catalog) ProcessesFor(used map[roster.ID][]string) roster.Tracking {
 	return c.processes(func(r replica) bool {
 		key := r.Name
 		if r.connector != nil {
@@ -104,7 +95,7 @@ func (c *Catalog) TCPServices(id roster.ID) (keys []string) {
 }
 
 // processes leaves the replicas out of Untracked and Kubernetes that do not matter.
-func (c *Catalog) processes(matters func(replica) bool) (p Processes) {
+func (c *Catalog) processes(matters func(replica) bool) (p roster.Tracking) {
 	for _, hosts := range c.namesakes { // processes belong to a host, and not to its former IDs
 		for _, m := range hosts {
 			if slices.ContainsFunc(m.Services, func(s Service) bool { return s.Processes }) {

@@ -89,3 +89,12 @@ func IDs(members []Member) (ids []string) {
 
 // Compare orders members by name, and namesakes by ID.
 func Compare(a, b Member) int { return cmp.Or(cmp.Compare(a.Name, b.Name), cmp.Compare(a.ID, b.ID)) }
+
+// Tracking says where orders end the processes that people have started through SSH. All lists are sorted.
+type Tracking struct {
+	Nodes []Member // the members with a service that has the setting "processes"
+	// Tracked and Untracked name the SSH services with and without it. Replicas that differ are in both.
+	Tracked, Untracked []string
+	// Kubernetes names the services of Kubernetes clusters. No order ends a pod.
+	Kubernetes []string
+}
