@@ -22,6 +22,7 @@ import (
 	"github.com/curfew-proxy/curfew/agent/revocation"
 	"github.com/curfew-proxy/curfew/agent/session"
 	"github.com/curfew-proxy/curfew/internal/tunnel/tunnelhello"
+	"github.com/curfew-proxy/curfew/internal/util/wait"
 )
 
 // fleet publishes this node's offer, and gives the parts the catalog of all members. It implements identity.Cluster.
@@ -116,10 +117,7 @@ func (f *fleet) publishDrill(d *api.LastDrill) {
 func (f *fleet) changed() {
 	f.Changed()
 	for _, c := range []chan struct{}{f.forRevoker, f.forRetired, f.forSuccession} {
-		select {
-		case c <- struct{}{}:
-		default:
-		}
+		wait.Wake(c)
 	}
 }
 

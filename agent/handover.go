@@ -22,6 +22,7 @@ import (
 	"github.com/curfew-proxy/curfew/agent/internal/accounts/sshcerts"
 	"github.com/curfew-proxy/curfew/agent/internal/daemon/handover"
 	"github.com/curfew-proxy/curfew/agent/store"
+	"github.com/curfew-proxy/curfew/internal/util/wait"
 )
 
 // This file has the old proxy process of an upgrade, and takeover.go the new one. They send each other three states.
@@ -157,9 +158,7 @@ func (p *proxyProcess) finishRetiring(ctx context.Context) error {
 	if err := p.enforcer.Retired(); err != nil {
 		return err
 	}
-	select {
-	case <-ctx.Done():
-	case <-time.After(clearAfter):
+	if wait.For(ctx, clearAfter) {
 		p.table.Clear()
 		debug.FreeOSMemory()
 	}

@@ -11,6 +11,7 @@ import (
 	"github.com/hashicorp/memberlist"
 
 	"github.com/curfew-proxy/curfew/gossip/mesh"
+	"github.com/curfew-proxy/curfew/internal/util/wait"
 )
 
 const (
@@ -84,7 +85,7 @@ func (c *Cluster) connect(name, addr string) {
 	if due {
 		_ = c.cfg.Carrier.Send(mesh.Peer{Name: name, Addr: addr}, kindConnect, []byte{0}) // it is sent again
 	}
-	wake(c.announced)
+	wait.Wake(c.announced)
 }
 
 // admit makes candidates members, until ctx is done.
@@ -96,10 +97,8 @@ func (c *Cluster) admit(ctx context.Context) {
 		case <-c.announced:
 		}
 		for c.admitLinked(ctx) {
-			select {
-			case <-ctx.Done():
+			if !wait.For(ctx, candidatePeriod) {
 				return
-			case <-time.After(candidatePeriod):
 			}
 		}
 	}

@@ -19,6 +19,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/curfew-proxy/curfew/gossip/mesh"
+	"github.com/curfew-proxy/curfew/internal/util/wait"
 )
 
 // Settings of memberlist. See docs/internals/architecture.md for measurements.
@@ -179,13 +180,10 @@ func (c *Cluster) reportChanges(ctx context.Context) {
 			c.cfg.Changed()
 		case <-c.changed:
 			c.rest.stir()
-			wake(unstored)
+			wait.Wake(unstored)
 			c.cfg.Changed()
 		}
-		select {
-		case <-ctx.Done():
-		case <-time.After(reportSpacing):
-		}
+		wait.For(ctx, reportSpacing)
 	}
 }
 
@@ -199,13 +197,6 @@ func (c *Cluster) rememberChanges(unstored <-chan struct{}) {
 			last, lastLeft = list, left
 			c.cfg.Remember(slices.Clone(list))
 		}
-	}
-}
-
-func wake(c chan struct{}) {
-	select {
-	case c <- struct{}{}:
-	default:
 	}
 }
 

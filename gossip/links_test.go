@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/curfew-proxy/curfew/gossip/mesh"
+	"github.com/curfew-proxy/curfew/internal/util/wait"
 )
 
 // runMesh runs a mesh without a Cluster, until the test ends or the mesh is closed.
@@ -63,8 +64,8 @@ func TestSlowDiskDelaysNoReport(t *testing.T) {
 	own := runMesh(t, "a", authority{}.issue(t, "root", 1).issue(t, "a", 2))
 	reported, storing := make(chan struct{}, 1), make(chan struct{}, 1)
 	c, err := New(Config{Name: "a", Advertise: own.LocalAddr(), Carrier: own, Handler: &node{},
-		Meta: func() []byte { return nil }, Changed: func() { wake(reported) },
-		Remember: func([]mesh.Peer) { wake(storing); <-t.Context().Done() },
+		Meta: func() []byte { return nil }, Changed: func() { wait.Wake(reported) },
+		Remember: func([]mesh.Peer) { wait.Wake(storing); <-t.Context().Done() },
 		Removed:  func(string) bool { return false }, Log: slog.New(slog.DiscardHandler), Count: func(string) {}})
 	if err != nil {
 		t.Fatal(err)
@@ -74,7 +75,7 @@ func TestSlowDiskDelaysNoReport(t *testing.T) {
 	go func() { defer close(done); c.reportChanges(t.Context()) }()
 	t.Cleanup(func() { <-done; _ = c.Close() })
 	for _, event := range []chan struct{}{storing, reported, reported} {
-		wake(c.changed)
+		wait.Wake(c.changed)
 		select {
 		case <-event:
 		case <-time.After(10 * time.Second):

@@ -14,6 +14,7 @@ import (
 	"github.com/hashicorp/memberlist"
 
 	"github.com/curfew-proxy/curfew/gossip/mesh"
+	"github.com/curfew-proxy/curfew/internal/util/wait"
 )
 
 // State of a member as this node sees it.
@@ -84,7 +85,7 @@ func (c *Cluster) Introduce(p mesh.Peer, stopped bool) {
 		k.state = Left
 	}
 	c.known[p.Name] = k
-	wake(c.changed)
+	wait.Wake(c.changed)
 }
 
 // Forget removes a member from the list.
@@ -92,7 +93,7 @@ func (c *Cluster) Forget(name string) {
 	c.mu.Lock()
 	delete(c.known, name)
 	c.mu.Unlock()
-	wake(c.changed)
+	wait.Wake(c.changed)
 }
 
 // peer returns the address of a member.
@@ -138,7 +139,7 @@ func (c *Cluster) noteHead(name string, h head) {
 		k.state = Left
 	}
 	c.known[name] = k
-	wake(c.changed)
+	wait.Wake(c.changed)
 }
 
 // isElsewhere reports whether a member has another address than memberlist knows.
@@ -173,7 +174,7 @@ func (c *Cluster) note(n *memberlist.Node, state State) {
 	k.state, k.addr = state, addrOfNode(n)
 	c.known[n.Name] = k
 	delete(c.candidates, n.Name)
-	wake(c.changed)
+	wait.Wake(c.changed)
 }
 
 func addrOfNode(n *memberlist.Node) string {

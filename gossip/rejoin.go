@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/curfew-proxy/curfew/gossip/mesh"
+	"github.com/curfew-proxy/curfew/internal/util/wait"
 )
 
 // Memberlist alone never heals a long partition. So this node keeps trying to join missing members.
@@ -66,12 +67,8 @@ func (c *Cluster) repeat(ctx context.Context, round func() time.Duration) {
 		began := time.Now()
 		next := round()
 		next += rand.N(next/2) - next/4
-		timer := time.NewTimer(max(next-time.Since(began), rejoinInterval/20))
-		select {
-		case <-ctx.Done():
-			timer.Stop()
+		if !wait.For(ctx, max(next-time.Since(began), rejoinInterval/20)) {
 			return
-		case <-timer.C:
 		}
 	}
 }

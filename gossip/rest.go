@@ -5,6 +5,8 @@ package gossip
 import (
 	"sync/atomic"
 	"time"
+
+	"github.com/curfew-proxy/curfew/internal/util/wait"
 )
 
 // Memberlist looks for something to gossip ten times a second, which is a quarter of the work of a node at rest. It has no
@@ -32,7 +34,7 @@ func newRest() *rest { return &rest{woken: make(chan struct{}, 1)} }
 func (r *rest) stir() {
 	now := time.Now()
 	r.stirred.Store(&now)
-	wake(r.woken)
+	wait.Wake(r.woken)
 }
 
 // calm reports whether the last call of stir was long ago.

@@ -9,6 +9,7 @@ import (
 
 	"github.com/curfew-proxy/curfew/internal/net/tcpstate"
 	"github.com/curfew-proxy/curfew/internal/tunnel/filler"
+	"github.com/curfew-proxy/curfew/internal/util/wait"
 )
 
 // Balancers and proxies cut connections without payload, whatever their TCP keepalives. So a periodic pass sends a
@@ -88,10 +89,7 @@ func (p *Proxy) fillQuietLegs(ctx context.Context, quiet, patience time.Duration
 			break
 		}
 
-		select {
-		case <-ctx.Done():
-		case <-time.After(probeCheck):
-		}
+		wait.For(ctx, probeCheck)
 	}
 
 	for _, l := range probed {

@@ -9,6 +9,7 @@ import (
 	"github.com/curfew-proxy/curfew/agent/session"
 	"github.com/curfew-proxy/curfew/internal/net/tcpstate"
 	"github.com/curfew-proxy/curfew/internal/statements"
+	"github.com/curfew-proxy/curfew/internal/util/wait"
 	"github.com/curfew-proxy/curfew/proxy/internal/wire"
 )
 
@@ -165,10 +166,8 @@ func (r *relay) watchHeld(listening, patient context.Context) {
 	defer x.stopListening()
 
 	for restless := 0; restless < maxRestless; {
-		select {
-		case <-listening.Done():
+		if !wait.For(listening, watchInterval) {
 			return
-		case <-time.After(watchInterval):
 		}
 
 		x.server.use(func(fd int) {

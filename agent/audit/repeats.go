@@ -14,6 +14,7 @@ import (
 
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/agent/session"
+	"github.com/curfew-proxy/curfew/internal/util/wait"
 )
 
 const (
@@ -204,9 +205,6 @@ func (p *repeats) writeAll(sums []api.AuditRecord) {
 	slices.SortFunc(sums, func(a, b api.AuditRecord) int { return a.Time.Compare(b.Time) })
 	for _, r := range sums {
 		p.write(r)
-		select {
-		case p.written <- struct{}{}:
-		default:
-		}
+		wait.Wake(p.written)
 	}
 }

@@ -12,6 +12,7 @@ import (
 
 	"github.com/curfew-proxy/curfew/agent/session"
 	"github.com/curfew-proxy/curfew/internal/service/servicename"
+	"github.com/curfew-proxy/curfew/internal/util/wait"
 )
 
 const (
@@ -52,7 +53,7 @@ func (a *Authorizer) ReviewSoon(id session.ID) {
 	a.mu.Lock()
 	a.due[id] = true
 	a.mu.Unlock()
-	signal(a.wake)
+	wait.Wake(a.wake)
 }
 
 // Run reviews open connections and requests until ctx is done: those of the sessions from ReviewSoon, and from time to
@@ -97,10 +98,7 @@ func (a *Authorizer) reviewOnTime(ctx context.Context, asking *sync.WaitGroup) {
 		if now := a.Clock.Boot(); len(due) > 0 || next != 0 {
 			timer = time.After(session.Earliest(next, now.Add(clockCheck)).Sub(now))
 		}
-		select {
-		case <-ctx.Done():
-		case <-time.After(shortestPause):
-		}
+		wait.For(ctx, shortestPause)
 		select {
 		case <-ctx.Done():
 		case <-a.watches.wake:

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/curfew-proxy/curfew/agent/session"
+	"github.com/curfew-proxy/curfew/internal/util/wait"
 )
 
 // reviewPeriod is the time between two reviews of a rule that reads the clock.
@@ -87,7 +88,7 @@ func (ws *watches) findOrAdd(of subject, now session.Instant) *watch {
 	w.due.Store(int64(w.nextTurn(now, reviewPeriod)))
 	ws.all[of] = w
 	if len(ws.all) == 1 {
-		signal(ws.wake)
+		wait.Wake(ws.wake)
 	}
 	return w
 }
@@ -117,7 +118,7 @@ func (ws *watches) planLocked(w *watch, at, now session.Instant) {
 
 	w.due.Store(int64(at))
 	if at.Sub(now) < clockCheck {
-		signal(ws.wake)
+		wait.Wake(ws.wake)
 	}
 }
 
@@ -144,12 +145,4 @@ func (ws *watches) dueAt(now session.Instant) (due subjects, next session.Instan
 		}
 	}
 	return due, next
-}
-
-// signal fills a channel that has room for one.
-func signal(c chan struct{}) {
-	select {
-	case c <- struct{}{}:
-	default:
-	}
 }

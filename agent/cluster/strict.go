@@ -11,6 +11,7 @@ import (
 
 	"github.com/curfew-proxy/curfew/agent/session"
 	"github.com/curfew-proxy/curfew/internal/service/servicename"
+	"github.com/curfew-proxy/curfew/internal/util/wait"
 )
 
 // strict suspends strict services while no majority of the cluster answers, because other nodes may have ended sessions. Safe for
@@ -50,10 +51,7 @@ func (s *strict) majority(have bool, lost time.Duration) {
 		s.since = time.Now().Add(-lost)
 	}
 	s.mu.Unlock()
-	select {
-	case s.changes <- struct{}{}:
-	default:
-	}
+	wait.Wake(s.changes)
 }
 
 var errNoMajority = errors.New("too few nodes of the cluster answer, and the service is strict")

@@ -9,6 +9,8 @@ import (
 	"slices"
 	"syscall"
 	"time"
+
+	"github.com/curfew-proxy/curfew/internal/util/wait"
 )
 
 // AddressWait is how long a start waits for the host to get its addresses, as from DHCP or WireGuard. It is below the
@@ -42,10 +44,7 @@ func awaitAddresses(ctx context.Context, addresses []netip.Addr, has func(netip.
 	ctx, cancel := context.WithTimeout(ctx, AddressWait)
 	defer cancel()
 	for len(missing) > 0 && ctx.Err() == nil {
-		select {
-		case <-ctx.Done():
-		case <-time.After(addressPoll):
-		}
+		wait.For(ctx, addressPoll)
 		missing = slices.DeleteFunc(missing, has)
 	}
 	return missing

@@ -16,6 +16,7 @@ import (
 
 	"github.com/curfew-proxy/curfew/agent/session"
 	"github.com/curfew-proxy/curfew/bpf"
+	"github.com/curfew-proxy/curfew/internal/util/wait"
 )
 
 // ReloadResult is the result of a reload.
@@ -38,14 +39,7 @@ type answered struct {
 }
 
 // Reload calls Config.Load and sends the settings to the proxy process. It does not wait for that.
-func (s *Supervisor) Reload() { wake(s.reload) }
-
-func wake(c chan struct{}) {
-	select {
-	case c <- struct{}{}:
-	default:
-	}
-}
+func (s *Supervisor) Reload() { wait.Wake(s.reload) }
 
 // reloadLoop carries out reloads, refreshes and upgrades, one after another, until ctx is done. It starts when the
 // first proxy process is ready.

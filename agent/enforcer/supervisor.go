@@ -19,6 +19,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/curfew-proxy/curfew/bpf"
+	"github.com/curfew-proxy/curfew/internal/util/wait"
 )
 
 // Supervisor is the privileged process. Run can be called only once.
@@ -105,7 +106,7 @@ func (s *Supervisor) RunWithSignals(ctx context.Context, signals chan os.Signal)
 			case sig == unix.SIGHUP:
 				s.Reload()
 			case sig == unix.SIGUSR2:
-				wake(s.upgrade)
+				wait.Wake(s.upgrade)
 			case !signalled:
 				signalled = true
 				cancel()
@@ -214,7 +215,7 @@ func (s *Supervisor) keepProxyRunning(ctx context.Context) error {
 		}
 		for left := s.clearUp(); left != nil; left = s.clearUp() {
 			s.log.Error("connections of the last proxy process are left", "error", left)
-			if !sleep(ctx, time.Second) {
+			if !wait.For(ctx, time.Second) {
 				return nil // the gate is shut, and the next start destroys them
 			}
 		}
@@ -227,7 +228,7 @@ func (s *Supervisor) keepProxyRunning(ctx context.Context) error {
 		if exit, ok := errors.AsType[*exec.ExitError](err); ok && exit.ExitCode() == ExitTryAgain {
 			s.log.Warn("the proxy process cannot start yet: waiting", "try_again_in", tryAgainAfter)
 			s.tell("STATUS=waiting for the name of this node to resolve")
-			if !sleep(ctx, tryAgainAfter) {
+			if !wait.For(ctx, tryAgainAfter) {
 				return nil
 			}
 			continue
@@ -235,10 +236,10 @@ func (s *Supervisor) keepProxyRunning(ctx context.Context) error {
 		if !s.everReady {
 			return fmt.Errorf("the proxy process does not start: %w", err)
 		}
-		wait := pause.next(time.Since(started))
-		s.log.Error("proxy ended", "error", err, "restart_in", wait)
+		delay := pause.next(time.Since(started))
+		s.log.Error("proxy ended", "error", err, "restart_in", delay)
 		s.tell("STATUS=proxy ended, restarting")
-		if !sleep(ctx, wait) {
+		if !wait.For(ctx, delay) {
 			return nil
 		}
 	}
@@ -265,7 +266,7 @@ func (s *Supervisor) watchdogLoop(ctx context.Context) error {
 	}
 	for {
 		s.tell("WATCHDOG=1")
-		if !sleep(ctx, every) {
+		if !wait.For(ctx, every) {
 			return nil
 		}
 	}
@@ -282,18 +283,6 @@ func (b *backoff) next(ran time.Duration) time.Duration {
 	wait := b.wait
 	b.wait = min(max(2*wait, 100*time.Millisecond), 5*time.Second)
 	return wait
-}
-
-// sleep waits for a time. It returns false if ctx is done before.
-func sleep(ctx context.Context, d time.Duration) bool {
-	timer := time.NewTimer(d)
-	defer timer.Stop()
-	select {
-	case <-timer.C:
-		return true
-	case <-ctx.Done():
-		return false
-	}
 }
 
 // exitError describes the exit of the proxy process.

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/curfew-proxy/curfew/bpf"
+	"github.com/curfew-proxy/curfew/internal/util/wait"
 )
 
 const (
@@ -36,7 +37,7 @@ func (s *Supervisor) sweepLoop(ctx context.Context) error {
 			often = false
 		}
 		s.sweep()
-		wake(s.swept)
+		wait.Wake(s.swept)
 	}
 }
 

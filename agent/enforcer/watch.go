@@ -13,6 +13,8 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/curfew-proxy/curfew/internal/util/wait"
 )
 
 const (
@@ -270,7 +272,7 @@ func (w *watched) checkHeartbeats() error {
 		w.silent.Store(silent)
 		if silent {
 			w.counters.missed.Add(1)
-			wake(w.sweepNow)
+			wait.Wake(w.sweepNow)
 		}
 	}
 	if silence > w.cfg.HangTimeout {

@@ -9,6 +9,7 @@ import (
 
 	"github.com/curfew-proxy/curfew/agent/identity/openid"
 	"github.com/curfew-proxy/curfew/agent/session"
+	"github.com/curfew-proxy/curfew/internal/util/wait"
 )
 
 // After the end of a session, the provider must authenticate its user again. The agent learns who signs in only from
@@ -111,15 +112,8 @@ func (l *logins) whenToRetry(lg *login, s *openid.SignIn) string {
 // waitUntil waits for the second from which an authentication is good. A provider that needs no password, for example
 // with Kerberos, would otherwise authenticate the user within the second of the end.
 func (l *logins) waitUntil(ctx context.Context, since time.Time) {
-	wait := since.Sub(l.now())
-	if wait <= 0 || wait > rounding {
-		return
-	}
-	timer := time.NewTimer(wait)
-	defer timer.Stop()
-	select {
-	case <-timer.C:
-	case <-ctx.Done():
+	if left := since.Sub(l.now()); left > 0 && left <= rounding {
+		wait.For(ctx, left)
 	}
 }
 

@@ -18,6 +18,7 @@ import (
 	"github.com/curfew-proxy/curfew/agent/page"
 	"github.com/curfew-proxy/curfew/agent/session"
 	"github.com/curfew-proxy/curfew/internal/net/outage"
+	"github.com/curfew-proxy/curfew/internal/util/wait"
 )
 
 // A trial is a sign-in that root begins to see how a provider behaves. It goes the way of all sign-ins, and sends the
@@ -162,10 +163,7 @@ func (l *logins) continueTrial(ctx context.Context, lg *login, s openid.SignIn) 
 	if asked.IsZero() {
 		l.cfg.Tokens.Discard(tokenstore.Grant{Provider: lg.provider, Tokens: l.tryRefresh(ctx, lg, s)})
 		pause := max(trialPause, reuseOf(lg.provider)+rounding)
-		select {
-		case <-time.After(min(pause, authenticatedAt(&s).Add(pause).Sub(l.now()))):
-		case <-ctx.Done():
-		}
+		wait.For(ctx, min(pause, authenticatedAt(&s).Add(pause).Sub(l.now())))
 		return l.askAgain(lg, lg.requirement.withPrompt(l.now()), lg.request.Fallback)
 	}
 	l.drop(lg)

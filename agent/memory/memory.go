@@ -7,6 +7,8 @@ import (
 	"context"
 	"runtime"
 	"time"
+
+	"github.com/curfew-proxy/curfew/internal/util/wait"
 )
 
 // Settings are the settings of GODEBUG for a process that has tokens.
@@ -38,12 +40,7 @@ func NewWiper(beforeCollection func()) *Wiper {
 }
 
 // TokensDropped asks for collections. It does not block.
-func (w *Wiper) TokensDropped() {
-	select {
-	case w.dropped <- struct{}{}:
-	default:
-	}
-}
+func (w *Wiper) TokensDropped() { wait.Wake(w.dropped) }
 
 // Run collects garbage when asked, until ctx is done.
 func (w *Wiper) Run(ctx context.Context) error {

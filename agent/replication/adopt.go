@@ -7,10 +7,10 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"time"
 
 	"github.com/curfew-proxy/curfew/agent/replication/wire"
 	"github.com/curfew-proxy/curfew/agent/session"
+	"github.com/curfew-proxy/curfew/internal/util/wait"
 )
 
 // Errors if some items of another node could not be applied. The next attempt can succeed.
@@ -113,9 +113,7 @@ func (e *Engine) applyAll(ctx context.Context, arrivals []arrival) (applied int,
 func (e *Engine) putOrWait(ctx context.Context, a arrival) error {
 	l := e.inbox.of(&a)
 	for !l.put(a) {
-		select {
-		case <-time.After(resendFirst):
-		case <-ctx.Done():
+		if !wait.For(ctx, resendFirst) {
 			return ctx.Err()
 		}
 	}

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/curfew-proxy/curfew/agent/session"
+	"github.com/curfew-proxy/curfew/internal/util/wait"
 )
 
 // Engine is one node's part in the cluster. It is safe for concurrent use. Before Run is called and after it has
@@ -146,9 +147,9 @@ func (e *Engine) livePeers() []*peer {
 // MembersChanged reads Config.Membership again. Call it when members have changed.
 func (e *Engine) MembersChanged() {
 	e.readMembers()
-	wake(e.quorumWake)
+	wait.Wake(e.quorumWake)
 	e.kills.wake()
-	wake(e.syncWake)
+	wait.Wake(e.syncWake)
 }
 
 func (e *Engine) readMembers() {
@@ -292,16 +293,9 @@ func (e *Engine) deliver(p *peer, now session.Instant) session.Instant {
 		p.mu.Lock()
 		p.appeared = true
 		p.mu.Unlock()
-		wake(e.syncWake)
+		wait.Wake(e.syncWake)
 	}
 	return next
-}
-
-func wake(c chan struct{}) {
-	select {
-	case c <- struct{}{}:
-	default:
-	}
 }
 
 // sleepUntil waits for an instant or for woken. If the instant is zero, it waits only for woken. It returns false when ctx is

@@ -10,6 +10,7 @@ import (
 
 	"github.com/curfew-proxy/curfew/agent/replication/wire"
 	"github.com/curfew-proxy/curfew/agent/session"
+	"github.com/curfew-proxy/curfew/internal/util/wait"
 )
 
 // Nodes compare their clocks in exchanges of packets. A node begins one with each peer every second, all at once, so that
@@ -38,8 +39,8 @@ func (e *Engine) exchangeInTurn(ctx context.Context) {
 			turn++
 			e.probe(round[i], e.cfg.Clock.Boot())
 		}
-		wake(e.quorumWake) // these loops share the wake-up of the round
-		wake(e.syncWake)
+		wait.Wake(e.quorumWake) // these loops share the wake-up of the round
+		wait.Wake(e.syncWake)
 		e.repeatUnanswered(ctx, round, began)
 		sleepUntil(ctx, e.cfg.Clock, began.Add(roundEvery), e.roundWake)
 	}
@@ -49,7 +50,7 @@ func (e *Engine) exchangeInTurn(ctx context.Context) {
 // and each wakes once for all exchanges.
 func (e *Engine) joinRound(now session.Instant) {
 	if now.Sub(session.Instant(e.roundBegan.Load())) >= roundEvery/2 && len(e.livePeers()) <= maxRound {
-		wake(e.roundWake)
+		wait.Wake(e.roundWake)
 	}
 }
 
@@ -166,11 +167,11 @@ func (e *Engine) receiveClock(p *peer, body []byte, now session.Instant) error {
 	}
 	e.introduce(p, m.Boot, m.Epoch)
 	if jumped := e.cfg.Timebase.sample(session.Origin{Node: p.name, Boot: m.Boot}, t1, t2, t3, now, m); jumped {
-		wake(e.quorumWake)
+		wait.Wake(e.quorumWake)
 	}
 	trip := max(now.Sub(t1)-t3.Sub(t2), 0)
 	if p.endSilence(now, e.silenceLimit()) {
-		wake(e.syncWake)
+		wait.Wake(e.syncWake)
 	}
 	p.noteAnswer(m, trip, now)
 	e.noteWall(p, time.Unix(0, m.Wall).Sub(e.cfg.Clock.Wall().Add(-trip/2)), trip)

@@ -8,6 +8,7 @@ import (
 
 	"github.com/curfew-proxy/curfew/agent/replication/wire"
 	"github.com/curfew-proxy/curfew/agent/session"
+	"github.com/curfew-proxy/curfew/internal/util/wait"
 )
 
 // inbox holds received items until they are applied. Ends of sessions have queues of their own. All items of a session
@@ -85,7 +86,7 @@ func (l *arrivalQueue) put(a arrival) bool {
 		return false
 	}
 	l.list = append(l.list, a)
-	wake(l.wake)
+	wait.Wake(l.wake)
 	return true
 }
 

@@ -13,6 +13,7 @@ import (
 
 	"github.com/curfew-proxy/curfew/agent/replication/wire"
 	"github.com/curfew-proxy/curfew/agent/session"
+	"github.com/curfew-proxy/curfew/internal/util/wait"
 )
 
 // NodeKill is the result of a kill at a node.
@@ -143,7 +144,7 @@ func (t *killTask) acked(p *peer) {
 	if more {
 		t.feed(p)
 	}
-	wake(t.changed)
+	wait.Wake(t.changed)
 }
 
 // reported adds a report of a node.
@@ -163,7 +164,7 @@ func (t *killTask) reported(node string, r *wire.Report) {
 	n.StatementsChecked = n.StatementsChecked && r.StatementsChecked
 	n.Took = max(n.Took, time.Duration(r.Took))
 	n.Err = cmp.Or(n.Err, r.Error)
-	wake(t.changed)
+	wait.Wake(t.changed)
 }
 
 func (n *killNode) answered() bool { return n.Acked == n.Sessions && n.Reported == n.Sessions }
@@ -234,6 +235,6 @@ func (k *kills) wake() {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	for _, t := range k.tasks {
-		wake(t.changed)
+		wait.Wake(t.changed)
 	}
 }

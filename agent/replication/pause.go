@@ -8,6 +8,7 @@ import (
 	"github.com/curfew-proxy/curfew/agent/internal/members/pauses"
 	"github.com/curfew-proxy/curfew/agent/replication/wire"
 	"github.com/curfew-proxy/curfew/agent/session"
+	"github.com/curfew-proxy/curfew/internal/util/wait"
 )
 
 // countPauses applies what the clock exchanges have shown: see package pauses. Only quorumLoop calls it.
@@ -48,7 +49,7 @@ func (e *Engine) missNews() {
 	}
 
 	e.updateInformed()
-	wake(e.syncWake)
+	wait.Wake(e.syncWake)
 }
 
 // addPauses adds the pauses of a clock to a message, if it has any.

@@ -10,6 +10,7 @@ import (
 
 	"github.com/curfew-proxy/curfew/agent/replication/wire"
 	"github.com/curfew-proxy/curfew/agent/session"
+	"github.com/curfew-proxy/curfew/internal/util/wait"
 )
 
 // recentEndings remembers the sessions that have ended on this node, for reports. Gossip or a cutoff can end a session before the
@@ -154,7 +155,7 @@ func (r *reporter) order(a *arrival, durable bool) bool {
 	o.waiting = append(o.waiting, a.rec.ID)
 	o.undone = o.undone || !durable
 	r.ids++
-	wake(r.wake)
+	wait.Wake(r.wake)
 	return true
 }
 
@@ -194,7 +195,7 @@ func (r *reporter) next() (task, bool) {
 	}
 	o := r.queue[0]
 	if r.queue = r.queue[1:]; len(r.queue) > 0 {
-		wake(r.wake) // another reporter
+		wait.Wake(r.wake) // another reporter
 	}
 	o.part++
 	t := task{peer: o.peer, ids: o.waiting, first: o.first, report: &wire.Report{Kill: o.name.kill, Part: o.part, Covered: uint32(len(o.waiting))}}

@@ -8,6 +8,7 @@ import (
 
 	"github.com/curfew-proxy/curfew/agent/indexheap"
 	"github.com/curfew-proxy/curfew/agent/session"
+	"github.com/curfew-proxy/curfew/internal/util/wait"
 )
 
 // scheduler runs tasks with peers when they are due. Safe for concurrent use; one goroutine calls run.
@@ -50,7 +51,7 @@ func (s *scheduler) add(p *peer, due session.Instant) {
 		return
 	}
 	if t.index == 0 {
-		wake(s.wake)
+		wait.Wake(s.wake)
 	}
 }
 

@@ -17,6 +17,7 @@ import (
 	"github.com/curfew-proxy/curfew/agent/replication/wire"
 	"github.com/curfew-proxy/curfew/agent/session"
 	"github.com/curfew-proxy/curfew/internal/net/stall"
+	"github.com/curfew-proxy/curfew/internal/util/wait"
 )
 
 // Comparisons (anti-entropy) find changes that outboxes and gossip have missed. A node begins one every second or two with a random
@@ -64,7 +65,7 @@ func (e *Engine) retryLoop(ctx context.Context) {
 		failing := slices.DeleteFunc(slices.Clone(e.livePeers()), func(p *peer) bool { return !p.isFailing() })
 		if len(failing) > 0 {
 			e.syncWith(ctx, failing[rand.N(len(failing))], requestTimeout)
-			wake(e.retryWake) // for the others
+			wait.Wake(e.retryWake) // for the others
 		}
 	}
 }
@@ -114,7 +115,7 @@ func (e *Engine) syncWith(ctx context.Context, p *peer, timeout time.Duration) {
 		done()
 		p.roundCompleted(began, now)
 		if due {
-			wake(e.quorumWake) // this node may be informed now
+			wait.Wake(e.quorumWake) // this node may be informed now
 		}
 		e.becomeReady()
 	case ctx.Err() != nil:
@@ -131,7 +132,7 @@ func (e *Engine) syncWith(ctx context.Context, p *peer, timeout time.Duration) {
 		e.cfg.Count(CountRoundErrors, 1)
 		e.cfg.Log.Warn("comparison of sessions failed", "node", p.name, "error", err)
 		p.roundFailed()
-		wake(e.retryWake)
+		wait.Wake(e.retryWake)
 	}
 }
 

@@ -20,6 +20,7 @@ import (
 	"github.com/curfew-proxy/curfew/agent/atomicfile"
 	"github.com/curfew-proxy/curfew/agent/hostclock"
 	"github.com/curfew-proxy/curfew/agent/session"
+	"github.com/curfew-proxy/curfew/internal/util/wait"
 )
 
 // reloadPoll is how often RequestReload looks for the outcome.
@@ -112,7 +113,7 @@ func reach(ctx context.Context, run string, how int) (info Info, unlock func(), 
 		return info, nil, fmt.Errorf("run directory: %w", err)
 	}
 	for errors.Is(unix.Flock(int(lock.Fd()), how|unix.LOCK_NB), unix.EWOULDBLOCK) && err == nil {
-		if pause(ctx) != nil {
+		if !wait.For(ctx, reloadPoll) {
 			err = errors.New("an upgrade or a reload is still under way: try again later")
 		}
 	}
@@ -123,15 +124,6 @@ func reach(ctx context.Context, run string, how int) (info Info, unlock func(), 
 		return info, nil, errors.Join(err, lock.Close())
 	}
 	return info, func() { _ = lock.Close() }, nil // nothing was written
-}
-
-func pause(ctx context.Context) error {
-	select {
-	case <-ctx.Done():
-		return context.Cause(ctx)
-	case <-time.After(reloadPoll):
-		return nil
-	}
 }
 
 // request sends a signal to the agent, and reads the file NAME.json into record until that has begun afterwards.
@@ -154,8 +146,8 @@ func request(ctx context.Context, run string, pid int, sig unix.Signal, name str
 		if err := checkRunning(run); err != nil {
 			return err
 		}
-		if err := pause(ctx); err != nil {
-			return fmt.Errorf("the agent does not report the outcome of the %s: %w; see its log", name, err)
+		if !wait.For(ctx, reloadPoll) {
+			return fmt.Errorf("the agent does not report the outcome of the %s: %w; see its log", name, context.Cause(ctx))
 		}
 	}
 }

@@ -6,6 +6,8 @@ import (
 	"context"
 	"sync"
 	"time"
+
+	"github.com/curfew-proxy/curfew/internal/util/wait"
 )
 
 // Alarm wakes a Table at an instant. Only one goroutine may call Wait.
@@ -41,10 +43,7 @@ func (a *TimerAlarm) Set(at Instant) {
 		return
 	}
 	a.timer = time.AfterFunc(at.Sub(a.clock.Boot()), func() {
-		select {
-		case a.fired <- struct{}{}:
-		default:
-		}
+		wait.Wake(a.fired)
 	})
 }
 

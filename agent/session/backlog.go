@@ -6,6 +6,8 @@ import (
 	"context"
 	"slices"
 	"time"
+
+	"github.com/curfew-proxy/curfew/internal/util/wait"
 )
 
 // backlog is the work that the table has found while it held its lock. Run does it, and so does each caller that
@@ -31,12 +33,7 @@ func (t *Table) renamedLocked(p *person) {
 	}
 }
 
-func (t *Table) wakeForBacklog() {
-	select {
-	case t.backlogged <- struct{}{}:
-	default:
-	}
-}
+func (t *Table) wakeForBacklog() { wait.Wake(t.backlogged) }
 
 // workOffBacklog returns when ctx is done.
 func (t *Table) workOffBacklog(ctx context.Context) {

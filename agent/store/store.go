@@ -21,6 +21,7 @@ import (
 
 	"github.com/curfew-proxy/curfew/agent/session"
 	"github.com/curfew-proxy/curfew/internal/util/lazy"
+	"github.com/curfew-proxy/curfew/internal/util/wait"
 )
 
 // File names in the state directory.
@@ -234,12 +235,7 @@ func (s *Store) DeleteSoon(id session.ID) {
 }
 
 // flushSoon tells Run that a change is queued. It does not block.
-func (s *Store) flushSoon() {
-	select {
-	case s.queued <- struct{}{}:
-	default:
-	}
-}
+func (s *Store) flushSoon() { wait.Wake(s.queued) }
 
 // Run writes queued changes within a second until ctx is done, and then once more.
 func (s *Store) Run(ctx context.Context) error {

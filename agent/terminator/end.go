@@ -12,6 +12,7 @@ import (
 
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/agent/session"
+	"github.com/curfew-proxy/curfew/internal/util/wait"
 )
 
 // workers is the number of ends that are carried out at the same time. While the privileged process destroys the sockets of one
@@ -126,12 +127,7 @@ func (j *job) wait(ctx context.Context) (Outcome, error) {
 	}
 }
 
-func (t *Terminator) wakeWorker() {
-	select {
-	case t.wake <- struct{}{}:
-	default:
-	}
-}
+func (t *Terminator) wakeWorker() { wait.Wake(t.wake) }
 
 // work carries out ends until ctx is done.
 func (t *Terminator) work(ctx context.Context) error {

@@ -12,6 +12,8 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/curfew-proxy/curfew/internal/util/wait"
 )
 
 // localKillsInterval is how often the agent looks for notes if it cannot wait for an event.
@@ -45,10 +47,7 @@ func (l *localKills) watch(ctx context.Context, events *os.File, look func()) {
 		if events != nil && awaitEvents(ctx, events, buf, deadline) {
 			continue
 		}
-		select {
-		case <-ctx.Done():
-		case <-time.After(localKillsInterval):
-		}
+		wait.For(ctx, localKillsInterval)
 	}
 }
 

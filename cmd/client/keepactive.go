@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/curfew-proxy/curfew/agent/api"
+	"github.com/curfew-proxy/curfew/internal/util/wait"
 )
 
 const (
@@ -76,10 +77,8 @@ func (k keeper) run(ctx context.Context, idleTimeout time.Duration) {
 
 	failures := 0
 	for {
-		select {
-		case <-ctx.Done():
+		if !wait.For(ctx, keepActivePause(idleTimeout, failures > 0)) {
 			return
-		case <-time.After(keepActivePause(idleTimeout, failures > 0)):
 		}
 
 		answer, err := k.request(ctx)

@@ -16,6 +16,7 @@ import (
 	"github.com/curfew-proxy/curfew/cmd/internal/laptop/portrefusal"
 	"github.com/curfew-proxy/curfew/cmd/internal/laptop/rawsocket"
 	"github.com/curfew-proxy/curfew/internal/net/tcpstate"
+	"github.com/curfew-proxy/curfew/internal/util/wait"
 )
 
 // localConn is a program's connection to a local port. It notes what the program has sent. After the program has closed
@@ -174,10 +175,7 @@ func (c *localConn) awaitDelivery(ctx context.Context) {
 	})
 
 	// On Windows, a reset also drops what the program has received but not yet read.
-	select {
-	case <-time.After(writePause):
-	case <-ctx.Done():
-	}
+	wait.For(ctx, writePause)
 }
 
 // probe finds out whether the program has sent anything on a connection that will not be served.

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/curfew-proxy/curfew/agent/api"
+	"github.com/curfew-proxy/curfew/internal/util/wait"
 )
 
 // Limits of the interval between two polls, whatever the agent says.
@@ -57,12 +58,10 @@ func (cfg *LoginConfig) showCode(s api.DeviceStarted) {
 
 // pollDevice polls the agent until the sign-in has succeeded or failed, or ctx is done. It tries again if the agent does not answer.
 func (cfg *LoginConfig) pollDevice(ctx context.Context, agent *Agent, started api.DeviceStarted) (api.Session, error) {
-	wait, problem := started.Interval.Duration(), ""
+	interval, problem := started.Interval.Duration(), ""
 	for {
-		select {
-		case <-ctx.Done():
+		if !wait.For(ctx, min(max(interval, minPoll), maxPoll)) {
 			return api.Session{}, ctx.Err()
-		case <-time.After(min(max(wait, minPoll), maxPoll)):
 		}
 		var answer struct { // one of the two
 			api.Session
@@ -72,13 +71,13 @@ func (cfg *LoginConfig) pollDevice(ctx context.Context, agent *Agent, started ap
 		var e *api.Error
 		switch {
 		case errors.As(err, &e) && e.Code == api.CodeUnreachable:
-			answer.Problem, wait = e.Message, min(2*wait, maxPoll)
+			answer.Problem, interval = e.Message, min(2*interval, maxPoll)
 		case err != nil:
 			return api.Session{}, err
 		case answer.State != "":
 			return answer.Session, nil
 		default:
-			wait = answer.Interval.Duration()
+			interval = answer.Interval.Duration()
 		}
 		if answer.Problem != problem {
 			if problem = answer.Problem; problem != "" {

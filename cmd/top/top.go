@@ -17,6 +17,7 @@ import (
 
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/agent/control"
+	"github.com/curfew-proxy/curfew/internal/util/wait"
 )
 
 // Agent is implemented by control.Client.
@@ -63,10 +64,8 @@ func Print(ctx context.Context, c Config, width int) error {
 	m.Update(tea.WindowSizeMsg{Width: width, Height: 1 << 10})
 	m.Update(m.fetchNodes())
 	for _, pause := range []time.Duration{0, c.Interval} { // rates need two snapshots
-		select {
-		case <-ctx.Done():
+		if !wait.For(ctx, pause) {
 			return ctx.Err()
-		case <-time.After(pause):
 		}
 		if m.Update(m.fetch()()); m.err != nil {
 			return m.err
@@ -92,9 +91,6 @@ func follow(ctx context.Context, agent Agent, send func(tea.Msg)) {
 			send(e)
 			return nil
 		})
-		select {
-		case <-ctx.Done():
-		case <-time.After(time.Second):
-		}
+		wait.For(ctx, time.Second)
 	}
 }

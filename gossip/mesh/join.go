@@ -12,6 +12,8 @@ import (
 	"time"
 
 	"github.com/quic-go/quic-go"
+
+	"github.com/curfew-proxy/curfew/internal/util/wait"
 )
 
 const (
@@ -34,10 +36,7 @@ type JoinConn struct {
 func (c *JoinConn) Close() error {
 	if c.member {
 		_ = c.Stream.Close() // fails only if the stream has ended
-		select {
-		case <-c.conn.Context().Done():
-		case <-time.After(joinLinger):
-		}
+		wait.For(c.conn.Context(), joinLinger)
 	}
 	return c.release()
 }

@@ -21,6 +21,8 @@ import (
 
 	"github.com/quic-go/quic-go"
 	"golang.org/x/time/rate"
+
+	"github.com/curfew-proxy/curfew/internal/util/wait"
 )
 
 const (
@@ -236,12 +238,7 @@ func (m *Mesh) Up(name string) bool {
 // value, so only one goroutine may receive from it.
 func (m *Mesh) LinksChanged() <-chan struct{} { return m.changed }
 
-func (m *Mesh) noteLinkChange() {
-	select {
-	case m.changed <- struct{}{}:
-	default:
-	}
-}
+func (m *Mesh) noteLinkChange() { wait.Wake(m.changed) }
 
 // spawn runs f in a goroutine that Close waits for. If the mesh is closed, it returns false and does not run f.
 func (m *Mesh) spawn(f func()) bool {

@@ -8,6 +8,8 @@ import (
 	"math/rand/v2"
 	"sync"
 	"time"
+
+	"github.com/curfew-proxy/curfew/internal/util/wait"
 )
 
 const (
@@ -228,14 +230,12 @@ func (p *peer) dialLocked(fresh bool) *dialing {
 	return d
 }
 
-func (p *peer) dial(d *dialing, addr string, wait time.Duration, fresh bool) {
+func (p *peer) dial(d *dialing, addr string, delay time.Duration, fresh bool) {
 	err := ErrClosed
-	select {
-	case <-time.After(wait):
+	if wait.For(p.mesh.ctx, delay) {
 		if err = nil; fresh || !p.reaches(addr) {
 			_, err = p.mesh.dial(p.mesh.ctx, addr, p.name)
 		}
-	case <-p.mesh.ctx.Done():
 	}
 	p.mu.Lock()
 	defer p.mu.Unlock()

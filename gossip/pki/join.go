@@ -20,6 +20,7 @@ import (
 	"time"
 
 	"github.com/curfew-proxy/curfew/internal/util/lazy"
+	"github.com/curfew-proxy/curfew/internal/util/wait"
 )
 
 const (
@@ -212,10 +213,7 @@ func (i *Identity) join(ctx context.Context, t Token, next *state, dial Dial,
 				return err
 			}
 		}
-		select {
-		case <-ctx.Done():
-		case <-time.After(joinPause):
-		}
+		wait.For(ctx, joinPause)
 	}
 }
 

@@ -31,6 +31,7 @@ import (
 
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/agent/session"
+	"github.com/curfew-proxy/curfew/internal/util/wait"
 )
 
 const (
@@ -336,10 +337,7 @@ func (l *List) insertLocked(e Entry, tried session.Instant) *item {
 	l.items[e.Key] = it
 	l.perPerson[e.person()]++
 
-	select {
-	case l.inserted <- struct{}{}:
-	default:
-	}
+	wait.Wake(l.inserted)
 	return it
 }
 

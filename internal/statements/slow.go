@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/curfew-proxy/curfew/agent/api"
+	"github.com/curfew-proxy/curfew/internal/util/wait"
 )
 
 // slowPoll is the pause between two looks at first cancels.
@@ -45,9 +46,7 @@ func (it *item) isBeingStopped() bool { return it.attempt != nil || it.inFirstCa
 // awaitFirstCancels waits until none of the entries is in its first cancel, or ctx is done.
 func (l *List) awaitFirstCancels(ctx context.Context, entries []Entry) {
 	for l.anyInFirstCancel(entries) {
-		select {
-		case <-time.After(slowPoll):
-		case <-ctx.Done():
+		if !wait.For(ctx, slowPoll) {
 			return
 		}
 	}

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/curfew-proxy/curfew/agent/session"
+	"github.com/curfew-proxy/curfew/internal/util/wait"
 )
 
 const (
@@ -128,10 +129,7 @@ func (p *pool) put(up *upstream, reusable bool) {
 	if !reusable || up.Available() == 0 || !p.keep(up) {
 		up.Close()
 	}
-	select {
-	case p.freed <- struct{}{}:
-	default:
-	}
+	wait.Wake(p.freed)
 }
 
 func (p *pool) keep(up *upstream) bool {

@@ -9,6 +9,8 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"github.com/curfew-proxy/curfew/internal/util/wait"
 )
 
 // An application can answer while the body of the request still arrives. The body then goes on to the application:
@@ -76,10 +78,7 @@ func (u *upload) closeSocket() { _ = u.socket.Conn.Close() } // it may be closed
 // awaitLastBytes lets an accepted body go on whose client has left. It may have sent all, and seen the status.
 func (u *upload) awaitLastBytes() {
 	if u.succeeded.Load() && !u.ended.Load() {
-		select {
-		case <-u.sending.Done():
-		case <-time.After(lingerTimeout):
-		}
+		wait.For(u.sending, lingerTimeout)
 	}
 }
 

@@ -17,6 +17,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/curfew-proxy/curfew/agent/api"
+	"github.com/curfew-proxy/curfew/internal/util/wait"
 )
 
 const (
@@ -139,7 +140,7 @@ func (q *queue) run(ctx context.Context, log *slog.Logger) {
 			return
 		}
 		q.report(cmp.Or(err, q.from.delivered()), log)
-		if ctx.Err() != nil || len(batch) < maxBatch && !sleep(ctx, pollInterval) {
+		if ctx.Err() != nil || len(batch) < maxBatch && !wait.For(ctx, pollInterval) {
 			return
 		}
 	}
@@ -147,7 +148,7 @@ func (q *queue) run(ctx context.Context, log *slog.Logger) {
 
 // deliver sends a batch, and tries again until the receiver has it. It returns false if ctx is done before.
 func (q *queue) deliver(ctx context.Context, batch []api.AuditRecord, log *slog.Logger) bool {
-	wait := firstRetry
+	delay := firstRetry
 	for atOnce := len(batch); len(batch) > 0; {
 		part := batch[:min(len(batch), atOnce)]
 		began := time.Now()
@@ -166,10 +167,10 @@ func (q *queue) deliver(ctx context.Context, batch []api.AuditRecord, log *slog.
 		}
 
 		q.report(err, log)
-		if !sleep(ctx, wait) {
+		if !wait.For(ctx, delay) {
 			return false
 		}
-		wait = min(2*wait, maxRetry)
+		delay = min(2*delay, maxRetry)
 	}
 	return true
 }
@@ -184,15 +185,5 @@ func (q *queue) report(err error, log *slog.Logger) {
 		log.Warn("audit records not delivered", "receiver", q.to.String(), "error", err)
 	} else if changed {
 		log.Info("audit records are delivered again", "receiver", q.to.String())
-	}
-}
-
-// sleep returns false if ctx is done before the time has passed.
-func sleep(ctx context.Context, d time.Duration) bool {
-	select {
-	case <-ctx.Done():
-		return false
-	case <-time.After(d):
-		return true
 	}
 }

@@ -23,6 +23,7 @@ import (
 	"time"
 
 	"github.com/curfew-proxy/curfew/agent/api"
+	"github.com/curfew-proxy/curfew/internal/util/wait"
 )
 
 // run runs a Forwarder until the test ends.
@@ -152,7 +153,7 @@ func (*slowReceiver) String() string { return "far away" }
 func (*slowReceiver) close()         {}
 
 func (r *slowReceiver) send(ctx context.Context, records []api.AuditRecord) error {
-	if sleep(ctx, time.Duration(len(records))*3*time.Second) {
+	if wait.For(ctx, time.Duration(len(records))*3*time.Second) {
 		r.got = append(r.got, records...)
 	}
 	return ctx.Err()

@@ -17,6 +17,7 @@ import (
 	"time"
 
 	"github.com/curfew-proxy/curfew/agent/api"
+	"github.com/curfew-proxy/curfew/internal/util/wait"
 )
 
 // Priorities of syslog: the facility is 13, log audit (RFC 5424, section 6.2.1).
@@ -133,7 +134,7 @@ func (s *syslog) confirm(ctx context.Context, tcp *net.TCPConn) (open bool, err 
 		if open = errors.Is(err, os.ErrDeadlineExceeded); !open && err != nil {
 			return false, cmp.Or(ctx.Err(), err)
 		}
-		if !open && !sleep(ctx, settleTime) { // a reset may follow the server's close
+		if !open && !wait.For(ctx, settleTime) { // a reset may follow the server's close
 			return false, ctx.Err()
 		}
 		if done, err := acknowledged(tcp); done || err != nil {

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/curfew-proxy/curfew/agent/atomicfile"
+	"github.com/curfew-proxy/curfew/internal/util/wait"
 )
 
 // markInterval is how often a Mark follows the trail.
@@ -37,10 +38,7 @@ func (m Mark) read() uint64 {
 // Run keeps the mark up to date, until ctx is done.
 func (m Mark) Run(ctx context.Context) error {
 	for ctx.Err() == nil {
-		select {
-		case <-ctx.Done():
-		case <-time.After(markInterval):
-		}
+		wait.For(ctx, markInterval)
 
 		if h, valid := readHead(m.Dir); valid && h.N != m.read() {
 			_ = atomicfile.Write(m.Path, strconv.AppendUint(nil, h.N, 10)) // the older mark serves until the next try

@@ -12,6 +12,7 @@ import (
 	"golang.org/x/sync/singleflight"
 
 	"github.com/curfew-proxy/curfew/agent/session"
+	"github.com/curfew-proxy/curfew/internal/util/wait"
 )
 
 // Round asks engines again about live connections. It uses no answers from before its start.
@@ -63,10 +64,8 @@ func (r *Round) Decide(ctx context.Context, q Question) Result {
 
 	a, err := r.try(e, q)
 	if left := e.recovery(err); left > 0 && !e.lost() {
-		select {
-		case <-ctx.Done():
+		if !wait.For(ctx, left) {
 			return resultOf(a, err)
-		case <-time.After(left):
 		}
 		a, err = r.try(e, q)
 		e.recovery(err)

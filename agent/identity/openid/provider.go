@@ -23,6 +23,7 @@ import (
 
 	"github.com/curfew-proxy/curfew/agent/identity/internal/profile"
 	"github.com/curfew-proxy/curfew/agent/jose"
+	"github.com/curfew-proxy/curfew/internal/util/wait"
 )
 
 const (
@@ -217,12 +218,7 @@ func (p *Provider) discovered() (*state, error) {
 }
 
 // requestDiscovery makes Run read the discovery document at once.
-func (p *Provider) requestDiscovery() {
-	select {
-	case p.discoverSoon <- struct{}{}:
-	default:
-	}
-}
+func (p *Provider) requestDiscovery() { wait.Wake(p.discoverSoon) }
 
 // TokenVerifier returns a verifier for tokens that the provider signs for this client and that are not ID tokens. The caller sets
 // their types.

@@ -26,6 +26,7 @@ import (
 	"github.com/curfew-proxy/curfew/agent/identity/openid"
 	"github.com/curfew-proxy/curfew/agent/jose"
 	"github.com/curfew-proxy/curfew/agent/session"
+	"github.com/curfew-proxy/curfew/internal/util/wait"
 )
 
 const (
@@ -174,12 +175,7 @@ func (p *Provider) WaitReady() {
 }
 
 // requestRead makes Run read the metadata at once.
-func (p *Provider) requestRead() {
-	select {
-	case p.readSoon <- struct{}{}:
-	default:
-	}
-}
+func (p *Provider) requestRead() { wait.Wake(p.readSoon) }
 
 // connected returns the state for a sign-in, or openid.ErrRemoved or openid.ErrNotReady.
 func (p *Provider) connected() (*state, error) {

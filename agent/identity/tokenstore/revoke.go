@@ -10,6 +10,7 @@ import (
 
 	"github.com/curfew-proxy/curfew/agent/identity/openid"
 	"github.com/curfew-proxy/curfew/agent/session"
+	"github.com/curfew-proxy/curfew/internal/util/wait"
 )
 
 const (
@@ -119,12 +120,7 @@ func (s *Store) enqueue(r revocation) {
 	s.wakeUp()
 }
 
-func (s *Store) wakeUp() {
-	select {
-	case s.wake <- struct{}{}:
-	default:
-	}
-}
+func (s *Store) wakeUp() { wait.Wake(s.wake) }
 
 // runRevocations revokes the tokens in the queues until ctx is done.
 func (s *Store) runRevocations(ctx context.Context) {

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/curfew-proxy/curfew/agent/jose"
+	"github.com/curfew-proxy/curfew/internal/util/wait"
 )
 
 const (
@@ -49,7 +50,7 @@ func newPoller(r *receiver) *poller {
 // run polls until ctx is done. Then it acknowledges the last events, so that they are not delivered again.
 func (p *poller) run(ctx context.Context) {
 	for ctx.Err() == nil {
-		wait, err := p.poll(ctx)
+		delay, err := p.poll(ctx)
 		if ctx.Err() != nil {
 			break
 		}
@@ -57,14 +58,11 @@ func (p *poller) run(ctx context.Context) {
 			p.backoff = 0
 		} else {
 			p.backoff = min(max(2*p.backoff, p.firstRetry), pollMaxRetry)
-			wait = max(wait, p.backoff)
+			delay = max(delay, p.backoff)
 			p.count(PollFailed)
-			p.log.Warn("security events not polled", "error", err, "retry_in", wait)
+			p.log.Warn("security events not polled", "error", err, "retry_in", delay)
 		}
-		select {
-		case <-ctx.Done():
-		case <-time.After(wait - rand.N(wait/4+1)):
-		}
+		wait.For(ctx, delay-rand.N(delay/4+1))
 	}
 	if len(p.acks)+len(p.errs) > 0 {
 		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), pollFinalTimeout)

@@ -30,6 +30,7 @@ import (
 	"time"
 
 	"github.com/curfew-proxy/curfew/agent/api"
+	"github.com/curfew-proxy/curfew/internal/util/wait"
 )
 
 // Config configures a connector.
@@ -140,9 +141,6 @@ func longer(backoff time.Duration) time.Duration { return min(max(2*backoff, min
 
 // pause waits for a random time up to limit, so that many connectors do not act at once. It returns false if ctx is done.
 func pause(ctx context.Context, limit time.Duration) bool {
-	select {
-	case <-ctx.Done():
-	case <-time.After(rand.N(limit + 1)):
-	}
+	wait.For(ctx, rand.N(limit+1))
 	return ctx.Err() == nil
 }

@@ -16,6 +16,7 @@ import (
 	"github.com/curfew-proxy/curfew/agent/hostclock"
 	"github.com/curfew-proxy/curfew/agent/session"
 	"github.com/curfew-proxy/curfew/cmd/client"
+	"github.com/curfew-proxy/curfew/internal/util/wait"
 )
 
 // stopBefore is the time from the stop of the proxy process to the deadline.
@@ -69,8 +70,8 @@ func (p *player) hangRound(ctx context.Context, n int) (Result, error) {
 		return r, err
 	}
 
-	if err := sleep(ctx, left(v.deadline)-stopBefore); err != nil {
-		return r, err
+	if !wait.For(ctx, left(v.deadline)-stopBefore) {
+		return r, ctx.Err()
 	}
 	if err := syscall.Kill(proxy, syscall.SIGSTOP); err != nil {
 		return r, fmt.Errorf("stop the proxy process: %w", err)
@@ -106,8 +107,8 @@ func (p *player) beginVisit(ctx context.Context) (v visit, err error) {
 
 // awaitDeadline waits for the end of the streams, and notes and prints how they have ended.
 func (p *player) awaitDeadline(ctx context.Context, r *Result, v visit) error {
-	if err := sleep(ctx, left(v.deadline)); err != nil {
-		return err
+	if !wait.For(ctx, left(v.deadline)) {
+		return ctx.Err()
 	}
 	if err := p.over(ctx, v.clients); err != nil {
 		return err
@@ -128,15 +129,6 @@ func (p *player) awaitDeadline(ctx context.Context, r *Result, v visit) error {
 }
 
 func left(deadline session.Instant) time.Duration { return deadline.Sub(hostclock.Clock{}.Boot()) }
-
-func sleep(ctx context.Context, d time.Duration) error {
-	select {
-	case <-ctx.Done():
-		return ctx.Err()
-	case <-time.After(d):
-		return nil
-	}
-}
 
 // after shows that the ended session is refused and that the user can sign in again.
 func (p *player) after(ctx context.Context, r *Result, config *tls.Config) error {

@@ -16,6 +16,7 @@ import (
 	"github.com/coder/websocket"
 
 	"github.com/curfew-proxy/curfew/internal/demo/network"
+	"github.com/curfew-proxy/curfew/internal/util/wait"
 )
 
 // These name the demo's web application. The demo dials the gateway itself, so nothing looks the host up.
@@ -68,10 +69,8 @@ func sendTime(w http.ResponseWriter, r *http.Request) {
 			return
 		}
 
-		select {
-		case <-ctx.Done():
+		if !wait.For(ctx, time.Second) {
 			return
-		case <-time.After(time.Second):
 		}
 	}
 }

@@ -13,6 +13,8 @@ import (
 	"net"
 	"sync"
 	"time"
+
+	"github.com/curfew-proxy/curfew/internal/util/wait"
 )
 
 const (
@@ -100,10 +102,7 @@ func (c *Conn) change(apply func()) {
 	for _, f := range sent {
 		f()
 	}
-	select {
-	case c.changed <- struct{}{}:
-	default:
-	}
+	wait.Wake(c.changed)
 }
 
 // Read returns at most one part of a frame, so that the server has all earlier streams while a new one waits.

@@ -20,6 +20,7 @@ import (
 	"github.com/curfew-proxy/curfew/agent/session"
 	"github.com/curfew-proxy/curfew/internal/service/servicename"
 	"github.com/curfew-proxy/curfew/internal/ssh/reaper"
+	"github.com/curfew-proxy/curfew/internal/util/wait"
 )
 
 // MaxPerPerson limits the logins of one person on a host, so that nobody can use up the kernel's records.
@@ -180,10 +181,7 @@ func (t *Tracker) Wake() {
 		return
 	}
 
-	select {
-	case t.wake <- struct{}{}:
-	default:
-	}
+	wait.Wake(t.wake)
 }
 
 // all returns the logins, in no order.

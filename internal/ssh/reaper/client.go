@@ -17,6 +17,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/curfew-proxy/curfew/agent/session"
+	"github.com/curfew-proxy/curfew/internal/util/wait"
 )
 
 // SocketPath returns the path of the Keeper's socket.
@@ -117,9 +118,7 @@ func (c *Client) ask(ctx context.Context, r request, socket syscall.Conn) (answe
 			return a, err
 		}
 
-		select {
-		case <-time.After(retryPause):
-		case <-ctx.Done():
+		if !wait.For(ctx, retryPause) {
 			return answer{}, fmt.Errorf("no answer from the privileged process: %w", err)
 		}
 	}

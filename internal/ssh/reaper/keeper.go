@@ -16,6 +16,7 @@ import (
 
 	"github.com/curfew-proxy/curfew/agent/session"
 	"github.com/curfew-proxy/curfew/internal/ssh/procmark"
+	"github.com/curfew-proxy/curfew/internal/util/wait"
 )
 
 const (
@@ -166,12 +167,7 @@ func (k *Keeper) await(ctx context.Context, logins []uint64) {
 	k.wakeUp() // Run goes on with what is left
 }
 
-func (k *Keeper) wakeUp() {
-	select {
-	case k.wake <- struct{}{}:
-	default:
-	}
-}
+func (k *Keeper) wakeUp() { wait.Wake(k.wake) }
 
 // list returns all logins.
 func (k *Keeper) list(withRunning bool) ([]Status, error) {

@@ -16,6 +16,7 @@ import (
 
 	"github.com/curfew-proxy/curfew/agent/session"
 	"github.com/curfew-proxy/curfew/internal/ssh/procmark"
+	"github.com/curfew-proxy/curfew/internal/util/wait"
 )
 
 // Kernel is implemented by procmark.Marks, which describes the methods. Tests on a host use a fake.
@@ -142,9 +143,7 @@ func (r *Reaper) Wait(ctx context.Context, logins []uint64) {
 			return
 		}
 
-		select {
-		case <-time.After(pause):
-		case <-ctx.Done():
+		if !wait.For(ctx, pause) {
 			return
 		}
 	}

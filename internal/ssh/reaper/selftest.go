@@ -26,6 +26,7 @@ import (
 	"github.com/curfew-proxy/curfew/bpf"
 	"github.com/curfew-proxy/curfew/internal/ssh/procmark"
 	"github.com/curfew-proxy/curfew/internal/ssh/sshpenalty"
+	"github.com/curfew-proxy/curfew/internal/util/wait"
 )
 
 const selfTestTimeout = 20 * time.Second
@@ -86,9 +87,7 @@ func endTestLogin(marks *procmark.Marks, login uint64) error {
 			break
 		}
 
-		select {
-		case <-time.After(retryPause):
-		case <-ctx.Done():
+		if !wait.For(ctx, retryPause) {
 			return errors.New("the kernel has not marked a new process")
 		}
 	}

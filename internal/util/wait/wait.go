@@ -8,11 +8,14 @@ import (
 	"time"
 )
 
-// For waits for a time, or until ctx is done.
-func For(ctx context.Context, d time.Duration) {
+// For waits for a time, or until ctx is done. It reports whether the time has ended the wait. If ctx is done and d is
+// not positive, the result can be either.
+func For(ctx context.Context, d time.Duration) bool {
 	select {
 	case <-ctx.Done():
+		return false
 	case <-time.After(d):
+		return true
 	}
 }
 

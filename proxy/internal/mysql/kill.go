@@ -15,6 +15,7 @@ import (
 
 	driver "github.com/go-sql-driver/mysql"
 
+	"github.com/curfew-proxy/curfew/internal/util/wait"
 	"github.com/curfew-proxy/curfew/proxy/internal/wire"
 )
 
@@ -215,10 +216,8 @@ func (s *Service) kill(ctx context.Context, k *killer, a *wire.Account, statemen
 			if k.close(); errorNumber(err) != tooManyConnections {
 				return err
 			}
-			select {
-			case <-ctx.Done():
+			if !wait.For(ctx, fullPause) {
 				return err
-			case <-time.After(fullPause):
 			}
 		}
 	}

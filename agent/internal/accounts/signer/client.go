@@ -20,6 +20,7 @@ import (
 	"golang.org/x/sync/singleflight"
 
 	"github.com/curfew-proxy/curfew/agent/session"
+	"github.com/curfew-proxy/curfew/internal/util/wait"
 )
 
 const (
@@ -143,9 +144,7 @@ func (c *Client) ask(message []byte, urgent bool) ([]byte, error) {
 		case err == nil:
 			return nil, errors.New(string(answer[1:]))
 		}
-		select {
-		case <-time.After(retryPause):
-		case <-ctx.Done():
+		if !wait.For(ctx, retryPause) {
 			return nil, err
 		}
 	}

@@ -12,6 +12,7 @@ import (
 
 	"github.com/curfew-proxy/curfew/agent/internal/accounts/sshledger"
 	"github.com/curfew-proxy/curfew/agent/session"
+	"github.com/curfew-proxy/curfew/internal/util/wait"
 )
 
 // A client can open a tunnel here, and only then get a certificate at a replica that has been cut off meanwhile. So this
@@ -51,14 +52,10 @@ func (e *Exchange) Narrow(s session.Session, service string, from netip.AddrPort
 
 // Run asks the replicas again about new connections, until ctx is done.
 func (e *Exchange) Run(ctx context.Context) error {
-	for {
-		select {
-		case <-ctx.Done():
-			return nil
-		case <-time.After(recheckEvery):
-			e.recheck(ctx)
-		}
+	for wait.For(ctx, recheckEvery) {
+		e.recheck(ctx)
 	}
+	return nil
 }
 
 func (e *Exchange) recheck(ctx context.Context) {

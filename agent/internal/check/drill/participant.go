@@ -19,6 +19,7 @@ import (
 	"github.com/curfew-proxy/curfew/agent/session"
 	"github.com/curfew-proxy/curfew/agent/terminator"
 	"github.com/curfew-proxy/curfew/bpf"
+	"github.com/curfew-proxy/curfew/internal/util/wait"
 )
 
 const (
@@ -175,10 +176,8 @@ func (p *Participant) awaitSession(ctx context.Context, id session.ID) (session.
 			return s, err
 		}
 
-		select {
-		case <-ctx.Done():
+		if !wait.For(ctx, 5*time.Millisecond) {
 			return s, errors.New("the session of the drill has not reached this node")
-		case <-time.After(5 * time.Millisecond):
 		}
 	}
 }

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/curfew-proxy/curfew/agent/api"
+	"github.com/curfew-proxy/curfew/internal/util/wait"
 )
 
 const (
@@ -54,10 +55,8 @@ func (m *Monitor) Publish(ctx context.Context, publish func(api.Health)) error {
 	var publishedAt time.Time
 
 	for pause := firstLook; ; pause = lookEvery {
-		select {
-		case <-ctx.Done():
+		if !wait.For(ctx, pause) {
 			return nil
-		case <-time.After(pause):
 		}
 
 		h := m.Own()

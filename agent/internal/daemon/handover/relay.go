@@ -16,6 +16,7 @@ import (
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/agent/authz"
 	"github.com/curfew-proxy/curfew/agent/session"
+	"github.com/curfew-proxy/curfew/internal/util/wait"
 )
 
 const (
@@ -87,10 +88,8 @@ func (s *Switch) Run(ctx context.Context) error {
 		go r.serve(ctx)
 	}
 	for ; len(s.oldProcesses()) > 0; s.stopTooOld() {
-		select {
-		case <-ctx.Done():
+		if !wait.For(ctx, ageCheck) {
 			return nil
-		case <-time.After(ageCheck):
 		}
 	}
 	return nil

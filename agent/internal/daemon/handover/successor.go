@@ -19,6 +19,7 @@ import (
 	"github.com/curfew-proxy/curfew/agent/authz"
 	"github.com/curfew-proxy/curfew/agent/session"
 	"github.com/curfew-proxy/curfew/internal/statements"
+	"github.com/curfew-proxy/curfew/internal/util/wait"
 	"github.com/curfew-proxy/curfew/proxy"
 )
 
@@ -256,10 +257,7 @@ func (n *successor) obey(f *frame) error {
 	case kindAccounts:
 		return with(f, n.owner.cfg.Proxy().UseCancelAccounts)
 	case kindStop:
-		select {
-		case n.stop <- struct{}{}:
-		default:
-		}
+		wait.Wake(n.stop)
 		return nil
 	}
 	return fmt.Errorf("message %d: %w", f.kind, errors.ErrUnsupported)

@@ -17,6 +17,7 @@ import (
 	"time"
 
 	"github.com/curfew-proxy/curfew/agent/session"
+	"github.com/curfew-proxy/curfew/internal/util/wait"
 )
 
 // maxClocks limits the other clocks whose pauses a ledger keeps.
@@ -107,9 +108,4 @@ func (l *Ledger) setLocked(o session.Origin, list List) {
 }
 
 // wake tells the Watcher of a change.
-func (l *Ledger) wake() {
-	select {
-	case l.changed <- struct{}{}:
-	default:
-	}
-}
+func (l *Ledger) wake() { wait.Wake(l.changed) }

@@ -18,6 +18,7 @@ import (
 	"github.com/curfew-proxy/curfew/agent/internal/members/catalog"
 	"github.com/curfew-proxy/curfew/gossip/pki"
 	"github.com/curfew-proxy/curfew/internal/trust/endorsement"
+	"github.com/curfew-proxy/curfew/internal/util/wait"
 )
 
 const (
@@ -91,10 +92,8 @@ func (k *Keeper) Run(ctx context.Context, catalogChanged <-chan struct{}) error 
 		nodeChanged := k.cfg.Node.Changed()
 		k.look()
 
-		select {
-		case <-ctx.Done():
+		if !wait.For(ctx, pause) {
 			return nil
-		case <-time.After(pause):
 		}
 
 		select {

@@ -30,6 +30,7 @@ import (
 	"github.com/curfew-proxy/curfew/agent/internal/members/fanout"
 	"github.com/curfew-proxy/curfew/agent/internal/members/roster"
 	"github.com/curfew-proxy/curfew/agent/session"
+	"github.com/curfew-proxy/curfew/internal/util/wait"
 )
 
 // refreshInterval is how often Run looks for new files.
@@ -79,10 +80,8 @@ func (s *Searcher) Run(ctx context.Context) error {
 	for {
 		s.indexer.refresh(ctx)
 
-		select {
-		case <-ctx.Done():
+		if !wait.For(ctx, refreshInterval) {
 			return nil
-		case <-time.After(refreshInterval):
 		}
 	}
 }

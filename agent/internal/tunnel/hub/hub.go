@@ -32,6 +32,7 @@ import (
 	"github.com/curfew-proxy/curfew/agent/internal/members/catalog"
 	"github.com/curfew-proxy/curfew/agent/internal/order"
 	"github.com/curfew-proxy/curfew/gossip/pki"
+	"github.com/curfew-proxy/curfew/internal/util/wait"
 )
 
 // Cluster is implemented by cluster.Node.
@@ -126,10 +127,8 @@ func (h *Hub) Run(ctx context.Context) error {
 				continue
 			}
 		}
-		select {
-		case <-ctx.Done():
+		if !wait.For(ctx, sweepEvery) {
 			return nil
-		case <-time.After(sweepEvery):
 		}
 	}
 }

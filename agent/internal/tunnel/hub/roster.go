@@ -16,6 +16,7 @@ import (
 	"github.com/curfew-proxy/curfew/agent/atomicfile"
 	"github.com/curfew-proxy/curfew/agent/internal/members/catalog"
 	"github.com/curfew-proxy/curfew/internal/tunnel/dialout"
+	"github.com/curfew-proxy/curfew/internal/util/wait"
 )
 
 const (
@@ -125,10 +126,7 @@ func (h *Hub) namesOfLocked(token string) (n int) {
 
 func (h *Hub) changedLocked() {
 	h.dirty = true
-	select {
-	case h.changed <- struct{}{}:
-	default:
-	}
+	wait.Wake(h.changed)
 }
 
 // Labels returns those of a connector that this member knows. The caller must not modify them.

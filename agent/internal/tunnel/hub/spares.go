@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/curfew-proxy/curfew/internal/tunnel/dialout"
+	"github.com/curfew-proxy/curfew/internal/util/wait"
 )
 
 // Limits of spares. Each name may have dialout.Spares of them, whatever the others have.
@@ -107,10 +108,7 @@ func (h *Hub) keep(c dialout.Claims, s *spare, source netip.AddrPort) {
 	h.serveWaiterLocked(host, s)
 	h.mu.Unlock()
 
-	select {
-	case h.spared <- struct{}{}:
-	default:
-	}
+	wait.Wake(h.spared)
 	if returned {
 		h.cfg.Log.Info("connector connected", "connector", c.Name, "source", source)
 	}

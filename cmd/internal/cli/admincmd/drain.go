@@ -13,6 +13,7 @@ import (
 	"github.com/curfew-proxy/curfew/agent/control"
 	"github.com/curfew-proxy/curfew/cmd/internal/cli"
 	"github.com/curfew-proxy/curfew/cmd/text"
+	"github.com/curfew-proxy/curfew/internal/util/wait"
 )
 
 // drainOptions has the flags of drain.
@@ -115,10 +116,8 @@ func (a *app) awaitDrained(ctx context.Context, timeout time.Duration) ([]api.Co
 			shown, shownAt = st.Connections, time.Now()
 			fmt.Fprintf(a.Err, "waiting for %s\n", text.Count(shown, "connection"))
 		}
-		select {
-		case <-ctx.Done():
+		if !wait.For(ctx, drainPoll) {
 			return nil, cli.Hint(ctx.Err(), "the node still drains; put it back with: curfew drain --undo")
-		case <-time.After(drainPoll):
 		}
 	}
 }

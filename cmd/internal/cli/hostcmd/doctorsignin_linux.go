@@ -15,6 +15,7 @@ import (
 	"github.com/curfew-proxy/curfew/cmd/client"
 	"github.com/curfew-proxy/curfew/cmd/internal/cli"
 	"github.com/curfew-proxy/curfew/cmd/text"
+	"github.com/curfew-proxy/curfew/internal/util/wait"
 )
 
 // trialPoll is how often doctor asks the agent whether the browser has come back.
@@ -35,11 +36,9 @@ func (a *app) trySignIn(ctx context.Context, provider string) error {
 		_ = client.OpenBrowser(t.URL) // the link is printed
 	}
 	for !t.Done {
-		select {
-		case <-ctx.Done():
+		if !wait.For(ctx, trialPoll) {
 			return cli.Hint(errors.New("interrupted before the browser came back"),
 				"if the provider showed an error, check the client's ID and its redirect URL there")
-		case <-time.After(trialPoll):
 		}
 		if t, err = a.LocalClient().Trial(context.WithoutCancel(ctx), t.ID); err != nil {
 			return err

@@ -13,6 +13,8 @@ import (
 	"log/slog"
 	"sync"
 	"time"
+
+	"github.com/curfew-proxy/curfew/internal/util/wait"
 )
 
 const (
@@ -71,10 +73,7 @@ func (b *buffer) Write(line []byte) (int, error) {
 		b.lines, b.size = append(b.lines, bytes.Clone(line)), b.size+len(line)
 	}
 	b.mu.Unlock()
-	select {
-	case b.wake <- struct{}{}:
-	default:
-	}
+	wait.Wake(b.wake)
 	return len(line), nil
 }
 

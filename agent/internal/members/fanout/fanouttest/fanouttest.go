@@ -19,6 +19,7 @@ import (
 	"github.com/curfew-proxy/curfew/agent/internal/members/roster"
 	"github.com/curfew-proxy/curfew/gossip"
 	"github.com/curfew-proxy/curfew/gossip/mesh"
+	"github.com/curfew-proxy/curfew/internal/util/wait"
 )
 
 // Cluster has members that all know each other, and agree on their states. The zero value has none. It is safe for
@@ -126,9 +127,7 @@ func (l link) Forget(id string) {
 
 func (l link) Ask(ctx context.Context, id string, request []byte) ([]byte, error) {
 	if roundTrip := time.Duration(l.roundTrip.Load()); roundTrip > 0 {
-		select {
-		case <-time.After(roundTrip):
-		case <-ctx.Done():
+		if !wait.For(ctx, roundTrip) {
 			return nil, ctx.Err()
 		}
 	}
