@@ -3,11 +3,11 @@
 package api
 
 import (
-	"fmt"
 	"net/netip"
 	"strings"
 
 	"github.com/curfew-proxy/curfew/agent/session"
+	"github.com/curfew-proxy/curfew/internal/util/listing"
 )
 
 // ReloadCuts says what a reload has ended on one node, or would end.
@@ -44,10 +44,8 @@ func (c *ReloadCuts) Total() int { return c.Connections + c.Requests + c.Session
 func (c *ReloadCuts) String() string {
 	var parts []string
 	add := func(n int, noun string) {
-		if n == 1 {
-			parts = append(parts, "1 "+noun)
-		} else if n > 1 {
-			parts = append(parts, fmt.Sprintf("%d %ss", n, noun))
+		if n > 0 {
+			parts = append(parts, listing.Count(n, noun))
 		}
 	}
 

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/curfew-proxy/curfew/agent/session"
+	"github.com/curfew-proxy/curfew/internal/util/listing"
 	"github.com/curfew-proxy/curfew/internal/util/shell"
 )
 
@@ -106,9 +107,9 @@ type RevokeResult struct {
 // Ended says for people what has ended on all nodes.
 func (r RevokeResult) Ended() string {
 	all := r.Result.Totals()
-	text := count(all.Destroyed+all.Gone, "connection")
+	text := listing.Count(all.Destroyed+all.Gone, "connection")
 	if r.Requests > 0 {
-		text += " and " + count(r.Requests, "web request")
+		text += " and " + listing.Count(r.Requests, "web request")
 	}
 	return text + " ended"
 }

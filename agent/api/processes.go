@@ -3,11 +3,11 @@
 package api
 
 import (
-	"fmt"
 	"strings"
 	"time"
 
 	"github.com/curfew-proxy/curfew/agent/session"
+	"github.com/curfew-proxy/curfew/internal/util/listing"
 )
 
 // Process describes a process that somebody has started through an SSH service on a node's own host. It has no
@@ -133,7 +133,7 @@ type KeepRequest struct {
 func judgeProcesses(node KilledNode) (problems []OrderProblem) {
 	p := node.Processes
 	if p.Left > 0 {
-		text := countProcesses(p.Left) + " could not be ended" + node.on()
+		text := listing.Count(p.Left, "process") + " could not be ended" + node.on()
 		problems = append(problems, ProblemProcessLeft.about(node.Name, text))
 	}
 	if p.Error != "" {
@@ -143,22 +143,15 @@ func judgeProcesses(node KilledNode) (problems []OrderProblem) {
 		problems = append(problems, unchecked)
 	}
 	if p.Lost > 0 {
-		text := "the kernel has lost track of " + countProcesses(p.Lost) + node.on()
+		text := "the kernel has lost track of " + listing.Count(p.Lost, "process") + node.on()
 		problems = append(problems, ProblemProcessLost.about(node.Name, text))
 	}
 	if p.Spared > 0 {
-		text := "the setting spare_shared leaves " + countProcesses(p.Spared) + " running" + node.on()
+		text := "the setting spare_shared leaves " + listing.Count(p.Spared, "process") + " running" + node.on()
 		problems = append(problems, ProblemProcessesSpared.about(node.Name, text))
 	}
 	if p.Unseen {
 		problems = append(problems, ProblemProcessesUnseen.at(node.Name))
 	}
 	return problems
-}
-
-func countProcesses(n int) string {
-	if n == 1 {
-		return "1 process"
-	}
-	return fmt.Sprintf("%d processes", n)
 }

@@ -78,7 +78,8 @@ func Judge(req KillRequest, res KillResult) Verdict {
 		problems = append(problems, ProblemStatementsUnknown.at(name))
 	}
 	if n := res.StatementsNotVisible; n > 0 {
-		problems = append(problems, ProblemStatementNotVisible.about("", "the end of "+count(n, "statement")+" was not visible"))
+		text := "the end of " + listing.Count(n, "statement") + " was not visible"
+		problems = append(problems, ProblemStatementNotVisible.about("", text))
 	}
 	if res.Unrecorded != "" {
 		problems = append(problems, ProblemNotRecorded.about("", "the audit trail does not have this order: "+res.Unrecorded))
@@ -105,11 +106,11 @@ func (n KilledNode) on() string {
 
 func judgeLeftovers(node KilledNode) (problems []OrderProblem) {
 	if node.Left > 0 {
-		text := count(node.Left, "connection") + " could not be ended" + node.on()
+		text := listing.Count(node.Left, "connection") + " could not be ended" + node.on()
 		problems = append(problems, ProblemConnectionLeft.about(node.Name, text))
 	}
 	if node.StatementsMayRun > 0 {
-		text := count(node.StatementsMayRun, "statement") + " may still run" + node.on()
+		text := listing.Count(node.StatementsMayRun, "statement") + " may still run" + node.on()
 		problems = append(problems, ProblemStatementMayRun.about(node.Name, text))
 	}
 	if node.StatementsUnseen {
@@ -295,11 +296,4 @@ func (v Verdict) String() string {
 		texts = append(texts, p.Text)
 	}
 	return strings.Join(texts, "; ")
-}
-
-func count(n int, noun string) string {
-	if n == 1 {
-		return "1 " + noun
-	}
-	return fmt.Sprintf("%d %ss", n, noun)
 }

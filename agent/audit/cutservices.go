@@ -11,6 +11,7 @@ import (
 
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/internal/service/servicename"
+	"github.com/curfew-proxy/curfew/internal/util/listing"
 )
 
 // maxServicesSize is the room for the services of an order in one record, in bytes.
@@ -21,7 +22,7 @@ func servicesCutBy(res *api.KillResult) []string {
 	found := map[string]bool{}
 	for _, list := range [][]api.KilledConnection{res.Connections, res.OtherConnections} {
 		for i := range list {
-			found[cut(list[i].Service, maxName)] = true
+			found[listing.Excerpt(list[i].Service, maxName)] = true
 		}
 	}
 
@@ -45,7 +46,7 @@ func servicesAt(res *api.KillResult, self string) *[]string {
 	found := map[string]bool{}
 	for _, c := range connections {
 		if servicename.Host(c.Service) == "" {
-			found[api.ServiceAt(cut(c.Service, maxName), cmp.Or(c.Node, self))] = true
+			found[api.ServiceAt(listing.Excerpt(c.Service, maxName), cmp.Or(c.Node, self))] = true
 		}
 	}
 

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/curfew-proxy/curfew/agent/api"
+	"github.com/curfew-proxy/curfew/internal/util/listing"
 )
 
 // trailTimeout limits how long a kill waits for its record in the audit trail. The sessions have already ended.
@@ -97,7 +98,7 @@ func (r *Recorder) killRecords(req api.KillRequest, res api.KillResult, t api.Ki
 	record.Verdict = brief(res.Judged(req))
 	if req.Connection != 0 && len(res.Connections) == 1 {
 		record.Session = res.Connections[0].Session
-		record.Service = cut(res.Connections[0].Service, maxName)
+		record.Service = listing.Excerpt(res.Connections[0].Service, maxName)
 		record = r.userOf(record.Session).record(record)
 	}
 	if len(res.Sessions) == 0 && req.Subject != "" && r.UserNamed != nil { // so that the user's other names find it
@@ -112,7 +113,7 @@ func (r *Recorder) killRecords(req api.KillRequest, res api.KillResult, t api.Ki
 		}
 	}
 	if killErr != nil {
-		record.Message = cut(killErr.Error(), maxKillError)
+		record.Message = listing.Excerpt(killErr.Error(), maxKillError)
 	}
 	common := api.AuditedKill{Selected: req.Selectors(), Ended: len(res.Sessions),
 		Destroyed: t.Destroyed, Gone: t.Gone, Left: t.Left, Verified: t.Verified, Silent: t.Silent,
@@ -159,7 +160,8 @@ func (r *Recorder) describeKilled(res *api.KillResult) ([]api.AuditedSession, []
 		sessions[i] = r.userOf(id).session(id)
 	}
 	for i := range conns {
-		conns[i].Subject, conns[i].User = cut(conns[i].Subject, maxName), cut(conns[i].User, maxName)
+		conns[i].Subject = listing.Excerpt(conns[i].Subject, maxName)
+		conns[i].User = listing.Excerpt(conns[i].User, maxName)
 	}
 	return sessions, conns
 }

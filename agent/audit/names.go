@@ -6,12 +6,12 @@ package audit
 
 import (
 	"cmp"
-	"strings"
 	"sync"
 	"unique"
 
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/agent/session"
+	"github.com/curfew-proxy/curfew/internal/util/listing"
 )
 
 // Limits of texts that others choose, in bytes.
@@ -20,20 +20,17 @@ const (
 	maxMessage = 256 // of a refusal
 )
 
-// cut returns at most limit bytes of a text, and a mark if there were more.
-func cut(text string, limit int) string {
-	if len(text) <= limit {
-		return text
-	}
-	return strings.ToValidUTF8(text[:limit], "") + "..." // a copy, which lets go of the long text
-}
-
 // names is what records and events say about a user.
 type names struct{ issuer, subject, userName, upn, email string }
 
 func namesOf(i *session.Identity) names {
-	return names{cut(i.Issuer, maxName), cut(i.Subject, maxName), cut(i.UserName, maxName), cut(i.UPN, maxName),
-		cut(i.Email, maxName)}
+	return names{
+		issuer:   listing.Excerpt(i.Issuer, maxName),
+		subject:  listing.Excerpt(i.Subject, maxName),
+		userName: listing.Excerpt(i.UserName, maxName),
+		upn:      listing.Excerpt(i.UPN, maxName),
+		email:    listing.Excerpt(i.Email, maxName),
+	}
 }
 
 // record returns r with the names.

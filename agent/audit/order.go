@@ -7,6 +7,7 @@ package audit
 import (
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/agent/session"
+	"github.com/curfew-proxy/curfew/internal/util/listing"
 )
 
 // Limits of the verdict in a record. AuditedKill.Nodes has all nodes.
@@ -28,7 +29,7 @@ func (r *Recorder) Ordered(req api.KillRequest, res api.KillResult, by api.Calle
 		}
 		record.Action = api.AuditOrder
 		record.Reason = string(end.Reason)
-		record.Message = cut(end.Message, maxProblemText)
+		record.Message = listing.Excerpt(end.Message, maxProblemText)
 		r.write(record)
 	}
 
@@ -51,7 +52,8 @@ func brief(v api.Verdict) *api.Verdict {
 		seen[p.Kind]++
 		switch {
 		case seen[p.Kind] <= maxProblemsOfKind:
-			short.Problems = append(short.Problems, api.OrderProblem{Kind: p.Kind, Node: p.Node, Text: cut(p.Text, maxProblemText)})
+			text := listing.Excerpt(p.Text, maxProblemText)
+			short.Problems = append(short.Problems, api.OrderProblem{Kind: p.Kind, Node: p.Node, Text: text})
 		case seen[p.Kind] == maxProblemsOfKind+1:
 			short.Problems[len(short.Problems)-1].Text += ", and more nodes"
 		}

@@ -12,6 +12,7 @@ import (
 
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/agent/session"
+	"github.com/curfew-proxy/curfew/internal/util/listing"
 )
 
 // maxProgram is the longest name of a program or a Unix user in a list of processes, in bytes.
@@ -37,7 +38,7 @@ func (r *Recorder) ProcessesEnded(s *session.Session, service string, end sessio
 	r.Log.Log(context.Background(), level, message, attrs...)
 
 	record := r.dated(namesOf(&s.Identity).record(api.AuditRecord{Action: api.AuditProcesses, By: end.By, Session: s.ID,
-		Service: service, Reason: string(end.Reason), Message: cut(end.Message, maxProblemText)}))
+		Service: service, Reason: string(end.Reason), Message: listing.Excerpt(end.Message, maxProblemText)}))
 	addProcesses(&record, p, recordSize)
 	r.write(record)
 }
@@ -45,7 +46,7 @@ func (r *Recorder) ProcessesEnded(s *session.Session, service string, end sessio
 // Kept records that root starts or rescues a program which no order will end. The session is the one whose login runs the
 // command, or nil if that is unknown. Kept returns when the record is on the disk, with an error if it is not.
 func (r *Recorder) Kept(s *session.Session, service string, req api.KeepRequest, by api.Caller) error {
-	program := cut(req.Program, maxMessage)
+	program := listing.Excerpt(req.Program, maxMessage)
 	record := api.AuditRecord{Action: api.AuditKeep, By: by.Name, Source: by.Source, Service: service,
 		Message: fmt.Sprintf("no kill will end the program %q, PID %d", program, req.PID)}
 	attrs := []any{"by", by.Name, "program", program, "pid", req.PID, "service", service}
@@ -63,7 +64,7 @@ func (r *Recorder) Kept(s *session.Session, service string, req api.KeepRequest,
 // addProcesses gives a record the counts, and as many processes as fit into a record of size bytes. The first one
 // always fits.
 func addProcesses(record *api.AuditRecord, p api.AuditedProcesses, size int) {
-	p.Error = cut(p.Error, maxProblemText)
+	p.Error = listing.Excerpt(p.Error, maxProblemText)
 	record.Processes = &api.AuditedProcesses{ProcessCounts: p.ProcessCounts, Survivors: someSurvivors(p.Survivors, size/3)}
 	free := size - sizeOf(record) - len(`,"list":[]`)
 
@@ -78,12 +79,12 @@ func addProcesses(record *api.AuditRecord, p api.AuditedProcesses, size int) {
 }
 
 func withShortNames(process api.Process) api.Process {
-	process.User = cut(process.User, maxName)
-	process.Issuer = cut(process.Issuer, maxName)
-	process.Subject = cut(process.Subject, maxName)
-	process.Program = cut(process.Program, maxProgram)
-	process.UnixUser = cut(process.UnixUser, maxProgram)
-	process.Scope = cut(process.Scope, maxName)
+	process.User = listing.Excerpt(process.User, maxName)
+	process.Issuer = listing.Excerpt(process.Issuer, maxName)
+	process.Subject = listing.Excerpt(process.Subject, maxName)
+	process.Program = listing.Excerpt(process.Program, maxProgram)
+	process.UnixUser = listing.Excerpt(process.UnixUser, maxProgram)
+	process.Scope = listing.Excerpt(process.Scope, maxName)
 	return process
 }
 

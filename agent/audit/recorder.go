@@ -19,6 +19,7 @@ import (
 	"github.com/curfew-proxy/curfew/agent/session"
 	"github.com/curfew-proxy/curfew/agent/terminator"
 	"github.com/curfew-proxy/curfew/internal/service/servicename"
+	"github.com/curfew-proxy/curfew/internal/util/listing"
 	"github.com/curfew-proxy/curfew/proxy"
 )
 
@@ -140,7 +141,7 @@ func (r *Recorder) SignInRefused(subject string, source netip.Addr, reason, mess
 // UserRefused records a sign-in that made no session. User is empty if it is not known. Reason must be one of a few constants.
 func (r *Recorder) UserRefused(user session.Identity, source netip.Addr, reason, message string) {
 	r.addRepeated(namesOf(&user).record(api.AuditRecord{Action: api.AuditRefusal, Source: netip.AddrPortFrom(source, 0),
-		Reason: reason, Message: "sign-in: " + cut(message, maxMessage)}), occurrence{})
+		Reason: reason, Message: "sign-in: " + listing.Excerpt(message, maxMessage)}), occurrence{})
 }
 
 // reasonMissingRole means that an administrator lacks the role for a request.
@@ -150,7 +151,7 @@ const reasonMissingRole = "missing-role"
 
 // RoleMissing records that a person lacks the role for a request to the operators' API.
 func (r *Recorder) RoleMissing(by api.Caller, role, request string) {
-	request = cut(request, maxMessage)
+	request = listing.Excerpt(request, maxMessage)
 	record := api.AuditRecord{Action: api.AuditRefusal, By: by.Name, Source: by.Source, Reason: reasonMissingRole,
 		Message: request + " needs the role " + role}
 	if by.User != nil { // the refusal is about this person, too
@@ -185,7 +186,7 @@ func (r *Recorder) Refused(c proxy.Refused) {
 	}
 	why := ""
 	if c.Err != nil {
-		why = cut(c.Err.Error(), maxMessage) // it can quote what a stranger has sent
+		why = listing.Excerpt(c.Err.Error(), maxMessage) // it can quote what a stranger has sent
 		e.Detail = strings.TrimPrefix(why, string(c.Reason)+": ")
 	}
 	r.addRepeated(user.record(api.AuditRecord{Action: api.AuditRefusal, Session: e.Session, Service: e.Service, Source: e.Source,

@@ -10,6 +10,7 @@ import (
 
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/agent/session"
+	"github.com/curfew-proxy/curfew/internal/util/listing"
 	"github.com/curfew-proxy/curfew/proxy"
 )
 
@@ -23,7 +24,7 @@ const variantRequest = "request"
 // connection stays open, so the metrics and the events do not count it. The refusal must have a session and an error.
 func (r *Recorder) RequestRefused(c proxy.Refused, method, path string) {
 	why := strings.TrimPrefix(c.Err.Error(), string(c.Reason)+": ")
-	message := describeRequest(method, path) + ": " + cut(why, maxMessage)
+	message := describeRequest(method, path) + ": " + listing.Excerpt(why, maxMessage)
 
 	record := api.AuditRecord{Action: api.AuditRefusal, Session: c.Session.ID, Service: c.Service, Source: c.Source,
 		Reason: string(c.Reason), Message: message, Decision: c.Decision}
@@ -43,5 +44,5 @@ func describeRequest(method, path string) string {
 	if i := strings.IndexAny(path, ";#"); i >= 0 { // what follows can be a secret, as in ;jsessionid=
 		path = path[:i+1] + "..."
 	}
-	return cut(method, maxMethod) + " " + cut(path, maxMessage)
+	return listing.Excerpt(method, maxMethod) + " " + listing.Excerpt(path, maxMessage)
 }

@@ -8,6 +8,8 @@ import (
 
 	"github.com/goccy/go-yaml/ast"
 	"github.com/goccy/go-yaml/token"
+
+	"github.com/curfew-proxy/curfew/internal/util/listing"
 )
 
 // document is a file while it is checked: its text, the places of its keys, and the problems.
@@ -88,7 +90,7 @@ func (d *document) note(p *Problem) {
 	}
 	d.blameNoBreakSpace(p)
 	p.File = d.file
-	p.Message, p.Hint = shorten(p.Message), shorten(p.Hint)
+	p.Message, p.Hint = listing.Excerpt(p.Message, maxShown), listing.Excerpt(p.Hint, maxShown)
 	p.Excerpt = excerpt(d.lines, p.Line, p.Column)
 	d.problems = append(d.problems, p)
 }

@@ -7,6 +7,8 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+
+	"github.com/curfew-proxy/curfew/internal/util/listing"
 )
 
 // Problem is one mistake in a configuration.
@@ -82,14 +84,6 @@ func (ps Problems) sorted() error {
 // maxShown is the length of the longest message or line that is shown whole, in bytes.
 const maxShown = 1000
 
-// shorten cuts text to about maxShown bytes.
-func shorten(text string) string {
-	if len(text) <= maxShown {
-		return text
-	}
-	return strings.ToValidUTF8(text[:maxShown], "") + "..."
-}
-
 // excerpt shows the line and the one before it, with a caret below the column.
 func excerpt(lines []string, line, column int) string {
 	if line < 1 || line > len(lines) || len(lines[line-1]) > maxShown {
@@ -100,7 +94,7 @@ func excerpt(lines []string, line, column int) string {
 		if n < line && strings.TrimSpace(lines[n-1]) == "" {
 			continue
 		}
-		fmt.Fprintf(&b, "%5d | %s\n", n, printable(shorten(lines[n-1])))
+		fmt.Fprintf(&b, "%5d | %s\n", n, printable(listing.Excerpt(lines[n-1], maxShown)))
 	}
 	b.WriteString("      | ")
 	for i, r := range []rune(lines[line-1]) {

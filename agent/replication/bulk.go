@@ -15,6 +15,7 @@ import (
 
 	"github.com/curfew-proxy/curfew/agent/replication/wire"
 	"github.com/curfew-proxy/curfew/agent/session"
+	"github.com/curfew-proxy/curfew/internal/util/listing"
 )
 
 // If many sessions have the same end, a request with their IDs costs much less than an item for each. The other node
@@ -217,7 +218,7 @@ func (e *Engine) serveEndMany(ctx context.Context, body []byte) (proto.Message, 
 	report := &wire.Report{Covered: uint32(known)}
 	if known == len(ids) {
 		e.reports.fill(ctx, report, ids, began)
-		report.Error = shorten(report.Error, maxName)
+		report.Error = listing.Prefix(report.Error, maxName)
 	}
 	return report, nil
 }

@@ -14,6 +14,7 @@ import (
 
 	"github.com/curfew-proxy/curfew/agent/replication/wire"
 	"github.com/curfew-proxy/curfew/agent/session"
+	"github.com/curfew-proxy/curfew/internal/util/listing"
 )
 
 // urgent reports whether an item ends sessions. Such items are sent and applied first.
@@ -114,7 +115,7 @@ func (it *item) cutoff() (session.Cutoff, error) {
 }
 
 func encodeReport(m *wire.Report) item {
-	m.Error = shorten(m.Error, maxName)
+	m.Error = listing.Prefix(m.Error, maxName)
 	return item{kind: wire.Item_REPORT, body: appendMessage(nil, m)}
 }
 

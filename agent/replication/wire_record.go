@@ -8,13 +8,13 @@ import (
 	"fmt"
 	"net/netip"
 	"slices"
-	"strings"
 	"time"
 
 	"google.golang.org/protobuf/proto"
 
 	"github.com/curfew-proxy/curfew/agent/replication/wire"
 	"github.com/curfew-proxy/curfew/agent/session"
+	"github.com/curfew-proxy/curfew/internal/util/listing"
 )
 
 // recordMessage returns a record as a message, without its Origin, which is in the item.
@@ -96,8 +96,8 @@ func recordOf(m *wire.Record, size int) (session.Record, error) {
 // endMessage encodes an end. It shortens long texts and drops invalid UTF-8, so that other nodes learn of the end in
 // any case.
 func endMessage(e *session.End) *wire.End {
-	return &wire.End{Reason: shorten(string(e.Reason), maxWord), By: shorten(e.By, maxName),
-		Message: shorten(e.Message, maxText), At: unixNano(e.At)}
+	return &wire.End{Reason: listing.Prefix(string(e.Reason), maxWord), By: listing.Prefix(e.By, maxName),
+		Message: listing.Prefix(e.Message, maxText), At: unixNano(e.At)}
 }
 
 func checkEnd(m *wire.End) error {
@@ -106,11 +106,6 @@ func checkEnd(m *wire.End) error {
 
 func endOf(m *wire.End) session.End {
 	return session.End{Reason: session.Reason(m.GetReason()), By: m.GetBy(), Message: m.GetMessage(), At: timeOf(m.GetAt())}
-}
-
-// shorten returns the beginning of s: valid UTF-8 of at most limit bytes.
-func shorten(s string, limit int) string {
-	return strings.ToValidUTF8(s[:min(len(s), limit)], "")
 }
 
 func unixNano(t time.Time) int64 {

@@ -8,6 +8,8 @@ import (
 	"strings"
 	"time"
 	"unicode"
+
+	"github.com/curfew-proxy/curfew/internal/util/listing"
 )
 
 // Clean replaces characters that could change the terminal: control characters, line breaks and marks for the direction of text.
@@ -121,9 +123,4 @@ func Bytes(n uint64) string {
 }
 
 // Count formats a number with its noun.
-func Count(n int, noun string) string {
-	if n == 1 {
-		return "1 " + noun
-	}
-	return fmt.Sprintf("%d %ss", n, noun)
-}
+func Count(n int, noun string) string { return listing.Count(n, noun) }

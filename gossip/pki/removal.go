@@ -17,10 +17,10 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/curfew-proxy/curfew/agent/atomicfile"
+	"github.com/curfew-proxy/curfew/internal/util/listing"
 )
 
 const (
@@ -133,7 +133,7 @@ func (r *Removal) sign(rootKey privateKey, now time.Time) (err error) {
 }
 
 // shorten returns at most maxText bytes of valid UTF-8: JSON would change anything else, and the signature would not match.
-func shorten(name string) string { return strings.ToValidUTF8(name[:min(len(name), maxText)], "") }
+func shorten(name string) string { return listing.Prefix(name, maxText) }
 
 // AcceptRemovals stores removals that another node has sent, and returns those that are new. It ignores expired ones and
 // refuses all if one has no valid signature.

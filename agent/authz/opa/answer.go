@@ -12,6 +12,7 @@ import (
 
 	"github.com/curfew-proxy/curfew/agent/jose"
 	"github.com/curfew-proxy/curfew/agent/session"
+	"github.com/curfew-proxy/curfew/internal/util/listing"
 )
 
 // Maximum lengths of texts in an answer, in bytes.
@@ -109,7 +110,7 @@ func printable(s string) string {
 		return ' '
 	}, s)
 	if len(s) > maxReason {
-		s = strings.ToValidUTF8(s[:maxReason], "") + "…"
+		s = listing.Prefix(s, maxReason) + "…"
 	}
 	return s
 }

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/curfew-proxy/curfew/agent/api"
+	"github.com/curfew-proxy/curfew/internal/util/listing"
 )
 
 // counts lists some amounts for a sentence. It leaves out each zero.
@@ -16,7 +17,7 @@ type counts []string
 
 func (c *counts) add(n int, noun string) {
 	if n > 0 {
-		*c = append(*c, count(n, noun))
+		*c = append(*c, listing.Count(n, noun))
 	}
 }
 
@@ -60,7 +61,7 @@ func describeForecast(req api.KillRequest, res api.KillResult) string {
 
 	text := "this would end " + found.String() + OnOnlyMember(res.OnlyMember) + forPeople(res)
 	if n := res.Statements().MayRun; n > 0 {
-		text += ", and try to stop " + count(n, "statement")
+		text += ", and try to stop " + listing.Count(n, "statement")
 	}
 	if req.Connection != 0 {
 		text += "; the session would go on"
@@ -84,7 +85,7 @@ func where(res api.KillResult) string {
 	case 1:
 		return " on " + reported[0].Name
 	}
-	return " on " + count(len(reported), "node")
+	return " on " + listing.Count(len(reported), "node")
 }
 
 // OnOnlyMember returns the end of a sentence for api.KillResult.OnlyMember. It is empty if the name is.

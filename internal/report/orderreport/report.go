@@ -17,12 +17,12 @@
 package orderreport
 
 import (
-	"fmt"
 	"slices"
 	"strings"
 
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/internal/util/lazy"
+	"github.com/curfew-proxy/curfew/internal/util/listing"
 )
 
 // Level gives a verdict its colour.
@@ -109,7 +109,7 @@ func (r *Report) conclude(v api.Verdict, w Words) {
 	r.Verdict = w.Done
 	if n := len(r.Warnings); n > 0 {
 		r.Level = Warn
-		r.Verdict += ", with " + count(n, "warning")
+		r.Verdict += ", with " + listing.Count(n, "warning")
 	}
 	r.Verdict = sentences(r.Verdict, w.After)
 }
@@ -131,10 +131,10 @@ func (r *Report) fail(failures []api.OrderProblem, w Words) {
 
 	if len(texts) > maxFailures {
 		r.Details = append(r.Details, texts[maxFailures:]...)
-		texts = append(texts[:maxFailures], count(len(texts)-maxFailures, "further failure"))
+		texts = append(texts[:maxFailures], listing.Count(len(texts)-maxFailures, "further failure"))
 	}
 	if n := len(r.Warnings); n > 0 {
-		texts = append(texts, "also "+count(n, "warning"))
+		texts = append(texts, "also "+listing.Count(n, "warning"))
 	}
 
 	next := hints[0]
@@ -160,14 +160,4 @@ func capitalize(text string) string {
 		return text
 	}
 	return strings.ToUpper(text[:1]) + text[1:]
-}
-
-func count(n int, noun string) string {
-	switch {
-	case n == 1:
-		return "1 " + noun
-	case strings.HasSuffix(noun, "s"):
-		return fmt.Sprintf("%d %ses", n, noun)
-	}
-	return fmt.Sprintf("%d %ss", n, noun)
 }

@@ -7,6 +7,7 @@ import (
 
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/internal/report/proclist"
+	"github.com/curfew-proxy/curfew/internal/util/listing"
 )
 
 const (
@@ -45,7 +46,7 @@ func describeUnseen(res api.KillResult, ssh []string) string {
 		parts = append(parts, "processes on stopped or silent nodes")
 	}
 	if res.DryRun && res.Processes.Lost > 0 {
-		parts = append(parts, count(res.Processes.Lost, "process")+" of which the kernel has lost track")
+		parts = append(parts, listing.Count(res.Processes.Lost, "process")+" of which the kernel has lost track")
 	}
 	if res.DryRun && res.Processes.Error != "" {
 		parts = append(parts, "processes that were not checked ("+res.Processes.Error+")")

@@ -10,6 +10,7 @@ import (
 
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/agent/session"
+	"github.com/curfew-proxy/curfew/internal/util/listing"
 	"github.com/curfew-proxy/curfew/internal/util/shell"
 )
 
@@ -65,8 +66,8 @@ func finishedStatements(res api.KillResult) []string {
 	if res.StatementsMayHaveCommitted == 0 {
 		return nil
 	}
-	return []string{count(res.StatementsMayHaveCommitted, "statement") + " finished without a cancel, and may have " +
-		"committed; see: curfew audit --action statement"}
+	return []string{listing.Count(res.StatementsMayHaveCommitted, "statement") + " finished without a cancel, " +
+		"and may have committed; see: curfew audit --action statement"}
 }
 
 // GrantsLeft returns a warning for each grant that a command has left in force. IsSignedOut may be nil.
@@ -91,7 +92,7 @@ func Holder(g api.Grant) string { return cmp.Or(g.User.Vouched().Email, g.User.S
 // timeLeft needs no time zone, which the agent does not know for a browser.
 func timeLeft(d time.Duration) string {
 	if d < 2*time.Hour {
-		return count(max(int(d.Round(time.Minute).Minutes()), 1), "more minute")
+		return listing.Count(max(int(d.Round(time.Minute).Minutes()), 1), "more minute")
 	}
-	return count(int(d.Round(time.Hour).Hours()), "more hour")
+	return listing.Count(int(d.Round(time.Hour).Hours()), "more hour")
 }

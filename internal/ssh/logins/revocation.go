@@ -5,9 +5,8 @@
 package logins
 
 import (
-	"strings"
-
 	"github.com/curfew-proxy/curfew/agent/session"
+	"github.com/curfew-proxy/curfew/internal/util/listing"
 )
 
 // maxRevocationText limits each text of a revocation in bytes, because a record has little room.
@@ -29,14 +28,12 @@ func (r *revocation) holds() bool { return !r.At.IsZero() && !r.Lifted }
 func (t *Tracker) revocationNow(r revocation, s *session.Session) revocation {
 	end, confirmed := t.Table.RevocationOf(s)
 	if end != nil && end.At.After(r.At) {
-		r = revocation{End: session.End{Reason: end.Reason, By: shorten(end.By), Message: shorten(end.Message), At: end.At}}
+		r = revocation{End: session.End{Reason: end.Reason, At: end.At}}
+		r.By = listing.Prefix(end.By, maxRevocationText)
+		r.Message = listing.Prefix(end.Message, maxRevocationText)
 	}
 	if r.holds() && confirmed.After(r.At) {
 		r.Lifted = true
 	}
 	return r
-}
-
-func shorten(text string) string {
-	return strings.ToValidUTF8(text[:min(len(text), maxRevocationText)], "")
 }

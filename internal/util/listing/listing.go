@@ -31,3 +31,25 @@ func FirstFew(names []string, separator string) string {
 	}
 	return strings.Join(names, separator)
 }
+
+// FirstOf joins up to limit names in their order, and counts the rest, as in "a, b and 3 more". Total is the length of
+// the whole list, of which names may be only the beginning.
+func FirstOf(names []string, limit, total int) string {
+	shown := names[:min(len(names), limit)]
+	text := strings.Join(shown, ", ")
+	if more := total - len(shown); more > 0 {
+		text += fmt.Sprintf(" and %d more", more)
+	}
+	return text
+}
+
+// Count formats a number with its noun, as in "1 node" or "2 processes". The plural adds "s", or "es" after an "s".
+func Count(n int, noun string) string {
+	switch {
+	case n == 1:
+		return "1 " + noun
+	case strings.HasSuffix(noun, "s"):
+		return fmt.Sprintf("%d %ses", n, noun)
+	}
+	return fmt.Sprintf("%d %ss", n, noun)
+}

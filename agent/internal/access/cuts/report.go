@@ -14,6 +14,7 @@ import (
 	"github.com/curfew-proxy/curfew/agent/authz"
 	"github.com/curfew-proxy/curfew/agent/session"
 	"github.com/curfew-proxy/curfew/internal/service/servicename"
+	"github.com/curfew-proxy/curfew/internal/util/listing"
 )
 
 // Limits of a report, and of its summary for the audit trail.
@@ -135,7 +136,7 @@ func summary(c *api.ReloadCuts) string {
 	}
 	names := strings.Join(groups, "; ")
 	if len(names) > maxSummary || c.Total()-c.Undecided > len(c.List) {
-		names = strings.ToValidUTF8(names[:min(len(names), maxSummary)], "") + " and more"
+		names = listing.Prefix(names, maxSummary) + " and more"
 	}
 
 	text := c.String()

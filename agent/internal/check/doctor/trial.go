@@ -22,6 +22,7 @@ import (
 	"github.com/curfew-proxy/curfew/agent/session"
 	"github.com/curfew-proxy/curfew/internal/net/outage"
 	"github.com/curfew-proxy/curfew/internal/util/lazy"
+	"github.com/curfew-proxy/curfew/internal/util/listing"
 )
 
 // maxListed is how many groups or services a check names.
@@ -145,10 +146,7 @@ func (ts *Trials) checkAccess(c *config.Config, user session.Identity) []api.Che
 }
 
 func listed(names []string) string {
-	if len(names) > maxListed {
-		return fmt.Sprintf("%s and %d more", strings.Join(names[:maxListed], ", "), len(names)-maxListed)
-	}
-	return cmp.Or(strings.Join(names, ", "), "none")
+	return cmp.Or(listing.FirstOf(names, maxListed, len(names)), "none")
 }
 
 // trialReport turns what a trial with a user has found into checks.

@@ -7,7 +7,6 @@ package drill
 import (
 	"encoding/json"
 	"errors"
-	"fmt"
 	"io/fs"
 	"os"
 	"path/filepath"
@@ -50,10 +49,7 @@ func describe(last *api.LastDrill) string {
 	if !last.Passed {
 		return "FAILED: " + last.Failures
 	}
-	if last.Nodes == 1 {
-		return "passed on 1 node"
-	}
-	return fmt.Sprintf("passed on %d nodes", last.Nodes)
+	return "passed on " + listing.Count(last.Nodes, "node")
 }
 
 // keep publishes a result, and stores it for the next start.

@@ -200,12 +200,7 @@ func auditedGroups(r *api.AuditRecord) string {
 		return ""
 	}
 
-	shown := (*r.Groups)[:min(len(*r.Groups), most)]
-	list := "groups " + strings.Join(shown, ", ")
-	if others := len(*r.Groups) - len(shown) + r.GroupsLeftOut; others > 0 {
-		list += fmt.Sprintf(" and %d more", others)
-	}
-	return list
+	return "groups " + listing.FirstOf(*r.Groups, most, len(*r.Groups)+r.GroupsLeftOut)
 }
 
 func auditedAccount(r *api.AuditRecord) string {

@@ -5,7 +5,6 @@ package hostcmd
 import (
 	"fmt"
 	"slices"
-	"strings"
 
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/cmd/internal/cli"
@@ -75,13 +74,8 @@ func namePeople(c *api.AccessChange) string {
 	const most = 10
 
 	var names []string
-	for _, p := range c.People[:min(len(c.People), most)] {
+	for _, p := range c.People {
 		names = append(names, p.User)
 	}
-
-	list := strings.Join(names, ", ")
-	if more := c.Count - len(names); more > 0 {
-		list += fmt.Sprintf(" and %d more", more)
-	}
-	return list
+	return listing.FirstOf(names, most, c.Count)
 }
