@@ -8,12 +8,13 @@ import (
 	"strings"
 
 	"github.com/curfew-proxy/curfew/agent/api"
+	"github.com/curfew-proxy/curfew/internal/util/listing"
 )
 
 // Notes returns a sentence for each thing that an operator may have to do next. It has up to limit about each kind of
 // survivor, and counts the others.
 func (r Report) Notes(limit int) (notes []string) {
-	switch shared := count(r.Counts.Shared); {
+	switch shared := listing.Count(r.Counts.Shared, "process"); {
 	case r.Counts.Shared > 0 && r.DryRun:
 		notes = append(notes, "others may depend on "+shared+" of containers or mounts; "+
 			"to rescue one, run on its host: curfew keep --pid PID")
@@ -42,7 +43,7 @@ func describeRevoked(u api.RevokedUser) string {
 		why = " (" + u.End.Message + ")"
 	}
 	return fmt.Sprintf("%s still has %s%s after a revocation by the provider%s; to end the jobs: %s",
-		u.User, count(u.Processes), on(u.Node), why, u.Command)
+		u.User, listing.Count(u.Processes, "process"), on(u.Node), why, u.Command)
 }
 
 func describeUnmarked(u api.UnmarkedProcesses) string {
@@ -60,16 +61,9 @@ func describeUnmarked(u api.UnmarkedProcesses) string {
 			pids = append(pids, "...")
 		}
 		parts = append(parts, fmt.Sprintf("the Unix user %s has %s%s without a mark, which no kill ends: PID %s",
-			u.UnixUser, count(u.Count), on(u.Node), strings.Join(pids, ", ")))
+			u.UnixUser, listing.Count(u.Count, "process"), on(u.Node), strings.Join(pids, ", ")))
 	}
 	return strings.Join(parts, "; ")
-}
-
-func count(processes int) string {
-	if processes == 1 {
-		return "1 process"
-	}
-	return fmt.Sprintf("%d processes", processes)
 }
 
 func on(node string) string {

@@ -12,6 +12,7 @@ import (
 
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/internal/util/lazy"
+	"github.com/curfew-proxy/curfew/internal/util/listing"
 )
 
 // maxNamed limits the PIDs, programs or services in one line.
@@ -131,12 +132,7 @@ func (r Report) Brief() string {
 }
 
 // Shorten lists the first names, and counts the others.
-func Shorten(names []string) string {
-	if len(names) <= maxNamed {
-		return strings.Join(names, ", ")
-	}
-	return fmt.Sprintf("%s and %d more", strings.Join(names[:maxNamed], ", "), len(names)-maxNamed)
-}
+func Shorten(names []string) string { return listing.FirstOf(names, maxNamed, len(names)) }
 
 // Shared names the scope of a shared process, with a short ID as container runtimes show it, or else its kind.
 func Shared(p api.Process) string {
