@@ -33,7 +33,7 @@ check: ## linters, generated files and module files (root, to install the tools)
 
 help: ## this list
 	@awk -F ':.*## ' '/^## / { print gap substr($$0, 4) ":"; gap = "\n" } \
-		/^[a-z-]+:.*## / { printf "  make %-14s %s\n", $$1, $$2 }' Makefile
+		/^[a-z0-9-]+:.*## / { printf "  make %-14s %s\n", $$1, $$2 }' Makefile
 
 demo: build ## the main job on this machine, in under a minute (the kernel's part needs root)
 	$(BIN)/curfew-demo

@@ -4,6 +4,6 @@
 // destroys the sockets of ended sessions, on request and by itself. It restarts the proxy process when that dies or hangs.
 //
 // It reads messages of a fixed layout from the proxy process (message.go), and does not trust them: it destroys only sockets of the
-// gated cgroup. It must not use the network. Of Curfew's packages it may import only bpf and agent/session. Client is for the proxy
-// process. Linux only.
+// gated cgroup. It must not use the network. Of Curfew's packages it may import only bpf, agent/session and small
+// helpers. Client is for the proxy process. Linux only.
 package enforcer

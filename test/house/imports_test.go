@@ -76,7 +76,7 @@ var rules = []rule{{
 	mayNotImport: set{"agent/config"},
 }, {
 	reason: "the users' program needs this package, but no code of the agent's relay, policy or cluster",
-	packages: set{"cmd/client/...", "cmd/top/...", "cmd/internal/cli", "cmd/internal/cli/usercmd",
+	packages: set{"cmd/client/...", "cmd/top/...", "cmd/internal/cli", "cmd/internal/cli/usercmd/...",
 		"cmd/internal/laptop/...", "agent/config", "agent/control"},
 	mayNotImport: set{"agent", "agent/authz/...", "agent/internal/members/fanout", "agent/internal/members/roster", "bpf/...",
 		"gossip/...", "proxy/...", "agent/gateway", "agent/replication/...", "agent/terminator"},
@@ -89,9 +89,9 @@ var rules = []rule{{
 	reason:       "only cmd/curfew knows all groups of commands: what two groups need belongs in cmd/internal/cli",
 	packages:     set{"cmd/..."},
 	exempt:       set{"cmd/curfew"},
-	mayNotImport: set{"cmd/internal/cli/usercmd", "cmd/internal/cli/admincmd", "cmd/internal/cli/hostcmd"},
+	mayNotImport: set{"cmd/internal/cli/usercmd/...", "cmd/internal/cli/admincmd/...", "cmd/internal/cli/hostcmd/..."},
 }, {
-	reason:       "a helper in internal/util knows nothing of Curfew: put it into the folder of its subject",
+	reason:       "a helper in internal/util imports nothing else of Curfew: put it into the folder of its subject",
 	packages:     set{"internal/util/..."},
 	mayNotImport: set{"..."},
 	mayImport:    set{"internal/util/..."},

@@ -85,7 +85,7 @@ func TestMakeHelpListsEveryTarget(t *testing.T) {
 		t.Errorf("make help lists %v, want first: %s", listed, daily)
 	}
 
-	for _, target := range regexp.MustCompile(`(?m)^([a-z-]+):`).FindAllStringSubmatch(makefile, -1) {
+	for _, target := range regexp.MustCompile(`(?m)^([a-z0-9-]+):`).FindAllStringSubmatch(makefile, -1) {
 		if name := target[1]; name != "all" && !slices.Contains(listed, name) {
 			t.Errorf("make help does not list %s: add a comment with ## to its line", name)
 		}

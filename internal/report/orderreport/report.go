@@ -2,6 +2,7 @@
 
 // Package orderreport puts the result of an order into words. The command line, curfew top and the dashboard all show
 // these words. Whether an order has succeeded is decided by api.Judge and api.JudgeKill, and not here.
+// The hint for each kind of problem is in agent/api/problemkind.go.
 //
 //	report.go      the verdict's sentence, for any order
 //	kill.go        what a kill or a lock has covered

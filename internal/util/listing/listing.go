@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package listing searches and shortens the lists and texts that people read. It knows no protocol, and sends nothing.
+// Package listing searches, counts, labels and shortens the lists and texts that people read. It knows no protocol,
+// and sends nothing.
 package listing
 
 import (

@@ -11,7 +11,6 @@ import (
 
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/cmd/client"
-	"github.com/curfew-proxy/curfew/cmd/internal/cli"
 	"github.com/curfew-proxy/curfew/internal/report/orderreport"
 	"github.com/curfew-proxy/curfew/internal/util/shell"
 )
@@ -113,8 +112,4 @@ func (a *app) signOutAtProvider(agent *client.Agent, page string, open bool) err
 		_, err = fmt.Fprintf(a.Out, "to sign out at the identity provider, too, open this in your browser:\n\n  %s\n", page)
 	}
 	return err
-}
-
-func agentFlag(cmd *cobra.Command, host *string) {
-	cmd.Flags().StringVar(host, "agent", "", "the agent; default: $"+cli.AgentEnv+", or the one of the last login")
 }

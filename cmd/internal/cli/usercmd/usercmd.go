@@ -21,3 +21,8 @@ func Commands(run *cli.App) []*cobra.Command {
 		a.newDownCmd(), a.newConnectCmd(), a.newEnvCmd(), a.newSSHConfigCmd(), a.newSSHCertificateCmd(),
 		a.newAddressesCmd()}
 }
+
+// agentFlag adds --agent to a command. Pass its value to UserAgent.
+func agentFlag(cmd *cobra.Command, host *string) {
+	cmd.Flags().StringVar(host, "agent", "", "the agent; default: $"+cli.AgentEnv+", or the one of the last login")
+}
