@@ -186,6 +186,7 @@ func TestBreaks(t *testing.T) {
 		{"cmd/client", module + "cmd/internal/leaf", true},
 		{"proxy/internal/mongodb", module + "proxy/internal/wire", true},
 		{"proxy/internal/mongodb", module + "agent/session", false},
+		{"cmd/internal/cli/admincmd", module + "cmd/internal/cli/admincmd/leaf", true},
 		{"cmd/internal/cli/usercmd", module + "cmd/internal/cli/admincmd/leaf", false},
 		{"cmd/internal/cli/usercmd/leaf", module + "agent/terminator", false},
 		{"agent/internal/leaf", module + "agent", false},

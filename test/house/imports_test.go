@@ -85,17 +85,23 @@ var rules = []rule{{
 	packages:     set{"cmd/..."},
 	exempt:       set{"cmd/internal/demo"},
 	mayNotImport: set{"bpf/..."},
-}, {
-	reason:       "only cmd/curfew knows all groups of commands: what two groups need belongs in cmd/internal/cli",
-	packages:     set{"cmd/..."},
-	exempt:       set{"cmd/curfew"},
-	mayNotImport: set{"cmd/internal/cli/usercmd/...", "cmd/internal/cli/admincmd/...", "cmd/internal/cli/hostcmd/..."},
-}, {
+}, groupOfCommands("usercmd"), groupOfCommands("admincmd"), groupOfCommands("hostcmd"), {
 	reason:       "a helper in internal/util imports nothing else of Curfew: put it into the folder of its subject",
 	packages:     set{"internal/util/..."},
 	mayNotImport: set{"..."},
 	mayImport:    set{"internal/util/..."},
 }}
+
+// groupOfCommands returns the rule that keeps one group of commands from the others.
+func groupOfCommands(name string) rule {
+	group := "cmd/internal/cli/" + name + "/..."
+	return rule{
+		reason:       "only cmd/curfew knows all groups of commands: what two groups need belongs in cmd/internal/cli",
+		packages:     set{"cmd/..."},
+		exempt:       set{"cmd/curfew", group},
+		mayNotImport: set{group},
+	}
+}
 
 // brokenRule returns why a package may not import another one of this module, or "".
 func brokenRule(name, imported string) string {
