@@ -167,6 +167,9 @@ func TestConfirmUntilWaitsForTheItemsOfAFailedAnnouncement(t *testing.T) {
 		ids := s.createMany(t, minBulk)
 		e := s.nodes["n0"].engine
 
+		// An end inherits the time of a new session's item that still waits. That alone would hold up the confirmation.
+		eventually(t, time.Second, "an empty outbox", func() bool { return e.peer("n1").outbox.length() == 0 })
+
 		disk := s.nodes["n1"].store
 		disk.mu.Lock()
 		disk.broken = true
