@@ -318,6 +318,9 @@ func TestJoinsAreBounded(t *testing.T) {
 	trusting := func([]*x509.Certificate) error { return nil }
 	for range maxJoins + 2 {
 		conn, err := DialJoin(t.Context(), b.LocalAddr().String(), trusting)
+		if closed, ok := errors.AsType[*quic.ApplicationError](err); ok && closed.Remote {
+			continue // the refusal has arrived before the stream was open
+		}
 		if err != nil {
 			t.Fatal(err)
 		}
