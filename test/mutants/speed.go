@@ -17,7 +17,7 @@ var shortCuts = []mutant{
 	{"sync: a record is answered before it is on the disk", "agent/audit/trail/server.go",
 		"\ts.w.sync()\n", "", inGroupedSync},
 	{"a stop does not wait for a kill", "agent/run.go",
-		"p.awaitOrders(lastOrders)", "_ = lastOrders", []string{"./test/e2e", "-run", "TestKillThatEndsADrain"}},
+		"p.awaitOrders(lastOrders)", "_ = lastOrders", []string{"./test/cluster", "-run", "TestStopWaitsForAKill"}},
 	{"sync: the window never ends", "agent/audit/trail/server.go",
 		"s.due = time.After(s.w.window)", "", inGroupedSync},
 	{"sync: a crashed agent's lines stay unsynced", "agent/audit/trail/writer.go",
