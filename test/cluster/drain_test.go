@@ -37,7 +37,9 @@ func TestStopWaitsForAKillThatWaitsForANode(t *testing.T) {
 	if err := netfault.Cut(r.Net, 1); err != nil {
 		t.Fatal(err)
 	}
-	kill, res := stopping.KillJSON(t, "--subject", "alice", "--wait", "4s")
+
+	const longerThanALeave = "--wait=12s" // the silent node also holds up the stopping node's leave
+	kill, res := stopping.KillJSON(t, "--subject", "alice", longerThanALeave)
 	if res.Code != 3 || len(kill.Sessions) != 1 || !strings.Contains(res.Stderr, silent.Name) {
 		t.Errorf("status %d, want 3, one session and the name of the silent node:\n%s%s",
 			res.Code, res.Stdout, res.Stderr)
