@@ -76,8 +76,9 @@ var rules = []rule{{
 	mayNotImport: set{"agent/config"},
 }, {
 	reason: "the users' program needs this package, but no code of the agent's relay, policy or cluster",
-	packages: set{"cmd/client/...", "cmd/top/...", "cmd/internal/cli", "cmd/internal/cli/usercmd/...",
-		"cmd/internal/laptop/...", "agent/config", "agent/control"},
+	packages: set{"cmd/client/...", "cmd/top/...", "cmd/internal/cli/...", "cmd/internal/laptop/...",
+		"agent/config", "agent/control"},
+	exempt: set{"cmd/internal/cli/admincmd/...", "cmd/internal/cli/hostcmd/..."},
 	mayNotImport: set{"agent", "agent/authz/...", "agent/internal/members/fanout", "agent/internal/members/roster", "bpf/...",
 		"gossip/...", "proxy/...", "agent/gateway", "agent/replication/...", "agent/terminator"},
 }, {
