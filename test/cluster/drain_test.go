@@ -5,7 +5,6 @@
 package cluster
 
 import (
-	"errors"
 	"strings"
 	"syscall"
 	"testing"
@@ -27,19 +26,14 @@ func TestStopWaitsForAKillThatWaitsForANode(t *testing.T) {
 	_, credentials := stopping.CreateSession(t, "alice", time.Hour)
 	stopping.mustOpen(t, credentials, 0)
 	harness.Signal(t, stopping.EnforcerPID(), syscall.SIGTERM)
-	harness.Eventually(t, "the drain", func() error {
-		if !strings.Contains(stopping.Log(), "draining") {
-			return errors.New("not yet")
-		}
-		return nil
-	})
+	stopping.WaitLog(t, "draining")
 
 	if err := netfault.Cut(r.Net, 1); err != nil {
 		t.Fatal(err)
 	}
 
-	const longerThanALeave = "--wait=12s" // the silent node also holds up the stopping node's leave
-	kill, res := stopping.KillJSON(t, "--subject", "alice", longerThanALeave)
+	// The stopping node takes up to 9 s to leave the cluster while a member is silent. The kill must last longer.
+	kill, res := stopping.KillJSON(t, "--subject", "alice", "--wait", "12s")
 	if res.Code != 3 || len(kill.Sessions) != 1 || !strings.Contains(res.Stderr, silent.Name) {
 		t.Errorf("status %d, want 3, one session and the name of the silent node:\n%s%s",
 			res.Code, res.Stdout, res.Stderr)

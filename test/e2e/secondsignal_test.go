@@ -5,7 +5,6 @@
 package e2e
 
 import (
-	"fmt"
 	"os/exec"
 	"strings"
 	"syscall"
@@ -22,18 +21,10 @@ func TestSecondSignalEndsConnectionsInOrder(t *testing.T) {
 	_, creds := r.CreateSession(t, "alice", time.Hour)
 	mustConnect(t, r.addr, creds)
 	harness.Signal(t, r.EnforcerPID(), syscall.SIGTERM)
-	awaitLog := func(text string) {
-		harness.Eventually(t, text, func() error {
-			if !strings.Contains(r.Log(), text) {
-				return fmt.Errorf("the log lacks %q", text)
-			}
-			return nil
-		})
-	}
-	awaitLog("draining")
+	r.WaitLog(t, "draining")
 	harness.Signal(t, r.EnforcerPID(), syscall.SIGTERM)
 	r.WaitExit(t)
-	awaitLog("connection closed")
+	r.WaitLog(t, "connection closed")
 	if strings.Contains(r.Log(), "did not stop in order") {
 		t.Error("the proxy process was killed")
 	}

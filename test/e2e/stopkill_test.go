@@ -4,8 +4,6 @@ package e2e
 
 import (
 	"encoding/json"
-	"errors"
-	"strings"
 	"syscall"
 	"testing"
 	"time"
@@ -31,12 +29,7 @@ func killDuringDrain(t *testing.T, local bool) {
 	}
 
 	harness.Signal(t, r.EnforcerPID(), syscall.SIGTERM)
-	harness.Eventually(t, "the drain", func() error {
-		if !strings.Contains(r.Log(), "draining") {
-			return errors.New("not yet")
-		}
-		return nil
-	})
+	r.WaitLog(t, "draining")
 
 	command := []string{"kill", "--subject", "alice"}
 	if local {

@@ -159,6 +159,17 @@ func (a *Agent) WaitReady(t testing.TB) {
 // Log returns the agent's log so far.
 func (a *Agent) Log() string { return a.proc.Output() }
 
+// WaitLog waits until the agent's log contains a text.
+func (a *Agent) WaitLog(t testing.TB, text string) {
+	t.Helper()
+	Eventually(t, "the agent's log", func() error {
+		if !strings.Contains(a.Log(), text) {
+			return fmt.Errorf("it lacks %q", text)
+		}
+		return nil
+	})
+}
+
 // Signal sends a signal to a process.
 func Signal(t testing.TB, pid int, sig syscall.Signal) {
 	t.Helper()
