@@ -88,12 +88,12 @@ type TLS struct {
 // Sessions has the limits of sessions. Services may be stricter.
 type Sessions struct {
 	AbsoluteTimeout time.Duration `yaml:"absolute_timeout" min:"1s"`
-	IdleTimeout     time.Duration `yaml:"idle_timeout"`                    // 0: idleness does not end a session
-	EndsAt          string        `yaml:"ends_at"`                         // the time of day when sessions end at the latest, as 19:00; or empty
-	TimeZone        string        `yaml:"time_zone"`                       // of EndsAt, as Europe/Berlin
-	IdleCounts      string        `yaml:"idle_counts" oneof:"client|both"` // which side's bytes are activity
-	Max             int           `yaml:"max" min:"1"`                     // live sessions on this node
-	Connections     int           `yaml:"connections" min:"1"`             // live connections of one session
+	IdleTimeout     time.Duration `yaml:"idle_timeout"`                           // 0: idleness does not end a session
+	EndsAt          string        `yaml:"ends_at"`                                // the time of day when sessions end at the latest, as 19:00; or empty
+	TimeZone        string        `yaml:"time_zone"`                              // of EndsAt, as Europe/Berlin
+	IdleCounts      string        `yaml:"idle_counts" oneof:"client|both|person"` // what is activity
+	Max             int           `yaml:"max" min:"1"`                            // live sessions on this node
+	Connections     int           `yaml:"connections" min:"1"`                    // live connections of one session
 	// MaxAuthAge ends a session this long after the provider authenticated its user. Zero: no such limit.
 	MaxAuthAge time.Duration `yaml:"max_auth_age"`
 	// ForbidKeepActive refuses "curfew connect --keep-active".
@@ -116,6 +116,7 @@ func (s *Sessions) ReauthenticateAfter() []string {
 const (
 	IdleCountsClient = "client"
 	IdleCountsBoth   = "both"
+	IdleCountsPerson = "person" // input at the user's computer, where the client can tell; otherwise as IdleCountsClient
 )
 
 // Limits limits what clients can use before they have signed in.
@@ -194,7 +195,7 @@ type Service struct {
 	OPA            *OPA         `yaml:"opa"` // nil: only Allow decides
 	// AbsoluteTimeout limits the duration of a connection; 0: only the limits of the session apply.
 	AbsoluteTimeout time.Duration `yaml:"absolute_timeout"`
-	IdleCounts      string        `yaml:"idle_counts" oneof:"client|both"` // default: the sessions' setting
+	IdleCounts      string        `yaml:"idle_counts" oneof:"client|both|person"` // default: the sessions' setting
 	DialTimeout     time.Duration `yaml:"dial_timeout" min:"10ms"`
 	MaxConnections  int           `yaml:"max_connections"` // 0: only the limits of sessions apply
 	TLSMin          TLSVersion    `yaml:"tls_min" required:"true"`
