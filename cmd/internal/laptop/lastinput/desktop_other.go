@@ -1,0 +1,9 @@
+// SPDX-License-Identifier: Apache-2.0
+
+//go:build !linux
+
+package lastinput
+
+import "context"
+
+func askDesktop(context.Context) (Reading, error) { return Reading{}, errNoDesktop }

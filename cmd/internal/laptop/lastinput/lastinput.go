@@ -1,0 +1,43 @@
+// SPDX-License-Identifier: Apache-2.0
+
+// Package lastinput tells how long ago somebody used this computer. It asks the desktop or the terminals for the time
+// of the last input, and never learns which input it was. It needs no permission, starts no bus or service, and knows
+// nothing of sessions.
+package lastinput
+
+import (
+	"context"
+	"errors"
+	"os"
+	"time"
+)
+
+// Reading is the answer of a desktop.
+type Reading struct {
+	Source string        // for people: "GNOME", "X11", "Windows" or "macOS"
+	Age    time.Duration // since the last key or move of the pointer; never negative
+}
+
+// The reasons that several systems share. Users read them after "because ".
+var (
+	errRemoteShell = errors.New("this is a remote shell")
+	errNoDesktop   = errors.New("no desktop was found")
+	errNoAnswer    = errors.New("the desktop does not answer")
+)
+
+// AtDesktop asks the user's desktop for its last input. It connects anew at each call and remembers nothing, so it
+// finds a desktop that starts later. It returns when ctx is done, and is safe for concurrent use.
+//
+// The error's text is a short clause for users that fits after "because ".
+func AtDesktop(ctx context.Context) (Reading, error) {
+	// The person sits at another computer, even if this one has a desktop.
+	if os.Getenv("SSH_CONNECTION") != "" {
+		return Reading{}, errRemoteShell
+	}
+
+	reading, err := askDesktop(ctx)
+	if err != nil && ctx.Err() != nil {
+		return Reading{}, errNoAnswer
+	}
+	return reading, err
+}
