@@ -6,13 +6,52 @@ import (
 	"context"
 	"errors"
 	"os"
+	"strings"
+
+	"golang.org/x/sys/unix"
 )
 
-var errWayland = errors.New("this Wayland desktop does not tell when it is used")
+var (
+	errWSL     = errors.New("WSL does not see the input of Windows")
+	errWayland = errors.New("this Wayland desktop does not tell when it is used")
+)
 
 func askDesktop(ctx context.Context) (Reading, error) {
-	if os.Getenv("WAYLAND_DISPLAY") != "" || os.Getenv("XDG_SESSION_TYPE") == "wayland" {
+	if isWSL() {
+		return Reading{}, errWSL
+	}
+
+	getenv := os.Getenv
+	if bus, err := connectBus(ctx); err == nil {
+		defer bus.Close()
+
+		if reading, err := askGNOME(ctx, bus); err == nil {
+			return reading, nil
+		}
+
+		// The unit of "curfew up --at-login" starts before the desktop, and so never gets its variables.
+		if getenv("DISPLAY") == "" && getenv("WAYLAND_DISPLAY") == "" {
+			variables := systemdEnvironment(ctx, bus)
+			getenv = func(name string) string { return variables[name] }
+		}
+	}
+
+	if getenv("WAYLAND_DISPLAY") != "" || getenv("XDG_SESSION_TYPE") == "wayland" {
 		return Reading{}, errWayland
 	}
-	return askX11(ctx, os.Getenv("DISPLAY"), os.Getenv("XAUTHORITY"))
+	return askX11(ctx, getenv("DISPLAY"), getenv("XAUTHORITY"))
+}
+
+// isWSL reports whether this is the Windows Subsystem for Linux. Its X server sees only the input of Linux programs.
+func isWSL() bool {
+	// Services lack the variable, and a kernel that the user has built lacks the name.
+	if os.Getenv("WSL_DISTRO_NAME") != "" {
+		return true
+	}
+
+	var system unix.Utsname
+	if err := unix.Uname(&system); err != nil {
+		return false
+	}
+	return strings.Contains(strings.ToLower(unix.ByteSliceToString(system.Release[:])), "microsoft")
 }

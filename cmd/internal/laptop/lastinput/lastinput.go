@@ -18,6 +18,10 @@ type Reading struct {
 	Age    time.Duration // since the last key or move of the pointer; never negative
 }
 
+// maxAhead is how far the time of an input may lie in the future, and still count as now. A time beyond it is left
+// from before a change of the clock. It would look like constant input until the clock has caught up.
+const maxAhead = time.Minute
+
 // The reasons that several systems share. Users read them after "because ".
 var (
 	errRemoteShell = errors.New("this is a remote shell")

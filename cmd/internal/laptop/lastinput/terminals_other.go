@@ -1,8 +1,11 @@
 // SPDX-License-Identifier: Apache-2.0
 
+//go:build !linux
+
 package lastinput
 
 import "time"
 
-// AtTerminals returns the time since the last input at any of this user's terminals. False: there is none.
+// AtTerminals returns false: only Linux says when a terminal had input. macOS moves a terminal's access time with each
+// attempt to read, so a program that polls its terminal would look like a person.
 func AtTerminals() (age time.Duration, ok bool) { return 0, false }

@@ -37,11 +37,11 @@ func askX11(ctx context.Context, display, authority string) (Reading, error) {
 	}
 	number, _, _ := strings.Cut(rest, ".") // all screens share the keyboard
 
-	// A sandbox may have either the server's file or its abstract socket.
+	// The abstract socket comes first: the file may belong to a server in another network namespace.
 	var dialer net.Dialer
-	conn, err := dialer.DialContext(ctx, "unix", "/tmp/.X11-unix/X"+number)
+	conn, err := dialer.DialContext(ctx, "unix", "@/tmp/.X11-unix/X"+number)
 	if err != nil {
-		conn, err = dialer.DialContext(ctx, "unix", "@/tmp/.X11-unix/X"+number)
+		conn, err = dialer.DialContext(ctx, "unix", "/tmp/.X11-unix/X"+number)
 	}
 	if err != nil {
 		return Reading{}, errNoDesktop
@@ -82,7 +82,7 @@ func isXwayland(x *xConn, root []byte) bool {
 		return true
 	}
 
-	// That extension came with version 23.1. Before, the outputs had names such as XWAYLAND0.
+	// Older versions, such as 22.1, lack that extension. Their outputs have names such as XWAYLAND0.
 	randr, present := x.queryExtension("RANDR")
 	if !present {
 		return false

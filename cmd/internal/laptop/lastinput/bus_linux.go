@@ -1,0 +1,48 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package lastinput
+
+import (
+	"context"
+	"os"
+	"path/filepath"
+	"strings"
+
+	"github.com/godbus/dbus/v5"
+)
+
+// connectBus connects to the user's session bus. The connection closes when ctx is done.
+//
+// It goes by the environment alone: a job of cron or a system service has no desktop, even if its user has one. Units
+// of the user's systemd always have XDG_RUNTIME_DIR.
+func connectBus(ctx context.Context) (*dbus.Conn, error) {
+	address, _, _ := strings.Cut(os.Getenv("DBUS_SESSION_BUS_ADDRESS"), ";")
+	if dir := os.Getenv("XDG_RUNTIME_DIR"); address == "" && dir != "" {
+		address = "unix:path=" + dbus.EscapeBusAddressValue(filepath.Join(dir, "bus"))
+	}
+
+	// Other transports start a program, or lead to another host.
+	if !strings.HasPrefix(address, "unix:") {
+		return nil, errNoDesktop
+	}
+	return dbus.Connect(address, dbus.WithContext(ctx))
+}
+
+// systemdEnvironment returns the variables that the user's systemd would give to a unit that starts now, or none.
+// Desktops add theirs when they start.
+func systemdEnvironment(ctx context.Context, bus *dbus.Conn) map[string]string {
+	var assignments []string
+	systemd := bus.Object("org.freedesktop.systemd1", "/org/freedesktop/systemd1")
+	call := systemd.CallWithContext(ctx, "org.freedesktop.DBus.Properties.Get", dbus.FlagNoAutoStart,
+		"org.freedesktop.systemd1.Manager", "Environment")
+	if err := call.Store(&assignments); err != nil {
+		return nil
+	}
+
+	variables := map[string]string{}
+	for _, assignment := range assignments {
+		name, value, _ := strings.Cut(assignment, "=")
+		variables[name] = value
+	}
+	return variables
+}
