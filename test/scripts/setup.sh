@@ -35,6 +35,7 @@ want() { # GROUP
 			[redis-server]=redis-server [redis-cli]=redis-tools
 			[ssh]=openssh-client [setpriv]=util-linux [git]=git [lsof]=lsof
 			[dbus-daemon]=dbus [openssl]=openssl [npm]=npm [node]=nodejs
+			[Xvfb]=xvfb [xauth]=xauth [xdotool]=xdotool
 			[php]=php-cli [/usr/lib/php/*/dom.so]=php-xml [/usr/share/simplesamlphp/www/index.php]=simplesamlphp
 			[/usr/sbin/rsyslogd]=rsyslog [/usr/lib/*/rsyslog/lmnsd_ossl.so]=rsyslog-openssl
 		)
@@ -74,7 +75,8 @@ want() { # GROUP
 			[/usr/lib/*/perl5/*/Unicode/String.pm]=libunicode-string-perl
 			[/usr/share/gitweb/gitweb.cgi]=git [/usr/share/perl5/CGI.pm]=libcgi-pm-perl
 			[/usr/sbin/mosquitto]=mosquitto [mosquitto_sub]=mosquitto-clients [etcd]=etcd-server [etcdctl]=etcd-client
-			[Xtigervnc]=tigervnc-standalone-server [xtigervncviewer]=tigervnc-viewer [xdotool]=xdotool [xclock]=x11-apps
+			[Xtigervnc]=tigervnc-standalone-server [xtigervncviewer]=tigervnc-viewer [xclock]=x11-apps
+			[mutter]=mutter [Xwayland]=xwayland
 			[/usr/lib/python3/dist-packages/pymongo/__init__.py]=python3-pymongo
 			[/usr/lib/python3/dist-packages/redis/__init__.py]=python3-redis
 			[spin]=spin [sudo]=sudo [certbot]=certbot [pebble]=pebble
