@@ -43,6 +43,7 @@ func (r *runtimeConfig) proxyServices() ([]proxy.Service, error) {
 			Application: application(s),
 			Upstream:    proxy.Upstream{Address: s.Upstream, TLS: upstreamTLS, ProxyProtocol: s.ProxyProtocol, Timeout: s.DialTimeout},
 			Passthrough: s.Passthrough, CountKeepAlives: s.CountKeepAlives, PauseTimeout: s.PauseTimeout,
+			CountPerson: countsPerson(&s),
 		}
 		for _, a := range s.Accounts {
 			account := proxy.Account{Name: a.Name, Password: r.Password(a.PasswordFile)}
@@ -189,6 +190,11 @@ func (r *runtimeConfig) idleRules(name string) (timeout time.Duration, ignored b
 	return 0, false
 }
 
+// countsPerson reports whether the tunnels to a service can be watched.
+func countsPerson(s *config.Service) bool {
+	return s.IdleCounts == config.IdleCountsPerson && !s.CountKeepAlives && !s.IgnoreActivity
+}
+
 // userServices describes the node's own services to users. Only the catalog has those of connectors.
 func (r *runtimeConfig) userServices() (list []api.Service) {
 	for i := range r.Services {
@@ -202,7 +208,8 @@ func (r *runtimeConfig) userServices() (list []api.Service) {
 // userService describes a service to users, without its upstream. An address without a host is on the agent's host.
 func userService(s *config.Service) api.Service {
 	described := api.Service{Name: s.Name, Protocol: s.Protocol, Host: s.Host, Passthrough: s.Passthrough,
-		Require: api.RequireOf(session.Requirement(s.Require)), PauseTimeout: api.Seconds(s.PauseTimeout)}
+		Require: api.RequireOf(session.Requirement(s.Require)), PauseTimeout: api.Seconds(s.PauseTimeout),
+		CountsPerson: countsPerson(s)}
 	if s.Kubernetes != nil {
 		described.Protocol = api.ProtocolKubernetes
 		described.Host = "" // no browser can use it

@@ -74,7 +74,7 @@ func (b *browser) snapshot() *conn {
 	defer b.state.Unlock()
 	return &conn{proxy: b.proxy, id: b.id, source: b.source, via: b.via, local: b.local, client: b.client,
 		service: b.service, session: b.session, since: b.since, decision: b.decision, record: b.record,
-		sockets: b.sockets, tunnelID: b.tunnelID}
+		sockets: b.sockets, tunnelID: b.tunnelID, input: b.input}
 }
 
 // Application implements web.Gateway.

@@ -42,6 +42,7 @@ type conn struct {
 	handler    wire.Handler       // of the client's protocol; nil if that has none, or is not known yet
 	tunnel     bool               // the client is "curfew connect"
 	tunnelID   session.TunnelID   // also of a tunnel to a web application
+	input      *session.Instant   // the last one at the user's computer; nil unless the tunnel is watched
 	sharedPort bool               // the tunnel may serve other users: see alpnAccounts
 	forCluster bool               // the tunnel has offered api.ALPNKubernetes
 	negotiated string             // with the client, by ALPN
@@ -263,6 +264,9 @@ func (c *conn) register() (func(session.Reason, error), error) {
 		c.record.Passive = !c.countsKeepAlives()
 		c.record.Activity.Follow(true)
 		c.record.EachSocket = c.sockets.each
+	}
+	if c.input != nil && !c.countsKeepAlives() {
+		c.record.Activity.Watch(*c.input)
 	}
 	if d := c.service.MaxDuration; d > 0 {
 		c.record.Deadline = clock.Boot().Add(d)

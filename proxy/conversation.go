@@ -102,6 +102,8 @@ func (v *conversation) filter(i int, c *chunk) error {
 	counts := i == clientEnd || a.Both
 	if use == wire.Work || counts && (use == wire.Push || v.keepAlives) {
 		a.NoteUse()
+	} else if use == wire.Push && v.conn.handler != nil { // in SSH, a download looks the same
+		a.NoteFeed()
 	}
 	return err
 }

@@ -83,6 +83,9 @@ func (h *handshake) finish(conn *tls.Conn, in *recordConn, b *binding) (leg, err
 	c.service = h.service
 	if h.tunnel {
 		c.tunnelID = session.TunnelIDOf(conn.ConnectionState())
+		if age, watched := tunnelhello.ParseWatched(conn.ConnectionState().NegotiatedProtocol); watched {
+			c.input = new(c.since.Add(-age))
+		}
 	}
 	if b.kind == shared {
 		if err := c.checkDescriptor(quota.Service); err != nil {
@@ -183,16 +186,27 @@ func (h *handshake) route(hello *tls.ClientHelloInfo) (*tls.Config, error) {
 	}
 	if h.service != nil {
 		h.conn.service = h.service
-		if h.service.protocol.browsers {
-			return h.browserConfig(hello)
-		}
-		return h.serverConfig(), nil
+		return h.serviceConfig(hello)
 	}
 	if !routes.api || h.conn.handler != nil || tunnel {
 		h.refusal = session.Refuse(session.ReasonUnknownService, errors.New("server name "+tunnelhello.Name(hello)))
 		return &tls.Config{}, nil // no certificate: crypto/tls sends unrecognized_name
 	}
 	return h.apiConfig(hello), nil
+}
+
+// serviceConfig returns the configuration for a client of a service at the shared port.
+func (h *handshake) serviceConfig(hello *tls.ClientHelloInfo) (config *tls.Config, err error) {
+	if h.service.protocol.browsers {
+		config, err = h.browserConfig(hello)
+	} else {
+		config = h.serverConfig()
+	}
+
+	if mark := tunnelhello.WatchedOf(hello); err == nil && mark != "" && h.service.CountPerson {
+		config.NextProtos = []string{mark} // tells the client to report input
+	}
+	return config, err
 }
 
 func takesFillers(hello *tls.ClientHelloInfo) bool {

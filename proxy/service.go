@@ -35,6 +35,7 @@ type Service struct {
 	CancelUser, CancelPassword string // the account with which statements are cancelled; may be empty
 	Passthrough                bool   // a database client's own TLS goes to the upstream unread; not with Upstream.TLS
 	CountKeepAlives            bool   // keep-alives are activity in people's sessions, too
+	CountPerson                bool   // tunnels are watched if their clients offer that: see session.Activity.Watch
 
 	Accounts []Account // empty: users log in at the upstream themselves
 

@@ -120,6 +120,9 @@ type ConnectionActivity struct {
 	IdleLeft Seconds `json:"idle_left_seconds,omitzero"`
 	// Ignored means that the service has `ignore_activity`.
 	Ignored bool `json:"ignored,omitempty"`
+	// Watched means that the person counts. Last is then the last input at the user's computer, long statement or
+	// transfer.
+	Watched bool `json:"watched,omitempty"`
 }
 
 // KnownActivity returns Activity. For an older node, all data counts.

@@ -184,6 +184,9 @@ type Service struct {
 	UsualAccount string `json:"usual_account,omitempty"`
 	// Passthrough means that only the program's own TLS protects the way from the agent to the server.
 	Passthrough bool `json:"passthrough,omitempty"`
+	// CountsPerson means that input at the user's computer counts for the idle timeout, instead of the traffic, if the
+	// client can tell.
+	CountsPerson bool `json:"counts_person,omitempty"`
 }
 
 // KnownAddresses returns the entries of KnownAs. Clients must check them, and expect forms that they do not know.

@@ -112,7 +112,7 @@ func (v *TableView) Connection(s session.Session, c *session.Connection) api.Con
 }
 
 func (v *TableView) activity(s session.Session, c *session.Connection) *api.ConnectionActivity {
-	a := &api.ConnectionActivity{Ignored: c.Activity.Ignored}
+	a := &api.ConnectionActivity{Ignored: c.Activity.Ignored, Watched: c.Activity.Watched()}
 	last := v.Table.ActivityOf(s, c)
 	if last == 0 {
 		return a

@@ -38,6 +38,7 @@ func (h *Handler) addAPI() {
 
 		api.PathSSHCertificate: {"POST": h.sshCertificate},
 		api.PathKeepActive:     {"POST": h.keepActive},
+		api.PathInput:          {"POST": h.input},
 		api.PathRefusal:        {"POST": h.refusal},
 		api.PathLostTunnels:    {"POST": h.lostTunnels},
 		api.PathTunnelEnd:      {"POST": h.tunnelEnd},

@@ -109,6 +109,7 @@ type Config struct {
 	// SignSSHAs returns the signer for one account. If it is nil, SignSSH certifies all accounts instead.
 	SignSSHAs  func(account string) SSHSigner
 	KeepActive KeepActiveFunc // nil: forbidden
+	Input      InputFunc      // nil: forbidden
 
 	ServiceRefused RefusalRecorder // nil: such refusals leave no record
 	LostTunnels    LostTunnelsFunc // nil: they stay until their pause_timeout

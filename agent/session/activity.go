@@ -11,7 +11,7 @@ import (
 //
 // By default, all payload from the client is activity, and so is the first payload from the upstream after it. The wait
 // between them counts for one idle timeout at most, because some requests have no answer. A relay that can read the
-// protocol knows better: see Follow.
+// protocol knows better: see Follow. Less of that counts for the session if the connection is watched: see Watch.
 type Activity struct {
 	// The following fields are set before the first payload, and do not change.
 
@@ -22,6 +22,7 @@ type Activity struct {
 	Both        bool          // payload from the upstream counts as activity, too
 	Ignored     bool          // the activity does not keep the session alive
 	patience    time.Duration // how long a request without an answer counts
+	watched     *watched      // or nil
 
 	followed atomic.Bool
 	pending  atomic.Bool  // the client waits for an answer
@@ -57,10 +58,16 @@ func (a *Activity) Follow(on bool) { a.followed.Store(on) }
 
 // NoteUse records activity.
 func (a *Activity) NoteUse() {
-	if a.Now != nil {
-		a.used.Store(int64(a.Now()))
+	if a.Now == nil {
+		a.wakeIfDue()
+		return
 	}
-	a.wakeIfDue()
+
+	now := a.Now()
+	a.used.Store(int64(now))
+	if a.watched == nil || a.noteTransfer(now) {
+		a.wakeIfDue()
+	}
 }
 
 func (a *Activity) wakeIfDue() {
@@ -74,8 +81,13 @@ func (a *Activity) LastUse() Instant { return Instant(a.used.Load()) }
 
 // SetPending records whether the client waits for an answer.
 func (a *Activity) SetPending(pending bool) {
-	if a.pending.Load() != pending {
-		a.pending.Store(pending)
+	if a.pending.Load() == pending {
+		return
+	}
+
+	a.pending.Store(pending)
+	if a.watched != nil && a.Now != nil {
+		a.noteStatement(pending)
 	}
 }
 
@@ -88,13 +100,17 @@ func (a *Activity) AddWaiting(n int32) { a.waiting.Add(n) }
 
 // last returns the latest activity of the connection that counts for its session.
 func (a *Activity) last(now Instant) Instant {
-	if a.Ignored {
+	switch {
+	case a.Ignored:
 		return 0
+	case a.watched != nil:
+		return a.watched.state().lastWork(now)
 	}
 	return a.Latest(now, a.patience)
 }
 
-// Latest returns the latest activity of the connection, or zero. A request without an answer counts for patience.
+// Latest returns the latest activity of the connection, or zero. A request without an answer counts for patience. It
+// goes by the traffic, also if the connection is watched.
 func (a *Activity) Latest(now Instant, patience time.Duration) Instant {
 	pending, followed := a.pending.Load(), a.followed.Load()
 	last := Instant(a.used.Load())
@@ -118,13 +134,14 @@ type ActivityState struct {
 	Followed, Pending        bool
 	Waiting                  int32
 	Used                     Instant
-	FromClient, FromUpstream uint64 // bytes
+	FromClient, FromUpstream uint64       // bytes
+	Watched                  WatchedState // zero unless the connection is watched
 }
 
 // State returns what another process needs for Mirror.
 func (a *Activity) State() ActivityState {
 	return ActivityState{a.followed.Load(), a.pending.Load(), a.waiting.Load(), a.LastUse(),
-		a.BytesFromClient.Load(), a.BytesFromUpstream.Load()}
+		a.BytesFromClient.Load(), a.BytesFromUpstream.Load(), a.watched.state()}
 }
 
 // Mirror records the state of a connection that another process relays.
@@ -134,7 +151,12 @@ func (a *Activity) Mirror(s ActivityState) {
 	a.waiting.Store(s.Waiting)
 	a.BytesFromClient.Store(s.FromClient)
 	a.BytesFromUpstream.Store(s.FromUpstream)
-	if used := a.used.Swap(int64(s.Used)); s.Used > Instant(used) {
+
+	isNew := s.Used > Instant(a.used.Swap(int64(s.Used)))
+	if a.watched != nil {
+		isNew = a.watched.mirror(s.Watched)
+	}
+	if isNew {
 		a.wakeIfDue()
 	}
 }

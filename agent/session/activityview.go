@@ -12,13 +12,7 @@ func (t *Table) WithActivity(s Session) Session {
 		return s
 	}
 
-	var conns []*Connection
-	t.mu.Lock()
-	if e := t.byID[s.ID]; e != nil {
-		conns = e.currentConnections()
-	}
-	t.mu.Unlock()
-
+	conns := t.currentConnectionsOf(s.ID)
 	last := t.aged(lastActivity(conns, t.cfg.Clock.Boot())) // reads the sockets, so not with the lock held
 	if last != 0 && last > s.LastActive {
 		s.IdleUntil = s.IdleUntil.Add(last.Sub(s.LastActive))
@@ -29,9 +23,20 @@ func (t *Table) WithActivity(s Session) Session {
 
 // ActivityOf returns the last activity of a connection of s, or zero. It does not regard Activity.Ignored.
 func (t *Table) ActivityOf(s Session, c *Connection) Instant {
-	last := c.Activity.Latest(t.cfg.Clock.Boot(), s.IdleTimeout)
-	if !c.Passive {
-		last = max(last, c.Since)
+	now := t.cfg.Clock.Boot()
+	last := c.Activity.Latest(now, s.IdleTimeout)
+	if c.Activity.Watched() {
+		last = c.Activity.watched.state().lastWork(now)
 	}
-	return t.aged(last)
+	return t.aged(max(last, c.activityOfOpening(c.Since)))
+}
+
+func (t *Table) currentConnectionsOf(id ID) []*Connection {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+
+	if e := t.byID[id]; e != nil {
+		return e.currentConnections()
+	}
+	return nil
 }

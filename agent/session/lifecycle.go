@@ -10,7 +10,7 @@ import (
 )
 
 // Attach adds a live connection to its session. It returns the number of the session in the kernel, and when the
-// session ends at the moment. The connection counts as activity, unless it is passive. If Attach returns an
+// session ends at the moment. The connection counts as activity, unless it is passive or watched. If Attach returns an
 // *EndedError, ErrNotFound or ErrTooMany, the connection was not added.
 func (t *Table) Attach(c *Connection) (number uint64, ends Instant, err error) {
 	publish := func() {}
@@ -30,12 +30,24 @@ func (t *Table) Attach(c *Connection) (number uint64, ends Instant, err error) {
 	t.attachLocked(e, c)
 	now := t.cfg.Clock.Boot()
 	c.Activity.renew.Store(e.idle != 0 && now >= t.activityDueLocked(e))
-	if !c.Passive && !c.Activity.Ignored {
-		e.touch(now)
+	if !c.Activity.Ignored {
+		e.touch(c.activityOfOpening(now))
 	}
 	publish = t.publishLocked(e, now)
 	t.rescheduleLocked(e, t.nextCheckLocked(e, now))
 	return e.number, e.endsAt(t.grace), nil
+}
+
+// activityOfOpening returns the activity that a connection brings by being opened at a time, or zero. Programs open
+// connections by themselves, so a watched one brings only its user's last input.
+func (c *Connection) activityOfOpening(at Instant) Instant {
+	switch {
+	case c.Activity.Watched():
+		return c.Activity.watched.state().Input
+	case c.Passive:
+		return 0
+	}
+	return at
 }
 
 func (t *Table) attachLocked(e *entry, c *Connection) {
@@ -67,6 +79,7 @@ func (t *Table) Detach(c *Connection) (ended *End, last bool) {
 		return nil, false
 	}
 	delete(e.conns, c)
+	c.Activity.renew.Store(false) // the timer of a statement can outlast its connection
 	t.attached--
 	if len(e.conns) == 0 {
 		e.conns = nil

@@ -106,6 +106,7 @@ func (t *Tunnel) carry(ctx context.Context, conn *tls.Conn, local closeWriter, e
 	defer t.watchPause(conn, &pausedTooLong)()
 	watched := lostTunnels.add(t.agent, conn)
 	defer lostTunnels.remove(watched)
+	defer t.input.add(t, conn)()
 
 	sent, received := make(chan copied, 1), make(chan copied, 1)
 	var closed atomic.Bool // one side has ended its stream in order

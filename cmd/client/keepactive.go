@@ -24,6 +24,8 @@ const (
 	keepActiveRetry = 5 * time.Second
 )
 
+const keepActiveHint = "start slow jobs with `curfew connect --keep-active SERVICE -- COMMAND`"
+
 // keepActive keeps the session from ending as idle, until stop is called. It returns an error if the first request fails.
 func (t *Tunnel) keepActive(ctx context.Context, program string) (stop func(), err error) {
 	k := keeper{

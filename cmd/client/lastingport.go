@@ -49,6 +49,7 @@ func (t *Tunnel) serveLasting(ctx context.Context, listeners []net.Listener) err
 				told.report(t.service, err)
 			}
 		},
+		tell:  t.tell,
 		inUse: new(servicesInUse),
 	}, t.settings, ctx.Done(), listeners)
 	defer context.AfterFunc(ctx, port.drain)()

@@ -8,6 +8,7 @@ import (
 	"errors"
 	"fmt"
 	"net"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"syscall"
@@ -21,6 +22,7 @@ type localPort struct {
 	portConfig
 	listeners []*drainingListener
 	service   atomic.Pointer[api.Service] // as the agent has last described it
+	input     *inputReports               // nil if others can use the port, because this computer knows nothing of them
 	closing   sync.Once
 }
 
@@ -35,6 +37,7 @@ type portConfig struct {
 	allowOthers    bool // the user has asked to serve all users
 	// report gets the result of each connection. The agent has the key of that connection, or is nil.
 	report func(*Agent, error)
+	tell   func(message string) // the user
 	inUse  *servicesInUse
 }
 
@@ -42,6 +45,9 @@ type portConfig struct {
 func newLocalPort(cfg portConfig, service api.Service, ended <-chan struct{}, listeners []net.Listener) *localPort {
 	p := &localPort{portConfig: cfg}
 	p.service.Store(&service)
+	if !cfg.allowOthers && !slices.ContainsFunc(listeners, OnNetwork) {
+		p.input = newInputReports(cfg.tell)
+	}
 
 	for _, l := range listeners {
 		if checksOwner && cfg.keepsOthersOut(service) {
@@ -139,5 +145,7 @@ func (p *localPort) connect(ctx context.Context, service api.Service, local net.
 
 	p.inUse.add(service.Name, 1)
 	defer p.inUse.add(service.Name, -1)
-	p.report(signedIn, newTunnel(signedIn, service, nil).serveOne(ctx, local, p.delivery, shared))
+
+	tunnel := &Tunnel{agent: signedIn, settings: service, service: service.Name, input: p.input}
+	p.report(signedIn, tunnel.serveOne(ctx, local, p.delivery, shared))
 }

@@ -62,6 +62,13 @@ func (n *notices) logOnce(service, message string) {
 	}
 }
 
+// notifyOnce tells the user a message that several ports can have at the same time.
+func (n *notices) notifyOnce(message string) {
+	if n.first(message) {
+		n.notify(message)
+	}
+}
+
 // noticeOf names the service only if the error does not concern all of them.
 func noticeOf(service string, e *api.Error, err error) string {
 	if isSignedOut(e) || e.Code == api.CodeUnreachable || errors.Is(err, errNetworkChanged) {

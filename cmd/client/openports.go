@@ -168,6 +168,7 @@ func (f *forwarder) openPort(ctx context.Context, s api.Service, listeners []net
 				f.notices.report(s.Name, err)
 			}
 		},
+		tell:  f.notices.notifyOnce,
 		inUse: &f.inUse,
 	}, s, ctx.Done(), listeners)
 	f.open[s.Name] = &servicePort{localPort: port, number: portOf(listeners[0]), problem: problem}

@@ -4,6 +4,7 @@ package client
 
 import (
 	"context"
+	"crypto/tls"
 	"errors"
 	"net/http"
 	"net/http/httptrace"
@@ -21,12 +22,14 @@ type destination struct {
 	certificate string
 }
 
-func (t *watchedTunnel) destination() destination {
-	d := destination{address: t.agent.Named()}
-	if socket, ok := t.conn.NetConn().(*patientConn); ok {
+func (t *watchedTunnel) destination() destination { return destinationOf(t.agent, t.conn) }
+
+func destinationOf(signedIn *Agent, tunnel *tls.Conn) destination {
+	d := destination{address: signedIn.Named()}
+	if socket, ok := tunnel.NetConn().(*patientConn); ok {
 		d.address = socket.dialled
 	}
-	if cert := t.agent.cert; cert != nil {
+	if cert := signedIn.cert; cert != nil {
 		d.certificate = string(cert.Certificate[0])
 	}
 	return d

@@ -76,6 +76,7 @@ func (t *Tunnel) newPort(d *delivery, ended <-chan struct{}, listeners []net.Lis
 		keepsOthersOut: func(api.Service) bool { return private },
 		allowOthers:    t.AllowOtherUsers,
 		report:         p.report,
+		tell:           t.tell,
 		inUse:          new(servicesInUse),
 	}, t.settings, ended, listeners)
 	return p

@@ -79,8 +79,11 @@ func (e *EndedError) Unwrap() error { return e.cause }
 func Ended(sess api.Session) *EndedError {
 	msg := "your session has ended: " + sess.Ended.Explain()
 	hint := "run `curfew login` to sign in again"
-	if sess.Ended.Reason == session.ReasonLocked {
+	switch sess.Ended.Reason {
+	case session.ReasonLocked:
 		hint = lockedHint
+	case session.ReasonIdle:
+		hint += "; " + keepActiveHint
 	}
 	return &EndedError{Reason: sess.Ended.Reason, id: sess.ID,
 		cause: &api.Error{Code: api.CodeSessionEnded, Message: msg, Hint: hint}}

@@ -50,6 +50,8 @@ type StdioConfig struct {
 	// Login lets a person at a terminal sign in if the service needs that. It has the function that opens a browser.
 	// Nil: the connection is refused.
 	Login func(url string) error
+	// Log gets messages for the user while the connection is open. It may be nil.
+	Log io.Writer
 }
 
 // ConnectStdio is OpenTunnel and Stdio in one step. It tells an SSH client in its own protocol why it is refused.
@@ -119,7 +121,7 @@ func (p *pipes) open(ctx context.Context, cfg StdioConfig) (t *Tunnel, conn *tls
 	var refusal error
 	go func() {
 		defer close(asked)
-		t, refusal = signedIn.openTunnel(ctx, cfg.Service, io.Discard)
+		t, refusal = signedIn.openTunnel(ctx, cfg.Service, cmp.Or(cfg.Log, io.Discard))
 	}()
 	p.taken = 0
 	listed, early := known.find(cfg.Service, signedIn.Named())

@@ -32,6 +32,7 @@ type Tunnel struct {
 	service  string
 	lasting  bool          // see OpenLastingTunnel
 	patience time.Duration // of Run with a service that takes no data; 0: deliveryPatience
+	input    *inputReports // of the connections that it carries; or nil
 	log      io.Writer
 	logMu    sync.Mutex // guards log
 }
@@ -62,7 +63,9 @@ func (a *Agent) openTunnel(ctx context.Context, service string, log io.Writer) (
 }
 
 func newTunnel(signedIn *Agent, s api.Service, log io.Writer) *Tunnel {
-	return &Tunnel{agent: signedIn, settings: s, service: s.Name, log: log}
+	t := &Tunnel{agent: signedIn, settings: s, service: s.Name, log: log}
+	t.input = newInputReports(t.tell)
+	return t
 }
 
 // Dial opens a connection to the service, at the gateway port of one of its nodes. The first read can fail because the
@@ -73,7 +76,8 @@ func (t *Tunnel) Dial(ctx context.Context) (*tls.Conn, error) {
 
 // dialToCarry is Dial for a connection without write deadlines, which the agent keeps open while it is quiet.
 func (t *Tunnel) dialToCarry(ctx context.Context, shared sharing) (*tls.Conn, error) {
-	return t.dial(ctx, newPatientConn, shared, filler.ALPN)
+	marks := append(t.input.marks(ctx, t.agent.Store), filler.ALPN)
+	return t.dial(ctx, newPatientConn, shared, marks...)
 }
 
 func (t *Tunnel) dial(ctx context.Context, wrap func(net.Conn) net.Conn, shared sharing,

@@ -70,8 +70,15 @@ func RunUp(ctx context.Context, cfg UpConfig) error {
 	describeNow := func() Up {
 		ctx, cancel := context.WithTimeout(ctx, updateTimeout)
 		defer cancel()
+		presence := Presence{Problem: errOtherUsers.Error()}
+		if !cfg.AllowOtherUsers {
+			presence = PresenceFor(ctx, cfg.Agent)
+		}
+
 		f.update(ctx)
-		return f.describe()
+		now := f.describe()
+		now.Presence = &presence
+		return now
 	}
 	var lost error // set before stopped is closed
 	stopNow := func() error {

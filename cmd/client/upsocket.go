@@ -60,6 +60,8 @@ type Up struct {
 	Problems map[string]Problem `json:"problems,omitempty"`
 	// AgentProblem says why the agent has not listed the services. The ports are then those of its last list.
 	AgentProblem *Problem `json:"agent_problem,omitempty"`
+	// Presence is that of the process, whose surroundings can differ from a terminal's. Earlier releases have none.
+	Presence *Presence `json:"presence,omitempty"`
 }
 
 // Problem says why local ports do not work, and what the user can do.

@@ -29,6 +29,8 @@ type Warning struct {
 	DailyEnd bool // see api.Session
 	// Unconfirmed means that the session ends because the provider does not confirm it.
 	Unconfirmed bool
+	// Person means that input at this computer counts as use, while a connection is open.
+	Person bool
 }
 
 // String returns a sentence for the user.
@@ -38,9 +40,12 @@ func (w Warning) String() string {
 		return "your session ends in " + left + " with its connections, because the provider has not confirmed it; " +
 			"`curfew extend` renews it, and nothing is cut"
 	}
+	if w.Idle && w.Person {
+		return "your session ends in " + left + ", because it is idle: press a key while a program is connected, " +
+			"or run `curfew extend`; " + keepActiveHint
+	}
 	if w.Idle {
-		return "your session ends in " + left + ", because it is idle: use it, or run `curfew extend`; " +
-			"start slow jobs with `curfew connect --keep-active SERVICE -- COMMAND`"
+		return "your session ends in " + left + ", because it is idle: use it, or run `curfew extend`; " + keepActiveHint
 	}
 	if w.DailyEnd {
 		return "your session ends in " + left + " with its connections; " + DailyEndNote
@@ -99,7 +104,8 @@ func (w *watcher) check(sess api.Session) time.Duration {
 		}
 	}
 	if reached != 0 && (w.warned == 0 || reached < w.warned) {
-		w.warn(Warning{Left: left, Idle: idle, DailyEnd: sess.DailyEnd, Unconfirmed: unconfirmed})
+		w.warn(Warning{Left: left, Idle: idle, DailyEnd: sess.DailyEnd, Unconfirmed: unconfirmed,
+			Person: lastTunnelWatched.Load()})
 	}
 	w.warned = reached
 	if confirmed := sess.ConfirmedLeft.Duration(); confirmed > 0 { // the next confirmation may not come

@@ -9,5 +9,8 @@ func Activity(a api.ConnectionActivity) string {
 	if a.Ignored {
 		return "ignored"
 	}
+	if a.Watched {
+		return Ago(a.Last) + " (person)"
+	}
 	return Ago(a.Last)
 }

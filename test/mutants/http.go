@@ -26,7 +26,7 @@ var overHTTP = []mutant{
 		"known && strings.HasPrefix", `(known || host != "") && strings.HasPrefix`, inBrowsers},
 	{"a pong is activity", "proxy/web/activity.go", " && w.sent.follow(p)", "", inBrowsers},
 	{"a browser's new connection is activity", "agent/session/lifecycle.go",
-		"if !c.Passive &&", "if c != nil &&", inTable},
+		"case c.Passive:", "case c == nil:", inTable},
 	{"the kernel misses the activity of a closed connection", "agent/terminator/register.go",
 		"t.Moved(c.Session(), number)", "", []string{"./test/clients", "-run", "ActivityOfAClosed"}},
 	{"streams take no slots at the gateway", "agent/gateway/listener.go",

@@ -50,12 +50,13 @@ const secondsSince = (time) => (Date.now() - new Date(time)) / 1000;
 
 // lastActivity says when a connection has last put off the idle timeout. For an older node, all data counts.
 function lastActivity(c) {
-  const { last, ignored } = c.activity ?? { last: c.last_active };
+  const { last, ignored, watched } = c.activity ?? { last: c.last_active };
   if (ignored) return "ignored";
   if (!last) return "never";
 
   const quiet = secondsSince(last);
-  return quiet < 2 ? "now" : `${duration(quiet)} ago`;
+  const ago = quiet < 2 ? "now" : `${duration(quiet)} ago`;
+  return watched ? `${ago} (person)` : ago;
 }
 
 function row(c, name, mayKill) {

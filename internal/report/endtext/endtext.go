@@ -49,8 +49,11 @@ type Text struct {
 // Only the message of an operator is quoted from it.
 func Of(service string, reason session.Reason, why error) Text {
 	if ended, ok := errors.AsType[*session.EndedError](why); ok {
-		return Text{CertificateRevoked, api.CodeSessionEnded, "your session has ended: " + ended.End.Explain(),
-			`Sign in again with "curfew login".`}
+		hint := `Sign in again with "curfew login".`
+		if ended.End.Reason == session.ReasonIdle {
+			hint += ` Start slow jobs with "curfew connect --keep-active".`
+		}
+		return Text{CertificateRevoked, api.CodeSessionEnded, "your session has ended: " + ended.End.Explain(), hint}
 	}
 
 	t := find(reason, why)

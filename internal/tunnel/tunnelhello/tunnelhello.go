@@ -37,7 +37,7 @@ func Offer(cfg *tls.Config, service string, byHost bool) {
 }
 
 // IsProtocol reports whether a protocol is that of a tunnel.
-func IsProtocol(name string) bool { return name == ByService || name == ByHost }
+func IsProtocol(name string) bool { return name == ByService || name == ByHost || IsWatched(name) }
 
 // IsTunnel reports whether a hello is that of a tunnel.
 func IsTunnel(hello *tls.ClientHelloInfo) bool {

@@ -48,6 +48,9 @@ func newStandIn(r *relay, m *connection) *standIn {
 			return session.Instant(c.payload[leg-session.ClientLeg].Load())
 		}
 	}
+	if input := m.Activity.State.Watched.Input; input != 0 {
+		v.Activity.Watch(input)
+	}
 	v.Activity.Mirror(m.Activity.State)
 	return c
 }

@@ -29,7 +29,8 @@ func (a *app) newConnectionsCmd() *cobra.Command {
 		Short: "List the live connections of the cluster, oldest first",
 		Long: `List the live connections of the cluster, oldest first. SENT and RECEIVED count the bytes
 of the client. ACTIVE is the last activity that counts for the idle timeout, so it leaves
-out heartbeats. To end one: curfew kill --connection ID
+out heartbeats. With "(person)", it is the last input at the user's computer, long
+statement or transfer. To end a connection: curfew kill --connection ID
 
 The list has all connections of this node, and those of other nodes that are among the
 oldest 1,000. A warning says if some are missing.

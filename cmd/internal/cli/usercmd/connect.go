@@ -170,7 +170,7 @@ func (a *app) runTunnel(ctx context.Context, agent *client.Agent, f connectFlags
 }
 
 func (a *app) connectStdio(ctx context.Context, agent *client.Agent, service string, login bool) error {
-	cfg := client.StdioConfig{Agent: agent, Service: service, In: os.Stdin, Out: a.Out}
+	cfg := client.StdioConfig{Agent: agent, Service: service, In: os.Stdin, Out: a.Out, Log: a.Err}
 	if login {
 		cfg.Login = client.OpenBrowser
 	}

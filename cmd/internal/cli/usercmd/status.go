@@ -31,6 +31,9 @@ func (a *app) newStatusCmd() *cobra.Command {
 command for it. While curfew up runs, the commands use its ports. With SERVICE, this
 shows all ways to that service, also the URL for Java programs (JDBC).
 
+It also says what counts against the idle timeout here: your use of this computer, or the
+traffic of your programs. See docs/guides/timeouts.md.
+
 If your session has ended, this prints the reason, and the exit code is 4.
 
 On the host of an agent, root also sees the status of the agent, and its fingerprint,
@@ -62,6 +65,7 @@ type statusReport struct {
 	Closed   []client.Access `json:"closed_services,omitempty"`
 	Ends     []api.AccessEnd `json:"access_ends,omitempty"`
 	NotReady string          `json:"not_ready,omitempty"` // why the node that has answered is not ready
+	Idle     *idleRule       `json:"idle,omitempty"`      // absent without an idle timeout
 
 	search string
 }
@@ -145,6 +149,9 @@ func (a *app) ownSession(ctx context.Context, host string, report *statusReport)
 	}
 	services, err := accessWith(ctx, agent, up)
 	a.warnOfAddressesInStatus(ctx, agent, services)
+	if s.IdleTimeout > 0 && len(services) > 0 {
+		report.Idle = idleRuleOf(services, client.PresenceFor(ctx, agent), up())
+	}
 	for _, s := range services {
 		switch {
 		case !listing.Matches(report.search, s.Name, s.Protocol, s.Host, strings.Join(s.Nodes, " ")):
@@ -177,6 +184,7 @@ func (a *app) printStatus(r statusReport) error {
 		ends.IdleLeft = s.Left.Duration()
 	}
 	fmt.Fprintf(a.Out, "your session %s\n", ends)
+	a.printIdleRule(r.Idle)
 	a.printAccessEnds(r.Ends)
 	a.printClosed(r.Closed)
 	a.printOwnGrants(s.Grants, slices.Concat(r.Services, r.Closed))

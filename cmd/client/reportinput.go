@@ -1,0 +1,182 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package client
+
+import (
+	"context"
+	"crypto/tls"
+	"errors"
+	"net/http"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/curfew-proxy/curfew/agent/api"
+	"github.com/curfew-proxy/curfew/internal/net/stall"
+	"github.com/curfew-proxy/curfew/internal/tunnel/tunnelhello"
+	"github.com/curfew-proxy/curfew/internal/util/wait"
+)
+
+const (
+	// nearEndPause is the time between two looks for input when the session may soon end as idle.
+	nearEndPause = 2 * time.Second
+	// inputJitter is how far two readings of the same input can differ.
+	inputJitter = time.Second
+)
+
+// inputReports reports the input at this computer while tunnels to one service are open. There is one series of reports
+// for each session and node. It is safe for concurrent use. Nil stands for a port whose tunnels get no mark.
+type inputReports struct {
+	tell func(message string) // the user; safe for concurrent use
+
+	mu     sync.Mutex
+	series map[destination]*reportSeries
+}
+
+// reportSeries belongs to the open tunnels with one destination.
+type reportSeries struct {
+	tunnels int
+	stop    func() // returns when the series has ended
+}
+
+func newInputReports(tell func(string)) *inputReports {
+	return &inputReports{tell: tell, series: map[destination]*reportSeries{}}
+}
+
+// marks returns the mark for a new tunnel, or nothing if its traffic must count.
+func (r *inputReports) marks(ctx context.Context, store *Store) []string {
+	if r == nil {
+		return nil
+	}
+
+	use, err := thisComputer.lastUseFor(ctx, store)
+	if err != nil {
+		return nil
+	}
+	return []string{tunnelhello.Watched(time.Since(use.anywhere))}
+}
+
+// add reports input until remove is called, if the node has accepted the mark of a tunnel.
+func (r *inputReports) add(t *Tunnel, conn *tls.Conn) (remove func()) {
+	age, watched := tunnelhello.ParseWatched(conn.ConnectionState().NegotiatedProtocol)
+	lastTunnelWatched.Store(watched)
+	if !watched {
+		return func() {}
+	}
+
+	to := destinationOf(t.agent, conn)
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	series := r.series[to]
+	if series == nil {
+		// The mark was rounded down. Input within that step is reported again, which does no harm.
+		series = &reportSeries{stop: r.start(t, to.address, time.Now().Add(-age-tunnelhello.AgeStep))}
+		r.series[to] = series
+	}
+	series.tunnels++
+
+	return func() {
+		r.mu.Lock()
+		series.tunnels--
+		isLast := series.tunnels == 0
+		if isLast {
+			delete(r.series, to)
+		}
+		r.mu.Unlock()
+
+		if isLast {
+			series.stop()
+		}
+	}
+}
+
+// lastTunnelWatched says whether the person counts for the newest tunnel of this process. It chooses a warning's words.
+var lastTunnelWatched atomic.Bool
+
+// start begins a series of reports. The node knows of input at the time known.
+func (r *inputReports) start(t *Tunnel, node Address, known time.Time) (stop func()) {
+	sess, _ := t.agent.Store.LoadSession() // without it, the first answer has the idle timeout
+	reporter := inputReporter{
+		lastInput: func(ctx context.Context) time.Time {
+			use, _ := thisComputer.lastUse(ctx, desktopTimeout) // a desktop has answered before
+			return use.anywhere
+		},
+		report: func(ctx context.Context, age time.Duration) (api.InputNoted, error) {
+			return t.reportInput(ctx, node, age)
+		},
+		tell: r.tell,
+	}
+
+	ctx, cancel := context.WithCancel(context.Background())
+	var running sync.WaitGroup
+	running.Go(func() { reporter.run(ctx, known, sess.IdleTimeout.Duration()) })
+	return func() {
+		cancel()
+		running.Wait()
+	}
+}
+
+// reportInput sends one report. It uses a new connection, because the last network may be gone.
+func (t *Tunnel) reportInput(ctx context.Context, to Address, age time.Duration) (answer api.InputNoted, err error) {
+	node := t.agent.via(func(*clusterView) []Address { return []Address{to} })
+	defer node.http.CloseIdleConnections()
+	ctx, cancel := stall.WithHTTPTimeout(ctx, explainTimeout)
+	defer cancel()
+
+	report := api.InputReport{Service: t.service, Age: api.Seconds(age)}
+	err = node.do(ctx, http.MethodPost, api.PathInput, report, &answer)
+	return answer, err
+}
+
+// inputReporter looks for new input, and reports it.
+type inputReporter struct {
+	lastInput func(context.Context) time.Time
+	report    func(ctx context.Context, age time.Duration) (api.InputNoted, error)
+	tell      func(message string) // the user
+}
+
+// run returns when ctx is done or the session has ended. The node knows of input at the time reported.
+func (r inputReporter) run(ctx context.Context, reported time.Time, idleTimeout time.Duration) {
+	const tolerated = 1 // failures in a row without a message, as at a restart of the agent
+
+	failures := 0
+	for wait.For(ctx, inputPause(idleTimeout, time.Since(reported), failures > 0)) {
+		input := r.lastInput(ctx)
+		if input.Sub(reported) < inputJitter {
+			continue
+		}
+
+		answer, err := r.report(ctx, time.Since(input))
+		refusal, _ := errors.AsType[*api.Error](err)
+		sessionEnded := refusal != nil && refusal.Code == api.CodeSessionEnded
+		switch {
+		case ctx.Err() != nil, sessionEnded: // the tunnel explains the end
+			return
+		case err != nil:
+			if failures == tolerated {
+				r.tell("the agent does not learn that you use this computer, so your session can end as idle: " +
+					describe(err))
+			}
+			failures++
+		default:
+			if failures > tolerated {
+				r.tell("the agent learns again that you use this computer")
+			}
+			failures = 0
+			reported = input
+			idleTimeout = answer.IdleTimeout.Duration() // an extension can change it
+		}
+	}
+}
+
+// inputPause returns the time until the next look. Quiet is the age of the last reported input.
+func inputPause(idleTimeout, quiet time.Duration, failed bool) time.Duration {
+	pause := keepActivePause(idleTimeout, failed)
+
+	// Other activity can have put off the end, by an unknown time. So "near" lasts until the next report.
+	isNearEnd := idleTimeout > 0 && idleTimeout-quiet < 2*keepActivePause(idleTimeout, false)
+	if isNearEnd {
+		return min(pause, nearEndPause)
+	}
+	return pause
+}
