@@ -19,6 +19,8 @@ type slowlyClosing struct {
 	closed  atomic.Bool
 }
 
+func (*slowlyClosing) Addr() net.Addr { return &net.TCPAddr{IP: net.IPv6loopback} }
+
 func (l *slowlyClosing) Close() error {
 	if l.closing.Swap(true) {
 		return net.ErrClosed

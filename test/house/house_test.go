@@ -46,7 +46,7 @@ var libraries = map[string][]string{
 	"github.com/scim2/":                 {"agent/internal/scim"},
 	"go.etcd.io/bbolt":                  {"agent/store"},
 	"github.com/elastic/go-seccomp-bpf": {"agent/sandbox"},
-	"github.com/godbus/":                {"cmd/client"},
+	"github.com/godbus/":                {"cmd/client", "cmd/internal/laptop/lastinput"},
 	"software.sslmate.com/":             {"cmd/client"},
 	"github.com/landlock-lsm/":          {"agent/sandbox"},
 	"github.com/rogpeppe/go-internal/":  {},

@@ -40,7 +40,7 @@ step "programs of the tests"
 pyflakes3 test/{databases,tunnels}/programs/*.py
 classes=$(mktemp -d)
 trap 'rm -rf "$classes"' EXIT
-javac -Xlint:all -Werror -d "$classes" test/databases/programs/*.java
+javac -Xlint:all -Werror -d "$classes" test/{databases,tunnels}/programs/*.java
 
 step "shell scripts and JavaScript"
 test/lint/lint.sh

@@ -1,0 +1,102 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package client
+
+import (
+	"context"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/curfew-proxy/curfew/agent/api"
+)
+
+// reportedDay is the result of playReports. Its times count from the sign-in.
+type reportedDay struct {
+	ended   time.Duration // as idle
+	reports int
+	told    []string
+}
+
+// playReports runs a reporter beside a model of the agent, until the session ends. LastInput returns the last input
+// before a time, and fails says when the agent is out of reach.
+func playReports(t *testing.T, lastInput func(time.Duration) time.Duration,
+	fails func(time.Duration) bool) (day reportedDay) {
+	const idleTimeout = time.Hour
+
+	synctest.Test(t, func(t *testing.T) {
+		start := time.Now()
+		ctx, cancel := context.WithCancel(t.Context())
+		end := time.AfterFunc(idleTimeout, cancel)
+
+		r := inputReporter{
+			lastInput: func(context.Context) time.Time { return start.Add(lastInput(time.Since(start))) },
+			report: func(_ context.Context, age time.Duration) (api.InputNoted, error) {
+				if fails(time.Since(start)) {
+					return api.InputNoted{}, &api.Error{Code: api.CodeUnreachable, Message: "no answer"}
+				}
+				day.reports++
+				end.Reset(idleTimeout - age)
+				return api.InputNoted{IdleTimeout: api.Seconds(idleTimeout)}, nil
+			},
+			tell: func(message string) { day.told = append(day.told, message) },
+		}
+		r.run(ctx, start, idleTimeout)
+		day.ended = time.Since(start)
+	})
+	return day
+}
+
+func never(time.Duration) bool { return false }
+
+// once is a person who presses one key.
+func once(at time.Duration) func(time.Duration) time.Duration {
+	return func(now time.Duration) time.Duration {
+		if now < at {
+			return 0
+		}
+		return at
+	}
+}
+
+func TestSessionEndsOneTimeoutAfterTheLastInput(t *testing.T) {
+	const leaves = 3*time.Hour + 17*time.Second
+
+	day := playReports(t, func(now time.Duration) time.Duration { return min(now, leaves) }, never)
+
+	if day.ended != leaves+time.Hour || day.reports != 181 || day.told != nil {
+		t.Errorf("%+v", day)
+	}
+}
+
+func TestKeyJustBeforeTheEndCounts(t *testing.T) {
+	const key = time.Hour - 3*time.Second
+
+	if day := playReports(t, once(key), never); day.ended != key+time.Hour || day.reports != 1 {
+		t.Errorf("%+v", day)
+	}
+}
+
+func TestInputDuringAnOutageIsReportedAfterIt(t *testing.T) {
+	const key = 10 * time.Minute
+
+	day := playReports(t, once(key), func(now time.Duration) bool { return now < 50*time.Minute })
+
+	if day.ended != key+time.Hour || len(day.told) != 2 {
+		t.Fatalf("%+v", day)
+	}
+	if !strings.Contains(day.told[0], "no answer") || !strings.Contains(day.told[1], "again") {
+		t.Errorf("the user is told: %q", day.told)
+	}
+}
+
+func TestOneFailedReportIsNotTold(t *testing.T) {
+	const key = 10 * time.Minute
+
+	day := playReports(t, once(key), func(now time.Duration) bool { return now == key })
+
+	if day.ended != key+time.Hour || day.told != nil {
+		t.Errorf("%+v", day)
+	}
+}
