@@ -78,6 +78,43 @@ func TestRecordedTraffic(t *testing.T) {
 	t.Logf("%d of %d forgotten clients become idle; %d of %d clients in use stay", ended, forgotten, kept, used)
 }
 
+// The person has left at the start of each recording. While she is there, her input counts, and not the traffic.
+func TestRecordedTrafficOfWatchedConnections(t *testing.T) {
+	files, _ := filepath.Glob("testdata/traffic/*.txt") // fails only for a bad pattern
+
+	var forgotten, ended, used, kept int
+	for _, file := range files {
+		name := strings.TrimSuffix(filepath.Base(file), ".txt")
+		service := Service{Protocol: ProtocolTCP, CountPerson: true}
+		if strings.Contains(name, "-ssh-") {
+			service.Protocol = ProtocolSSH
+		}
+
+		longest, last := replay(t, readTraffic(t, file), session.MethodBrowser, service)
+		stays := longest < replayIdleTimeout
+		ends := last > recordingTime/2
+
+		// The other download has about 240 KiB a minute, which is just too little.
+		isUsed := strings.HasPrefix(name, "used-")
+		if name == "used-ssh-download" && !stays || !isUsed && !ends {
+			t.Errorf("%s was idle for %v, and at the end for %v", name, longest, last)
+		}
+
+		if isUsed {
+			used++
+		} else {
+			forgotten++
+		}
+		if isUsed && stays {
+			kept++
+		}
+		if !isUsed && ends {
+			ended++
+		}
+	}
+	t.Logf("%d of %d forgotten clients become idle; %d of %d others stay without a person", ended, forgotten, kept, used)
+}
+
 func TestWhereReceiptsAreActivity(t *testing.T) {
 	reads := readTraffic(t, "testdata/traffic/forgotten-amqp-consume.txt") // it has no heartbeats
 
@@ -142,6 +179,9 @@ func replay(t *testing.T, reads []recordedRead, method string, s Service) (longe
 			last = to
 			for _, r := range relays {
 				active := r.record.Activity.Latest(clock.Coarse(), replayIdleTimeout)
+				if s.CountPerson {
+					active = r.record.Activity.State().Watched.Work
+				}
 				last = min(last, clock.Coarse().Sub(active))
 			}
 			longest = max(longest, last)
@@ -156,6 +196,9 @@ func replay(t *testing.T, reads []recordedRead, method string, s Service) (longe
 				r.session = new(session.Session)
 				r.session.Method = method
 				r.record.Activity.Now = clock.Coarse
+				if s.CountPerson {
+					r.record.Activity.Watch(0)
+				}
 				r.note = r.notes()
 				relays[read.connection] = r
 				trackers[read.connection] = ssh.NewTracker()
@@ -163,7 +206,9 @@ func replay(t *testing.T, reads []recordedRead, method string, s Service) (longe
 
 			note := r.note[clientEnd]
 			track := trackers[read.connection].FromClient
+			count := r.record.Activity.NoteClient
 			if read.size < 0 {
+				count = r.record.Activity.NoteUpstream
 				note = r.note[upstreamEnd]
 				track = trackers[read.connection].FromServer
 			}
@@ -171,7 +216,11 @@ func replay(t *testing.T, reads []recordedRead, method string, s Service) (longe
 			size := max(read.size, -read.size)
 			if s.Protocol != ProtocolSSH {
 				note(size)
-			} else if track(make([]byte, size)).Use == wire.Work {
+				continue
+			}
+
+			count(size)
+			if track(make([]byte, size)).Use == wire.Work {
 				r.record.Activity.NoteUse()
 			}
 		}

@@ -11,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/curfew-proxy/curfew/test/kit/peers"
 	"github.com/curfew-proxy/curfew/test/kit/probe"
 )
 
@@ -37,6 +38,17 @@ func testIdle(t *testing.T, c *cluster) {
 		scenarios["slow cp"+name] = func(l *laptop) { copySlowly(l, prefix) }
 	}
 
+	personSite := newSite(t, c.service(t), fmt.Sprintf("sessions: {idle_timeout: %v, idle_counts: person}", idleTimeout))
+	atDesktop := map[string]func(l *laptop, desktop *peers.X11){"forgotten k9s": forgetK9s, "present": watchAtDesktop}
+	for name, play := range atDesktop {
+		scenarios[name] = func(l *laptop) {
+			desktop := peers.StartX11(l.t)
+			l = newLaptop(l.t, personSite)
+			l.Env = append(l.Env, desktop.Env()...)
+			play(l, desktop)
+		}
+	}
+
 	var all sync.WaitGroup
 	defer all.Wait()
 	for name, play := range scenarios {
@@ -60,6 +72,22 @@ func becomesIdle(r *running) {
 	if code := r.exitCode(); code != 4 || !strings.Contains(r.Output(), "it was idle for too long") {
 		r.t.Errorf("it has ended with %d", code)
 	}
+}
+
+// forgetK9s leaves k9s open. It asks for the cluster's version every 15 seconds, and for more at its start.
+func forgetK9s(l *laptop, _ *peers.X11) {
+	k9s := peers.Find(l.t, "/opt/curfew-test-k9s/bin/k9s")
+	l.succeeds("mkdir k9s && echo 'k9s: {skipLatestRevCheck: true}' >k9s/config.yaml") // or it would ask GitHub
+
+	r := l.start(connect + "script -qec 'stty cols 120 rows 40; TERM=xterm " + k9s + " -c pods' /dev/null")
+	r.await("shell")
+	r.await("it was idle for too long")
+}
+
+func watchAtDesktop(l *laptop, desktop *peers.X11) {
+	l.start(connect + "kubectl get pods -w").await("shell")
+	work(func(int) { desktop.Nudge() })
+	l.succeeds("curfew status")
 }
 
 // work calls step with a person's irregular pauses, for longer than the idle timeout.

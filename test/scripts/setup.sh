@@ -86,7 +86,7 @@ want() { # GROUP
 		environments+=(
 			[tunnels/bin/mongod]="mongodb=8 kubernetes-client=1.34"
 			[openssh/bin/sshd]="openssh=10" # penalties came with 9.8
-			[gitea/bin/gitea]="gitea=1.25"
+			[gitea/bin/gitea]="gitea=1.25" [k9s/bin/k9s]="k9s=0.50"
 		)
 		want kubernetes-programs
 		;;
