@@ -221,7 +221,7 @@ func staysUntilSheLeaves(d *desk, source string) {
 
 	poll(conn)
 	d.mustEnd()
-	d.awaitOutput(up, "idle for too long; run `curfew login` to sign in again; start slow jobs with", kit.Patience)
+	d.awaitOutput(up, "to sign in again; start slow jobs with `curfew connect --keep-active", kit.Patience)
 }
 
 func serviceCutsAPresentPerson(d *desk) {

@@ -51,7 +51,7 @@ func Of(service string, reason session.Reason, why error) Text {
 	if ended, ok := errors.AsType[*session.EndedError](why); ok {
 		hint := `Sign in again with "curfew login".`
 		if ended.End.Reason == session.ReasonIdle {
-			hint += ` Start slow jobs with "curfew connect --keep-active".`
+			hint += ` Start slow jobs with "curfew connect --keep-active SERVICE -- COMMAND".`
 		}
 		return Text{CertificateRevoked, api.CodeSessionEnded, "your session has ended: " + ended.End.Explain(), hint}
 	}
