@@ -27,6 +27,8 @@
   let received = 0; // when, by Date.now
   let used = false; // since the last request
   let asking = false;
+  let canReport = false; // input on this page reaches Curfew, unless there is an outage
+  let watchedAt = 0; // when the cookie was last set, by Date.now
   let dismissed = ""; // the stage whose bar the user has closed
   let timer = 0;
   /** @type {ReturnType<typeof makeBar> | undefined} */
@@ -39,14 +41,36 @@
   let nextFit = 0; // by performance.now
   const spacer = element("div", "all:initial;position:absolute;width:1px"); // lets the page scroll past the bar
 
-  // With this cookie, the proxy does not take the page's own requests for activity.
+  // With this cookie, the proxy does not take the page's own requests for activity. Its life is short, because it also
+  // covers the host's pages without this script, and no event tells reliably that the last page with it has gone.
   /** @param {number} seconds */
   function watch(seconds) {
+    watchedAt = Date.now();
     try {
       document.cookie = `__Host-curfew-watched=1; Path=/; Secure; SameSite=Lax; Max-Age=${seconds}`;
     } catch {
       // A sandboxed frame has no cookies.
     }
+  }
+
+  function renewCookie() {
+    if (canReport) watch(300);
+  }
+
+  // The cookie must be there whenever this page runs, so its renewal waits for no answer from Curfew.
+  function keepCookie() {
+    // The wall clock goes on while the computer sleeps, so the first tick after a sleep renews it.
+    setInterval(() => Math.abs(Date.now() - watchedAt) >= 5000 && renewCookie(), 500);
+    document.addEventListener("resume", renewCookie); // in a frozen tab, this comes before the page's timers
+
+    // The proxy judges a websocket once, by its handshake. After a sleep, that can come before any timer.
+    window.WebSocket = new Proxy(WebSocket, {
+      construct(target, parameters, newTarget) {
+        renewCookie();
+        return Reflect.construct(target, parameters, newTarget);
+      },
+    });
+    WebSocket.prototype.constructor = WebSocket; // some libraries compare them
   }
 
   async function ask() {
@@ -59,10 +83,11 @@
       // No cache keeps the answer to a POST.
       const address = `${location.origin}/.curfew/session${active ? "?active=1" : ""}`;
       const answer = await request(address, { method: "POST", signal: AbortSignal.timeout(10000) });
+      canReport = false; // a wrong answer is no outage: the application's service worker may take the reports
       if (!answer.ok) throw new Error(answer.statusText);
       status = await answer.json();
       received = Date.now();
-      watch(300);
+      canReport = true;
     } catch {
       used ||= active; // the end of a session also ends the connection: the next request opens another
     }
@@ -339,8 +364,11 @@
   }
 
   watch(300);
+  keepCookie();
   document.addEventListener("securitypolicyviolation", (e) => {
-    if (e.disposition === "enforce" && e.blockedURI.includes("/.curfew/session")) watch(0); // input is not reported
+    if (e.disposition !== "enforce" || !e.blockedURI.includes("/.curfew/session")) return;
+    canReport = false;
+    watch(0);
   });
   for (const type of ["keydown", "pointerdown", "pointermove", "wheel"]) {
     addEventListener(type, (e) => e.isTrusted && noteUse(), { capture: true, passive: true });
