@@ -108,6 +108,39 @@ func TestUploadOfABrowserIsActivity(t *testing.T) {
 	}
 }
 
+func TestWhichUploadsOfAWatchedBrowserAreActivity(t *testing.T) {
+	for _, tc := range []struct {
+		name, path     string
+		requests, size int
+		want           bool
+	}{
+		{"a file", "/", 1, 256 << 10, true},
+		{"a file in chunks", "/", 3, 100 << 10, true},
+		{"a draft", "/", 1, 100 << 10, false},
+		{"the queries of a dashboard", "/", 50, 16 << 10, false},
+		{"an ignored path", "/poll", 1, 1 << 20, false},
+	} {
+		r, _, uses := idleRig(t, "", func(w http.ResponseWriter, req *http.Request) {
+			_, _ = io.Copy(io.Discard, req.Body) // the proxy sends it
+			_, _ = w.Write(make([]byte, 1<<20))  // the client reads it
+		})
+		request := fmt.Sprintf("POST %s HTTP/1.1\r\nHost: app.test\r\nCookie: key=alice; __Host-curfew-watched=1\r\n"+
+			"Content-Length: %d\r\n\r\n%s", tc.path, tc.size, strings.Repeat("x", tc.size))
+
+		c := r.dial("app")
+		for range tc.requests {
+			if got := text(t, ask(t, c, nil, request)); !strings.HasPrefix(got, "200") {
+				t.Fatalf("%s: %.100s", tc.name, got)
+			}
+		}
+		c.Close()
+
+		if (uses.Load() > 0) != tc.want {
+			t.Errorf("%s: %d uses", tc.name, uses.Load())
+		}
+	}
+}
+
 func TestWhichBrowserFramesAreActivity(t *testing.T) {
 	const pong, message = "\x8a\x81\x01\x01\x01\x01x", "\x81\x81\x01\x01\x01\x01x"
 	for _, tc := range []struct {

@@ -8,13 +8,15 @@ import (
 	"net/http"
 	"slices"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/curfew-proxy/curfew/agent/session"
 	"github.com/curfew-proxy/curfew/proxy/internal/heartbeat"
 )
 
-// watchedCookie says that a script on the page reports keys and pointer. The page's own requests then do not count.
+// watchedCookie says that a script on the page reports keys and pointer. Of the page's own requests, only
+// transfers of files then count.
 const watchedCookie = "__Host-curfew-watched"
 
 // use says how a request counts for the idle timeout.
@@ -23,6 +25,7 @@ type use uint8
 const (
 	byUser       use = iota // the request is activity
 	subscription            // it opens an event stream, which browsers repeat by themselves
+	byScript                // a watched page has made it; only a large upload or a long download is activity
 	background              // neither the request nor its response is activity
 )
 
@@ -41,8 +44,10 @@ func useOf(r *http.Request, app *Application) use {
 		return r.URL.Path == path || strings.HasSuffix(path, "/") && strings.HasPrefix(r.URL.Path, path)
 	}
 	switch {
-	case slices.ContainsFunc(app.IdleIgnore, ignores), watched(r) && r.Header.Get("Sec-Fetch-User") != "?1":
+	case slices.ContainsFunc(app.IdleIgnore, ignores):
 		return background
+	case watched(r) && r.Header.Get("Sec-Fetch-User") != "?1":
+		return byScript
 	case r.Method == http.MethodGet && r.Header.Get("Accept") == "text/event-stream",
 		app.Kubernetes != nil && isWatch(r):
 		return subscription
@@ -71,9 +76,10 @@ func (c *conn) activity() (_ *session.Activity, keepAlives bool) {
 
 // meter notes the activity of one request.
 type meter struct {
-	activity *session.Activity // nil only if neither side counts
+	activity *session.Activity // nil only if nothing counts
 	client   bool              // the request counts, and so does what answers it
 	upstream bool              // all that the application sends counts
+	uploads  *transfer         // of the browser's connection; nil unless only transfers count
 }
 
 // meter returns the meter for a request that has an upstream connection.
@@ -82,6 +88,9 @@ func (c *conn) meter(r *http.Request) *meter {
 	u, _ := r.Context().Value(useKey{}).(use)
 	if a == nil || u == background && !keepAlives {
 		return &meter{}
+	}
+	if u == byScript && !keepAlives {
+		return &meter{activity: a, uploads: &c.uploads}
 	}
 	return &meter{activity: a, client: u == byUser || keepAlives, upstream: a.Both}
 }
@@ -105,6 +114,14 @@ func (m *meter) await() (done func(answered bool)) {
 	}
 }
 
+// upload notes a part of a body that is sent while it arrives. Short bodies never get here, so the queries of a
+// dashboard do not add up to a transfer.
+func (m *meter) upload(n int) {
+	if n > 0 {
+		m.note(m.client || m.uploads != nil && m.uploads.add(n))
+	}
+}
+
 // A response of unknown length can be a download or an endless feed. It counts above this rate, in bytes a second.
 const downloadRate = 4 << 10
 
@@ -113,6 +130,9 @@ func (m *meter) download(r *http.Response) func(n int) {
 	kind := strings.ToLower(r.Header.Get("Content-Type"))
 	feed := strings.HasPrefix(kind, "text/event-stream") || strings.HasPrefix(kind, "multipart/x-mixed-replace")
 	file := r.ContentLength >= 0 || strings.HasPrefix(strings.ToLower(r.Header.Get("Content-Disposition")), "attachment")
+	if m.uploads != nil && file && !feed {
+		return m.downloadByScript()
+	}
 	if m.upstream || !m.client || feed || file {
 		counts := m.upstream || m.client && !feed
 		return func(int) { m.note(counts) }
@@ -122,6 +142,42 @@ func (m *meter) download(r *http.Response) func(n int) {
 	transfer := heartbeat.Transfer{Rate: downloadRate}
 	transfer.Restart(0)
 	return func(n int) { m.note(transfer.Add(time.Since(began), n)) }
+}
+
+// downloadByScript is download for a file that a watched page has asked for. The answer to a poll can be as large as
+// a file, but it does not flow for as long.
+func (m *meter) downloadByScript() func(n int) {
+	began := time.Now()
+	var file transfer
+	return func(n int) { m.note(file.add(n) && time.Since(began) >= transferTime) }
+}
+
+// A watched page transfers a file if it moves transferSize in transferTime. The rule for "idle_counts: person" has the
+// same figures.
+const (
+	transferSize = 256 << 10 // bytes
+	transferTime = time.Minute
+)
+
+// transfer tells the transfer of a file from the other traffic of a watched page. The zero value is ready. It is safe
+// for concurrent use.
+type transfer struct {
+	mu    sync.Mutex
+	began time.Time // the present period, which lasts transferTime
+	bytes int       // in that period
+}
+
+// add notes n bytes, and reports whether they are part of a transfer.
+func (t *transfer) add(n int) bool {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+
+	if time.Since(t.began) >= transferTime {
+		t.began = time.Now()
+		t.bytes = 0
+	}
+	t.bytes += n
+	return t.bytes >= transferSize
 }
 
 // websocket is the application's side of a websocket. Its messages are activity, and its pings and pongs are not.

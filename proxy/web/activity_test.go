@@ -29,3 +29,67 @@ func TestBurstsOfAResponseCountByTheirAverageRate(t *testing.T) {
 		})
 	}
 }
+
+// scriptMeter returns a function that makes the meters for the requests of a watched page, on one connection. Idle
+// returns the time since their last activity, or since the start.
+func scriptMeter() (next func() *meter, idle func() time.Duration) {
+	start := time.Now()
+	now := func() session.Instant { return session.Instant(time.Since(start)) }
+	activity := &session.Activity{Now: now}
+	uploads := new(transfer)
+
+	next = func() *meter { return &meter{activity: activity, uploads: uploads} }
+	idle = func() time.Duration { return now().Sub(activity.LastUse()) }
+	return next, idle
+}
+
+func TestUploadsOfAScriptCountByTheirRate(t *testing.T) {
+	const chunk = 100 << 10
+	for pause, want := range map[time.Duration]bool{time.Second: true, 20 * time.Second: true, 30 * time.Second: false} {
+		synctest.Test(t, func(t *testing.T) {
+			next, idle := scriptMeter()
+			for range 10 * time.Minute / pause {
+				time.Sleep(pause)
+				next().upload(chunk)
+			}
+
+			if got := idle() < time.Minute; got != want {
+				t.Errorf("100 KiB every %v: idle for %v", pause, idle())
+			}
+		})
+	}
+}
+
+func TestOnlyLongDownloadsOfAScriptCount(t *testing.T) {
+	attachment := http.Header{"Content-Disposition": {"attachment"}}
+	events := http.Header{"Content-Type": {"text/event-stream"}}
+	for _, tc := range []struct {
+		name     string
+		response http.Response
+		lasts    time.Duration // each response; the next follows at once
+		rate     int           // in bytes a second
+		want     bool
+	}{
+		{"a file", http.Response{ContentLength: 1 << 30}, 10 * time.Minute, 5 << 10, true},
+		{"an attachment", http.Response{ContentLength: -1, Header: attachment}, 10 * time.Minute, 5 << 10, true},
+		{"a trickle", http.Response{ContentLength: 1 << 30}, 10 * time.Minute, 3 << 10, false},
+		{"polls with large answers", http.Response{ContentLength: 30 << 20}, 30 * time.Second, 1 << 20, false},
+		{"an endless answer", http.Response{ContentLength: -1}, 10 * time.Minute, 1 << 20, false},
+		{"an event stream", http.Response{ContentLength: 1 << 30, Header: events}, 10 * time.Minute, 1 << 20, false},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			next, idle := scriptMeter()
+			for range 10 * time.Minute / tc.lasts {
+				note := next().download(&tc.response)
+				for range tc.lasts / time.Second {
+					time.Sleep(time.Second)
+					note(tc.rate)
+				}
+			}
+
+			if got := idle() < 10*time.Minute; got != tc.want {
+				t.Errorf("%s: idle for %v", tc.name, idle())
+			}
+		})
+	}
+}

@@ -23,6 +23,7 @@ type conn struct {
 	gateway   Gateway
 	upstreams *pool
 	tokens    tokenCache
+	uploads   transfer // of watched pages, which can send one file in many requests
 	once      sync.Once
 	leaving   atomic.Bool   // Goodbye has taken over the connection
 	left      chan struct{} // closed when Goodbye is done

@@ -125,7 +125,7 @@ func (u *upload) Read(p []byte) (int, error) {
 	if u.ended.Load() {
 		return 0, errAnswered
 	}
-	u.meter.note(n > 0 && u.meter.client)
+	u.meter.upload(n)
 	left := u.left.Add(-int64(n))
 	if err == io.EOF || left == 0 {
 		u.complete.Store(true)
