@@ -85,6 +85,15 @@ func (r *runtimeConfig) sharedSettings() map[string]string {
 			hashes[name] = ""
 		}
 	}
+
+	// A host without sign-ins is compared only in the sections that it sets. "curfew setup --join" sets this key for
+	// the host's own services, which says nothing about the limits of sessions. ruleHash covers its effect.
+	fromSetup := config.Default().Sessions
+	fromSetup.IdleCounts = config.IdleCountsPerson
+	signsIn := len(r.Providers)+len(r.Machines) > 0
+	if !signsIn && hashes["sessions"] == catalog.Hash(fromSetup) {
+		hashes["sessions"] = ""
+	}
 	return hashes
 }
 
@@ -94,6 +103,9 @@ func ruleHash(s *config.Service) string {
 		AbsoluteTimeout: s.AbsoluteTimeout, IdleTimeout: s.IdleTimeout, TrustedOrigins: s.TrustedOrigins, Accounts: s.Accounts}
 	rule.Connectors = s.Connectors
 	rule.Kubernetes = s.Kubernetes
+	if s.IdleCounts == config.IdleCountsPerson { // with the other values, the hash must equal that of older releases
+		rule.IdleCounts = s.IdleCounts
+	}
 	if s.OPA != nil { // each node may have an engine of its own
 		rule.OPA = &config.OPA{PerRequest: s.OPA.PerRequest}
 	}
