@@ -65,3 +65,43 @@ func TestOnlyWebApplicationsSeeRequests(t *testing.T) {
 		t.Errorf("another protocol: %v", err)
 	}
 }
+
+func TestWarningBarIsAdvisedWhereThePersonCounts(t *testing.T) {
+	const (
+		person = "idle_counts: person"
+		web    = "protocol: http, host: app.test, "
+	)
+	for _, tc := range []struct {
+		sessions, service string
+		want              bool
+	}{
+		{person, web, true},
+		{"", web + person, true},
+		{person, web + "<<: {identity_token: true}", true},
+
+		{"", web, false},
+		{person, web + "idle_counts: client", false},
+		{person, "protocol: tcp", false},
+		{person, web + "upstream_tls: {}, kubernetes: {token_file: token}", false},
+		{person + ", idle_timeout: 0s", web, false},
+		{person, web + "warning_bar: true", false},
+		{person, web + "warning_bar: false", false},
+		{person, web + "<<: {warning_bar: false}", false},
+		{person, web + "idle_ignore: [/poll]", false},
+		{person, web + "ignore_activity: true", false},
+		{person, web + "count_keepalives: true", false},
+	} {
+		var warnings string
+		hooks := Hooks{Compile: compile, CompileClaims: compile, SkipFiles: true}
+		hooks.Warn = func(p *Problem) { warnings += p.Error() }
+
+		text := fmt.Sprintf("sessions: {%s}\nservices: [{name: app, upstream: 'a:1', allow: 'true', %s}]\n",
+			tc.sessions, strings.TrimSuffix(tc.service, ", "))
+		if _, err := parse("f.yaml", "/", []byte(text), hooks); err != nil {
+			t.Errorf("%+v: %v", tc, err)
+		}
+		if strings.Contains(warnings, "add warning_bar: true") != tc.want {
+			t.Errorf("%+v: the warnings are %q", tc, warnings)
+		}
+	}
+}
