@@ -54,6 +54,9 @@ func TestREADMEExampleLoads(t *testing.T) {
 	if c.TLS.Certificate == "" {
 		t.Error("the example has no certificate")
 	}
+	if c.Sessions.IdleCounts != IdleCountsPerson || !c.Services[1].WarningBar {
+		t.Error("the example lacks idle_counts: person, or the warning bar")
+	}
 }
 
 // The examples in docs/guides/machines.md load. The test skips those for Kubernetes and CI systems.

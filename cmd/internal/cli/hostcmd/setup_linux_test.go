@@ -67,8 +67,13 @@ func TestPackagedExamples(t *testing.T) {
 		}
 	}
 	for _, path := range []string{"../../../../packaging/example.yaml", inManifest} {
-		if _, err := config.Load(path, configHooks(t.Context(), false)); err != nil {
+		hooks := configHooks(t.Context(), false)
+		hooks.Warn = func(p *config.Problem) { t.Error(p) }
+		c, err := config.Load(path, hooks)
+		if err != nil {
 			t.Error(err)
+		} else if c.Sessions.IdleCounts != config.IdleCountsPerson {
+			t.Errorf("%s lacks idle_counts: person", path)
 		}
 	}
 }
@@ -108,6 +113,34 @@ func TestSetupPrintsTheExemptionForSSHD(t *testing.T) {
 		s := &setup{url: "https://localhost", service: service}
 		if a.printSetup(s, true) != nil || a.reportJoin(s, true, nil) != nil || strings.Count(out.String(), want) != 2 {
 			t.Errorf("want %q twice:\n%s", want, &out)
+		}
+	}
+}
+
+func TestSetupLetsThePersonCount(t *testing.T) {
+	token := pki.Token{Addrs: []string{"127.0.0.1:7946"}, Root: "r", ID: "i", Secret: []byte("s")}.Text()
+	for name, s := range map[string]*setup{
+		"first host":      {url: "https://curfew.example.com", issuer: "https://login.example.com", clientID: "curfew"},
+		"host that joins": {token: token, name: "db1"},
+	} {
+		dir := t.TempDir()
+		s.path = filepath.Join(dir, "curfew.yaml")
+		s.allow = "true"
+		s.service = firstService{name: "db", upstream: "10.0.0.5:5432", protocol: "postgres"}
+		s.more = []firstService{{name: "wiki", upstream: "10.0.0.7:80", protocol: "http", host: "wiki.example.com"}}
+
+		hooks := configHooks(t.Context(), false)
+		hooks.Warn = func(p *config.Problem) { t.Errorf("%s: %v", name, p) }
+		if err := errors.Join(s.readToken(), s.write(hooks, dir, true)); err != nil {
+			t.Fatal(err)
+		}
+		c, err := config.Load(s.path, hooks)
+		if err != nil {
+			t.Fatal(err)
+		}
+
+		if c.Sessions.IdleCounts != config.IdleCountsPerson || !c.Services[1].WarningBar {
+			t.Errorf("%s:\n%s", name, s.yaml())
 		}
 	}
 }
