@@ -10,7 +10,7 @@ import (
 	"testing"
 )
 
-// The text that each mutant changes occurs once in its file, and the changed file is valid Go.
+// The text that each mutant changes occurs once in its file, and a changed Go file is still valid.
 func TestMutantsFit(t *testing.T) {
 	names := map[string]bool{}
 	for _, m := range mutants {
@@ -25,6 +25,9 @@ func TestMutantsFit(t *testing.T) {
 		changed, err := m.change(string(text))
 		if err != nil {
 			t.Errorf("%s: %v", m.name, err)
+			continue
+		}
+		if filepath.Ext(m.file) != ".go" {
 			continue
 		}
 		if _, err := parser.ParseFile(token.NewFileSet(), m.file, changed, 0); err != nil {

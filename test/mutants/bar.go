@@ -1,0 +1,35 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package main
+
+const barScript = "agent/identity/internal/bar/bar.js"
+
+var (
+	inBarCookie      = []string{"./test/web", "-run", "TestCookieOfTheBar"}
+	inWatchedUploads = []string{"./proxy", "-run", "UploadsOfAWatchedBrowser"}
+	inScriptMeter    = []string{"./proxy/web", "-run", "OfAScript"}
+	inDrift          = []string{"./agent", "-run", "Drift"}
+)
+
+// barMutants has the promises about activity on pages with the warning bar, and about the keys that turn it on.
+var barMutants = []mutant{
+	{"bar: the cookie lapses in an outage", barScript, ">= 5000 && renewCookie()", ">= 5000", inBarCookie},
+	{"bar: a websocket that returns first is activity", barScript,
+		"renewCookie();\n        return Reflect", "return Reflect", inBarCookie},
+	{"bar: a frozen tab wakes without the cookie", barScript, `"resume", renewCookie`, `"resume", null`, inBarCookie},
+	{"bar: the cookie stays despite a policy", barScript, "canReport = false;\n    watch(0);", "watch(0);", inBarCookie},
+	{"bar: the cookie stays despite wrong answers", barScript, "canReport = false; // a wrong", "// a wrong", inBarCookie},
+
+	{"bar: an upload of a script is no activity", "proxy/web/activity.go",
+		" || m.uploads != nil && m.uploads.add(n)", "", inWatchedUploads},
+	{"bar: the chunks of an upload do not add up", "proxy/web/activity.go",
+		"uploads: &c.uploads}", "uploads: new(transfer)}", inWatchedUploads},
+	{"bar: a download of a script is no activity", "proxy/web/activity.go",
+		"return m.downloadByScript()", "return func(int) {}", inScriptMeter},
+	{"bar: a poll with a large answer is activity", "proxy/web/activity.go",
+		"time.Since(began) >= transferTime", "time.Since(began) >= 0", inScriptMeter},
+
+	{"bar: replicas that differ in person are no drift", "agent/offer.go",
+		"rule.IdleCounts = s.IdleCounts", "", inDrift},
+	{"bar: the file of a host that joins is a drift", "agent/offer.go", "if !signsIn &&", "if !signsIn && false &&", inDrift},
+}
