@@ -67,6 +67,10 @@ func (n *node) becomeGateway() {
 	n.edit(func(c object) {
 		c["url"] = ownURL
 		c["providers"] = model["providers"]
+		c["sessions"] = model["sessions"]
+		if model["sessions"] == nil { // an older release has set the site up
+			delete(c, "sessions")
+		}
 		c["services"] = append(c["services"].([]any), model["services"].([]any)[1:]...) // all but its own sshd
 	})
 	if hasCertificate(s) {
