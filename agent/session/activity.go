@@ -64,8 +64,8 @@ func (a *Activity) NoteUse() {
 	}
 
 	now := a.Now()
-	a.used.Store(int64(now))
-	if a.watched == nil || a.noteTransfer(now) {
+	previous := Instant(a.used.Swap(int64(now)))
+	if a.watched == nil || a.noteTransfer(previous, now) {
 		a.wakeIfDue()
 	}
 }

@@ -5,15 +5,13 @@ package session
 import (
 	"sync"
 	"time"
+
+	"github.com/curfew-proxy/curfew/internal/net/bulk"
 )
 
 // A connection is watched if its client reports the input at the user's computer. Its traffic then keeps the session
 // alive only as a long statement or a transfer, because a forgotten program sends the same bytes as a used one.
-const (
-	longStatement = 10 * time.Second
-	transferBytes = 256 << 10
-	transferTime  = time.Minute
-)
+const longStatement = 10 * time.Second
 
 // WatchedState has the times that count for the session of a watched connection.
 type WatchedState struct {
@@ -28,8 +26,8 @@ type watched struct {
 	WatchedState
 	timed bool // a timer will call checkStatement
 
-	counting Instant // since when bytes add up to a transfer
-	before   uint64  // the bytes of the connection at that time
+	transfer bulk.Counter
+	judged   uint64 // the bytes of the connection that transfer has got, or must not get
 }
 
 // Watch makes the connection a watched one, whose user has last used the computer at a time. Call it before the
@@ -66,24 +64,24 @@ func (s WatchedState) runsLong(now Instant) bool {
 	return s.Asked != 0 && now.Sub(s.Asked) >= longStatement
 }
 
-// noteTransfer is called at each use. The bytes since the last use count with it, because the rules for opaque data
-// notice a download only now and then. It reports whether they complete a transfer.
-func (a *Activity) noteTransfer(now Instant) bool {
+// noteTransfer is called at each use, and reports whether that is part of a transfer. The bytes since a recent use count
+// with it, because the rules for opaque data notice a download only now and then.
+func (a *Activity) noteTransfer(previous, now Instant) bool {
 	w := a.watched
 	w.mu.Lock()
 	defer w.mu.Unlock()
 
 	total := a.bytes()
-	inTime := w.counting == 0 || now.Sub(w.counting) <= transferTime
-	complete := inTime && total-w.before >= transferBytes
-	if complete {
+	if previous != 0 && now.Sub(previous) > bulk.Period {
+		w.judged = total
+	}
+	isTransfer := w.transfer.Add(time.Duration(now), total-w.judged)
+	w.judged = total
+
+	if isTransfer {
 		w.Work = now
 	}
-	if complete || !inTime || w.counting == 0 {
-		w.counting = now
-		w.before = total
-	}
-	return complete
+	return isTransfer
 }
 
 // NoteFeed records that the last payload came from the server unasked. It is then no part of a transfer, even if
@@ -92,7 +90,7 @@ func (a *Activity) NoteFeed() {
 	if w := a.watched; w != nil {
 		w.mu.Lock()
 		defer w.mu.Unlock()
-		w.before = a.bytes()
+		w.judged = a.bytes()
 	}
 }
 

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/curfew-proxy/curfew/agent/session"
+	"github.com/curfew-proxy/curfew/internal/net/bulk"
 	"github.com/curfew-proxy/curfew/proxy/internal/heartbeat"
 )
 
@@ -149,22 +150,15 @@ func (m *meter) download(r *http.Response) func(n int) {
 func (m *meter) downloadByScript() func(n int) {
 	began := time.Now()
 	var file transfer
-	return func(n int) { m.note(file.add(n) && time.Since(began) >= transferTime) }
+	return func(n int) { m.note(file.add(n) && time.Since(began) >= bulk.Period) }
 }
-
-// A watched page transfers a file if it moves transferSize in transferTime. The rule for "idle_counts: person" has the
-// same figures.
-const (
-	transferSize = 256 << 10 // bytes
-	transferTime = time.Minute
-)
 
 // transfer tells the transfer of a file from the other traffic of a watched page. The zero value is ready. It is safe
 // for concurrent use.
 type transfer struct {
-	mu    sync.Mutex
-	began time.Time // the present period, which lasts transferTime
-	bytes int       // in that period
+	mu      sync.Mutex
+	began   time.Time
+	counter bulk.Counter
 }
 
 // add notes n bytes, and reports whether they are part of a transfer.
@@ -172,12 +166,10 @@ func (t *transfer) add(n int) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 
-	if time.Since(t.began) >= transferTime {
+	if t.began.IsZero() {
 		t.began = time.Now()
-		t.bytes = 0
 	}
-	t.bytes += n
-	return t.bytes >= transferSize
+	return t.counter.Add(time.Since(t.began), uint64(n))
 }
 
 // websocket is the application's side of a websocket. Its messages are activity, and its pings and pongs are not.

@@ -27,7 +27,7 @@ var barMutants = []mutant{
 	{"bar: a download of a script is no activity", "proxy/web/activity.go",
 		"return m.downloadByScript()", "return func(int) {}", inScriptMeter},
 	{"bar: a poll with a large answer is activity", "proxy/web/activity.go",
-		"time.Since(began) >= transferTime", "time.Since(began) >= 0", inScriptMeter},
+		"time.Since(began) >= bulk.Period", "time.Since(began) >= 0", inScriptMeter},
 
 	{"bar: replicas that differ in person are no drift", "agent/offer.go",
 		"rule.IdleCounts = s.IdleCounts", "", inDrift},

@@ -45,6 +45,15 @@ func TestEveryReasonHasAText(t *testing.T) {
 }
 
 // An error can name servers and rules.
+func TestOnlyAnIdleEndNamesKeepActive(t *testing.T) {
+	for reason, want := range map[session.Reason]bool{session.ReasonIdle: true, session.ReasonAbsolute: false} {
+		text := Of("db", reason, &session.EndedError{End: session.End{Reason: reason}})
+		if strings.Contains(text.Hint, "--keep-active") != want {
+			t.Errorf("%s: %s", reason, text.Hint)
+		}
+	}
+}
+
 func TestOnlyAnOperatorsMessageIsQuoted(t *testing.T) {
 	for reason := range byReason {
 		text := Of("db", reason, session.Refuse(reason, errors.New("SERVICE 10.0.0.5")))
