@@ -27,7 +27,12 @@ type watched struct {
 	timed bool // a timer will call checkStatement
 
 	transfer bulk.Counter
-	judged   uint64 // the bytes of the connection that transfer has got, or must not get
+	judged   byteCounts // those that transfer has got, or must not get
+}
+
+// byteCounts has the payload of a connection so far.
+type byteCounts struct {
+	fromClient, fromUpstream uint64
 }
 
 // Watch makes the connection a watched one, whose user has last used the computer at a time. Call it before the
@@ -71,11 +76,12 @@ func (a *Activity) noteTransfer(previous, now Instant) bool {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 
-	total := a.bytes()
+	total := byteCounts{a.BytesFromClient.Load(), a.BytesFromUpstream.Load()}
 	if previous != 0 && now.Sub(previous) > bulk.Period {
 		w.judged = total
 	}
-	isTransfer := w.transfer.Add(time.Duration(now), total-w.judged)
+	added := (total.fromClient - w.judged.fromClient) + (total.fromUpstream - w.judged.fromUpstream)
+	isTransfer := w.transfer.Add(time.Duration(now), added)
 	w.judged = total
 
 	if isTransfer {
@@ -90,11 +96,9 @@ func (a *Activity) NoteFeed() {
 	if w := a.watched; w != nil {
 		w.mu.Lock()
 		defer w.mu.Unlock()
-		w.judged = a.bytes()
+		w.judged.fromUpstream = a.BytesFromUpstream.Load()
 	}
 }
-
-func (a *Activity) bytes() uint64 { return a.BytesFromClient.Load() + a.BytesFromUpstream.Load() }
 
 // noteStatement records that a statement has begun or ended.
 func (a *Activity) noteStatement(running bool) {

@@ -88,7 +88,7 @@ func (c *conn) meter(r *http.Request) *meter {
 	a, keepAlives := c.activity()
 	u, _ := r.Context().Value(useKey{}).(use)
 	if a == nil || u == background && !keepAlives {
-		return &meter{}
+		return &meter{activity: a}
 	}
 	if u == byScript && !keepAlives {
 		return &meter{activity: a, uploads: &c.uploads}
@@ -99,6 +99,14 @@ func (c *conn) meter(r *http.Request) *meter {
 func (m *meter) note(counts bool) {
 	if counts {
 		m.activity.NoteUse()
+	}
+}
+
+// noteReceived is note for data from the application. Such data that does not count is no part of a transfer either.
+func (m *meter) noteReceived(counts bool) {
+	m.note(counts)
+	if !counts && m.activity != nil {
+		m.activity.NoteFeed()
 	}
 }
 
@@ -136,7 +144,7 @@ func (m *meter) download(r *http.Response) func(n int) {
 	}
 	if m.upstream || !m.client || feed || file {
 		counts := m.upstream || m.client && !feed
-		return func(int) { m.note(counts) }
+		return func(int) { m.noteReceived(counts) }
 	}
 
 	began := time.Now()
@@ -185,7 +193,7 @@ func newWebsocket(socket io.ReadWriteCloser, m *meter) *websocket {
 
 func (w *websocket) Read(p []byte) (int, error) {
 	n, err := w.ReadWriteCloser.Read(p)
-	w.meter.note(w.meter.upstream && w.received.follow(p[:n]))
+	w.meter.noteReceived(w.meter.upstream && w.received.follow(p[:n]))
 	return n, err
 }
 

@@ -3,6 +3,8 @@
 package web
 
 import (
+	"encoding/binary"
+	"io"
 	"net/http"
 	"testing"
 	"testing/synctest"
@@ -89,6 +91,71 @@ func TestOnlyLongDownloadsOfAScriptCount(t *testing.T) {
 
 			if got := idle() < 10*time.Minute; got != tc.want {
 				t.Errorf("%s: idle for %v", tc.name, idle())
+			}
+		})
+	}
+}
+
+// application counts the bytes that are read from it, and drops what is written.
+type application struct {
+	io.ReadWriteCloser
+	activity *session.Activity
+}
+
+func (a application) Read(p []byte) (int, error) {
+	a.activity.NoteUpstream(len(p))
+	return len(p), nil
+}
+
+func (a application) Write(p []byte) (int, error) {
+	a.activity.NoteClient(len(p))
+	return len(p), nil
+}
+
+func TestWhatIsATransferInAWatchedTunnel(t *testing.T) {
+	const large = 30 << 10
+	message := func(size uint16) []byte {
+		header := binary.BigEndian.AppendUint16([]byte{0x82, 0xfe}, size)
+		return append(header, make([]byte, 4+int(size))...) // with a mask
+	}
+	exchange := func(sent, received uint16) func(*meter) {
+		return func(m *meter) {
+			socket := newWebsocket(application{activity: m.activity}, m)
+			_, _ = socket.Write(message(sent)) // neither can fail
+			_, _ = socket.Read(make([]byte, received))
+		}
+	}
+	answerAndPoll := func(kind string) func(*meter) {
+		return func(m *meter) {
+			note := m.download(&http.Response{ContentLength: large, Header: http.Header{"Content-Type": {kind}}})
+			m.activity.NoteUpstream(large)
+			note(large)
+			m.await()(true)
+		}
+	}
+
+	for name, c := range map[string]struct {
+		step func(*meter) // each second
+		want bool
+	}{
+		"a feed with the client's receipts":    {exchange(200, large), false},
+		"an upload with the server's receipts": {exchange(large, 200), true},
+		"events between polls":                 {answerAndPoll("text/event-stream"), false},
+		"files between polls":                  {answerAndPoll("application/zip"), true},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			start := time.Now()
+			activity := &session.Activity{Now: func() session.Instant { return session.Instant(time.Since(start)) }}
+			activity.Watch(0)
+			activity.Follow(true)
+
+			for range 300 {
+				time.Sleep(time.Second)
+				c.step(&meter{activity: activity, client: true})
+			}
+
+			if got := activity.State().Watched.Work != 0; got != c.want {
+				t.Errorf("%s: a transfer is %t", name, got)
 			}
 		})
 	}

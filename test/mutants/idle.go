@@ -28,6 +28,8 @@ var idleAndHung = []mutant{
 		"c.bytes = 0", "", []string{"./agent/session", "-run", "Watched"}},
 	{"person: notifications are a transfer", "proxy/conversation.go",
 		"a.NoteFeed()", "", []string{"./test/tunnels", "-run", "IdleFollowsThePerson/LISTEN"}},
+	{"person: an application's feed is a transfer", "proxy/web/activity.go",
+		"m.activity.NoteFeed()", "", []string{"./proxy/web", "-run", "InAWatchedTunnel"}},
 	{"person: input keeps nothing", "agent/session/watched.go",
 		"t.Touch(id, at)", "", []string{"./test/tunnels", "-run", "IdleFollowsThePerson/silent"}},
 	{"person: an upgrade loses the mark", "agent/internal/daemon/handover/standin.go",
