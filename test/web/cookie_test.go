@@ -134,6 +134,11 @@ func TestCookieOfTheBar(t *testing.T) {
 		mustBe(t, "cookieStore.get(cookie).then(c => c.expires - new Date() <= 301000)", "true")
 	})
 
+	run("is renewed while a balancer answers with errors", func(t *testing.T) {
+		b.Eval(t, `wrongAnswer = new Response("Bad Gateway", {status: 502}), report()`)
+		mustBe(t, "expireCookie(), chat().then(hasCookie)", "true")
+	})
+
 	run("is there for a websocket that comes before any timer", func(t *testing.T) {
 		before := time.Now()
 		b.Eval(t, "expireCookie(), chat()")

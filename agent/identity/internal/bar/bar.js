@@ -27,7 +27,7 @@
   let received = 0; // when, by Date.now
   let used = false; // since the last request
   let asking = false;
-  let canReport = false; // input on this page reaches Curfew, unless there is an outage
+  let canReport = true; // input on this page reaches Curfew, unless there is an outage
   let watchedAt = 0; // when the cookie was last set, by Date.now
   let dismissed = ""; // the stage whose bar the user has closed
   let timer = 0;
@@ -83,9 +83,12 @@
       // No cache keeps the answer to a POST.
       const address = `${location.origin}/.curfew/session${active ? "?active=1" : ""}`;
       const answer = await request(address, { method: "POST", signal: AbortSignal.timeout(10000) });
+      if (answer.status >= 500) throw new Error(answer.statusText);
+      const body = await answer.text();
+
       canReport = false; // a wrong answer is no outage: the application's service worker may take the reports
       if (!answer.ok) throw new Error(answer.statusText);
-      status = await answer.json();
+      status = JSON.parse(body);
       received = Date.now();
       canReport = true;
     } catch {
