@@ -21,6 +21,8 @@ const (
 	desktopTimeout = 2 * time.Second
 	// freshLook is how long a look serves new connections, so that a burst of them costs one.
 	freshLook = time.Second
+	// staleLook is how long a look serves them if the next one is slow. Input since then is missing from their marks.
+	staleLook = time.Minute
 	// beforeSignIn is how long before a sign-in the desktop must have been in use.
 	beforeSignIn = time.Minute
 )
@@ -56,7 +58,7 @@ type lastUse struct {
 	anywhere time.Time // also at the user's terminals
 }
 
-// lastUse returns what is known after a look, or after patience. The error says why no desktop has ever answered.
+// lastUse returns what is known after a look, or after patience. The error says why that is too little for a mark.
 func (c *computer) lastUse(ctx context.Context, patience time.Duration) (lastUse, error) {
 	if done := c.beginLook(); done != nil {
 		select {
@@ -68,8 +70,10 @@ func (c *computer) lastUse(ctx context.Context, patience time.Duration) (lastUse
 
 	c.mu.Lock()
 	defer c.mu.Unlock()
+
+	isStale := c.failure == nil && time.Since(c.looked) > staleLook
 	switch {
-	case c.known.source != "":
+	case c.known.source != "" && !isStale:
 		return c.known, nil
 	case c.failure != nil:
 		return c.known, c.failure

@@ -113,18 +113,21 @@ func TestDesktopThatComesAndGoes(t *testing.T) {
 	})
 }
 
-func TestSlowDesktopServesTheNextConnection(t *testing.T) {
+// A mark from an old look would hide her input since then, and a short connection sends no report.
+func TestSlowDesktopServesOnlyTheConnectionsSoonAfter(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		desk := fakeDesk{desktop: time.Now(), delay: time.Second}
 		c := desk.computer()
 		store := storeWithSignIn(t, session.MethodBrowser)
 
-		for _, want := range []error{errSlowDesktop, nil} {
+		pauses := []time.Duration{0, time.Minute, 2 * time.Minute}
+		for i, want := range []error{errSlowDesktop, nil, errSlowDesktop} {
+			time.Sleep(pauses[i])
 			began := time.Now()
 			if _, err := c.lastUseFor(t.Context(), store); err != want || time.Since(began) > desktopPatience {
 				t.Errorf("after %v: %v, want %v", time.Since(began), err, want)
 			}
-			time.Sleep(time.Minute)
 		}
+		time.Sleep(desktopTimeout) // the last look ends
 	})
 }
