@@ -75,33 +75,51 @@ type keeper struct {
 
 // run returns when ctx is done or the session has ended. It goes on after a refusal, which a reload can lift.
 func (k keeper) run(ctx context.Context, idleTimeout time.Duration) {
-	const tolerated = 1 // failures in a row without a message, as at a restart of the agent
+	trouble := outage{
+		tell:  k.tell,
+		began: "your session is no longer kept active, and can end as idle",
+		ended: "your session is kept active again",
+	}
 
-	failures := 0
-	for {
-		if !wait.For(ctx, keepActivePause(idleTimeout, failures > 0)) {
+	for wait.For(ctx, keepActivePause(idleTimeout, trouble.failures > 0)) {
+		answer, err := k.request(ctx)
+		if !trouble.note(ctx, err) {
 			return
 		}
-
-		answer, err := k.request(ctx)
-		refusal, _ := errors.AsType[*api.Error](err)
-		sessionEnded := refusal != nil && refusal.Code == api.CodeSessionEnded
-		switch {
-		case ctx.Err() != nil, sessionEnded: // the tunnel explains the end
-			return
-		case err != nil:
-			if failures == tolerated {
-				k.tell("your session is no longer kept active, and can end as idle: " + describe(err))
-			}
-			failures++
-		default:
-			if failures > tolerated {
-				k.tell("your session is kept active again")
-			}
-			failures = 0
+		if err == nil {
 			idleTimeout = answer.IdleTimeout.Duration() // an extension can change it
 		}
 	}
+}
+
+// outage tells the user when a repeated request begins to fail, and when it works again.
+type outage struct {
+	tell         func(message string)
+	began, ended string // the messages
+	failures     int    // in a row
+}
+
+// note takes the result of a request, and reports whether further ones make sense.
+func (o *outage) note(ctx context.Context, err error) (goOn bool) {
+	const tolerated = 1 // failures in a row without a message, as at a restart of the agent
+
+	refusal, _ := errors.AsType[*api.Error](err)
+	sessionEnded := refusal != nil && refusal.Code == api.CodeSessionEnded
+	switch {
+	case ctx.Err() != nil, sessionEnded: // the tunnel explains the end
+		return false
+	case err != nil:
+		if o.failures == tolerated {
+			o.tell(o.began + ": " + describe(err))
+		}
+		o.failures++
+	default:
+		if o.failures > tolerated {
+			o.tell(o.ended)
+		}
+		o.failures = 0
+	}
+	return true
 }
 
 // keepActivePause leaves time for several attempts within the idle timeout, which is zero if there is none.

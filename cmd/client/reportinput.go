@@ -5,7 +5,6 @@ package client
 import (
 	"context"
 	"crypto/tls"
-	"errors"
 	"net/http"
 	"sync"
 	"sync/atomic"
@@ -137,32 +136,23 @@ type inputReporter struct {
 
 // run returns when ctx is done or the session has ended. The node knows of input at the time reported.
 func (r inputReporter) run(ctx context.Context, reported time.Time, idleTimeout time.Duration) {
-	const tolerated = 1 // failures in a row without a message, as at a restart of the agent
+	trouble := outage{
+		tell:  r.tell,
+		began: "the agent does not learn that you use this computer, so your session can end as idle",
+		ended: "the agent learns again that you use this computer",
+	}
 
-	failures := 0
-	for wait.For(ctx, inputPause(idleTimeout, time.Since(reported), failures > 0)) {
+	for wait.For(ctx, inputPause(idleTimeout, time.Since(reported), trouble.failures > 0)) {
 		input := r.lastInput(ctx)
 		if input.Sub(reported) < inputJitter {
 			continue
 		}
 
 		answer, err := r.report(ctx, time.Since(input))
-		refusal, _ := errors.AsType[*api.Error](err)
-		sessionEnded := refusal != nil && refusal.Code == api.CodeSessionEnded
-		switch {
-		case ctx.Err() != nil, sessionEnded: // the tunnel explains the end
+		if !trouble.note(ctx, err) {
 			return
-		case err != nil:
-			if failures == tolerated {
-				r.tell("the agent does not learn that you use this computer, so your session can end as idle: " +
-					describe(err))
-			}
-			failures++
-		default:
-			if failures > tolerated {
-				r.tell("the agent learns again that you use this computer")
-			}
-			failures = 0
+		}
+		if err == nil {
 			reported = input
 			idleTimeout = answer.IdleTimeout.Duration() // an extension can change it
 		}
