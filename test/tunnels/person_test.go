@@ -207,7 +207,7 @@ func staysUntilSheLeaves(d *desk, source string) {
 	conn := d.open(ports["echo"])
 	probe.MustWork(d.t, conn)
 	d.expect(d.curfew("status"), 0, "your keys and pointer count ("+source+")")
-	d.expect(d.curfew("status"), 0, "the traffic counts for counting, ignored")
+	d.expect(d.curfew("status"), 0, "but not for counting, ignored")
 
 	work(personTime, func() bool {
 		d.desktop.Nudge()

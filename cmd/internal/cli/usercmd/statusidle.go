@@ -14,7 +14,7 @@ import (
 type idleRule struct {
 	Counts string `json:"counts"` // person or traffic
 	client.Presence
-	// Except has the services at which the traffic counts, although Counts is person.
+	// Except has the services at which the person does not count, although Counts is person.
 	Except []string `json:"except,omitempty"`
 	// Up is the rule at the ports of curfew up, if the other thing counts there.
 	Up *idleRule `json:"up,omitempty"`
@@ -74,11 +74,11 @@ func (r *idleRule) String() string {
 	}
 
 	clause := "your keys and pointer count (" + r.Source + ") while a program is connected"
+	if len(r.Except) > 0 {
+		clause += ", but not for " + listing.FirstFew(r.Except, ", ")
+	}
 	if r.hasWeb {
 		clause += "; a browser has its own rule"
-	}
-	if len(r.Except) > 0 {
-		clause += "; the traffic counts for " + listing.FirstFew(r.Except, ", ")
 	}
 	return clause
 }
