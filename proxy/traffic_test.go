@@ -34,9 +34,17 @@ var looksUsed = map[string]string{
 	"forgotten-mqtt-qos1-bursts-far": severalReceipts,
 }
 
-// TestRecordedTraffic replays real clients; see testdata/traffic/README.md. A used one must never be idle. A forgotten
-// one must have no activity at all in the second half, because rare activity is enough to turn a long timeout off.
-func TestRecordedTraffic(t *testing.T) {
+// outcome is what the idle timeout does to a recorded client.
+type outcome struct {
+	name          string
+	isUsed        bool
+	stays, ends   bool
+	longest, last time.Duration // see replay
+}
+
+// replayAll replays real clients; see testdata/traffic/README.md. One stays if it is never idle. One ends if it has no
+// activity at all in the second half, because rare activity is enough to turn a long timeout off.
+func replayAll(t *testing.T, countPerson bool) (outcomes []outcome) {
 	files, _ := filepath.Glob("testdata/traffic/*.txt") // fails only for a bad pattern
 	if len(files) == 0 {
 		t.Fatal("there are no recordings")
@@ -44,75 +52,55 @@ func TestRecordedTraffic(t *testing.T) {
 
 	var forgotten, ended, used, kept int
 	for _, file := range files {
-		name := strings.TrimSuffix(filepath.Base(file), ".txt")
-		service := Service{Protocol: ProtocolTCP}
-		if strings.Contains(name, "-ssh-") {
+		o := outcome{name: strings.TrimSuffix(filepath.Base(file), ".txt")}
+		service := Service{Protocol: ProtocolTCP, CountPerson: countPerson}
+		if strings.Contains(o.name, "-ssh-") {
 			service.Protocol = ProtocolSSH
 		}
 
-		longest, last := replay(t, readTraffic(t, file), session.MethodBrowser, service)
-		stays := longest < replayIdleTimeout
-		ends := last > recordingTime/2
+		o.longest, o.last = replay(t, readTraffic(t, file), session.MethodBrowser, service)
+		o.stays = o.longest < replayIdleTimeout
+		o.ends = o.last > recordingTime/2
+		o.isUsed = strings.HasPrefix(o.name, "used-")
+		outcomes = append(outcomes, o)
 
-		isUsed := strings.HasPrefix(name, "used-")
-		mustEnd := !isUsed && looksUsed[name] == ""
-		switch {
-		case isUsed && !stays, !mustEnd && ends:
-			t.Errorf("%s was idle for %v", name, longest)
-		case mustEnd && !ends:
-			t.Errorf("%s was still active after %v", name, recordingTime-last)
-		}
-
-		if isUsed {
+		if o.isUsed {
 			used++
 		} else {
 			forgotten++
 		}
-		if isUsed && stays {
+		if o.isUsed && o.stays {
 			kept++
 		}
-		if !isUsed && ends {
+		if !o.isUsed && o.ends {
 			ended++
 		}
 	}
-	t.Logf("%d of %d forgotten clients become idle; %d of %d clients in use stay", ended, forgotten, kept, used)
+
+	t.Logf("%d of %d forgotten clients become idle; %d of %d clients at work stay", ended, forgotten, kept, used)
+	return outcomes
+}
+
+func TestRecordedTraffic(t *testing.T) {
+	for _, o := range replayAll(t, false) {
+		mustEnd := !o.isUsed && looksUsed[o.name] == ""
+		switch {
+		case o.isUsed && !o.stays, !mustEnd && o.ends:
+			t.Errorf("%s was idle for %v", o.name, o.longest)
+		case mustEnd && !o.ends:
+			t.Errorf("%s was still active after %v", o.name, recordingTime-o.last)
+		}
+	}
 }
 
 // The person has left at the start of each recording. While she is there, her input counts, and not the traffic.
 func TestRecordedTrafficOfWatchedConnections(t *testing.T) {
-	files, _ := filepath.Glob("testdata/traffic/*.txt") // fails only for a bad pattern
-
-	var forgotten, ended, used, kept int
-	for _, file := range files {
-		name := strings.TrimSuffix(filepath.Base(file), ".txt")
-		service := Service{Protocol: ProtocolTCP, CountPerson: true}
-		if strings.Contains(name, "-ssh-") {
-			service.Protocol = ProtocolSSH
-		}
-
-		longest, last := replay(t, readTraffic(t, file), session.MethodBrowser, service)
-		stays := longest < replayIdleTimeout
-		ends := last > recordingTime/2
-
+	for _, o := range replayAll(t, true) {
 		// The other download has about 240 KiB a minute, which is just too little.
-		isUsed := strings.HasPrefix(name, "used-")
-		if name == "used-ssh-download" && !stays || !isUsed && !ends {
-			t.Errorf("%s was idle for %v, and at the end for %v", name, longest, last)
-		}
-
-		if isUsed {
-			used++
-		} else {
-			forgotten++
-		}
-		if isUsed && stays {
-			kept++
-		}
-		if !isUsed && ends {
-			ended++
+		if o.name == "used-ssh-download" && !o.stays || !o.isUsed && !o.ends {
+			t.Errorf("%s was idle for %v, and at the end for %v", o.name, o.longest, o.last)
 		}
 	}
-	t.Logf("%d of %d forgotten clients become idle; %d of %d others stay without a person", ended, forgotten, kept, used)
 }
 
 func TestWhereReceiptsAreActivity(t *testing.T) {
