@@ -21,21 +21,31 @@ func askDesktop(ctx context.Context) (Reading, error) {
 		return Reading{}, errWSL
 	}
 
-	getenv := os.Getenv
-	if bus, err := connectBus(ctx); err == nil {
-		defer bus.Close()
+	bus, err := connectBus(ctx)
+	if err != nil {
+		return askDisplay(ctx, os.Getenv)
+	}
+	defer bus.Close()
 
-		if reading, err := askGNOME(ctx, bus); err == nil {
-			return reading, nil
-		}
-
-		// The unit of "curfew up --at-login" starts before the desktop, and so never gets its variables.
-		if getenv("DISPLAY") == "" && getenv("WAYLAND_DISPLAY") == "" {
-			variables := systemdEnvironment(ctx, bus)
-			getenv = func(name string) string { return variables[name] }
-		}
+	if reading, err := askGNOME(ctx, bus); err == nil {
+		return reading, nil
+	}
+	reading, err := askDisplay(ctx, os.Getenv)
+	if err == nil || errors.Is(err, errWayland) || errors.Is(err, errOtherHost) {
+		return reading, err
 	}
 
+	// The unit of "curfew up --at-login" starts before the desktop, and so never gets its variables. A process that has
+	// outlived a desktop has those of the old one.
+	variables := systemdEnvironment(ctx, bus)
+	if variables["DISPLAY"] == "" && variables["WAYLAND_DISPLAY"] == "" {
+		return reading, err
+	}
+	return askDisplay(ctx, func(name string) string { return variables[name] })
+}
+
+// askDisplay asks the X server of an environment.
+func askDisplay(ctx context.Context, getenv func(string) string) (Reading, error) {
 	if getenv("WAYLAND_DISPLAY") != "" || getenv("XDG_SESSION_TYPE") == "wayland" {
 		return Reading{}, errWayland
 	}

@@ -190,7 +190,15 @@ func TestUnitFindsLaterX11(t *testing.T) {
 	properties.SetMust(manager, "Environment", x.Env())
 	ageAt(t, "X11")
 
-	properties.SetMust(manager, "Environment", append(x.Env(), "WAYLAND_DISPLAY=wayland-0"))
+	// She logs out and in again, and the process stays.
+	setEnv(t, append(x.Env(), "XDG_RUNTIME_DIR="+bus.RuntimeDir)...)
+	next := peers.StartX11(t)
+	x.Stop()
+	wantError(t, errNoDesktop)
+	properties.SetMust(manager, "Environment", next.Env())
+	ageAt(t, "X11")
+
+	properties.SetMust(manager, "Environment", append(next.Env(), "WAYLAND_DISPLAY=wayland-0"))
 	wantError(t, errWayland)
 }
 
