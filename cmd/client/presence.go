@@ -3,6 +3,7 @@
 package client
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"os"
@@ -46,8 +47,7 @@ type computer struct {
 
 	mu      sync.Mutex
 	known   lastUse
-	failure error         // of the last look at the desktop
-	looked  time.Time     // when that look ended
+	looked  time.Time     // when the last look ended
 	looking chan struct{} // closed at the end of the present look; or nil
 }
 
@@ -56,6 +56,7 @@ type lastUse struct {
 	source   string    // of desktop; empty until a desktop has answered
 	desktop  time.Time // the last input there
 	anywhere time.Time // also at the user's terminals
+	failure  error     // of the last look at the desktop
 }
 
 // lastUse returns what is known after a look, or after patience. The error says why that is too little for a mark.
@@ -71,12 +72,12 @@ func (c *computer) lastUse(ctx context.Context, patience time.Duration) (lastUse
 	c.mu.Lock()
 	defer c.mu.Unlock()
 
-	isStale := c.failure == nil && time.Since(c.looked) > staleLook
+	isStale := c.known.failure == nil && time.Since(c.looked) > staleLook
 	switch {
 	case c.known.source != "" && !isStale:
 		return c.known, nil
-	case c.failure != nil:
-		return c.known, c.failure
+	case c.known.failure != nil:
+		return c.known, c.known.failure
 	}
 	return c.known, errSlowDesktop
 }
@@ -113,7 +114,7 @@ func (c *computer) look() {
 		c.known.anywhere = typed
 	}
 
-	c.failure = err
+	c.known.failure = err
 	c.looked = now
 	close(c.looking)
 	c.looking = nil
@@ -136,7 +137,7 @@ func (c *computer) lastUseFor(ctx context.Context, store *Store) (lastUse, error
 	case use.desktop.Before(signedIn.Add(-beforeSignIn)):
 		// The person works by a way that the desktop cannot see, such as a remote editor. The age alone must not
 		// decide this: a program that reconnects just before the end would escape.
-		return use, errUnusedDesktop
+		return use, cmp.Or(use.failure, errUnusedDesktop)
 	}
 	return use, nil
 }
@@ -160,14 +161,17 @@ func (s *Store) loadSignIn() (sess api.Session, began time.Time, err error) {
 // idle timeout at the services with api.Service.CountsPerson.
 type Presence struct {
 	Source  string `json:"source,omitempty"`  // GNOME, X11, Windows or macOS; empty if it cannot
-	Problem string `json:"problem,omitempty"` // why it cannot
+	Problem string `json:"problem,omitempty"` // why it cannot; with Source, why that has stopped answering
 }
 
 // PresenceFor returns the Presence of this process for the user's session at an agent.
 func PresenceFor(ctx context.Context, agent *Agent) Presence {
 	use, err := thisComputer.lastUseFor(ctx, agent.Store)
-	if err != nil {
+	switch {
+	case err != nil:
 		return Presence{Problem: err.Error()}
+	case use.failure != nil:
+		return Presence{Source: use.source, Problem: use.failure.Error()}
 	}
 	return Presence{Source: use.source}
 }

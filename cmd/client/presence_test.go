@@ -107,8 +107,13 @@ func TestDesktopThatComesAndGoes(t *testing.T) {
 		// Otherwise a pool would hold the session of a person who has logged out of her desktop.
 		time.Sleep(time.Minute)
 		desk.desktop = time.Time{}
-		if use, err := c.lastUseFor(t.Context(), store); err != nil || !use.anywhere.Equal(input) {
-			t.Errorf("after the desktop has ended, the last input was %v ago: %v", time.Since(use.anywhere), err)
+		if use, err := c.lastUseFor(t.Context(), store); err != nil || !use.anywhere.Equal(input) || use.failure == nil {
+			t.Errorf("after the desktop has ended: %+v, %v", use, err)
+		}
+
+		time.Sleep(2 * time.Hour)
+		if _, err := c.lastUseFor(t.Context(), storeWithSignIn(t, session.MethodBrowser)); err != errNoDesktop {
+			t.Errorf("after a new sign-in: %v", err)
 		}
 	})
 }

@@ -5,6 +5,7 @@ package client
 import (
 	"context"
 	"crypto/tls"
+	"errors"
 	"net/http"
 	"sync"
 	"sync/atomic"
@@ -124,6 +125,9 @@ func (t *Tunnel) reportInput(ctx context.Context, to Address, age time.Duration)
 
 	report := api.InputReport{Service: t.service, Age: api.Seconds(age)}
 	err = node.do(ctx, http.MethodPost, api.PathInput, report, &answer)
+	if errors.Is(err, context.DeadlineExceeded) {
+		err = unreachable(to, errors.New("the request has timed out"))
+	}
 	return answer, err
 }
 

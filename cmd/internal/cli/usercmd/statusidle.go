@@ -16,7 +16,7 @@ type idleRule struct {
 	client.Presence
 	// Except has the services at which the person does not count, although Counts is person.
 	Except []string `json:"except,omitempty"`
-	// Up is the rule at the ports of curfew up, if the other thing counts there.
+	// Up is the rule at the ports of curfew up, if the other thing counts there, or if it has lost its desktop.
 	Up *idleRule `json:"up,omitempty"`
 
 	hasWeb bool // there is a web application
@@ -28,6 +28,8 @@ const (
 	countsTraffic = "traffic"
 )
 
+const restartUp = "start it again: curfew down, then curfew up"
+
 // idleRuleOf returns the rule for the user's services. Up is nil if none runs.
 func idleRuleOf(services []client.Access, here client.Presence, up *client.Up) *idleRule {
 	rule := idleRuleWith(services, here)
@@ -35,11 +37,11 @@ func idleRuleOf(services []client.Access, here client.Presence, up *client.Up) *
 		return rule
 	}
 
-	there := client.Presence{Problem: "it is of an earlier release; start it again: curfew down, then curfew up"}
+	there := client.Presence{Problem: "that process is of an earlier release; " + restartUp}
 	if up.Presence != nil {
 		there = *up.Presence
 	}
-	if atPorts := idleRuleWith(services, there); atPorts.Counts != rule.Counts {
+	if atPorts := idleRuleWith(services, there); atPorts.Counts != rule.Counts || atPorts.hasLostDesktop() {
 		rule.Up = atPorts
 	}
 	return rule
@@ -63,8 +65,14 @@ func idleRuleWith(services []client.Access, presence client.Presence) *idleRule 
 	return rule
 }
 
+// hasLostDesktop reports whether the person counts, although her desktop no longer answers.
+func (r *idleRule) hasLostDesktop() bool { return r.Counts == countsPerson && r.Problem != "" }
+
 // String returns a clause for the user.
 func (r *idleRule) String() string {
+	if r.hasLostDesktop() { // only a process that runs for long can lose it
+		return "your keys and pointer are no longer seen, because " + r.Problem + "; " + restartUp
+	}
 	if r.Counts == countsTraffic {
 		clause := "the traffic of your programs counts"
 		if r.Problem != "" {

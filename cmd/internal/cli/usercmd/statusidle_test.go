@@ -15,6 +15,7 @@ func TestStatusSaysWhereTheRuleOfUpDiffers(t *testing.T) {
 	traffic := []client.Access{{Service: api.Service{Name: "db"}}}
 	desktop := client.Presence{Source: "GNOME"}
 	remote := client.Presence{Problem: "this is a remote shell"}
+	lost := client.Presence{Source: "X11", Problem: "no desktop was found"}
 
 	for name, c := range map[string]struct {
 		services []client.Access
@@ -26,6 +27,7 @@ func TestStatusSaysWhereTheRuleOfUpDiffers(t *testing.T) {
 		"she came over ssh":  {person, remote, &client.Up{Presence: &desktop}, "remote shell;your keys"},
 		"started over ssh":   {person, desktop, &client.Up{Presence: &remote}, "connected;the traffic"},
 		"an older curfew up": {person, desktop, &client.Up{}, "connected;the traffic"},
+		"a desktop is lost":  {person, desktop, &client.Up{Presence: &lost}, "connected;your keys and pointer are no longer"},
 		"no service asks":    {traffic, remote, &client.Up{Presence: &desktop}, "programs counts;"},
 	} {
 		rule := idleRuleOf(c.services, c.here, c.up)
