@@ -19,6 +19,7 @@ var barMutants = []mutant{
 	{"bar: a frozen tab wakes without the cookie", barScript, `"resume", renewCookie`, `"resume", null`, inBarCookie},
 	{"bar: the cookie stays despite a policy", barScript, "canReport = false;\n    watch(0);", "watch(0);", inBarCookie},
 	{"bar: the cookie stays despite wrong answers", barScript, "canReport = false; // a wrong", "// a wrong", inBarCookie},
+	{"bar: the cookie stays without any report", barScript, "let canReport = false", "let canReport = true", inBarCookie},
 	{"bar: the cookie lapses behind a balancer", barScript, "answer.status >= 500", "false", inBarCookie},
 
 	{"bar: an upload of a script is no activity", "proxy/web/activity.go",

@@ -31,7 +31,8 @@ const hasCookie = () => document.cookie.includes(cookie);
 const expireCookie = () => document.cookie = cookie + "=; Path=/; Secure; Max-Age=0";
 
 const realFetch = fetch, realSetTimeout = setTimeout;
-let wrongAnswer, onReport;
+let wrongAnswer = location.search === "?blocked" ? Promise.reject(new TypeError("blocked")) : undefined;
+let onReport;
 window.fetch = (...request) => wrongAnswer ?? realFetch(...request);
 window.setTimeout = (f, delay) => (onReport?.(), realSetTimeout(f, delay)); // the bar plans its next report
 
@@ -181,5 +182,12 @@ func TestCookieOfTheBar(t *testing.T) {
 
 		b.Holds(t, "'wokeWithCookie' in window")
 		mustBe(t, "wokeWithCookie", "true")
+	})
+
+	run("stays away if no report has ever arrived, as with a content blocker", func(t *testing.T) {
+		b.Visit(t, d.Site("chat", "/?blocked"))
+		b.Holds(t, "location.search === '?blocked' && document.readyState === 'complete'")
+		b.Eval(t, "report()")
+		mustBe(t, "expireCookie(), chat().then(hasCookie)", "false")
 	})
 }

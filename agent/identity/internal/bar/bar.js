@@ -27,7 +27,7 @@
   let received = 0; // when, by Date.now
   let used = false; // since the last request
   let asking = false;
-  let canReport = true; // input on this page reaches Curfew, unless there is an outage
+  let canReport = false; // input on this page has reached Curfew, and does so again after an outage
   let watchedAt = 0; // when the cookie was last set, by Date.now
   let dismissed = ""; // the stage whose bar the user has closed
   let timer = 0;
