@@ -182,6 +182,20 @@ func TestWatchedConnectionKeepsItsTrafficForTheServicesTimeout(t *testing.T) {
 }
 
 // A laptop that has slept can report input from the time in which its session was alive.
+func TestLateInputRevivesNothing(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		cluster := newCluster(t, 3, 100*time.Millisecond)
+		table := cluster.tables[0]
+		s := table.create(t, 1, 48*time.Hour, watchedTimeout)
+
+		time.Sleep(watchedTimeout + time.Minute)
+		table.NoteInput(s.ID, "db", table.cfg.Clock.Boot().Add(-30*time.Minute))
+
+		cluster.settle()
+		cluster.ended(t, s.ID, ReasonIdle)
+	})
+}
+
 // A node that is cut off suspends an idle session, and does not end it. She wakes her computer then.
 func TestInputLiftsNoSuspension(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {

@@ -23,7 +23,8 @@ const (
 	// freshLook is how long a look serves new connections, so that a burst of them costs one.
 	freshLook = time.Second
 	// staleLook is how long a look serves them if the next one is slow. Input since then is missing from their marks.
-	staleLook = time.Minute
+	// It is longer than the pause between the looks for an open tunnel.
+	staleLook = maxKeepActive + 2*desktopTimeout
 	// beforeSignIn is how long before a sign-in the desktop must have been in use.
 	beforeSignIn = time.Minute
 )

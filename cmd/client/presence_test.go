@@ -125,7 +125,7 @@ func TestSlowDesktopServesOnlyTheConnectionsSoonAfter(t *testing.T) {
 		c := desk.computer()
 		store := storeWithSignIn(t, session.MethodBrowser)
 
-		pauses := []time.Duration{0, time.Minute, 2 * time.Minute}
+		pauses := []time.Duration{0, maxKeepActive + desktopTimeout, 2 * time.Minute}
 		for i, want := range []error{errSlowDesktop, nil, errSlowDesktop} {
 			time.Sleep(pauses[i])
 			began := time.Now()

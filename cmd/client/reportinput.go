@@ -20,6 +20,8 @@ import (
 const (
 	// nearEndPause is the time between two looks for input when the session may soon end as idle.
 	nearEndPause = 2 * time.Second
+	// overduePause is that time when other activity holds the session. That can last for hours, so it must be cheap.
+	overduePause = 10 * time.Second
 	// inputJitter is how far two readings of the same input can differ.
 	inputJitter = time.Second
 )
@@ -166,11 +168,13 @@ func (r inputReporter) run(ctx context.Context, reported time.Time, idleTimeout 
 // inputPause returns the time until the next look. Quiet is the age of the last reported input.
 func inputPause(idleTimeout, quiet time.Duration, failed bool) time.Duration {
 	pause := keepActivePause(idleTimeout, failed)
+	usual := keepActivePause(idleTimeout, false)
 
-	// Other activity can have put off the end, by an unknown time. So "near" lasts until the next report.
-	isNearEnd := idleTimeout > 0 && idleTimeout-quiet < 2*keepActivePause(idleTimeout, false)
-	if isNearEnd {
+	switch left := idleTimeout - quiet; {
+	case idleTimeout == 0 || left >= 2*usual:
+		return pause
+	case left > -usual:
 		return min(pause, nearEndPause)
 	}
-	return pause
+	return min(pause, overduePause) // the end has been put off by an unknown time
 }

@@ -100,3 +100,17 @@ func TestOneFailedReportIsNotTold(t *testing.T) {
 		t.Errorf("%+v", day)
 	}
 }
+
+// A job can hold the session for hours after she has left, and she can come back at the warning.
+func TestLooksSlowDownWhileOtherActivityHoldsTheSession(t *testing.T) {
+	for quiet, want := range map[time.Duration]time.Duration{
+		30 * time.Minute:          time.Minute,
+		59 * time.Minute:          2 * time.Second,
+		time.Hour + 5*time.Second: 2 * time.Second,
+		3 * time.Hour:             10 * time.Second,
+	} {
+		if got := inputPause(time.Hour, quiet, false); got != want {
+			t.Errorf("%v after the last input, the pause is %v, want %v", quiet, got, want)
+		}
+	}
+}

@@ -107,8 +107,8 @@ func BenchmarkWatchedConnection(b *testing.B) {
 }
 
 // BenchmarkUpAtRest measures `curfew up` with one silent connection to each of three services, in percent of a core.
-// The timeouts of 5 minutes and of an hour have the same pause between reports. After the shorter one has passed without
-// input, the client looks for input at its quickest pace.
+// The timeouts of 5 minutes and of an hour have the same pause between reports. The person who is away has left more
+// than a timeout ago, and a job holds her session.
 func BenchmarkUpAtRest(b *testing.B) {
 	const measured = 3 * time.Minute
 
@@ -119,7 +119,7 @@ func BenchmarkUpAtRest(b *testing.B) {
 	desks := map[string]*desk{
 		"unwatched": o.newDesk(b, site, nil),
 		"present":   o.newDesk(b, site, peers.StartGNOME(b)),
-		"near-end":  o.newDesk(b, site, peers.StartGNOME(b)),
+		"away":      o.newDesk(b, site, peers.StartGNOME(b)),
 	}
 	desks["present"].stay()
 
@@ -132,7 +132,7 @@ func BenchmarkUpAtRest(b *testing.B) {
 		}
 		d.start(d.curfew("connect", "--keep-active", "a", "--", "sleep", "3600"))
 	}
-	time.Sleep(4 * time.Minute)
+	time.Sleep(6 * time.Minute)
 
 	before := map[string]time.Duration{}
 	for name, pid := range processes {
