@@ -147,6 +147,7 @@ bench: beside ## ratios to that commit, HAProxy, nginx, PgBouncer, ssh -L and ss
 	$(COMPARE) -turns 1 ./test/ontime RulesAboutTime
 	$(COMPARE) -turns 1 ./test/tunnels 'Stdio|ManyServices' -benchtime 5x
 	$(COMPARE) -turns 1 ./test/tunnels FarUser
+	$(GO) test ./test/tunnels -run '^$$' -bench WatchedConnection -benchtime 1x
 	$(GO) test ./test/kubernetes -run '^$$' -bench Kubectl -benchtime 21x
 	$(GO) test ./test/ontime -run '^$$' -bench RulesWithGrants -benchtime 1x
 	$(GO) test ./bpf -run '^$$' -bench Kill -benchtime 1x
