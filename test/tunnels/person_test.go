@@ -24,7 +24,8 @@ type program struct {
 }
 
 const (
-	watchCommand = `printf "select 'ready', now() \\\\\\\\watch 2\n" | curfew connect db -- PSQL`
+	watchQuery   = `printf "select 'ready', now() \\\\\\\\watch 2\n"`
+	watchCommand = watchQuery + ` | curfew connect db -- PSQL`
 	notifier     = `select pg_notify('news', repeat('x', 7000) || g) from generate_series(1, 3) g \\\\watch 1`
 	slowWriter   = `while head -c 32768 /dev/zero; do sleep 0.2; done`
 	slowReader   = `{ head -c 1 >/dev/null; echo ready; while head -c 300000 >/dev/null; do sleep 0.2; done; }`
@@ -38,7 +39,7 @@ var forgottenPrograms = []program{
 	{"a poll of a web application",
 		`curfew connect app -- sh -c 'while curl -fsS http://{host}:{port}/; do sleep 2; done'`, true},
 	{"a tab behind ssh -L", `SSH -N -L FREE:WEB box & while sleep 2; do curl -s http://localhost:FREE/; done`, false},
-	{"a busy LISTEN", `printf "listen news; select 'ready' \\\\\\\\watch 2\n" | curfew connect db -- PSQL | cut -c -9`, false},
+	{"a busy LISTEN", `{ echo "listen news;"; ` + watchQuery + `; } | curfew connect db -- PSQL`, false},
 	{"a poll of Redis", `curfew connect cache -- redis-cli -p {port} -r -1 -i 2 echo ready`, false},
 	{"a poll through a connector", `while echo ready $(date +%N); do sleep 1; done | curfew connect --stdio far.lab`, false},
 }
