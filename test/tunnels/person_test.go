@@ -24,7 +24,7 @@ type program struct {
 }
 
 const (
-	watchQuery   = `printf "select 'ready', now() \\\\\\\\watch 2\n"`
+	watchQuery   = `printf '%s\n' "select lower('READY'), count(*) from pg_class" '\watch 2'` // an error says no "ready"
 	watchCommand = watchQuery + ` | curfew connect db -- PSQL`
 	notifier     = `select pg_notify('news', repeat('x', 7000) || g) from generate_series(1, 3) g \\\\watch 1`
 	slowWriter   = `while head -c 32768 /dev/zero; do sleep 0.2; done`
