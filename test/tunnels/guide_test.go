@@ -16,7 +16,7 @@ import (
 // shrinks while the test runs.
 var varyingInGuide = regexp.MustCompile(
 	`(gw\.example\.com|10\.[\d.]+):\d+|session \w{10}\b|\w{3} \d\d:\d\d|\b(corp|sso)\b|ended: .*?\);|` +
-		`ends in (1h|59m(\d+s)?) unless|\(in (12h|11h59m(\d+s)?)\)`)
+		`ends in (1h|59m(\d+s)?) unless|\(in (12h|11h59m(\d+s)?)\)|against the idle timeout, .*`)
 
 func TestUsersGuideShowsTheRealOutput(t *testing.T) {
 	t.Parallel()
