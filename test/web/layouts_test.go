@@ -53,7 +53,7 @@ const showLayout = `(async (html) => {
 	document.close();
 	document.querySelector("dialog")?.showModal();
 	delete window[Symbol.for("curfew bar")];
-	const fakeFetch = async () => ({ok: true, json: () => status});
+	const fakeFetch = async () => ({ok: true, text: () => JSON.stringify(status)});
 	new Function("fetch", "setTimeout", "setInterval", source)(fakeFetch, () => answered(), () => {});
 	await answer();
 
