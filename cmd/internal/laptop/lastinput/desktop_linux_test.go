@@ -8,12 +8,12 @@ import (
 	"runtime"
 	"runtime/debug"
 	"strings"
+	"sync/atomic"
 	"syscall"
 	"testing"
 	"time"
 
 	"github.com/godbus/dbus/v5"
-	"github.com/godbus/dbus/v5/prop"
 
 	"github.com/curfew-proxy/curfew/test/kit"
 	"github.com/curfew-proxy/curfew/test/kit/peers"
@@ -178,16 +178,23 @@ func TestUnitFindsLaterX11(t *testing.T) {
 	setEnv(t, "XDG_RUNTIME_DIR="+bus.RuntimeDir)
 	wantError(t, errNoDesktop)
 
-	const manager = "org.freedesktop.systemd1.Manager"
+	var environment atomic.Value
+	environment.Store([]string{"LANG=C"})
+	get := func(owner, property string) (dbus.Variant, *dbus.Error) {
+		if owner != "org.freedesktop.systemd1.Manager" || property != "Environment" {
+			return dbus.Variant{}, &dbus.ErrMsgInvalidArg
+		}
+		return dbus.MakeVariant(environment.Load()), nil
+	}
+
 	systemd := bus.Connect(t)
-	properties, err := prop.Export(systemd, "/org/freedesktop/systemd1",
-		prop.Map{manager: {"Environment": {Value: []string{"LANG=C"}}}})
-	must(t, err)
-	_, err = systemd.RequestName("org.freedesktop.systemd1", dbus.NameFlagDoNotQueue)
+	must(t, systemd.ExportMethodTable(map[string]any{"Get": get}, "/org/freedesktop/systemd1",
+		"org.freedesktop.DBus.Properties"))
+	_, err := systemd.RequestName("org.freedesktop.systemd1", dbus.NameFlagDoNotQueue)
 	must(t, err)
 	wantError(t, errNoDesktop)
 
-	properties.SetMust(manager, "Environment", x.Env())
+	environment.Store(x.Env())
 	ageAt(t, "X11")
 
 	// She logs out and in again, and the process stays.
@@ -195,10 +202,10 @@ func TestUnitFindsLaterX11(t *testing.T) {
 	next := peers.StartX11(t)
 	x.Stop()
 	wantError(t, errNoDesktop)
-	properties.SetMust(manager, "Environment", next.Env())
+	environment.Store(next.Env())
 	ageAt(t, "X11")
 
-	properties.SetMust(manager, "Environment", append(next.Env(), "WAYLAND_DISPLAY=wayland-0"))
+	environment.Store(append(next.Env(), "WAYLAND_DISPLAY=wayland-0"))
 	wantError(t, errWayland)
 }
 
