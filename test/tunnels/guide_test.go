@@ -10,19 +10,22 @@ import (
 	"github.com/curfew-proxy/curfew/test/internal/harness"
 	"github.com/curfew-proxy/curfew/test/internal/netfault"
 	"github.com/curfew-proxy/curfew/test/kit"
+	"github.com/curfew-proxy/curfew/test/kit/peers"
 )
 
 // varyingInGuide matches what differs between the guide's site and that of the test. The time left
 // shrinks while the test runs.
 var varyingInGuide = regexp.MustCompile(
 	`(gw\.example\.com|10\.[\d.]+):\d+|session \w{10}\b|\w{3} \d\d:\d\d|\b(corp|sso)\b|ended: .*?\);|` +
-		`ends in (1h|59m(\d+s)?) unless|\(in (12h|11h59m(\d+s)?)\)|against the idle timeout, .*`)
+		`ends in (1h|59m(\d+s)?) unless|\(in (12h|11h59m(\d+s)?)\)|GNOME|X11`)
 
 func TestUsersGuideShowsTheRealOutput(t *testing.T) {
 	t.Parallel()
 	unused := harness.SiteAddress(t)
-	site := newSite(t, service("db", unused, "protocol: postgres")+service("cache", unused, "protocol: redis"), "")
+	site := newSite(t, service("db", unused, "protocol: postgres")+service("cache", unused, "protocol: redis"),
+		"sessions: {idle_counts: person}")
 	l := newLaptop(t, site, netfault.NewLine(t, 0)) // a network of its own, where the guide's ports are free
+	l.Env = append(l.Env, peers.StartX11(t).Env()...)
 	t.Cleanup(func() { l.run(l.curfew("down")) })
 
 	follow := func(heading string) {
