@@ -108,7 +108,7 @@ func BenchmarkWatchedConnection(b *testing.B) {
 
 // BenchmarkUpAtRest measures `curfew up` with one silent connection to each of three services, in percent of a core.
 // The timeouts of 5 minutes and of an hour have the same pause between reports. The person who is away has left more
-// than a timeout ago, and a job holds her session.
+// than a timeout ago, and a job holds her session. The fourth is measured from 3 to 6 minutes after her last input.
 func BenchmarkUpAtRest(b *testing.B) {
 	const measured = 3 * time.Minute
 
@@ -120,6 +120,7 @@ func BenchmarkUpAtRest(b *testing.B) {
 		"unwatched": o.newDesk(b, site, nil),
 		"present":   o.newDesk(b, site, peers.StartGNOME(b)),
 		"away":      o.newDesk(b, site, peers.StartGNOME(b)),
+		"near-end":  o.newDesk(b, site, peers.StartGNOME(b)),
 	}
 	desks["present"].stay()
 
@@ -132,7 +133,9 @@ func BenchmarkUpAtRest(b *testing.B) {
 		}
 		d.start(d.curfew("connect", "--keep-active", "a", "--", "sleep", "3600"))
 	}
-	time.Sleep(6 * time.Minute)
+	time.Sleep(3 * time.Minute)
+	desks["near-end"].desktop.Nudge()
+	time.Sleep(3 * time.Minute)
 
 	before := map[string]time.Duration{}
 	for name, pid := range processes {
