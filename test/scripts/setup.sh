@@ -77,6 +77,7 @@ want() { # GROUP
 			[/usr/sbin/mosquitto]=mosquitto [mosquitto_sub]=mosquitto-clients [etcd]=etcd-server [etcdctl]=etcd-client
 			[Xtigervnc]=tigervnc-standalone-server [xtigervncviewer]=tigervnc-viewer [xclock]=x11-apps
 			[mutter]=mutter [Xwayland]=xwayland
+			[firefox-esr]=firefox-esr [rclone]=rclone [git-lfs]=git-lfs [docker-registry]=docker-registry [litmus]=litmus
 			[/usr/lib/python3/dist-packages/pymongo/__init__.py]=python3-pymongo
 			[/usr/lib/python3/dist-packages/redis/__init__.py]=python3-redis
 			[spin]=spin [sudo]=sudo [certbot]=certbot [pebble]=pebble
@@ -87,6 +88,7 @@ want() { # GROUP
 			[tunnels/bin/mongod]="mongodb=8 kubernetes-client=1.34"
 			[openssh/bin/sshd]="openssh=10" # penalties came with 9.8
 			[gitea/bin/gitea]="gitea=1.25" [k9s/bin/k9s]="k9s=0.50"
+			[powershell/bin/pwsh]="powershell=7"
 		)
 		want kubernetes-programs
 		;;
