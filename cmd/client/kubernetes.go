@@ -46,9 +46,13 @@ func (a *Agent) kubeconfigOf(service string) kubeconfig {
 // write makes the file lead to an address.
 func (k kubeconfig) write(address string) error {
 	type object = map[string]any
+	// Kubernetes' JavaScript library refuses http:// without this key. It also turns off the check for
+	// "kubectl --server https://OTHER", so it belongs only in a file without credentials.
+	cluster := object{"server": "http://" + address, "insecure-skip-tls-verify": true}
+
 	content, _ := json.MarshalIndent(object{ // strings cannot fail
 		"apiVersion": "v1", "kind": "Config", "current-context": k.context,
-		"clusters": []object{{"name": k.context, "cluster": object{"server": "http://" + address}}},
+		"clusters": []object{{"name": k.context, "cluster": cluster}},
 		"users":    []object{{"name": k.context, "user": object{}}},
 		"contexts": []object{{"name": k.context, "context": object{"cluster": k.context, "user": k.context}}},
 	}, "", "  ")

@@ -56,7 +56,7 @@ func (t *Tunnel) Run(ctx context.Context, c Command) error {
 	go func() {
 		err := port.serveUntilEnded(serving)
 		if ended := new(EndedError); errors.As(err, &ended) {
-			t.say(ended) // before the command ends
+			port.tellEnd(ended) // before the command ends
 		}
 		served <- err
 	}()

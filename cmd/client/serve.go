@@ -49,7 +49,8 @@ func (t *Tunnel) Private(l net.Listener) bool {
 // RunsPrivately reports whether Run lets only this user use its port.
 func (t *Tunnel) RunsPrivately() bool { return isPrivate(t.settings, true, t.AllowOtherUsers) }
 
-// tunnelPort is the port of `curfew connect`. It closes when the user has no session left.
+// tunnelPort is the port of `curfew connect`. It closes when the user has no session left, except under a command for
+// Kubernetes.
 type tunnelPort struct {
 	*localPort
 	tunnel *Tunnel
@@ -59,6 +60,7 @@ type tunnelPort struct {
 	stop  func()
 	ended atomic.Pointer[EndedError] // the first end that the caller must learn
 	cut   atomic.Pointer[api.Error]  // the first one that isCutOnPurpose
+	told  sync.Once                  // of the end
 
 	mu     sync.Mutex // guards latest
 	latest *Agent     // with the person's last key
@@ -124,7 +126,8 @@ func (p *tunnelPort) current() *Agent {
 func (p *tunnelPort) report(used *Agent, err error) {
 	ended, isEnd := errors.AsType[*EndedError](err)
 	isOver := isEnd && bytes.Equal(used.cert.Certificate[0], p.current().cert.Certificate[0])
-	if hasCommand := p.delivery.commandEnded != nil; isOver || isEnd && hasCommand {
+	hasCommand := p.delivery.commandEnded != nil
+	if isOver || isEnd && hasCommand {
 		p.ended.CompareAndSwap(nil, ended)
 	}
 
@@ -134,6 +137,8 @@ func (p *tunnelPort) report(used *Agent, err error) {
 
 	switch {
 	case err == nil:
+	case isOver && hasCommand && p.tunnel.settings.Protocol == api.ProtocolKubernetes:
+		p.tellEnd(ended) // Helm and stern retry a closed port, but give up at a refusal
 	case isOver:
 		p.stop()
 	case hasHappened(p.delivery.stopping): // Serve returns a loss
@@ -143,6 +148,9 @@ func (p *tunnelPort) report(used *Agent, err error) {
 		p.tunnel.say(err)
 	}
 }
+
+// tellEnd tells the user of the end, once.
+func (p *tunnelPort) tellEnd(ended *EndedError) { p.told.Do(func() { p.tunnel.say(ended) }) }
 
 // isCutOnPurpose reports whether a rule, a grant or an operator has ended a connection. After other ends, such as a
 // restart of the agent, a command can connect again and succeed.

@@ -5,6 +5,7 @@ package kubernetes
 import (
 	"fmt"
 	"net/http"
+	"path/filepath"
 	"strings"
 	"testing"
 )
@@ -59,6 +60,35 @@ func testKill(t *testing.T, c *cluster) {
 	if !strings.Contains(message, "laptop stolen") {
 		t.Errorf("the Status says: %s", message)
 	}
+}
+
+// Helm retries a closed port until its own timeout. Afterwards, she frees the release as the guide says.
+func testKillUnderHelm(t *testing.T, c *cluster) {
+	site := newSite(t, c.service(t), "")
+	l := newLaptop(t, site)
+	l.succeeds("helm create chart && rm -r chart/templates/*")
+	write(t, filepath.Join(l.Home, "chart/templates/never-ready.yaml"), `apiVersion: apps/v1
+kind: Deployment
+metadata: {name: never-ready}
+spec:
+  selector: {matchLabels: {never: ready}}
+  template: {metadata: {labels: {never: ready}}, spec: {containers: [{name: a, image: a}]}}
+`)
+	helm := l.start(connect + "helm install waiting ./chart --wait --timeout 1h --debug")
+	helm.await("waiting for resource")
+
+	site.MustCurfew(t, "kill", l.session.ID.String(), "--reason", "laptop stolen")
+
+	if code := helm.exitCode(); code != 4 || !strings.Contains(helm.Output(), "laptop stolen") {
+		t.Errorf("it has ended with %d:\n%s", code, helm.Output())
+	}
+
+	again := newLaptop(t, site)
+	if status := again.succeeds(connect + "helm status waiting"); !strings.Contains(status, "pending-install") {
+		t.Errorf("the release is not pending:\n%s", status)
+	}
+	again.succeeds(connect + "helm uninstall waiting")
+	again.succeeds(connect + "helm install waiting " + filepath.Join(l.Home, "chart"))
 }
 
 func testEndOfGrant(t *testing.T, c *cluster) {

@@ -22,6 +22,8 @@ func TestKubernetes(t *testing.T) {
 		"older client":            testOlderClient,
 		"upgrade in place":        testUpgradeInPlace,
 		"kill":                    testKill,
+		"kill under Helm":         testKillUnderHelm,
+		"JavaScript library":      testJavaScriptLibrary,
 		"end of a grant":          testEndOfGrant,
 		"end of a rule":           testEndOfRule,
 		"script outlives a cut":   testScriptOutlivesACut,

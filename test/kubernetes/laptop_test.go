@@ -41,6 +41,21 @@ func testCommands(t *testing.T, c *cluster) {
 	}
 }
 
+func testJavaScriptLibrary(t *testing.T, c *cluster) {
+	dir, err := filepath.Abs("programs")
+	must(t, err)
+	peers.InstallNPM(t, dir)
+	list := peers.Find(t, "node") + " " + filepath.Join(dir, "pods.mjs")
+
+	l := newLaptop(t, newSite(t, c.service(t), ""))
+	l.up()
+	for _, prefix := range []string{connect, afterEnv} {
+		if pods := l.succeeds(prefix + list); !strings.Contains(pods, "shell") {
+			t.Errorf("%s lists: %s", prefix, pods)
+		}
+	}
+}
+
 // testOwnKubeconfig gives alice another cluster, and everything that leads programs there.
 func testOwnKubeconfig(t *testing.T, c *cluster) {
 	var strays atomic.Int32
@@ -127,6 +142,9 @@ func testCommandsOfStatus(t *testing.T, c *cluster) {
 
 	if !strings.Contains(last, alice) || !strings.Contains(shown, "--context") {
 		t.Errorf("the saved context gives:\n%s", last)
+	}
+	if own := read(t, filepath.Join(l.Home, ".kube/config")); strings.Contains(own, "insecure") {
+		t.Errorf("the file with her credentials turns off a check:\n%s", own)
 	}
 	if current := l.succeeds("kubectl config current-context"); current != "own\n" {
 		t.Errorf("the current context is %s", current)
