@@ -49,3 +49,21 @@ func TestEachShellOfAControlMasterGetsTheWarningAndTheReason(t *testing.T) {
 		t.Errorf("a terminal without a shell there shows: %s", finished.Output())
 	}
 }
+
+// ssh makes the terminal raw, so a line without CR would begin where the last one has ended.
+func TestReasonInAnInteractiveShellIsNoStaircase(t *testing.T) {
+	t.Parallel()
+	server := peers.OpenSSH(t)
+	site := newSite(t, service("box", server.Addr, "protocol: ssh"), "")
+	l := newLaptop(t, site, nil)
+	l.addSSHConfig()
+	shell := l.start(l.command("script", "-qec", l.ssh(server, "-t", "box").String()+" 'echo ready; sleep 600'", "/dev/null"))
+	l.awaitOutput(shell, "ready", kit.Patience)
+
+	site.MustCurfew(t, "kill", "--subject", "alice", "--reason", "laptop stolen")
+
+	l.awaitOutput(shell, "hint:", kit.Patience)
+	if shown := shell.Output(); strings.Count(shown, "\n") != strings.Count(shown, "\r\n") {
+		t.Errorf("the terminal gets %q", shown)
+	}
+}

@@ -14,22 +14,41 @@ import (
 	"runtime"
 )
 
-// Errors returns the writer for the messages of a command that has a connection on its standard input. That is stderr,
+// Errors returns the writer for the messages of a command that has a connection on its standard input. They go to stderr,
 // unless ssh may have discarded it. Each write must have whole lines. The result is safe for concurrent use.
 //
 // Where the system does not show who shares the connection, messages go to the command's own terminal. That needs
 // underSSH, because another program can have discarded them on purpose.
 func Errors(stderr io.Writer, underSSH bool) io.Writer {
-	if runtime.GOOS == "windows" { // it has no ControlPersist, and os.SameFile takes a pipe for the null device
+	file, isFile := stderr.(*os.File)
+	if !isFile {
 		return stderr
 	}
 
-	file, isFile := stderr.(*os.File)
-	input, err := os.Stdin.Stat()
-	if !isFile || !isNull(file) || err != nil || input.Mode()&fs.ModeNamedPipe == 0 {
-		return stderr
+	// Windows has no ControlPersist, and os.SameFile takes a pipe for the null device there.
+	isDiscarded := runtime.GOOS != "windows" && isNull(file)
+	switch {
+	case isDiscarded && hasMode(os.Stdin, fs.ModeNamedPipe):
+		return rawLines{terminals{parent: os.Getppid(), underSSH: underSSH}}
+	case hasMode(file, fs.ModeCharDevice):
+		return rawLines{file}
 	}
-	return terminals{parent: os.Getppid(), underSSH: underSSH}
+	return stderr
+}
+
+func hasMode(f *os.File, mode fs.FileMode) bool {
+	info, err := f.Stat()
+	return err == nil && info.Mode()&mode != 0
+}
+
+// rawLines ends each line with CR LF, because ssh turns that translation off. Other terminals show no difference.
+type rawLines struct{ terminal io.Writer }
+
+func (r rawLines) Write(lines []byte) (int, error) {
+	if _, err := r.terminal.Write(bytes.ReplaceAll(lines, []byte("\n"), []byte("\r\n"))); err != nil {
+		return 0, err
+	}
+	return len(lines), nil
 }
 
 func isNull(f *os.File) bool {
@@ -47,16 +66,15 @@ type terminals struct {
 // Write never fails, like that of the null device.
 func (t terminals) Write(lines []byte) (int, error) {
 	paths, known := ofMaster(t.parent)
-	raw := bytes.ReplaceAll(lines, []byte("\n"), []byte("\r\n")) // ssh turns that translation off
 
 	shown := false
 	for _, path := range paths {
-		shown = show(path, raw) || shown
+		shown = show(path, lines) || shown
 	}
 
 	// After su, a process can open its terminal only by this name.
 	if !shown && (len(paths) > 0 || !known && t.underSSH) {
-		show("/dev/tty", raw)
+		show("/dev/tty", lines)
 	}
 	return len(lines), nil
 }
