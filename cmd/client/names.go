@@ -65,9 +65,18 @@ func (v *clusterView) noteAlone(a Address) {
 	}
 }
 
-// ownName returns ssh.gw for a plain ssh, if that has meant the service of gw before a balancer took its address.
-// Otherwise it returns the name as it is.
+// ownName returns ssh.gw for a plain ssh, if that has meant the service of gw before a balancer took its address. It
+// returns ssh.db1 if the name has led to db1 alone, before another node brought an ssh. Otherwise it returns the name
+// as it is.
 func (v *clusterView) ownName(name string, named Address) string {
+	key := meaningKey(named, name)
+	_, isListed := v.listed(name)
+	if nodes := v.Bindings[key].Nodes; !isListed && len(nodes) == 1 && v.Meanings[key] == meansElsewhere {
+		if s, ok := v.listed(api.ServiceAt(name, nodes[0])); ok && s.Connector == "" {
+			return s.Name
+		}
+	}
+
 	if len(v.gatewaysAt(named)) < 2 {
 		return name
 	}

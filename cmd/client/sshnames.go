@@ -11,6 +11,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/internal/util/lazy"
 )
 
@@ -53,6 +54,22 @@ func (a *Agent) WithoutClaims() *Agent {
 	b := a.clone(a.cert)
 	b.noClaims = true
 	return b
+}
+
+// WithPlainNames adds ssh before ssh.gw, if the plain name means that service. The catalog has only the second name
+// as soon as another node has an ssh, but the user's scripts keep the first.
+func (a *Agent) WithPlainNames(list []Access) (both []Access) {
+	v := a.Store.loadCluster()
+	for _, s := range list {
+		plain, node := api.SplitService(s.Name)
+		if node != "" && v.listedName(plain, a.Named()) == s.Name {
+			alias := s
+			alias.Name = plain
+			both = append(both, alias)
+		}
+		both = append(both, s)
+	}
+	return both
 }
 
 // SSHTarget returns the agent and the service for a host name that ssh has given to the ProxyCommand of an agent.

@@ -17,6 +17,7 @@ import (
 	"github.com/curfew-proxy/curfew/cmd/client"
 	"github.com/curfew-proxy/curfew/cmd/internal/cli"
 	"github.com/curfew-proxy/curfew/cmd/internal/laptop/addresses"
+	"github.com/curfew-proxy/curfew/cmd/internal/laptop/sshinclude"
 	"github.com/curfew-proxy/curfew/cmd/text"
 	"github.com/curfew-proxy/curfew/internal/net/stall"
 	"github.com/curfew-proxy/curfew/internal/report/endtext"
@@ -26,6 +27,12 @@ import (
 // Access returns how the user reaches each service, also those that are closed now.
 func Access(ctx context.Context, agent *client.Agent) ([]client.Access, error) {
 	return accessWith(ctx, agent, askUp(ctx, agent))
+}
+
+// sshAccess is Access for the SSH services, under each of their names.
+func sshAccess(ctx context.Context, agent *client.Agent) ([]client.Access, error) {
+	list, err := Access(ctx, agent)
+	return agent.WithPlainNames(sshServices(list)), err
 }
 
 // askUp starts to ask `curfew up` for its ports, which takes as long as a request to the agent. The result waits for
@@ -97,7 +104,7 @@ func signedInNow(ctx context.Context, agent *client.Agent) error {
 }
 
 // printServices prints the best way to each of the first services.
-func (a *app) printServices(list []client.Access, most int) error {
+func (a *app) printServices(agent client.Address, list []client.Access, most int) error {
 	if len(list) == 0 {
 		_, err := fmt.Fprintln(a.Out, "you may use no services at the moment")
 		return err
@@ -128,7 +135,7 @@ func (a *app) printServices(list []client.Access, most int) error {
 	if err := t.Flush(); err != nil {
 		return err
 	}
-	a.noteSSHConfig(list...)
+	a.noteSSHConfig(agent, list...)
 	a.warnOfPorts(localProblems(list...)...)
 	lacksPort := func(s client.Access) bool { return s.Local == "" && s.Host == "" && s.LocalProblem == nil }
 	if !slices.ContainsFunc(list, lacksPort) {
@@ -138,9 +145,16 @@ func (a *app) printServices(list []client.Access, most int) error {
 	return err
 }
 
-// noteSSHConfig says what the commands for SSH services with accounts need.
-func (a *app) noteSSHConfig(list ...client.Access) {
-	if slices.ContainsFunc(sshServices(list), func(s client.Access) bool { return s.Accounts != nil }) {
+// noteSSHConfig says what the commands for SSH services with accounts need, unless the user has that.
+func (a *app) noteSSHConfig(agent client.Address, list ...client.Access) {
+	installed := installedSSHFile(agent).hostsWithAccounts()
+	needsSettings := func(s client.Access) bool {
+		long := s.Name + "." + agent.Label()
+		covers := func(pattern string) bool { return sshinclude.Covers(pattern, long) }
+		return s.Accounts != nil && !slices.ContainsFunc(installed, covers)
+	}
+
+	if slices.ContainsFunc(sshServices(list), needsSettings) {
 		fmt.Fprintln(a.Out, a.Aim("\nBefore the first ssh, run this once: curfew ssh-config --install"))
 	}
 }
@@ -221,7 +235,7 @@ func (a *app) serviceStatus(ctx context.Context, host, service string) error {
 		fmt.Fprintf(a.Out, "\nPrograms can also use %s. %s\n", text.Clean(strings.Join(known, " or ")),
 			a.Aim("To see whether that is set up, run: curfew addresses"))
 	}
-	a.noteSSHConfig(s)
+	a.noteSSHConfig(agent.Address, s)
 	a.warnOfPorts(localProblems(s)...)
 	if s.Away {
 		fmt.Fprintln(a.Out, "\nIts connector is away: the host may be off.")

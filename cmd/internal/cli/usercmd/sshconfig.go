@@ -58,7 +58,7 @@ is 4 if your session has ended. See docs/guides/clients.md.`,
 			if install {
 				return a.installSSHConfig(c.Context(), agent, dryRun)
 			}
-			list, err := Access(c.Context(), agent)
+			list, err := sshAccess(c.Context(), agent)
 			if err != nil {
 				return err
 			}

@@ -71,6 +71,17 @@ func readSSHFile(path string) (sshFile, error) {
 	return sshFile{path, string(content)}, err
 }
 
+// installedSSHFile returns an agent's file. It is empty if it cannot be read.
+func installedSSHFile(agent client.Address) sshFile {
+	dir, err := sshDir()
+	if err != nil {
+		return sshFile{}
+	}
+
+	file, _ := readSSHFile(sshFilePath(dir, agent))
+	return file
+}
+
 func (f sshFile) installed() bool { return strings.HasPrefix(f.content, sshFileMark) }
 
 // program returns the path of the program that the file runs, or "".
@@ -91,6 +102,16 @@ func (f sshFile) hosts() (names []string) {
 		}
 	}
 	return slices.DeleteFunc(names, func(name string) bool { return name == "*" || strings.Contains(name, "!") })
+}
+
+var sshFileMatchExec = lazy.Regexp(`(?m)^Match \w+ "([^"]*)" exec `)
+
+// hostsWithAccounts returns the names and patterns for which ssh gets a certificate.
+func (f sshFile) hostsWithAccounts() (names []string) {
+	for _, line := range sshFileMatchExec().FindAllStringSubmatch(f.content, -1) {
+		names = append(names, strings.Split(line[1], ",")...)
+	}
+	return names
 }
 
 // updated returns the file as it should be now. It has no hosts if the user may use no SSH services. It leaves out
@@ -176,7 +197,7 @@ func (a *app) rewriteSSHFile(ctx context.Context, address client.Address, old ss
 	if err != nil {
 		return old, err
 	}
-	list, err := Access(ctx, agent)
+	list, err := sshAccess(ctx, agent)
 	if err != nil {
 		return old, err
 	}

@@ -56,7 +56,7 @@ func (a *app) installSSHConfig(ctx context.Context, agent *client.Agent, dryRun 
 	if err != nil {
 		return err
 	}
-	list, err := Access(ctx, agent)
+	list, err := sshAccess(ctx, agent)
 	if err != nil {
 		return err
 	}

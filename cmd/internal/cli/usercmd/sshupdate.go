@@ -134,13 +134,7 @@ func (u *sshUpdate) withFormer(list []client.Access) []client.Access {
 
 // withInstalledNames makes the commands for a service use its long name, if the installed file has only that.
 func withInstalledNames(agent *client.Agent, list []client.Access) []client.Access {
-	dir, err := sshDir()
-	if err != nil {
-		return list
-	}
-	file, _ := readSSHFile(sshFilePath(dir, agent.Address)) // without it, no name is withheld
-
-	installed := sshUpdate{agent: agent, before: file.hosts()}
+	installed := sshUpdate{agent: agent, before: installedSSHFile(agent.Address).hosts()}
 	for i, s := range list {
 		if long := installed.long(s.Name); !installed.has(s.Name) && installed.has(long) {
 			list[i].SetSSHHost(long)

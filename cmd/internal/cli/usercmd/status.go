@@ -191,14 +191,14 @@ func (a *app) printStatus(r statusReport) error {
 	a.printNotice(*s)
 	switch {
 	case r.search == "":
-		return a.printServices(r.Services, maxServices)
+		return a.printServices(*r.Agent, r.Services, maxServices)
 	case len(r.Services) == 0 && len(r.Closed) > 0:
 		return nil
 	case len(r.Services) == 0:
 		_, err := fmt.Fprintln(a.Out, "none of your services matches")
 		return err
 	}
-	return a.printServices(r.Services, len(r.Services))
+	return a.printServices(*r.Agent, r.Services, len(r.Services))
 }
 
 func (a *app) printAgent(st *api.Status) {
