@@ -30,7 +30,7 @@ var mutants = slices.Concat(verdicts, providerMutants,
 	basics, afterTheEnd, tunnels, browserMutants, webSettings, overHTTP, emergency, shortCuts, kubernetes,
 	idleAndHung, behindBalancer, acrossUpgrades, certificateMutants, duringFaults, atTheEdges, orderMutants, accountMutants,
 	connectorMutants, newsMutants, pauseMutants, drillMutants, grantMutants, distanceMutants, barMutants,
-	roleMutants(), memberMutants(), quorumMutants, statementMutants, processMutants, removedProviderMutants)
+	roleMutants(), memberMutants(), quorumMutants, statementMutants, processMutants, removedProviderMutants, laptopMutants)
 
 var basics = []mutant{
 	// The session table and the cluster protocol.

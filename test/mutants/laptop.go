@@ -1,0 +1,22 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package main
+
+var inPlainSSHName = []string{"./test/fleet", "-run", "PlainSSHName"}
+
+// laptopMutants has the promises about the user's own programs.
+var laptopMutants = []mutant{
+	{"laptop: the plain name for ssh is lost", "cmd/client/sshnames.go",
+		"both = append(both, alias)", "", inPlainSSHName},
+	{"laptop: a plain name at another node is lost", "cmd/client/names.go",
+		"!isListed && len(nodes) == 1", "!isListed && len(nodes) < 0", inPlainSSHName},
+	{"laptop: status advises what is done", "cmd/internal/cli/usercmd/access.go",
+		"!slices.ContainsFunc(installed, covers)", "!slices.ContainsFunc(installed[:0], covers)", inPlainSSHName},
+	{"laptop: the reason is a staircase", "cmd/internal/laptop/sshterminal/sshterminal.go",
+		"return rawLines{file}", "return file", []string{"./test/tunnels", "-run", "Staircase"}},
+	{"laptop: Helm finds a closed port", "cmd/client/serve.go",
+		"p.tellEnd(ended) // Helm", "p.stop() // Helm", []string{"./test/kubernetes", "-run", "Kubernetes/kill_under"}},
+	{"laptop: the JavaScript library refuses the kubeconfig", "cmd/client/kubernetes.go",
+		`"insecure-skip-tls-verify": true`, `"insecure-skip-tls-verify": false`,
+		[]string{"./test/kubernetes", "-run", "Kubernetes/JavaScript"}},
+}
