@@ -75,7 +75,7 @@ spec:
   template: {metadata: {labels: {never: ready}}, spec: {containers: [{name: a, image: a}]}}
 `)
 	helm := l.start(connect + "helm install waiting ./chart --wait --timeout 1h --debug")
-	helm.await("waiting for resource")
+	helm.await("actualStatus=InProgress") // its watch has begun
 
 	site.MustCurfew(t, "kill", l.session.ID.String(), "--reason", "laptop stolen")
 
