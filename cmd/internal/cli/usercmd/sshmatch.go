@@ -55,17 +55,19 @@ func newSSHLogin(program string, agent *client.Agent, host string, services ...c
 		return strings.Replace(path(file("\x00")), "\x00", host, 1)
 	}
 	address := literal.Replace(agent.Address.String())
-	command := program + " ssh-certificate --agent " + quoteForMatch(address)
+	command := func(arguments ...string) string {
+		return program + " ssh-certificate --agent " + quoteForMatch(address) + " " + strings.Join(arguments, " ") +
+			matchRedirect()
+	}
 	l := &sshLogin{
-		MatchExec:       command + " --login --match " + quoteForMatch(host),
-		AccountExec:     command + " --stored-for " + quoteForMatch(remoteUserTokens) + " " + quoteForMatch(host),
+		MatchExec:       command("--login --match", quoteForMatch(host)),
+		AccountExec:     command("--stored-for", quoteForMatch(remoteUserTokens), quoteForMatch(host)),
 		IdentityFile:    pathOfHost(agent.Store.SSHKeyPath),
 		CertificateFile: pathOfHost(agent.Store.SSHCertificatePath),
 	}
 
-	l.prepareExec = command + " --login --prepare " + quoteForMatch(host) + " --cached"
-	l.certifyExec = command + " --match --account=" + quoteForMatch(remoteUserTokens) + " " + quoteForMatch(host) +
-		" --cached --login"
+	l.prepareExec = command("--login --prepare", quoteForMatch(host), "--cached")
+	l.certifyExec = command("--match --account="+quoteForMatch(remoteUserTokens), quoteForMatch(host), "--cached --login")
 	tokens := strings.NewReplacer("\x00", host, "\x01", "%r")
 	l.accountFile = tokens.Replace(path(agent.Store.SSHAccountCertificatePath("\x00", "\x01")))
 
@@ -73,6 +75,17 @@ func newSSHLogin(program string, agent *client.Agent, host string, services ...c
 		l.User = users[0]
 	}
 	return l
+}
+
+// matchRedirect returns the end of each command for Match exec. It keeps the command from ssh's standard output.
+//
+// Only ssh for Windows hands that on. Under scp, sftp and ssh -J it is an overlapped pipe, which a Go program ties to
+// its own completion port before main runs. Windows then refuses ssh's writes. Go leaves standard input alone.
+func matchRedirect() string {
+	if runtime.GOOS == "windows" {
+		return " 1>&2" // unlike NUL, this also suits the shell of Git for Windows
+	}
+	return ""
 }
 
 // quoteForMatch quotes a word without double quotes, which ssh has around the whole command. See patternBlock for %h.
