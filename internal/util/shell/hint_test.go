@@ -5,7 +5,7 @@ package shell
 import "testing"
 
 func TestCutCommand(t *testing.T) {
-	for _, name := range []string{"alice", "a; b", "a: curfew b", "`a`!\"", "prod."} {
+	for _, name := range []string{"alice", "a; b", "a: curfew b", "`a`!\"", "prod.", `$a; "b`} {
 		want := "curfew grant " + Quote(name)
 		if lead, command := CutCommand("run this: " + want); lead != "run this" || command != want {
 			t.Errorf("%q: got %q, %q", name, lead, command)

@@ -12,20 +12,57 @@ import (
 	"github.com/curfew-proxy/curfew/internal/util/lazy"
 )
 
-var plain = lazy.Regexp(`^[\w%+,./:@-][\w%+,./:=@-]*$`)
+var (
+	// plain matches the words that need no quotes in sh.
+	plain = lazy.Regexp(`^[\w%+,./:@-][\w%+,./:=@-]*$`)
+	// powerShellSyntax matches the plain words that PowerShell takes for a variable, a list, or a parameter and a value.
+	powerShellSyntax = lazy.Regexp(`^[@,]|,$|^-[^-].*[.:]|^--%$`)
 
-// Quote returns s as one word for a shell. It uses double quotes, which also work in the shells of Windows.
+	// activeInDouble and activeInSingle match what sh, bash or PowerShell interprets within such quotes. PowerShell
+	// also knows the typographic ones.
+	activeInDouble = lazy.Regexp("[\"“”„$`!]" + `|\\\\|\\$`)
+	activeInSingle = lazy.Regexp(`['‘’‚‛]`)
+)
+
+// Quote returns s as one word for sh and PowerShell, because an agent's hint can be pasted into either. It prefers
+// double quotes, which cmd.exe knows, too. If no form suits both shells, it chooses that of this system.
+//
+// No form brings a double quote or an empty word through PowerShell 5 and through later versions.
 func Quote(s string) string {
-	if plain().MatchString(s) {
-		return s
+	if runtime.GOOS == "windows" {
+		return quote(s, escapeForPowerShell)
 	}
+	return QuoteForSh(s)
+}
+
+// QuoteForSh is Quote for text that only sh reads, also on Windows.
+func QuoteForSh(s string) string { return quote(s, escapeForSh) }
+
+// quote calls escape only if s has no form that all shells read alike.
+func quote(s string, escape func(string) string) string {
+	switch {
+	case plain().MatchString(s) && !powerShellSyntax().MatchString(s):
+		return s
+	case strings.ContainsFunc(s, func(r rune) bool { return !unicode.IsPrint(r) }):
+		return escape(s)
+	case !activeInDouble().MatchString(s):
+		return `"` + s + `"`
+	case !activeInSingle().MatchString(s):
+		return "'" + s + "'"
+	}
+	return escape(s)
+}
+
+func escapeForPowerShell(s string) string {
+	return "'" + activeInSingle().ReplaceAllString(s, "$0$0") + "'"
+}
+
+func escapeForSh(s string) string {
 	var b strings.Builder
 	for _, r := range s {
 		switch {
 		case strings.ContainsRune("\\\"$`", r):
 			b.WriteString(`\` + string(r))
-		case runtime.GOOS == "windows":
-			b.WriteRune(r)
 		case r == '!': // bash expands it within double quotes
 			b.WriteString(`"\!"`)
 		case !unicode.IsPrint(r) && r != '\n': // output for terminals replaces it

@@ -9,6 +9,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/curfew-proxy/curfew/cmd/client"
+	"github.com/curfew-proxy/curfew/internal/util/shell"
 )
 
 func (a *app) newEnvCmd() *cobra.Command {
@@ -27,6 +28,8 @@ To choose another account or database, export these variables first.
 For Kubernetes, KUBECONFIG names a file that has only this cluster. If curfew env fails,
 your shell still has its earlier settings. So let the command depend on it, as below.
 
+The text is for sh, bash and zsh. For PowerShell, see docs/guides/clients.md#local-ports.
+
 The exit code is 4 if your session has ended.`,
 		Example: `  vars=$(curfew env db) && eval "$vars" && psql
   vars=$(curfew env kube) && eval "$vars" && kubectl get pods
@@ -41,7 +44,7 @@ The exit code is 4 if your session has ended.`,
 			for _, v := range vars {
 				values[v.Name] = v.Value
 				if !a.JSON() {
-					fmt.Fprintf(a.Out, "export %s=%s\n", v.Name, client.Quote(v.Value))
+					fmt.Fprintf(a.Out, "export %s=%s\n", v.Name, shell.QuoteForSh(v.Value))
 				}
 			}
 			if a.JSON() {
