@@ -57,7 +57,7 @@ psql "host=db.example.com port=5432 channel_binding=disable sslmode=verify-full 
 		"up of another":    {api.Service{Protocol: "postgres"}, other, `curfew connect x -- psql "host={host} port={port} sslmode=disable dbname=postgres"`},
 		"mysql": {api.Service{Protocol: "mysql", Address: ":3306"}, nil,
 			`mariadb --host=db.example.com --port=3306 "--ssl-cert=DIR/cert.pem" "--ssl-key=DIR/key.pem" "--ssl-ca=DIR/ca.pem" --ssl-verify-server-cert` + "\njdbc:mariadb://db.example.com:3306/?useSsl=true&sslMode=verify-full&"},
-		"redis":        {api.Service{Protocol: "redis"}, up, "redis-cli -h 127.0.0.1 -p 23456\nredis://127.0.0.1:23456\ncurfew connect x -- redis-cli -h {host} -p {port}\n"},
+		"redis":        {api.Service{Protocol: "redis"}, up, "redis-cli -h 127.0.0.1 -p 23456\nredis://127.0.0.1:23456\ncurfew connect x -- redis-cli -h \"{host}\" -p \"{port}\"\n"},
 		"redis direct": {api.Service{Protocol: "redis", Address: ":6379"}, nil, `redis-cli -h db.example.com -p 6379 --tls --cert "DIR/cert.pem" --key "DIR/key.pem" --cacert "DIR/ca.pem"`},
 		"ssh":          {api.Service{Protocol: "ssh"}, nil, `ssh -o ProxyCommand="curfew connect --stdio x" x`},
 		"web":          {api.Service{Protocol: "http", Host: "wiki.example.com"}, up, "https://wiki.example.com:8443/"},
@@ -66,7 +66,7 @@ psql "host=db.example.com port=5432 channel_binding=disable sslmode=verify-full 
 		"postgres account": {api.Service{Protocol: "postgres", Accounts: &[]string{"-c", "$(id)", "a b"}}, up,
 			`psql "host=127.0.0.1 port=23456 sslmode=disable dbname=postgres" -U "a b"` + "\njdbc:postgresql://127.0.0.1:23456/postgres?sslmode=disable&user=a+b\n"},
 		"mysql account": {api.Service{Protocol: "mysql", Accounts: &[]string{"reader"}}, nil,
-			"curfew connect x -- mariadb --host={host} --port={port} --skip-ssl -u reader\n"},
+			`curfew connect x -- mariadb "--host={host}" "--port={port}" --skip-ssl -u reader` + "\n"},
 		"ssh account":     {api.Service{Protocol: "ssh", Accounts: &[]string{"deploy"}}, up, "ssh deploy@x\n"},
 		"hostile account": {api.Service{Protocol: "ssh", Accounts: &[]string{"-oProxyCommand=id", "a\n"}}, up, "ssh x\n"},
 		"newer agent":     {api.Service{Protocol: "mongodb"}, up, "127.0.0.1:23456\ncurfew connect x\n"},
@@ -78,6 +78,24 @@ psql "host=db.example.com port=5432 channel_binding=disable sslmode=verify-full 
 		}
 		if !strings.HasPrefix(got.String(), tc.want) {
 			t.Errorf("%s:\n%swant\n%s", name, &got, tc.want)
+		}
+	}
+}
+
+// PostgreSQL's driver decodes the values in a URL, and MariaDB's does not.
+func TestJDBCURLsSuitTheirDrivers(t *testing.T) {
+	for protocol, want := range map[string][]string{
+		"postgres": {"/My+Files/", "&user=ren%C3%A9%2B1%40corp"},
+		"mysql":    {"keyStore=DIR/client.p12&", "&user=rené+1@corp"},
+	} {
+		service := api.Service{Name: "x", Protocol: protocol, Address: ":1", Accounts: &[]string{"rené+1@corp"}}
+		ways := accessOf(t, service, nil).Ways
+		url := ways[slices.IndexFunc(ways, func(w Way) bool { return w.Program == "JDBC" })].Line
+
+		for _, part := range want {
+			if !strings.Contains(url, part) {
+				t.Errorf("%s lacks %s", url, part)
+			}
 		}
 	}
 }

@@ -7,6 +7,7 @@ import (
 	"net"
 	"net/url"
 	"os"
+	"runtime"
 	"slices"
 	"strings"
 
@@ -35,10 +36,10 @@ type program struct {
 // programs has the programs for each protocol.
 var programs = map[string]program{
 	"postgres": {plain: plainPostgres, direct: directPostgres, connect: connectWith(plainPostgres), env: envPostgres,
-		directEnv: directEnvPostgres, asAccount: withUser(" -U "), accountEnv: accountEnvPostgres, framed: true,
+		directEnv: directEnvPostgres, asAccount: withUser(" -U ", escapeForPgJDBC), accountEnv: accountEnvPostgres, framed: true,
 		refuse: portrefusal.Postgres},
 	"mysql": {plain: plainMySQL, direct: directMySQL, connect: connectWith(plainMySQL), env: envMySQL,
-		asAccount: withUser(" -u "), framed: true, refuse: portrefusal.MySQL},
+		asAccount: withUser(" -u ", verbatim), framed: true, refuse: portrefusal.MySQL},
 	"redis": {plain: plainRedis, direct: directRedis, connect: connectWith(plainRedis), env: envRedis, framed: true,
 		refuse: portrefusal.Redis},
 	"http": {plain: plainHTTP, direct: directHTTP, connect: connectWith(plainHTTP), refuse: portrefusal.HTTP},
@@ -64,11 +65,11 @@ func connectWith(plain func(host, port string) []Way) func(connect, service stri
 	}
 }
 
-// withUser returns program.asAccount for programs that take the user name with a flag.
-func withUser(flag string) func(Way, string) string {
+// withUser returns program.asAccount for programs that take the user name with a flag. Escape is as for query.
+func withUser(flag string, escape func(string) string) func(Way, string) string {
 	return func(w Way, account string) string {
 		if w.Program == "JDBC" { // each URL has parameters already
-			return w.Line + "&" + query([][2]string{{"user", account}})
+			return w.Line + "&" + query(escape, [][2]string{{"user", account}})
 		}
 		return w.Line + flag + Quote(account)
 	}
@@ -111,7 +112,7 @@ func directPostgres(host, port string, files keyPaths) []Way {
 	dsn += " dbname=" + quoteConninfo(postgresDatabase())
 	settings[2][1] = files.pkcs8 // the driver reads PEM only from 42.7.9 on
 	return []Way{{"psql", "psql " + Quote(dsn)},
-		{"JDBC", jdbcPostgres(host, port) + query(settings)}}
+		{"JDBC", jdbcPostgres(host, port) + query(escapeForPgJDBC, settings)}}
 }
 
 func envPostgres(host, port string) []Variable {
@@ -136,9 +137,11 @@ func (f keyPaths) sslmode() string {
 }
 
 func plainMySQL(host, port string) []Way {
+	address := Quote("--host="+host) + " " + Quote("--port="+port)
+
 	// Without TLS, the first login to MySQL 8 needs a public key for the password.
-	return []Way{{"mariadb", "mariadb --host=" + host + " --port=" + port + " --skip-ssl"},
-		{"mysql", "mysql --host=" + host + " --port=" + port + " --ssl-mode=DISABLED --get-server-public-key"},
+	return []Way{{"mariadb", "mariadb " + address + " --skip-ssl"},
+		{"mysql", "mysql " + address + " --ssl-mode=DISABLED --get-server-public-key"},
 		{"JDBC", "jdbc:mariadb://" + net.JoinHostPort(host, port) + "/?allowPublicKeyRetrieval=true"}}
 }
 
@@ -150,7 +153,7 @@ func directMySQL(host, port string, files keyPaths) []Way {
 		mode, trust = "verify-full", ""
 	}
 	// The driver's version 2 knows useSsl and trustServerCertificate, and version 3 sslMode.
-	return []Way{{"mariadb", line}, {"JDBC", "jdbc:mariadb://" + net.JoinHostPort(host, port) + "/?" + query([][2]string{
+	return []Way{{"mariadb", line}, {"JDBC", "jdbc:mariadb://" + net.JoinHostPort(host, port) + "/?" + query(verbatim, [][2]string{
 		{"useSsl", "true"}, {"trustServerCertificate", trust}, {"sslMode", mode}, {"serverSslCert", files.ca}, {"keyStore", files.pkcs12}, {"keyStoreType", "PKCS12"}, {"keyStorePassword", PKCS12Password}})}}
 }
 
@@ -159,7 +162,8 @@ func envMySQL(host, port string) []Variable {
 }
 
 func plainRedis(host, port string) []Way {
-	return []Way{{"redis-cli", "redis-cli -h " + host + " -p " + port}, {"URL", "redis://" + net.JoinHostPort(host, port)}}
+	return []Way{{"redis-cli", "redis-cli -h " + Quote(host) + " -p " + Quote(port)},
+		{"URL", "redis://" + net.JoinHostPort(host, port)}}
 }
 
 func directRedis(host, port string, files keyPaths) []Way {
@@ -177,18 +181,26 @@ func envRedis(host, port string) []Variable {
 
 func plainHTTP(host, port string) []Way {
 	site := "http://" + net.JoinHostPort(host, port) + "/"
-	return []Way{{"curl", "curl " + site}, {"git", "git clone " + site + "REPOSITORY"}}
+	return []Way{{"curl", curlProgram() + " " + Quote(site)}, {"git", "git clone " + Quote(site+"REPOSITORY")}}
+}
+
+// curlProgram returns the command that starts curl. In PowerShell 5, the bare name is an alias of Invoke-WebRequest.
+func curlProgram() string {
+	if runtime.GOOS == "windows" {
+		return "curl.exe"
+	}
+	return "curl"
 }
 
 func directHTTP(host, port string, files keyPaths) []Way {
-	curl := "curl --cert " + Quote(files.cert) + " --key " + Quote(files.key)
+	curl := curlProgram() + " --cert " + Quote(files.cert) + " --key " + Quote(files.key)
 	git := "git clone -c " + Quote("http.sslCert="+files.cert) + " -c " + Quote("http.sslKey="+files.key)
 	if files.ca != "" {
 		curl += " --cacert " + Quote(files.ca)
 		git += " -c " + Quote("http.sslCAInfo="+files.ca)
 	}
 	site := siteOf(host, port)
-	return []Way{{"curl", curl + " " + site}, {"git", git + " " + site + "REPOSITORY"}}
+	return []Way{{"curl", curl + " " + Quote(site)}, {"git", git + " " + Quote(site+"REPOSITORY")}}
 }
 
 // siteOf returns the address of a web application.
@@ -209,16 +221,23 @@ func plainTCP(host, port string) []Way { return []Way{{"any", net.JoinHostPort(h
 
 func connectTCP(connect, service string) Way { return Way{"any", connect + " " + service} }
 
-// query encodes the parameters of a JDBC URL, without empty ones.
-func query(parameters [][2]string) string {
+// query returns the parameters of a JDBC URL, without empty ones. Escape writes a value as the driver reads it.
+func query(escape func(string) string, parameters [][2]string) string {
 	var parts []string
 	for _, p := range parameters {
 		if p[1] != "" {
-			parts = append(parts, p[0]+"="+strings.ReplaceAll(url.QueryEscape(p[1]), "%2F", "/"))
+			parts = append(parts, p[0]+"="+escape(p[1]))
 		}
 	}
 	return strings.Join(parts, "&")
 }
+
+func escapeForPgJDBC(value string) string {
+	return strings.ReplaceAll(url.QueryEscape(value), "%2F", "/")
+}
+
+// verbatim is the escape for MariaDB's driver, which decodes nothing. So it can read no value with an ampersand.
+func verbatim(value string) string { return value }
 
 // quoteConninfo quotes a value for libpq (PostgreSQL documentation, "Connection Strings").
 func quoteConninfo(s string) string {
@@ -228,5 +247,5 @@ func quoteConninfo(s string) string {
 	return "'" + strings.NewReplacer(`\`, `\\`, `'`, `\'`).Replace(s) + "'"
 }
 
-// Quote quotes a word for a shell, if necessary. Double quotes also work in the shells of Windows.
+// Quote quotes a word for a shell, if necessary.
 func Quote(s string) string { return shell.Quote(s) }

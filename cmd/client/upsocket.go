@@ -84,7 +84,7 @@ func (up *Up) problemWith(service string) *Problem {
 	}
 	if slices.Contains(up.Withheld, service) {
 		return &Problem{Message: service + " gets no local port from the older curfew up that still runs",
-			Hint: "start it again: curfew down && curfew up"}
+			Hint: "run `curfew down`, and start it again: curfew up"}
 	}
 	return nil
 }

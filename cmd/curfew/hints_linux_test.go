@@ -35,6 +35,7 @@ var (
 	// safeValue matches the expressions that may go into a command: quoted ones, IDs, durations and names of services.
 	safeValue = regexp.MustCompile(`^(shell\.(Quote|Args)|quoteForMatch|shorten)\(|\.Short\(\)$|` +
 		`^(l\.ID|rest\.ID|oldest\.Connection|have\.String\(\)|is\.(AbsoluteTimeout|MaxAuthAge)|(s|svc)\.Name|r\.Service)$`)
+	onLaptop   = regexp.MustCompile(`/cmd/(client|internal/cli/usercmd|internal/laptop)/`)
 	formatVerb = regexp.MustCompile(`%[-+#.\d]*[a-z]`)
 	pageValue  = regexp.MustCompile(`\$\{.*?\}|\{\{.*?\}\}`)
 )
@@ -43,6 +44,9 @@ var (
 func TestHintsAreValidCommands(t *testing.T) {
 	places := map[string][]string{}
 	walkTexts(t, func(place, text string) {
+		if onLaptop.MatchString(place) && strings.Contains(text, "&& curfew") {
+			t.Errorf("%s: PowerShell 5 has no &&: %s", place, text)
+		}
 		for _, m := range offered.FindAllStringSubmatch(text, -1) {
 			if command := strings.TrimSuffix(m[1], " there."); !mention.MatchString(command) {
 				places[command] = append(places[command], place)

@@ -37,9 +37,10 @@ func (a *app) newConnectCmd() *cobra.Command {
 		Short: "Connect to a service",
 		Long: `Connect to a service: through a local port, through standard input and output (for ssh's
 ProxyCommand), or for one command. In the arguments of the command, {host} and {port}
-stand for the local port. $CURFEW_HOST and $CURFEW_PORT have the same values. For ports
-that stay open when you sign out and in, see curfew up. --keep-open makes this port one
-of that kind: the end of a session then does not end curfew connect.
+stand for the local port; PowerShell needs quotes around them. $CURFEW_HOST and
+$CURFEW_PORT have the same values. For ports that stay open when you sign out and in, see
+curfew up. --keep-open makes this port one of that kind: the end of a session then does
+not end curfew connect.
 
 For Kubernetes, the command also gets a KUBECONFIG that has only this cluster.
 
@@ -56,7 +57,7 @@ A job that sends little can look idle. With --keep-active, your session does not
 idle while the command runs. All other limits stay. See docs/guides/timeouts.md.`,
 		Example: `  curfew connect db --listen 127.0.0.1:15432
   curfew connect db -- psql "host={host} port={port} user=alice"
-  curfew connect wiki -- curl http://{host}:{port}/
+  curfew connect wiki -- curl "http://{host}:{port}/"
   curfew connect kube -- kubectl get pods
   curfew connect --keep-active db -- ./reindex.sh
   ssh -o ProxyCommand="curfew connect --stdio bastion" bastion`,

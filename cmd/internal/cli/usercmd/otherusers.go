@@ -73,7 +73,7 @@ func (a *app) noteSharedPorts(up client.Up) {
 			text.Clean(strings.Join(shared, ", ")))
 	default:
 		fmt.Fprintf(a.Err, "note: all users of this computer can use the ports of %s\n"+
-			"hint: to keep them out, run: curfew down && curfew up --only-me%s\n",
+			"hint: to keep them out, run `curfew down`, and then: curfew up --only-me%s\n",
 			text.Clean(strings.Join(shared, ", ")), cli.Option("agent", a.Given("agent")))
 	}
 }
@@ -82,7 +82,7 @@ func (a *app) noteSharedPorts(up client.Up) {
 func (a *app) noteWithheldPorts(up client.Up) {
 	if len(up.Withheld) > 0 {
 		fmt.Fprintf(a.Err, "note: no port for %s: an older curfew up still runs\n"+
-			"hint: start it again: curfew down && curfew up%s\n",
+			"hint: run `curfew down`, and start it again: curfew up%s\n",
 			text.Clean(strings.Join(up.Withheld, ", ")), cli.Option("agent", a.Given("agent")))
 	}
 }

@@ -74,7 +74,7 @@ func (a *app) choosePorts(ctx context.Context, host string, values []string) err
 		}
 	}
 	return cli.Hint(errors.New("the choice is stored, but the running curfew up still has the old port"),
-		"start it again: curfew down && curfew up%s", cli.Option("agent", a.Given("agent")))
+		"run `curfew down`, and start it again: curfew up%s", cli.Option("agent", a.Given("agent")))
 }
 
 // moveQuestions is how often curfew up is asked for a moved port. While it waits for a far agent, it answers each
