@@ -112,7 +112,7 @@ vm: ## the service under systemd, in virtual machines with 6.1, 6.12 and arm64 (
 kubernetes: ## the Kubernetes guides, on a real cluster in virtual machines (micromamba, half an hour)
 	test/vm/kubernetes.sh
 
-wine: ## the Windows program under Wine, against a real agent (minutes)
+wine: ## the Windows program and its tests under Wine, against a real agent (minutes)
 	test/scripts/setup.sh wine
 	$(GO) test -tags wine ./test/wine -v -count=1 -timeout 20m
 

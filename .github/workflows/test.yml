@@ -42,3 +42,22 @@ jobs:
           cache: false # root has its own
       - uses: mamba-org/setup-micromamba@v2
       - run: sudo env "PATH=$PATH" CI=true make ${{ matrix.targets }}
+
+  # The client's tests that need no agent, on the systems that most users have.
+  laptop:
+    runs-on: ${{ matrix.system }}
+    timeout-minutes: 20
+    strategy:
+      fail-fast: false
+      matrix:
+        system: [macos-15, windows-2025]
+    defaults:
+      run:
+        shell: bash
+    steps:
+      - run: git config --global core.autocrlf false # bash reads no CRLF
+      - uses: actions/checkout@v5
+      - uses: actions/setup-go@v6
+        with:
+          go-version: "1.26"
+      - run: test/scripts/laptop.sh -v

@@ -290,6 +290,7 @@ func TestPortIsNotChosenWithoutAnAnswerOfUp(t *testing.T) {
 	defer silent.Close()
 	go func() {
 		if c, err := silent.Accept(); err == nil {
+			_, _ = c.Read(make([]byte, 64)) // without a Unix socket, this proves the key first
 			_ = c.Close()
 		}
 	}()

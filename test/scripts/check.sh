@@ -69,6 +69,7 @@ for os in darwin windows; do
 	GOOS=$os go vet ./cmd/... ./agent/api/...
 	GOOS=$os go build -o /dev/null ./cmd/curfew
 done
+GOOS=windows go vet -tags wine ./test/kit
 
 step "every source file names its licence"
 unlicensed=$(git ls-files '*.go' '*.c' '*.h' '*.sh' '*.mjs' | xargs grep -L 'SPDX-License-Identifier\|Code generated' || true)

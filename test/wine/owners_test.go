@@ -31,11 +31,7 @@ func (u *user) checkPrivate(t *testing.T, address string) {
 
 // owners checks who can use the port of a database with accounts.
 func (u *user) owners(t *testing.T) {
-	const unitTests = `C:\sameuser.test.exe`
-	u.build(t, unitTests, "../../cmd/internal/laptop/sameuser", "test", "-c")
-	u.expect(t, 0, "PASS", unitTests, "-test.v")
-
-	out := u.expect(t, 0, "can use the ports of db, echo, raw, shell\n", program, "up")
+	out := u.expect(t, 0, "can use the ports of db, echo, raw, shell, site\n", program, "up")
 	port := regexp.MustCompile(`vault +(\S+)`).FindStringSubmatch(out)
 	if port == nil {
 		t.Fatal("vault has no port")

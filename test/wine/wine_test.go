@@ -76,6 +76,7 @@ func startAgent(t *testing.T, raw net.Addr) *harness.Agent {
   - {name: vault, protocol: redis, upstream: %[6]q, known_as: ["vault.internal:16379", "safe.internal:16379"],
      allow: 'true', accounts: [{name: default, allow: 'true', password_file: %[4]q}]}
   - {name: raw, upstream: "%[5]s", allow: 'true'}
+  - {name: site, protocol: http, host: site.curfew.test, upstream: %[1]q, allow: 'true'}
   - {name: shell, protocol: ssh, upstream: %[1]q, allow: 'true'}
 `, peers.StartEcho(t), peers.FreePort(t), peers.Postgres(t), peers.Alice.PasswordFile(t), raw,
 			peers.SecureRedis(t).Addr)})
@@ -123,6 +124,7 @@ func (u *user) status(t *testing.T) {
 	u.expect(t, 0, u.echo, program, "status")
 	u.expect(t, 0, "sslcert='C:/users/"+account, program, "status", "db")
 	u.expect(t, 0, "PGPORT", program, "env", "db")
+	u.expect(t, 0, `curl.exe "http://{host}:{port}/"`, program, "status", "site")
 }
 
 // Wine has no ssh, so cmd.exe runs the program as Match exec would.
