@@ -12,7 +12,9 @@ import (
 // Extensions of TLS that tell libraries apart.
 const (
 	extStatusRequest           = 5
+	extCertificateTimestamp    = 18
 	extEncryptThenMAC          = 22
+	extRecordSizeLimit         = 28
 	extDelegatedCredential     = 34
 	extSessionTicket           = 35
 	extSignatureAlgorithmsCert = 50
@@ -43,6 +45,8 @@ func isProgram(hello *tls.ClientHelloInfo) bool {
 		return false
 	case len(hello.SupportedProtos) == 0, has(extSignatureAlgorithmsCert): // wget; Go, Java
 		return true
+	case has(extCertificateTimestamp) && endsWithTLS13(hello.CipherSuites): // older Go
+		return !has(extRecordSizeLimit) // or it can be a Firefox in which TLS 1.2 is turned off
 	}
 	// OpenSSL and GnuTLS. With both other extensions, it can be a browser that is built on one of them.
 	return has(extEncryptThenMAC) && !(has(extStatusRequest) && has(extSessionTicket))
@@ -54,6 +58,9 @@ func isBrowser(hello *tls.ClientHelloInfo) bool {
 	return slices.Contains(hello.SupportedProtos, alpnHTTP2) &&
 		(slices.ContainsFunc(hello.CipherSuites, isGrease) || slices.Contains(hello.Extensions, extDelegatedCredential))
 }
+
+// endsWithTLS13 reports whether the last cipher suite is one of TLS 1.3. Go lists those last, and browsers first.
+func endsWithTLS13(suites []uint16) bool { return len(suites) > 0 && suites[len(suites)-1]>>8 == 0x13 }
 
 // isGrease reports whether a value is one of those that RFC 8701 reserves.
 func isGrease(value uint16) bool { return value&0x0f0f == 0x0a0a && value>>8 == value&0xff }
