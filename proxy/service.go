@@ -83,6 +83,7 @@ func newService(s Service, active *atomic.Int64, routes *atomic.Pointer[routes])
 		t.ServerName, _, _ = net.SplitHostPort(s.Upstream.Address) // config has checked it
 		s.Upstream.TLS = t
 	}
+	s.Application.UpstreamTLS = s.Upstream.TLS != nil
 	svc := &service{Service: s, protocol: protocols[cmp.Or(s.Protocol, ProtocolTCP)], active: active, minTLS: tls.VersionTLS13}
 	svc.routes, svc.cancels = routes, make(chan struct{}, maxCancels)
 	svc.retries = make(chan struct{}, maxRetries)

@@ -22,6 +22,7 @@ type Application struct {
 	Port         int    // in its URLs; 0: the one at which a client has arrived
 	WarningBar   bool   // its pages get the script that warns before the end
 	UpstreamHost string // the header Host of its requests; empty: as the client sent it
+	UpstreamTLS  bool   // its requests arrive over TLS; package proxy sets this
 
 	// Headers has its own request headers, each with its content: subject, issuer, email, name, groups, session or
 	// token. With "keep", the client's header passes. With any other word, the header is only removed.

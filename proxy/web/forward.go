@@ -27,7 +27,8 @@ type signedIn struct {
 	left    time.Duration
 	cluster *clusterLogin // nil for an ordinary application
 
-	host   string      // as the client sent it
+	host   string      // as the client sent it; at the local port of an ordinary application, the public one
+	local  string      // the Host header that a program has sent to its local port; or empty
 	bar    barRequest  // set when the request is rewritten
 	header http.Header // of the response to the client
 	upload upload
@@ -148,6 +149,9 @@ func editResponse(r *http.Response) error {
 	if user.app.UpstreamHost != "" {
 		restoreLocation(r.Header, user.app.UpstreamHost, user.host)
 	}
+	if connOf(r.Request).tunnel() {
+		makeRelative(r.Header, user.host, user.app.UpstreamHost)
+	}
 	if user.app.WarningBar {
 		user.bar.editResponse(r)
 	}
@@ -156,12 +160,8 @@ func editResponse(r *http.Response) error {
 
 // restoreLocation makes a redirect to the host that the application was told lead to the host that the client knows.
 func restoreLocation(h http.Header, told, known string) {
-	location := h.Get("Location")
-	for _, scheme := range []string{"http://", "https://", "//"} {
-		rest, found := strings.CutPrefix(location, scheme+told)
-		if found && (rest == "" || strings.ContainsAny(rest[:1], "/?#")) {
-			h.Set("Location", "https://"+known+rest)
-		}
+	if rest, found := cutHost(h.Get("Location"), told); found {
+		h.Set("Location", "https://"+known+rest)
 	}
 }
 

@@ -33,6 +33,9 @@ const headerPrefix = "X-Curfew-"
 func setHeaders(r *httputil.ProxyRequest) {
 	out, user := r.Out, userOf(r.In)
 	out.Host = cmp.Or(user.app.UpstreamHost, r.In.Host)
+	if user.local != "" {
+		user.app.translateRequest(out.Header, user.local, out.Host)
+	}
 	out.Trailer = nil // some applications take it for headers
 	user.app.removeForeign(out.Header)
 	r.SetXForwarded()

@@ -74,7 +74,7 @@ func (s *Server) routeToCluster(c *conn, app *Application, r *http.Request) (*si
 	if err != nil {
 		return nil, closing(k.refusal(c.loginFailed(err)))
 	}
-	return &signedIn{session: &user, app: app, cluster: login, left: c.gateway.Left(user)}, nil
+	return &signedIn{session: &user, app: app, local: r.Host, cluster: login, left: c.gateway.Left(user)}, nil
 }
 
 // loginOf returns the login for the user of a session.

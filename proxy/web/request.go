@@ -59,11 +59,13 @@ func (s *Server) route(c *conn, w http.ResponseWriter, r *http.Request) (*signed
 	if app.Kubernetes != nil {
 		return s.routeToCluster(c, app, r)
 	}
+	var local string
 	if c.tunnel() {
 		if fromWebPage(r) {
 			return nil, closing(text(http.StatusForbidden,
 				"curfew: this port is for programs; in a browser, open https://"+c.publicHost(app)+"/"))
 		}
+		local = r.Host
 		r.Host = c.publicHost(app)
 	}
 	if answer := checkTarget(c, app, r); answer != nil {
@@ -92,7 +94,7 @@ func (s *Server) route(c *conn, w http.ResponseWriter, r *http.Request) (*signed
 			if err := app.checkImpersonation(r.Header, &user); err != nil {
 				return nil, text(http.StatusForbidden, err.Error())
 			}
-			return &signedIn{session: &user, app: app, tokens: &c.tokens, left: c.gateway.Left(user)}, nil
+			return &signedIn{session: &user, app: app, local: local, tokens: &c.tokens, left: c.gateway.Left(user)}, nil
 		} else if !errors.Is(err, ErrOtherSession) {
 			return nil, closing(func(w http.ResponseWriter, r *http.Request) { s.Pages.Refuse(w, r, err) })
 		}
@@ -143,6 +145,9 @@ func targetsPath(r *http.Request) bool {
 // repeat makes a browser send its request again. Unlike status 421, all browsers follow a redirect.
 func repeat(w http.ResponseWriter, r *http.Request) {
 	w.Header().Set("Location", "https://"+r.Host+rawTarget(r.URL)) // a path can look like a host: //example.com
+	if connOf(r).tunnel() {
+		makeRelative(w.Header(), r.Host)
+	}
 	w.WriteHeader(http.StatusTemporaryRedirect)
 }
 
