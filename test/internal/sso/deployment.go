@@ -3,7 +3,7 @@
 //go:build linux
 
 // Package sso has what the suites for single sign-on share: an agent with a real provider, users with the curfew program,
-// and tabs of a real Chromium.
+// and tabs of a real Chromium or Firefox.
 package sso
 
 import (

@@ -34,6 +34,7 @@ var pictures = flag.String("pictures", "", "write screenshots to this directory"
 
 // Tab is a tab of a headless Chromium.
 type Tab struct {
+	Page
 	ctx context.Context
 
 	mu     sync.Mutex
@@ -45,6 +46,7 @@ func LaunchChromium(t testing.TB, spki string) *Tab {
 	t.Helper()
 	ctx := chromium.Launch(t, spki)
 	b := &Tab{ctx: ctx}
+	b.Page = Page{b}
 	if err := chromedp.Listen(ctx, b.record); err != nil {
 		t.Fatal(err)
 	}
@@ -163,16 +165,11 @@ func (b *Tab) Child(t *testing.T, option chromedp.ContextOption) *Tab {
 	ctx, cancel := chromedp.NewContext(b.ctx, option)
 	t.Cleanup(cancel)
 	next := &Tab{ctx: ctx}
+	next.Page = Page{next}
 	if err := chromedp.Listen(ctx, next.record); err != nil {
 		t.Fatal(err)
 	}
 	return next
-}
-
-// Visit begins to load a page, and does not wait for it.
-func (b *Tab) Visit(t *testing.T, link string) {
-	t.Helper()
-	b.Eval(t, fmt.Sprintf("setTimeout(() => location.href = %q), ''", link))
 }
 
 // ToFront makes the tab the visible one.
@@ -184,31 +181,8 @@ func (b *Tab) ToFront(t *testing.T) {
 	}))
 }
 
-// Eval returns the value of an expression or promise as text.
-func (b *Tab) Eval(t *testing.T, expression string) string {
-	t.Helper()
-	text, err := b.tryEval(expression)
-	if err != nil {
-		t.Fatalf("%.200s: %v", expression, err)
-	}
-	return text
-}
-
 func (b *Tab) tryEval(expression string) (string, error) {
-	return Run(b, chromedp.Evaluate[string]("(async () => String(await ("+expression+")))()", chromedp.EvalAwaitPromise))
-}
-
-// Await waits until the value of an expression has a text. It also works in hidden tabs, and across page loads.
-func (b *Tab) Await(t *testing.T, expression, want string) {
-	t.Helper()
-	harness.Eventually(t, fmt.Sprintf("%.80q in %s", want, expression), func() error {
-		got, err := b.tryEval(expression)
-		if err == nil && !strings.Contains(got, want) {
-			at, _ := b.tryEval("location.href.slice(0, 200) + ' ' + document.body?.innerText.slice(0, 300)")
-			err = fmt.Errorf("it is %.300q, at %s", got, at)
-		}
-		return err
-	})
+	return Run(b, chromedp.Evaluate[string](asText(expression), chromedp.EvalAwaitPromise))
 }
 
 // Targets lists the tabs and workers of the browser.
@@ -219,32 +193,6 @@ func (b *Tab) Targets(t *testing.T) []*target.Info {
 		t.Fatal(err)
 	}
 	return list
-}
-
-// PassProvider answers the provider's forms until the tab has left them. It returns how often it entered the password.
-func (b *Tab) PassProvider(t *testing.T, d *Deployment, user string) (passwords int) {
-	t.Helper()
-	b.Await(t, "location.origin", d.Provider.Issuer)
-	const answer = `(() => {
-		if (location.origin != %q) return location.pathname.match(/^.(callback|.curfew.(enter|sign))/) ? "wait" : "left";
-		const form = document.querySelector("form");
-		if (document.readyState != "complete" || !form || form.dataset.sent) return "wait";
-		form.dataset.sent = true;
-		if (form.password) [form.login.value, form.password.value] = [%q, "any"];
-		setTimeout(() => form.requestSubmit());
-		return form.password ? "password" : "consent";
-	})()`
-	harness.Eventually(t, "the provider's last form", func() error {
-		did, err := b.tryEval(fmt.Sprintf(answer, d.Provider.Issuer, user))
-		if did == "password" {
-			passwords++
-		}
-		if err == nil && did != "left" {
-			err = fmt.Errorf("the last step was %q", did)
-		}
-		return err
-	})
-	return passwords
 }
 
 // Holds waits until an expression is true in the page. It may be a promise.
