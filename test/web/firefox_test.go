@@ -18,13 +18,14 @@ func TestFirefox(t *testing.T) {
 	t.Parallel()
 
 	const (
-		limit     = "absolute_timeout: 30s" // the bar warns at half time
+		limit     = "absolute_timeout: 40s" // the bar warns at half time
 		link      = theBar + ".querySelector('a')"
 		socketEnd = "document.querySelector('#end').textContent"
 	)
 	app := sso.StartNotes(t)
-	d := sso.Deploy(t, sso.WebService("notes", app.Addr, ", warning_bar: true"), "", "sessions: {"+limit+"}\n")
-	b := sso.LaunchFirefox(t)
+	services := sso.WebService("notes", app.Addr, ", warning_bar: true") + sso.WebService("other", app.Addr, "")
+	d := sso.Deploy(t, services, "", "sessions: {"+limit+"}\n")
+	b := d.Firefox(t)
 
 	b.Visit(t, d.Site("notes", "/page?of=alice%20b"))
 	b.PassProvider(t, d, "alice")
@@ -42,6 +43,11 @@ func TestFirefox(t *testing.T) {
 	}
 	window.Await(t, bodyText, "You are signed in")
 	b.Await(t, barText, "no bar")
+
+	// The hosts share a certificate and an address, so Firefox first tries the connection that it has.
+	window.Visit(t, d.Site("other", "/second"))
+	window.Await(t, bodyText, "/second")
+	window.Await(t, bodyText, "connected")
 
 	extended := d.OnlySession(t)
 	if end := b.Eval(t, socketEnd); end != "" || !extended.Deadline.After(first.Deadline) {

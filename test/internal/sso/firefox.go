@@ -6,6 +6,8 @@ package sso
 
 import (
 	"context"
+	"crypto/tls"
+	"encoding/base64"
 	"encoding/json"
 	"fmt"
 	"os"
@@ -43,9 +45,8 @@ type FirefoxTab struct {
 	id      string
 }
 
-// LaunchFirefox starts a Firefox that accepts any certificate, and returns its tab. The end of the test ends all its
-// processes.
-func LaunchFirefox(t *testing.T) *FirefoxTab {
+// Firefox starts a Firefox that trusts the agent, and returns its tab. The end of the test ends all its processes.
+func (d *Deployment) Firefox(t *testing.T) *FirefoxTab {
 	t.Helper()
 
 	program := peers.Find(t, "firefox-esr")
@@ -57,7 +58,8 @@ func LaunchFirefox(t *testing.T) *FirefoxTab {
 	}
 
 	port := fmt.Sprint(peers.FreePort(t))
-	cmd := laptop.Exec(t, program, "--headless", "--no-remote", "--profile", profile, "--remote-debugging-port", port)
+	cmd := laptop.Exec(t, program, "--headless", "--no-remote", "--profile", profile,
+		"--remote-debugging-port", port, "--remote-allow-system-access")
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
 	cmd.Cancel = func() error { return syscall.Kill(-cmd.Process.Pid, syscall.SIGKILL) }
 	process := peers.Start(t, cmd)
@@ -72,9 +74,24 @@ func LaunchFirefox(t *testing.T) *FirefoxTab {
 	})
 	t.Cleanup(func() { _ = f.socket.CloseNow() }) // the browser may be gone
 
-	capabilities := object{"alwaysMatch": object{"acceptInsecureCerts": true}}
-	f.mustCall(t, "session.new", object{"capabilities": capabilities}, nil)
-	return f.tabs(t)[0]
+	f.mustCall(t, "session.new", object{"capabilities": object{}}, nil)
+	f.trust(t, d.Agent)
+	return f.tabs(t, "content")[0]
+}
+
+// trust imports the agent's authority. With a mere exception, Firefox would share no connection between two hosts.
+func (f *firefox) trust(t *testing.T, agent *harness.Agent) {
+	t.Helper()
+
+	conn, err := tls.Dial("tcp", agent.Gateway, &tls.Config{RootCAs: agent.Roots(t)})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer conn.Close()
+
+	chain := conn.ConnectionState().PeerCertificates
+	const add = `Cc["@mozilla.org/security/x509certdb;1"].getService(Ci.nsIX509CertDB).addCertFromBase64(%q, "C,,")`
+	f.tabs(t, "chrome")[0].Eval(t, fmt.Sprintf(add, base64.StdEncoding.EncodeToString(chain[len(chain)-1].Raw)))
 }
 
 // call runs a command, and decodes its result unless result is nil.
@@ -112,11 +129,12 @@ func (f *firefox) mustCall(t *testing.T, method string, params object, result an
 	}
 }
 
-func (f *firefox) tabs(t *testing.T) (tabs []*FirefoxTab) {
+// tabs lists those of pages with the scope "content", and the browser's own windows with "chrome".
+func (f *firefox) tabs(t *testing.T, scope string) (tabs []*FirefoxTab) {
 	t.Helper()
 
 	var tree struct{ Contexts []struct{ Context string } }
-	f.mustCall(t, "browsingContext.getTree", object{"maxDepth": 0}, &tree)
+	f.mustCall(t, "browsingContext.getTree", object{"maxDepth": 0, "moz:scope": scope}, &tree)
 	for _, c := range tree.Contexts {
 		tab := &FirefoxTab{browser: f, id: c.Context}
 		tab.Page = Page{tab}
@@ -144,7 +162,7 @@ func (b *FirefoxTab) FollowLink(t *testing.T, element string) (opened *FirefoxTa
 
 	b.browser.mustCall(t, "browsingContext.activate", object{"context": b.id}, nil)
 	known := map[string]bool{}
-	for _, tab := range b.browser.tabs(t) {
+	for _, tab := range b.browser.tabs(t, "content") {
 		known[tab.id] = true
 	}
 
@@ -163,7 +181,7 @@ func (b *FirefoxTab) FollowLink(t *testing.T, element string) (opened *FirefoxTa
 		object{"context": b.id, "actions": []object{{"type": "pointer", "id": "mouse", "actions": click}}}, nil)
 
 	harness.Eventually(t, "a new tab", func() error {
-		for _, tab := range b.browser.tabs(t) {
+		for _, tab := range b.browser.tabs(t, "content") {
 			if !known[tab.id] {
 				opened = tab
 				return nil
