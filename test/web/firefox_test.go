@@ -44,7 +44,7 @@ func TestFirefox(t *testing.T) {
 	window.Await(t, bodyText, "You are signed in")
 	b.Await(t, barText, "no bar")
 
-	// The hosts share a certificate and an address, so Firefox first tries the connection that it has.
+	// The session covers a second application, whose host has the same certificate and address.
 	window.Visit(t, d.Site("other", "/second"))
 	window.Await(t, bodyText, "/second")
 	window.Await(t, bodyText, "connected")

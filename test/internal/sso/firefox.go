@@ -23,8 +23,8 @@ import (
 	"github.com/curfew-proxy/curfew/test/kit/peers"
 )
 
-// firefoxSettings lead all host names to loopback. Firefox's remote mode turns off its updates and telemetry, and the
-// network namespace of a suite has no way out.
+// firefoxSettings lead all host names to loopback, also those that Firefox asks for updates. Besides, the network
+// namespace of a suite has no way out.
 const firefoxSettings = `user_pref("network.dns.forceResolve", "127.0.0.1");
 user_pref("network.proxy.type", 0);
 user_pref("network.manage-offline-status", false);
@@ -79,7 +79,7 @@ func (d *Deployment) Firefox(t *testing.T) *FirefoxTab {
 	return f.tabs(t, "content")[0]
 }
 
-// trust imports the agent's authority. With a mere exception, Firefox would share no connection between two hosts.
+// trust imports the agent's authority. So Firefox checks certificates as it does in production.
 func (f *firefox) trust(t *testing.T, agent *harness.Agent) {
 	t.Helper()
 
