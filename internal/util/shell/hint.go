@@ -5,7 +5,7 @@ package shell
 import "github.com/curfew-proxy/curfew/internal/util/lazy"
 
 // lastCommand matches a command between a colon and the end of a text. A semicolon outside of quotes ends a command.
-var lastCommand = lazy.Regexp(`: (curfew (?:"(?:\\.|[^"\\])*"|'[^']*'|[^;"])+)$`)
+var lastCommand = lazy.Regexp(`: (curfew (?:"(?:\\.|[^"\\])*"|'[^']*'|[^;"'])+)$`)
 
 // CutCommand splits a hint that ends with a command, as in "list them with: curfew grants". People copy such a command,
 // so nothing may be added to it or changed in it. For other hints, the command is empty.

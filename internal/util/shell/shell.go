@@ -8,6 +8,7 @@ import (
 	"runtime"
 	"strings"
 	"unicode"
+	"unicode/utf8"
 
 	"github.com/curfew-proxy/curfew/internal/util/lazy"
 )
@@ -57,25 +58,41 @@ func escapeForPowerShell(s string) string {
 	return "'" + activeInSingle().ReplaceAllString(s, "$0$0") + "'"
 }
 
+// escapeForSh returns adjacent quoted pieces, which sh joins. PowerShell can take them for several words, but runs
+// nothing of their text. It would after a backslash, which is no escape there.
 func escapeForSh(s string) string {
-	var b strings.Builder
-	for _, r := range s {
-		switch {
-		case strings.ContainsRune("\\\"$`", r):
-			b.WriteString(`\` + string(r))
-		case r == '!': // bash expands it within double quotes
-			b.WriteString(`"\!"`)
-		case !unicode.IsPrint(r) && r != '\n': // output for terminals replaces it
-			b.WriteString("$(printf '")
-			for _, c := range []byte(string(r)) {
-				fmt.Fprintf(&b, `\%03o`, c)
-			}
-			b.WriteString("')")
-		default:
-			b.WriteRune(r)
+	var word strings.Builder
+	for s != "" {
+		if end := strings.IndexFunc(s+"'", endsSingleQuotes); end > 0 {
+			word.WriteString("'" + s[:end] + "'")
+			s = s[end:]
+			continue
 		}
+
+		r, size := utf8.DecodeRuneInString(s)
+		piece := s[:size]
+		if !unicode.IsPrint(r) {
+			piece = printfOf(piece)
+		}
+		word.WriteString(`"` + piece + `"`)
+		s = s[size:]
 	}
-	return `"` + b.String() + `"`
+	return word.String()
+}
+
+// endsSingleQuotes reports whether a character cannot stand in single quotes. Output for terminals replaces those that
+// are not printable.
+func endsSingleQuotes(r rune) bool {
+	return activeInSingle().MatchString(string(r)) || (!unicode.IsPrint(r) && r != '\n')
+}
+
+// printfOf returns printable text that sh expands to s.
+func printfOf(s string) string {
+	var octal strings.Builder
+	for _, c := range []byte(s) {
+		fmt.Fprintf(&octal, `\%03o`, c)
+	}
+	return "$(printf '" + octal.String() + "')"
 }
 
 // Args quotes the arguments at the end of a command. If one looks like a flag, "--" comes first.
