@@ -95,6 +95,14 @@ func (v *clusterView) exactName(name string, named Address) string {
 	return name
 }
 
+// leadsOnlyTo reports whether a plain name means a listed NAME.NODE, and no balancer can choose another node for it.
+func (v *clusterView) leadsOnlyTo(listed, plain string, named Address) bool {
+	if len(v.nodesAt(named)) < 2 {
+		return v.listedName(plain, named) == listed
+	}
+	return v.exactName(v.ownName(plain, named), named) == listed
+}
+
 // listedName returns the name in the catalog for one that a user gives, or "" if its meaning is gone. A name such as
 // db.gw1 can mean one replica of db.
 func (v *clusterView) listedName(name string, named Address) string {

@@ -10,12 +10,13 @@ import (
 	"github.com/curfew-proxy/curfew/agent/api"
 )
 
-// catalogOf makes a catalog from entries such as "db@gw1,gw2". Each node has its name as its address.
+// catalogOf makes a catalog from entries such as "db@gw1,gw2", or "db=SERVER@gw1". Each node has its name as its address.
 func catalogOf(entries string) *clusterView {
 	v := &clusterView{Catalog: api.Catalog{Cluster: "c"}}
 	for entry := range strings.FieldsSeq(entries) {
 		name, nodes, _ := strings.Cut(entry, "@")
 		s := api.CatalogService{Service: api.Service{Name: name}, Nodes: strings.Split(nodes, ",")}
+		s.Name, s.Server, _ = strings.Cut(name, "=")
 		v.Services = append(v.Services, s)
 		for _, n := range s.Nodes {
 			if v.nodesWhere(func(known api.CatalogNode) bool { return known.Name == n }) == nil {
@@ -34,7 +35,11 @@ func TestPlainNameKeepsItsServer(t *testing.T) {
 		{"the host is removed", "db.a@a db.h@h", "db@a", "", "db.a"},
 		{"the host gives its own up", "db.a@a db.h@h", "db@a x@h", "", "db.a x"},
 		{"the host gets its own beside replicas", "db@a,b x@h", "db@a,b db.h@h", "a b", "db db.h"},
-		{"the host gets its own beside one", "db@a x@h", "db.a@a db.h@h", "", "db.a db.h"},
+		{"the host gets its own beside one", "db=1@a x@h", "db.a@a db.h@h", "a", "db.a db.h"},
+		{"the same with an earlier release", "db@a x@h", "db.a@a db.h@h", "", "db.a db.h"},
+		{"a third node brings its own", "db=1@a x@h", "db.a@a db.b@b x@h", "a", "db.a db.b x"},
+		{"the other node is removed", "db=1@a x@h", "db.b@b db.h@h", "", "db.b db.h"},
+		{"replicas become different servers", "db=1@a,b x@h", "db.a@a db.b@b x@h", "", "db.a db.b x"},
 		{"its own becomes a replica", "db.h@h", "db@a,h", "h a", "db"},
 		{"a replica becomes its own", "db@a,h", "db.a@a db.h@h", "h", "db.a db.h"},
 		{"gateways are replaced", "db@h", "db@a,b", "a b", "db"},
@@ -120,5 +125,31 @@ func TestPlainNameKeepsItsHostWhenABalancerComes(t *testing.T) {
 	v := a.Store.loadCluster()
 	if name, route := v.ownName("ssh", site), a.toService("ssh")(v); name != "ssh.gw" || route[0].Host() != "gw" {
 		t.Errorf("ssh asks for %s at %v", name, route)
+	}
+}
+
+func TestSSHGetsNoPlainNameThatABalancerChoosesFor(t *testing.T) {
+	for catalogs, want := range map[string]string{
+		"ssh.a@a ssh.gw@gw":         "ssh.a ssh.gw",
+		"ssh@gw; ssh.a@a ssh.gw@gw": "ssh.a ssh ssh.gw",
+	} {
+		site := addressOf("site")
+		a := newAgent(site, Trust{}, OpenStore(t.TempDir(), site), nil, nil)
+		for text := range strings.SplitSeq(catalogs, ";") {
+			v := catalogOf(text)
+			for i := range v.Nodes {
+				v.Nodes[i].Address = site.String()
+				v.Nodes[i].Providers = []string{"sso"}
+			}
+			a.remember(v)
+		}
+
+		var names []string
+		for _, s := range a.WithPlainNames(a.Access(a.Store.loadCluster().services(site), nil)) {
+			names = append(names, s.Name)
+		}
+		if got := strings.Join(names, " "); got != want {
+			t.Errorf("after %s, the names are %s", catalogs, got)
+		}
 	}
 }

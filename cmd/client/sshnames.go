@@ -62,7 +62,7 @@ func (a *Agent) WithPlainNames(list []Access) (both []Access) {
 	v := a.Store.loadCluster()
 	for _, s := range list {
 		plain, node := api.SplitService(s.Name)
-		if node != "" && v.listedName(plain, a.Named()) == s.Name {
+		if node != "" && v.leadsOnlyTo(s.Name, plain, a.Named()) {
 			alias := s
 			alias.Name = plain
 			both = append(both, alias)
