@@ -18,8 +18,7 @@ import (
 
 func TestStoreIsPrivate(t *testing.T) {
 	if runtime.GOOS == "windows" {
-		t.Log("modes mean nothing here: the directory's access list is inherited from the profile")
-		return
+		t.Skip("modes mean nothing here: the directory's access list is inherited from the profile")
 	}
 	a, _ := newFakeAgent(t, "127.0.0.1:0")
 	agent := signedIn(t, a)

@@ -32,9 +32,15 @@ func TestProbeOfThePortIsNoStranger(t *testing.T) {
 func TestLaterConnectionDoesNotVouchForAResetOne(t *testing.T) {
 	l := listen(t, "127.0.0.1")
 	first, accepted := connect(t, l)
-	_, _ = first.Write([]byte("FLUSHALL\r\n"))
+	if runtime.GOOS != "darwin" { // it can lose a reset that follows unread data
+		_, _ = first.Write([]byte("FLUSHALL\r\n"))
+	}
 	_ = first.SetLinger(0)
 	first.Close()
+	kit.Eventually(t, "the reset has arrived", func() bool {
+		connected, _ := stateOf(accepted)
+		return !connected
+	})
 
 	if err := (sockets{peerFlow(accepted): true}).judge(accepted, nil); err != ErrGone {
 		t.Errorf("with the same addresses in the list: %v", err)
