@@ -115,6 +115,10 @@ func TestLocalPortRedirectsToNoOtherHost(t *testing.T) {
 
 	for location, want := range map[string]string{
 		"https://APP.test:8443/a":             "/a", // as X-Forwarded-Host has it
+		"https://app.test/a":                  "/a",
+		"https://app.test:443/a":              "/a",
+		"http://app.test/a":                   "/a",
+		"https://app.test:9000/a":             "https://app.test:9000/a", // another server
 		"https://app.test:8443//evil.test":    "https://app.test:8443//evil.test",
 		`https://app.test:8443/\evil.test`:    `https://app.test:8443/\evil.test`,
 		"https://app.test:8443/\t/evil.test":  "https://app.test:8443/\t/evil.test",

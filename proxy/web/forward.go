@@ -150,7 +150,8 @@ func editResponse(r *http.Response) error {
 		restoreLocation(r.Header, user.app.UpstreamHost, user.host)
 	}
 	if connOf(r.Request).tunnel() {
-		makeRelative(r.Header, user.host, user.app.UpstreamHost)
+		// An application's own setting often has no port, or one that a load balancer serves.
+		makeRelative(r.Header, user.host, user.app.UpstreamHost, user.app.Host, user.app.Host+":443")
 	}
 	if user.app.WarningBar {
 		user.bar.editResponse(r)
