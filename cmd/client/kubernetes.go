@@ -4,6 +4,7 @@ package client
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -14,7 +15,6 @@ import (
 	"strings"
 
 	"github.com/curfew-proxy/curfew/agent/api"
-	"github.com/curfew-proxy/curfew/internal/net/stall"
 )
 
 // Programs for Kubernetes get a kubeconfig that has only the local port, and no credential. The user's own files stay
@@ -136,12 +136,7 @@ func (p *tunnelPort) kubernetesResult(ctx context.Context, result error) error {
 		return result
 	}
 
-	ctx, cancel := stall.WithHTTPTimeout(ctx, explainTimeout)
-	defer cancel()
-	if ended, ok := errors.AsType[*EndedError](p.current().explain(ctx, result)); ok {
-		return ended
-	}
-	return result
+	return cmp.Or(p.current().endOfSession(ctx), result)
 }
 
 // kubernetesWays is ways for ProtocolKubernetes.

@@ -52,7 +52,8 @@ type localState struct {
 	heard time.Time // when the service has last sent something
 	late  int64     // bytes from the service after the end of the program's stream
 
-	lastAnswer [portrefusal.PostgresTail]byte // the last bytes that the program has got
+	lastAnswer    [portrefusal.PostgresTail]byte // the last bytes that the program has got
+	askedToSignIn bool                           // an answer has looked like a refusal of the agent: see advisesSignIn
 }
 
 // mayReportProgress reports whether the service may still be reading a large upload, and says so now and then. Its
@@ -120,6 +121,7 @@ func (c *localConn) Write(p []byte) (int, error) {
 	deaf := hasHappened(c.deaf)
 	c.mu.Lock()
 	c.state.heard = time.Now()
+	c.state.askedToSignIn = c.state.askedToSignIn || advisesSignIn(p)
 	if c.state.end != nil {
 		c.state.late += int64(len(p))
 	} else if !deaf { // before the write, which can make the program send more

@@ -3,6 +3,7 @@
 package client
 
 import (
+	"bytes"
 	"context"
 	"crypto/tls"
 	"errors"
@@ -11,6 +12,7 @@ import (
 
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/agent/session"
+	"github.com/curfew-proxy/curfew/internal/net/stall"
 	"github.com/curfew-proxy/curfew/internal/report/endtext"
 )
 
@@ -25,6 +27,25 @@ func (t *watchedTunnel) askWhy(ctx context.Context) *api.Error {
 		return nil
 	}
 	return &api.Error{Code: end.Why.Code, Message: clean(end.Why.Message), Hint: clean(end.Why.Hint)}
+}
+
+// advisesSignIn reports whether an answer can be the agent's refusal of an ended session. If the service's protocol has
+// words for that, the agent uses them and closes the tunnel in order, so only the text sets it apart.
+func advisesSignIn(answer []byte) bool {
+	const longestRefusal = 4 << 10
+
+	return len(answer) <= longestRefusal && bytes.Contains(answer, []byte("curfew login"))
+}
+
+// endOfSession returns an *EndedError if the agent says that the session has ended, and otherwise nil.
+func (a *Agent) endOfSession(ctx context.Context) error {
+	ctx, cancel := stall.WithHTTPTimeout(ctx, explainTimeout)
+	defer cancel()
+
+	if ended, ok := errors.AsType[*EndedError](a.explain(ctx, nil)); ok {
+		return ended
+	}
+	return nil
 }
 
 // alertIn returns the text of the TLS alert in an error, or "". crypto/tls does not export the type of such an error.

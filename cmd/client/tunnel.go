@@ -137,7 +137,11 @@ func (t *Tunnel) serveOne(ctx context.Context, socket net.Conn, d *delivery, sha
 	}
 	broken, unexplained := err.(*brokenError)
 	if s := local.snapshot(); unexplained && !broken.backlog && s.endsWithGoodbye(framed) && s.late <= goodbyeBytes {
-		return nil // nothing to tell the user
+		err = nil // nothing to tell the user
+	}
+
+	if err == nil && local.snapshot().askedToSignIn {
+		return t.agent.endOfSession(ctx)
 	}
 	return err
 }
