@@ -52,8 +52,8 @@ type localState struct {
 	heard time.Time // when the service has last sent something
 	late  int64     // bytes from the service after the end of the program's stream
 
-	lastAnswer    [portrefusal.PostgresTail]byte // the last bytes that the program has got
-	askedToSignIn bool                           // an answer has looked like a refusal of the agent: see advisesSignIn
+	lastAnswer [portrefusal.PostgresTail]byte // the last bytes that the program has got
+	toldOfEnd  bool                           // an answer has looked like the end of the session: see mayTellOfEnd
 }
 
 // mayReportProgress reports whether the service may still be reading a large upload, and says so now and then. Its
@@ -121,7 +121,7 @@ func (c *localConn) Write(p []byte) (int, error) {
 	deaf := hasHappened(c.deaf)
 	c.mu.Lock()
 	c.state.heard = time.Now()
-	c.state.askedToSignIn = c.state.askedToSignIn || advisesSignIn(p)
+	c.state.toldOfEnd = c.state.toldOfEnd || mayTellOfEnd(p)
 	if c.state.end != nil {
 		c.state.late += int64(len(p))
 	} else if !deaf { // before the write, which can make the program send more

@@ -29,12 +29,14 @@ func (t *watchedTunnel) askWhy(ctx context.Context) *api.Error {
 	return &api.Error{Code: end.Why.Code, Message: clean(end.Why.Message), Hint: clean(end.Why.Hint)}
 }
 
-// advisesSignIn reports whether an answer can be the agent's refusal of an ended session. If the service's protocol has
-// words for that, the agent uses them and closes the tunnel in order, so only the text sets it apart.
-func advisesSignIn(answer []byte) bool {
-	const longestRefusal = 4 << 10
+// mayTellOfEnd reports whether an answer can be the agent's notice that the session has ended. If the service's
+// protocol has words for that, the agent uses them and closes the tunnel in order, so only the text sets it apart.
+func mayTellOfEnd(answer []byte) bool {
+	const longestNotice = 4 << 10
+	tail := answer[max(0, len(answer)-longestNotice):]
 
-	return len(answer) <= longestRefusal && bytes.Contains(answer, []byte("curfew login"))
+	// The close frame of a websocket has no room for the advice.
+	return bytes.Contains(tail, []byte("curfew login")) || bytes.Contains(tail, []byte("your session has ended"))
 }
 
 // endOfSession returns an *EndedError if the agent says that the session has ended, and otherwise nil.

@@ -140,7 +140,7 @@ func (t *Tunnel) serveOne(ctx context.Context, socket net.Conn, d *delivery, sha
 		err = nil // nothing to tell the user
 	}
 
-	if err == nil && local.snapshot().askedToSignIn {
+	if err == nil && local.snapshot().toldOfEnd {
 		return t.agent.endOfSession(ctx)
 	}
 	return err

@@ -32,7 +32,18 @@ func (s *Server) credential(c *conn, r *http.Request) (_ *session.Key, signIn fu
 		return nil, signIn
 	}
 	return c.key, func(why error) http.HandlerFunc {
-		return text(http.StatusUnauthorized, c.gateway.Explain(why)+"\nSign in with \"curfew login\".")
+		return adviseSignIn(c.gateway.Explain(why))
+	}
+}
+
+// adviseSignIn returns the answer to a program whose key has no session. "curfew connect" looks for the advice, so a
+// header repeats it for HEAD requests.
+func adviseSignIn(reason string) http.HandlerFunc {
+	const advice = `Sign in with "curfew login".`
+
+	return func(w http.ResponseWriter, r *http.Request) {
+		w.Header().Set("X-Curfew-Hint", advice)
+		text(http.StatusUnauthorized, reason+"\n"+advice)(w, r)
 	}
 }
 
