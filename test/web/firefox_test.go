@@ -14,11 +14,10 @@ import (
 // TestFirefox has the main scenario: a sign-in, a websocket, the bar, an extension and a kill. A request for a
 // certificate would not show here, because this Firefox has none to choose from; package proxy tests its hellos.
 func TestFirefox(t *testing.T) {
-	kit.Long(t)
-	t.Parallel()
+	kit.Long(t) // not parallel: beside several Chromiums, Firefox is too slow to extend in time
 
 	const (
-		limit     = "absolute_timeout: 40s" // the bar warns at half time
+		limit     = "absolute_timeout: 90s" // the bar warns at half time, and the extension has the rest
 		link      = theBar + ".querySelector('a')"
 		socketEnd = "document.querySelector('#end').textContent"
 	)
