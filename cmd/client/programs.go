@@ -36,8 +36,8 @@ type program struct {
 // programs has the programs for each protocol.
 var programs = map[string]program{
 	"postgres": {plain: plainPostgres, direct: directPostgres, connect: connectWith(plainPostgres), env: envPostgres,
-		directEnv: directEnvPostgres, asAccount: withUser(" -U ", escapeForPgJDBC), accountEnv: accountEnvPostgres, framed: true,
-		refuse: portrefusal.Postgres},
+		directEnv: directEnvPostgres, asAccount: withUser(" -U ", escapeForPgJDBC), accountEnv: accountEnvPostgres,
+		framed: true, refuse: portrefusal.Postgres},
 	"mysql": {plain: plainMySQL, direct: directMySQL, connect: connectWith(plainMySQL), env: envMySQL,
 		asAccount: withUser(" -u ", verbatim), framed: true, refuse: portrefusal.MySQL},
 	"redis": {plain: plainRedis, direct: directRedis, connect: connectWith(plainRedis), env: envRedis, framed: true,

@@ -49,8 +49,9 @@ func (t *Tunnel) Private(l net.Listener) bool {
 // RunsPrivately reports whether Run lets only this user use its port.
 func (t *Tunnel) RunsPrivately() bool { return isPrivate(t.settings, true, t.AllowOtherUsers) }
 
-// tunnelPort is the port of `curfew connect`. It closes when the user has no session left, except under a command for
-// Kubernetes.
+// tunnelPort is the port of `curfew connect`. It closes when the user has no session left. But under a command it stays
+// open, if its protocol has words for a refusal. Helm and stern retry a closed port, and give up at a refusal. A job
+// that tries again goes on after the next sign-in.
 type tunnelPort struct {
 	*localPort
 	tunnel *Tunnel
@@ -137,8 +138,8 @@ func (p *tunnelPort) report(used *Agent, err error) {
 
 	switch {
 	case err == nil:
-	case isOver && hasCommand && p.tunnel.settings.Protocol == api.ProtocolKubernetes:
-		p.tellEnd(ended) // Helm and stern retry a closed port, but give up at a refusal
+	case isOver && hasCommand && programsFor(p.tunnel.settings.Protocol).refuse != nil:
+		p.tellEnd(ended)
 	case isOver:
 		p.stop()
 	case hasHappened(p.delivery.stopping): // Serve returns a loss

@@ -15,7 +15,7 @@ var laptopMutants = []mutant{
 	{"laptop: the reason is a staircase", "cmd/internal/laptop/sshterminal/sshterminal.go",
 		"return rawLines{file}", "return file", []string{"./test/tunnels", "-run", "Staircase"}},
 	{"laptop: Helm finds a closed port", "cmd/client/serve.go",
-		"p.tellEnd(ended) // Helm", "p.stop() // Helm", []string{"./test/kubernetes", "-run", "Kubernetes/kill_under"}},
+		"p.tellEnd(ended)", "p.stop()", []string{"./test/kubernetes", "-run", "Kubernetes/kill_under"}},
 	{"laptop: the JavaScript library refuses the kubeconfig", "cmd/client/kubernetes.go",
 		`"insecure-skip-tls-verify": true`, `"insecure-skip-tls-verify": false`,
 		[]string{"./test/kubernetes", "-run", "Kubernetes/JavaScript"}},
