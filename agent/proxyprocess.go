@@ -63,7 +63,8 @@ type proxyProcess struct {
 
 	tunnelEnds tunnelends.Log
 
-	configHistory *configaudit.History // run opens it; then only reloads use it
+	configHistory *configaudit.History       // run opens it; then only reloads use it
+	unused        atomic.Pointer[unusedKeys] // see the method unusedKeys
 }
 
 // environment is what all features of the proxy process share.

@@ -29,6 +29,7 @@ func (p *proxyProcess) reloads(ctx context.Context) error {
 	defer reviews.Wait()
 	defer cancel()
 
+	p.noteMovedAddress(ctx)
 	for {
 		select {
 		case <-ctx.Done():
@@ -60,7 +61,9 @@ func (p *proxyProcess) reload(ctx context.Context, r *enforcer.Reload, reviews *
 		p.recordReload("refused: " + err.Error())
 		return r.Refuse(err)
 	}
-	note, briefAdvice := p.compare(old, next, moved)
+	unused := p.unusedKeysOf(next, moved)
+	p.unused.Store(unused)
+	note, briefAdvice := p.compare(old, next, unused)
 	p.log.Info("configuration reloaded", "changed", note.Changed, "need_restart", note.NeedsRestart, "advice", note.Advice)
 	detail := "changed: " + cmp.Or(strings.Join(note.Changed, ", "), "nothing")
 	if len(note.NeedsRestart) > 0 {
@@ -84,15 +87,15 @@ func (p *proxyProcess) reload(ctx context.Context, r *enforcer.Reload, reviews *
 	return r.Accept(note.String())
 }
 
-// compare says what differs between two configurations. Moved has further keys that need a restart.
-func (p *proxyProcess) compare(old, next *runtimeConfig, moved []string) (note rundir.ReloadNote, briefAdvice string) {
+// compare says what differs between two configurations.
+func (p *proxyProcess) compare(old, next *runtimeConfig, unused *unusedKeys) (note rundir.ReloadNote, briefAdvice string) {
 	limits, briefLimits := limitchange.Explain(old.Config, next.Config)
 	inForce := api.GrantsInForce(p.table.Grants(), p.clock.Wall())
 	kept, briefKept := limitchange.ExplainGrants(old.Config, next.Config, inForce)
 	note.Advice = strings.TrimSpace(limits + "\n" + kept)
 	briefAdvice = strings.TrimSpace(briefLimits + "\n" + briefKept)
 
-	note.NeedsRestart = append(needRestart(p.initial, next), moved...)
+	note.NeedsRestart = unused.names
 	note.Changed = slices.DeleteFunc(changedKeys(old, next),
 		func(key string) bool { return slices.Contains(note.NeedsRestart, key) })
 	return note, briefAdvice

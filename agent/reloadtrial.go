@@ -58,7 +58,7 @@ func (p *proxyProcess) tryReload(ctx context.Context, content io.Reader) (api.Re
 	if _, _, err := p.prepare(next); err != nil {
 		return api.ReloadTrial{Error: err.Error()}, nil
 	}
-	note, _ := p.compare(p.config.Load(), next, p.cluster.NeedRestart(ctx))
+	note, _ := p.compare(p.config.Load(), next, p.unusedKeysOf(next, p.cluster.NeedRestart(ctx)))
 	if p.cluster != nil && len(next.strictServices()) > 0 && !p.cluster.Nodes().Majority {
 		const risk = "this node has no majority, so connections to strict services may end, too"
 		note.Advice = strings.TrimSpace(note.Advice + "\n" + risk)

@@ -30,7 +30,7 @@ func (p *proxyProcess) setUpHealth() error {
 		CatalogProblems: p.fleet.problems,
 		OtherProblems: func() []api.Problem {
 			return slices.Concat(p.certs.problems(), p.logins.Problems(), p.revalidation.clientProblems(),
-				p.hub.Problems(), p.cluster.AddressProblems())
+				p.hub.Problems(), p.cluster.AddressProblems(), p.unusedKeyProblems())
 		},
 	})
 	return nil
@@ -51,6 +51,7 @@ func (p *proxyProcess) status() api.Status {
 		p.fleet.succession.Warnings(), p.fleet.Get().UnknownGrants(), p.rebuildWarnings())
 	s.MemberProblems = p.fleet.Get().MemberProblems()
 	s.Drill = p.lastDrill()
+	s.NeedsRestart = p.unusedKeys().names
 	return s
 }
 

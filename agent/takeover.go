@@ -8,7 +8,6 @@ import (
 	"context"
 	"os"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/curfew-proxy/curfew/agent/api"
@@ -44,8 +43,7 @@ func (p *proxyProcess) meetPredecessor() (err error) {
 	}
 
 	was := old.offered.Cluster
-	now := p.initial.Cluster
-	if was.Listen != now.Listen || !strings.EqualFold(was.Advertise, now.Advertise) {
+	if !sameAddress(was, p.initial.Cluster) {
 		running := *p.initial.Config
 		running.Cluster, old.needsRestart = was, append(old.needsRestart, "cluster")
 		p.initial.Config = &running
@@ -82,8 +80,7 @@ func (p *proxyProcess) reachProviders() error {
 }
 
 func (p *proxyProcess) awaitCommit() error {
-	note := rundir.UpgradeNote{From: p.old.offered.Version, To: p.version,
-		NeedsRestart: slices.Concat(p.initial.Fixed, p.old.needsRestart)}
+	note := rundir.UpgradeNote{From: p.old.offered.Version, To: p.version, NeedsRestart: p.keptAtStart()}
 	return p.old.AwaitCommit(func() error { return p.enforcer.Prepared(note.String()) }, &p.old.released)
 }
 

@@ -421,7 +421,17 @@ type Status struct {
 	MemberProblems []NodeProblem `json:"member_problems,omitempty"`
 	// Drill is the newest drill of any member, or nil.
 	Drill *LastDrill `json:"drill,omitempty"`
+	// NeedsRestart names the changed keys of the configuration that the last reload or upgrade has left out.
+	NeedsRestart []string `json:"needs_restart,omitempty"`
 }
+
+// AboutConfiguration is Problem.About while Status.NeedsRestart has keys. Its hint is one of the others.
+const (
+	AboutConfiguration = "configuration"
+	HintUpgrade        = "try `curfew upgrade` first: it applies most such keys, and cuts no connection"
+	HintRestart        = "undo the change and reload, or cut this node's connections with: systemctl restart curfew"
+	HintRestartPods    = "restart the pods with `kubectl rollout restart`, which cuts their connections"
+)
 
 // Problem is something that an operator should correct.
 type Problem struct {

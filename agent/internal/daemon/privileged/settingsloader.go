@@ -57,6 +57,7 @@ func (l *settingsLoader) load() (enforcer.Settings, error) {
 	}
 	r.Join, r.Fixed, r.Host = l.options.Join, fixed, readHost()
 	r.Owner = uint32(os.Geteuid())
+	r.InPod = os.Getenv("KUBERNETES_SERVICE_HOST") != ""
 	if r.TokenKey, err = rundir.TokenKey(c.Run, settings.TokenKeySize); err != nil {
 		return enforcer.Settings{}, err
 	}

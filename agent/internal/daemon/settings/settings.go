@@ -44,6 +44,8 @@ type Proxy struct {
 	Owner uint32 `json:",omitzero"`
 	// PasswordProblems says why password files are missing from FileContents. Renewal replaces it.
 	PasswordProblems []string `json:"password_problems,omitempty"`
+	// InPod means that the agent runs in Kubernetes, where hints name other commands.
+	InPod bool `json:"in_pod,omitempty"`
 }
 
 // Renewal has the operator's certificates and the passwords of accounts, as the privileged process has found them since

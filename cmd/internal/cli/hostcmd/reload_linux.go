@@ -9,6 +9,7 @@ import (
 	"fmt"
 	"io/fs"
 	"os"
+	"slices"
 	"strings"
 	"time"
 
@@ -100,10 +101,8 @@ func (a *app) reload(ctx context.Context, run string, dryRun bool) error {
 		for _, key := range result.NeedsRestart {
 			fmt.Fprintf(a.Out, "needs a restart: %s\n", text.Clean(key))
 		}
-		if len(result.NeedsRestart) > 0 && cli.InPod() {
-			fmt.Fprintln(a.Err, "hint: restart the pods with `kubectl rollout restart`, which cuts their connections")
-		} else if len(result.NeedsRestart) > 0 {
-			fmt.Fprintln(a.Err, a.Aim("hint: try `curfew upgrade` first: it applies most such keys, and cuts no connection"))
+		if len(result.NeedsRestart) > 0 {
+			a.hintUnusedKeys(ctx, run, dryRun)
 		}
 		for line := range strings.Lines(result.Advice) {
 			fmt.Fprintf(a.Out, "note: %s\n", text.Clean(a.Aim(strings.TrimSpace(line))))
@@ -120,6 +119,32 @@ func (a *app) reload(ctx context.Context, run string, dryRun bool) error {
 		return &cli.Hinted{Err: cli.ErrQuiet, Code: cli.ExitLeft}
 	}
 	return err
+}
+
+// hintUnusedKeys says how to apply the keys that a reload or an upgrade has left out. The agent knows best whether an
+// upgrade would help, unless this is a dry run or the agent is of an earlier release.
+func (a *app) hintUnusedKeys(ctx context.Context, run string, dryRun bool) {
+	hint := api.HintUpgrade
+	problems := statusAfterChange(ctx, run).Problems
+	own := slices.IndexFunc(problems, func(p api.Problem) bool { return p.About == api.AboutConfiguration })
+
+	switch {
+	case cli.InPod():
+		hint = api.HintRestartPods
+	case own >= 0 && !dryRun:
+		hint = problems[own].Hint
+	}
+	fmt.Fprintln(a.Err, "hint:", text.Clean(a.Aim(hint)))
+}
+
+// statusAfterChange returns the status of the agent. It ignores errors, because the change is done.
+func statusAfterChange(ctx context.Context, run string) api.Status {
+	ctx, cancel := context.WithTimeout(ctx, recordsTimeout)
+	defer cancel()
+
+	info, _ := rundir.Read(run)
+	status, _ := control.NewClient(info.Socket).Status(ctx)
+	return status
 }
 
 // requestReload is rundir.RequestReload with the lists of cuts and engines, for which the message to the privileged
@@ -143,15 +168,9 @@ func (a *app) requestReload(ctx context.Context, run string) (rundir.ReloadResul
 	return result, nil
 }
 
-// gatewayWarnings says who must act because the certificate or the port has changed lately. It ignores errors,
-// because the change is done.
+// gatewayWarnings says who must act because the certificate or the port has changed lately.
 func gatewayWarnings(ctx context.Context, run string) (list []string) {
-	ctx, cancel := context.WithTimeout(ctx, recordsTimeout)
-	defer cancel()
-	info, _ := rundir.Read(run)
-	status, _ := control.NewClient(info.Socket).Status(ctx)
-
-	for _, warning := range status.Limitations {
+	for _, warning := range statusAfterChange(ctx, run).Limitations {
 		if warning.About == api.AboutNewCertificate || warning.About == api.AboutNewPort {
 			list = append(list, warning.String()+"; "+warning.Hint)
 		}

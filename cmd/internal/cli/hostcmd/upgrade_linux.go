@@ -63,6 +63,9 @@ func (a *app) upgrade(ctx context.Context, run string) error {
 		for _, key := range result.NeedsRestart {
 			fmt.Fprintf(a.Out, "needs a restart: %s\n", text.Clean(key))
 		}
+		if len(result.NeedsRestart) > 0 {
+			a.hintUnusedKeys(ctx, run, false)
+		}
 	}
 	return errors.Join(err, upgradeError(&result))
 }

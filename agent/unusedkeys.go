@@ -1,0 +1,77 @@
+// SPDX-License-Identifier: Apache-2.0
+
+//go:build linux
+
+package agent
+
+import (
+	"context"
+	"slices"
+	"strings"
+
+	"github.com/curfew-proxy/curfew/agent/api"
+	"github.com/curfew-proxy/curfew/agent/config"
+)
+
+// unusedKeys are the changed keys of the configuration that the last reload or upgrade has left out.
+type unusedKeys struct {
+	names []string
+	// onlyByRestart means that an upgrade would leave at least one of them out, too.
+	onlyByRestart bool
+}
+
+// unusedKeysOf returns the keys that a reload of next leaves out. Moved is from cluster.Node.NeedRestart.
+func (p *proxyProcess) unusedKeysOf(next *runtimeConfig, moved []string) *unusedKeys {
+	return &unusedKeys{
+		names:         append(needRestart(p.initial, next), moved...),
+		onlyByRestart: len(next.Fixed) > 0 || len(moved) > 0 || !sameAddress(p.initial.Cluster, next.Cluster),
+	}
+}
+
+// sameAddress reports whether other members would find the node at the same place.
+func sameAddress(a, b config.Cluster) bool {
+	return a.Listen == b.Listen && strings.EqualFold(a.Advertise, b.Advertise)
+}
+
+// keptAtStart returns the keys whose old values this process has taken over from an earlier one.
+func (p *proxyProcess) keptAtStart() []string {
+	if p.old == nil {
+		return p.initial.Fixed
+	}
+	return slices.Concat(p.initial.Fixed, p.old.needsRestart)
+}
+
+// noteMovedAddress adds the address behind cluster.advertise to the unused keys, because an upgrade keeps the old one.
+// It looks up a name, so it is no step of the upgrade itself. It must not run beside a reload.
+func (p *proxyProcess) noteMovedAddress(ctx context.Context) {
+	if p.old != nil {
+		names := slices.Concat(p.keptAtStart(), p.cluster.NeedRestart(ctx))
+		p.unused.Store(&unusedKeys{names: names, onlyByRestart: true})
+	}
+}
+
+// unusedKeys returns the keys that are not in use now.
+func (p *proxyProcess) unusedKeys() *unusedKeys {
+	if unused := p.unused.Load(); unused != nil {
+		return unused
+	}
+	return &unusedKeys{names: p.keptAtStart(), onlyByRestart: true}
+}
+
+func (p *proxyProcess) unusedKeyProblems() []api.Problem {
+	unused := p.unusedKeys()
+	if len(unused.names) == 0 {
+		return nil
+	}
+
+	hint := api.HintUpgrade
+	switch {
+	case p.initial.InPod:
+		hint = api.HintRestartPods
+	case unused.onlyByRestart:
+		hint = api.HintRestart
+	}
+
+	text := "changed, but not in use: " + strings.Join(unused.names, ", ")
+	return []api.Problem{{About: api.AboutConfiguration, Text: text, Hint: hint}}
+}

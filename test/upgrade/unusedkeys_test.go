@@ -1,0 +1,74 @@
+// SPDX-License-Identifier: Apache-2.0
+
+//go:build linux
+
+package upgrade
+
+import (
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/curfew-proxy/curfew/agent/api"
+)
+
+func TestAKeyThatIsNotInUseIsAProblem(t *testing.T) {
+	t.Parallel()
+	const metrics = "metrics: 0.0.0.0:7190\nmetrics_public: true\n"
+	r := start(t, options{extra: metrics})
+	n := r.nodes[0]
+
+	reloadWith := func(extra string) (stderr string) {
+		c := r.config
+		c.Extra = metrics + extra
+		n.Configure(t, c)
+		return n.MustCurfew(t, "reload", "--run", n.Dir+"/run").Stderr
+	}
+	wantUnused := func(hint string, keys ...string) {
+		t.Helper()
+		s := status(t, n)
+		if !s.Ready || !slices.Equal(s.NeedsRestart, keys) {
+			t.Fatalf("ready: %t; unused keys: %q, want %q", s.Ready, s.NeedsRestart, keys)
+		}
+
+		want := api.Problem{About: "configuration", Text: "changed, but not in use: " + strings.Join(keys, ", "), Hint: hint}
+		isProblem := len(keys) > 0
+		if slices.Contains(s.Problems, want) != isProblem {
+			t.Errorf("problems: %+v", s.Problems)
+		}
+		if out := n.MustCurfew(t, "status").Stdout; strings.Contains(out, want.Text) != isProblem {
+			t.Errorf("status: %s", out)
+		}
+		_, body, _ := get(t, r.browser(n, 7190, nil), "http://node/metrics")
+		if strings.Contains(body, `curfew_problems{about="configuration"} 1`) != isProblem {
+			t.Errorf("metrics: %s", body)
+		}
+	}
+
+	const syslog = "audit: {syslog: 'udp://127.0.0.1:7514'}\n"
+	if stderr := reloadWith(syslog); !strings.Contains(stderr, "curfew upgrade") {
+		t.Errorf("the hint of the reload: %s", stderr)
+	}
+	wantUnused(api.HintUpgrade, "audit.syslog")
+	if got := n.Curfew(t, "doctor", "--strict"); got.Code != 3 || !strings.Contains(got.Stdout, "not in use: audit.syslog") {
+		t.Errorf("doctor: %+v", got)
+	}
+	mustUpgrade(t, n)
+	wantUnused("")
+
+	// An upgrade leaves these out, too.
+	for key, line := range map[string]string{
+		"enforcement": "enforcement: userspace",
+		"cluster":     "cluster: {listen: '" + n.Addr + ":7946'}",
+	} {
+		if stderr := reloadWith(syslog + line); !strings.Contains(stderr, api.HintRestart) {
+			t.Errorf("the hint of the reload: %s", stderr)
+		}
+		wantUnused(api.HintRestart, key)
+		mustUpgrade(t, n)
+		wantUnused(api.HintRestart, key)
+
+		reloadWith(syslog)
+		wantUnused("")
+	}
+}
