@@ -46,7 +46,7 @@ func (c *connector) enrol(token, name string) error {
 // configuration. After a removal, it joins only with another token.
 func (c *connector) joinIfNeeded(text, name string) error {
 	s := c.identity.now.Load()
-	valid := s.leaf != nil && time.Now().Before(s.leaf.NotAfter)
+	valid := s.hasJoined()
 	switch {
 	case text == "" && valid:
 		return nil

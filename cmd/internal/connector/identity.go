@@ -20,6 +20,7 @@ import (
 	"sync"
 	"sync/atomic"
 	"syscall"
+	"time"
 
 	"github.com/curfew-proxy/curfew/agent/atomicfile"
 	"github.com/curfew-proxy/curfew/internal/tunnel/dialout"
@@ -112,13 +113,47 @@ func (i *identity) read() (err error) {
 	} else if err != nil {
 		return err
 	}
-	if err = json.Unmarshal(i.written, s); err == nil {
+	return s.decode(i.written, i.path())
+}
+
+// decode fills the state from the content of the file at path.
+func (s *state) decode(content []byte, path string) error {
+	err := json.Unmarshal(content, s)
+	if err == nil {
 		err = s.parse()
 	}
 	if err != nil {
-		return problem(fmt.Errorf("%s is damaged: %w", i.path(), err), "delete it, and join again")
+		return problem(fmt.Errorf("%s is damaged: %w", path, err), "delete it, and join again")
 	}
 	return nil
+}
+
+// hasJoined reports whether the connector has a valid certificate.
+func (s *state) hasJoined() bool { return s.leaf != nil && time.Now().Before(s.leaf.NotAfter) }
+
+// Membership is what a connector has stored about its place in a cluster. It may have been removed since.
+type Membership struct {
+	Joined bool           `json:"joined"`
+	Name   string         `json:"name,omitempty"`
+	Labels dialout.Labels `json:"labels,omitempty"`
+}
+
+// ReadMembership reads the state directory of a connector, which may be running. It changes nothing.
+func ReadMembership(dir string) (Membership, error) {
+	path := filepath.Join(dir, stateFile)
+	content, err := os.ReadFile(path)
+	if errors.Is(err, fs.ErrNotExist) {
+		return Membership{}, nil
+	}
+	if err != nil {
+		return Membership{}, problem(err, "use an account that may read it, or name another directory with --state")
+	}
+
+	var s state
+	if err := s.decode(content, path); err != nil || !s.hasJoined() {
+		return Membership{}, err
+	}
+	return Membership{Joined: true, Name: s.claims.Name, Labels: s.claims.Labels}, nil
 }
 
 // makeKey stores a new key. That comes before the join, so a lost answer does not lose the name.

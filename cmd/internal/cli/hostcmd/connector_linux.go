@@ -45,6 +45,36 @@ root nor an open port, and honours HTTPS_PROXY. See docs/guides/connectors.md.`,
 	flags.StringVar(&cfg.Dir, "state", "", "the directory for its key; default: ~/.config/curfew-connector")
 	flags.StringVar(&cfg.Ready, "ready-listen", "", "a HOST:PORT at which /readyz answers with 200 while it is connected")
 	logFlags(cmd, &level, &format)
+	cmd.AddCommand(a.newConnectorStatusCmd())
+	return cmd
+}
+
+func (a *app) newConnectorStatusCmd() *cobra.Command {
+	var dir string
+	cmd := &cobra.Command{
+		Use:   "status",
+		Short: "Say whether the connector of this host has joined a cluster",
+		Long: `Say whether the connector of this host has joined a cluster, or needs a token. This reads
+only its stored certificate. To see whether it is connected, run curfew connectors on a
+member. The exit code is 0 in both cases.`,
+		Example: `  sudo curfew connector status`,
+		Args:    cobra.NoArgs,
+		RunE: func(*cobra.Command, []string) error {
+			m, err := connector.ReadMembership(dir)
+			switch {
+			case err != nil:
+				return err
+			case a.JSON():
+				return a.PrintJSON(m)
+			case !m.Joined:
+				a.Say(dir + " has no valid certificate, so the connector needs a token")
+			default:
+				a.Say(strings.TrimSpace("joined as " + m.Name + " " + m.Labels.String()))
+			}
+			return nil
+		},
+	}
+	cmd.Flags().StringVar(&dir, "state", "/var/lib/curfew-connector", "the directory with its key")
 	return cmd
 }
 

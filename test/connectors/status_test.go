@@ -1,0 +1,30 @@
+// SPDX-License-Identifier: Apache-2.0
+
+//go:build linux
+
+package connectors
+
+import (
+	"encoding/json"
+	"reflect"
+	"testing"
+)
+
+func TestStatusSaysWhetherAConnectorNeedsAToken(t *testing.T) {
+	t.Parallel()
+	const upstream = "127.0.0.1:1"
+	m := newSite(t, service("echo", upstream))
+	running := m.connect("web17", allowing(upstream), "--label", "env=prod")
+
+	for dir, want := range map[string]map[string]any{
+		t.TempDir(): {"joined": false},
+		running.Dir: {"joined": true, "name": "web17", "labels": map[string]any{"env": "prod"}},
+	} {
+		var got map[string]any
+		must(t, json.Unmarshal([]byte(m.MustCurfew(t, "connector", "status", "--state", dir, "-o", "json").Stdout), &got))
+		if !reflect.DeepEqual(got, want) {
+			t.Errorf("got %v, want %v", got, want)
+		}
+	}
+	m.says("joined as web17 env=prod", "connector", "status", "--state", running.Dir)
+}
