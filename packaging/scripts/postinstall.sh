@@ -28,6 +28,10 @@ if systemctl is-active --quiet curfew-connector; then # a restart could cut the 
 	echo "curfew: the old connector still runs; to replace it and cut its connections: systemctl restart curfew-connector"
 fi
 systemctl is-active --quiet curfew || exit 0
+if [ -n "${CURFEW_SKIP_UPGRADE:-}" ]; then # for tools that must see the outcome, and decide about a restart
+	echo "curfew: the old version keeps running, because CURFEW_SKIP_UPGRADE is set; go on with: curfew upgrade"
+	exit 0
+fi
 
 # An upgrade. A configuration that the new version refuses must not stop the service.
 if ! curfew config check "$config"; then

@@ -7,7 +7,7 @@ case "$1" in
 remove | purge | 0) rm -rf /sys/fs/bpf/curfew-processes ;; # the programs that mark processes outlive the agent
 esac
 if [ "$1" = purge ]; then
-	rm -rf /etc/curfew /var/lib/curfew /run/curfew /etc/systemd/system/curfew.service.d
+	rm -rf /etc/curfew /var/lib/curfew /var/cache/curfew /run/curfew /etc/systemd/system/curfew.service.d
 	rm -rf /var/lib/curfew-connector /var/lib/private/curfew-connector /etc/systemd/system/curfew-connector.service.d
 	rm -f /etc/systemd/system/*.wants/curfew.service /etc/systemd/system/*.wants/curfew-connector.service
 	rm -rf /sys/fs/bpf/curfew # an agent that was killed leaves its pins
