@@ -4,6 +4,18 @@
 groups:
   - name: curfew
     rules:
+      - alert: CurfewAgentDown
+        # Only for targets that have had Curfew's metrics. The last line keeps the alert firing when those are older than
+        # a day. It ends when the agent answers again, or when the target is taken out of Prometheus.
+        expr: >
+          up == 0 and on (job, instance) (
+            last_over_time(curfew_build_info[1d])
+            or last_over_time(ALERTS{alertname="CurfewAgentDown"}[1d]))
+        for: 2m
+        labels: {severity: critical}
+        annotations:
+          summary: The agent on {{ $labels.instance }} does not answer
+          description: Run systemctl status curfew on the host. If the host is gone for good, take it out of Prometheus.
       - alert: CurfewConnectionsLeft
         expr: increase(curfew_sockets_left_total[5m]) > 0
         labels: {severity: critical}

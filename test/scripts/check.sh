@@ -51,6 +51,7 @@ step "lockfiles name no registry"
 
 step "alert rules"
 promtool check rules --lint-fatal packaging/alerts.yaml
+promtool test rules packaging/alerts_test.yaml
 
 step "the GitHub workflow"
 PATH=/opt/curfew-test-actionlint/bin:$PATH
