@@ -89,7 +89,7 @@ func (d *document) checkAccounts(key string, s *Service, hooks Hooks) {
 				fmt.Sprintf("use up to %d letters, digits and _ . @ -", MaxAccountName))
 		}
 		if a.Allow != "" {
-			d.checkPolicy(key+".allow", hooks.Compile(a.Allow))
+			d.checkPolicy(key+".allow", a.Allow, hooks.Compile)
 		}
 		if a.PasswordFile != "" && s.Protocol == ProtocolSSH {
 			d.wrongKey(key+".password_file", "SSH is encrypted end to end, so the agent cannot give a password",

@@ -52,4 +52,4 @@ func quote(expr string) string {
 }
 
 // policyWords are what people write for the expressions true and false.
-var policyWords = []string{"yes", "no", "on", "off", "all", "any", "none", "everyone", "*"}
+var policyWords = []string{"yes", "no", "on", "off", "all", "any", "none", "everyone", "everybody", "nobody", "*"}

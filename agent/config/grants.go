@@ -59,9 +59,8 @@ func (d *document) checkAdminRule(key, expr string, hooks Hooks) {
 		return
 	}
 
-	err := hooks.Compile(expr)
-	d.checkPolicy(key, err)
-	if err != nil || hooks.GrantsIn == nil {
+	d.checkPolicy(key, expr, hooks.Compile)
+	if hooks.Compile(expr) != nil || hooks.GrantsIn == nil {
 		return
 	}
 	if names, all := hooks.GrantsIn(expr); all || len(names) > 0 {

@@ -27,6 +27,9 @@ type Hooks struct {
 	CompileClaims func(expr string) error
 	// UnknownTimeZones returns the time zones in an expression that do not exist. Nil: they get no warning.
 	UnknownTimeZones func(expr string) []string
+	// Pitfalls reports whether a valid rule can allow a session because it has no groups, and whether it reads a name or
+	// an email address. Nil: such rules get no warning.
+	Pitfalls func(expr string) (excludesGroup, readsName bool)
 	// GrantsIn returns the grants that an expression reads, or that it can read all. Nil: that is not checked.
 	GrantsIn func(expr string) (names []string, all bool)
 	// CheckKeys checks the keys in a JWK Set. It must be set unless SkipFiles is.

@@ -53,7 +53,7 @@ func (d *document) checkMachines(c *Config, hooks Hooks) {
 		d.checkMachineIssuer(key, m, providers)
 		d.checkMachineRules(key, m)
 		if m.Allow != "" {
-			d.checkPolicy(key+".allow", hooks.CompileClaims(m.Allow))
+			d.checkPolicy(key+".allow", m.Allow, hooks.CompileClaims)
 		}
 	}
 	d.checkUnique("machines", "machine", len(c.Machines), func(i int) string { return c.Machines[i].Name })
@@ -79,7 +79,7 @@ func (d *document) checkMachineIssuer(key string, m *Machine, providers map[[2]s
 
 // checkMachineRules checks which tokens may sign in.
 func (d *document) checkMachineRules(key string, m *Machine) {
-	if len(m.Subjects) == 0 && m.Allow == "" {
+	if len(m.Subjects) == 0 && m.Allow == "" && !d.bad[key+".allow"] {
 		d.wrongKey(key, "has no rule that says which tokens may sign in", "add subjects, or allow, or both")
 	}
 	for i, pattern := range m.Subjects {

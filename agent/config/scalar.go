@@ -55,7 +55,7 @@ var wants = map[reflect.Type]string{
 func (d *document) decodeScalar(key string, n ast.Node, v reflect.Value) {
 	text, ok := scalarText(n)
 	if !ok {
-		d.wrong(key, fmt.Sprintf("want %s, have %s", wants[v.Type()], describe(n)), "")
+		d.wrong(key, fmt.Sprintf("want %s, have %s", wants[v.Type()], describe(n)), collectionHint(key, n))
 		return
 	}
 	var hint string

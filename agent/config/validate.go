@@ -52,6 +52,7 @@ func (d *document) validate(c *Config, hooks Hooks) {
 		d.checkAdminRule(fmt.Sprintf("admins[%d].allow", i), a.Allow, hooks)
 	}
 	d.checkGrants(c, hooks)
+	d.warnOfPitfalls(c, hooks.Pitfalls)
 	d.checkConnectorServices(c)
 	d.checkProcesses(c, hooks)
 	d.checkServiceNames(c.Services)
@@ -241,7 +242,9 @@ func (d *document) checkService(key string, s *Service, c *Config, hooks Hooks) 
 	if s.Name != "" && !isLabel(s.Name) {
 		d.wrong(key+".name", fmt.Sprintf("%q cannot be a name: clients send it as the TLS server name", s.Name), labelHint)
 	}
-	if s.Upstream != "" { // otherwise it is reported as missing
+	if hint := upstreamURLHint(s); hint != "" {
+		d.wrong(key+".upstream", "want host:port, have a URL", hint) // without the URL, which can have a password
+	} else if s.Upstream != "" { // otherwise it is reported as missing
 		d.checkUpstream(key+".upstream", s.Upstream, cmp.Or(usualPorts[s.Protocol], "8080"), s.Connectors != nil)
 	}
 	if s.ReplicaGroup != "" && s.Local {
@@ -274,7 +277,7 @@ func (d *document) checkService(key string, s *Service, c *Config, hooks Hooks) 
 		compile = hooks.CompileWeb
 	}
 	if s.Allow != "" {
-		d.checkPolicy(key+".allow", compile(s.Allow))
+		d.checkPolicy(key+".allow", s.Allow, compile)
 	}
 	d.checkRequire(key+".require", s.Require)
 	d.checkOPA(key+".opa", s.OPA)
@@ -297,15 +300,23 @@ func (d *document) checkRequire(key string, r Require) {
 }
 
 // checkPolicy reports the errors of a compiler, each at its place in the file.
-func (d *document) checkPolicy(key string, err error) {
+func (d *document) checkPolicy(key, expr string, compile func(string) error) {
+	err := compile(expr)
 	if err == nil || d.bad[key] || d.full() {
 		return
 	}
-	hint := ""
-	if n := d.values[key]; n != nil && slices.Contains(policyWords, strings.ToLower(n.GetToken().Value)) {
+
+	mistakes := positioned(err)
+	correction := CorrectRule(expr, compile)
+	if correction != "" {
+		mistakes = mistakes[:1] // the correction mends the others, too
+	}
+	hint := ruleHint(key, correction)
+	if isPolicyWord(expr) {
 		hint = "this is an expression: true allows everybody who has signed in, and false nobody"
 	}
-	for _, e := range positioned(err) {
+
+	for _, e := range mistakes {
 		line, column := d.locate(key, 1, 1)
 		message := e.Error()
 		var p Positioned
@@ -325,6 +336,7 @@ func (d *document) checkPolicy(key string, err error) {
 			problem.Hint = `rules have the units h, m and s: a day is duration("24h")`
 		}
 		d.note(problem)
+		hint = "" // once is enough
 	}
 }
 

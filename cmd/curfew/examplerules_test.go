@@ -16,7 +16,7 @@ import (
 )
 
 // exampleRule matches a rule in single quotes, or in a block of YAML.
-var exampleRule = regexp.MustCompile(`allow:? (?:'([^'\n]+)'|\|\n((?:  .*\n)+))`)
+var exampleRule = regexp.MustCompile(`(?:allow|give|take):? (?:'([^'\n]+)'|\|\n((?:  .*\n)+))`)
 
 // Operators copy examples. A rule that names a group must not admit a user who is in none.
 func TestExampleRulesRefuseAUserWithoutGroups(t *testing.T) {
@@ -42,6 +42,9 @@ func TestExampleRulesRefuseAUserWithoutGroups(t *testing.T) {
 
 		for _, match := range exampleRule.FindAllStringSubmatch(string(text), -1) {
 			rule := match[1] + match[2]
+			if excludesGroup, readsName := authz.Pitfalls(rule); excludesGroup || readsName {
+				t.Errorf("%s: %s gets a warning", path, rule)
+			}
 			if !strings.Contains(rule, "identity.groups") {
 				continue
 			}

@@ -119,6 +119,7 @@ func hooks(warn func(*config.Problem)) config.Hooks {
 		LookupUser:    config.LookupUser,
 
 		UnknownTimeZones: authz.UnknownTimeZones,
+		Pitfalls:         authz.Pitfalls,
 		GrantsIn:         authz.GrantsIn,
 	}
 }

@@ -103,8 +103,9 @@ func findConfig() string {
 // configHooks returns the checks of a configuration. With host, they include the files, the user and the ports of this host.
 func configHooks(ctx context.Context, host bool) config.Hooks {
 	hooks := config.Hooks{Compile: compilePolicy, CompileClaims: compileClaims, CheckKeys: checkKeys, SkipFiles: !host}
-	hooks.CompileWeb = func(expr string) error { _, err := authz.CompileWeb(expr); return err }
+	hooks.CompileWeb = compileWeb
 	hooks.UnknownTimeZones = authz.UnknownTimeZones
+	hooks.Pitfalls = authz.Pitfalls
 	hooks.GrantsIn = authz.GrantsIn
 	if host {
 		hooks.LookupUser = config.LookupUser
@@ -114,6 +115,7 @@ func configHooks(ctx context.Context, host bool) config.Hooks {
 }
 
 func compilePolicy(expr string) error { _, err := authz.Compile(expr); return err }
+func compileWeb(expr string) error    { _, err := authz.CompileWeb(expr); return err }
 func compileClaims(expr string) error { _, err := authz.CompileClaims(expr); return err }
 func checkKeys(jwks []byte) error     { _, err := jose.NewFixedKeySet(jwks); return err }
 

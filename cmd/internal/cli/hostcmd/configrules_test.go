@@ -1,0 +1,125 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package hostcmd
+
+import (
+	"errors"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/curfew-proxy/curfew/agent/config"
+)
+
+const oneService = "services:\n- name: app\n  upstream: 10.0.0.5:9000\n"
+
+// placesOfRules has a configuration for each key with a rule about a user. RULE stands for that key and its value.
+var placesOfRules = []struct{ key, text string }{
+	{"allow", oneService + "  RULE\n"},
+	{"allow", oneService + "  protocol: http\n  host: app.example.com\n  RULE\n"},
+	{"allow", oneService + "  protocol: redis\n  upstream_tls: {}\n  allow: true\n" +
+		"  accounts:\n  - name: a\n    password_file: p\n    RULE\n"},
+	{"allow", oneService + "  allow: true\nadmins:\n- roles: view\n  RULE\n"},
+	{"give", oneService + "  allow: '\"g\" in grants'\ngrants:\n- name: g\n  max: 1h\n  RULE\n"},
+	{"take", oneService + "  allow: '\"g\" in grants'\ngrants:\n- name: g\n  max: 1h\n  RULE\n"},
+}
+
+// checkText returns the problems of a configuration, and its warnings about rules.
+func checkText(t *testing.T, text string) (problems config.Problems, warnings []string) {
+	t.Helper()
+	path := filepath.Join(t.TempDir(), "curfew.yaml")
+	if err := os.WriteFile(path, []byte(text), 0o600); err != nil {
+		t.Fatal(err)
+	}
+
+	hooks := configHooks(t.Context(), false)
+	hooks.Warn = func(p *config.Problem) {
+		if strings.HasPrefix(p.Message, "the rule ") {
+			warnings = append(warnings, p.Message)
+		}
+	}
+	_, err := config.Load(path, hooks)
+	problems, _ = errors.AsType[config.Problems](err)
+	return problems, warnings
+}
+
+func TestHintForARuleWorks(t *testing.T) {
+	const dba = `'"dba" in identity.groups'`
+	const both = `'sets.intersects(identity.groups, ["dba", "sre"])'`
+	for wrong, want := range map[string]string{
+		`dba`: dba, `"dba"`: dba, `'"dba"'`: dba, `[dba]`: dba, `“dba”`: dba,
+		`[dba, sre]`: both, `dba, sre`: both, `'["dba", "sre"]'`: both, `[“dba”, “sre”]`: both,
+		`identity.groups == "dba"`: dba, `identity.groups = "dba"`: dba, `'"dba" == identity.groups'`: dba,
+		`dba in identity.groups`: dba, `“dba” in identity.groups`: dba, `‘“dba” in identity.groups’`: dba,
+
+		`db-admins`:                    `'"db-admins" in identity.groups'`,
+		`[Domain Admins]`:              `'"Domain Admins" in identity.groups'`,
+		`“O’Brien” in identity.groups`: `'"O’Brien" in identity.groups'`,
+		`‘dba’ in identity.groups`:     `"'dba' in identity.groups"`,
+
+		`identity.groups == "a" || identity.groups == "b"`: `'"a" in identity.groups || "b" in identity.groups'`,
+
+		// These have no correction, and get an example.
+		`identity.grups`: dba, `identity.groups != "temps"`: dba, `a or b`: dba, `{groups: [a]}`: dba, `[]`: dba,
+		`['"a" in identity.groups']`: dba,
+	} {
+		for _, place := range placesOfRules {
+			with := func(rule string) string { return strings.Replace(place.text, "RULE", place.key+": "+rule, 1) }
+
+			problems, _ := checkText(t, with(wrong))
+			if len(problems) == 0 || !strings.HasSuffix(problems[0].Hint, " "+place.key+": "+want) {
+				t.Errorf("%s\nwant the hint %s, have %v", with(wrong), want, problems)
+			}
+			if problems, warnings := checkText(t, with(want)); problems != nil || warnings != nil {
+				t.Errorf("%s\n%v %v", with(want), problems, warnings)
+			}
+		}
+	}
+}
+
+func TestHintForAMachineNamesNoGroups(t *testing.T) {
+	const machine = oneService + "  allow: true\nmachines:\n- name: ci\n  issuer: https://ci\n  audience: a\n  allow: "
+	for _, wrong := range []string{"dba", "[dba, sre]", "claims.sub == “ci”"} {
+		problems, _ := checkText(t, machine+wrong)
+		if len(problems) != 1 {
+			t.Fatalf("%s: %v", wrong, problems)
+		}
+
+		_, rule, _ := strings.Cut(problems[0].Hint, "allow: ")
+		if problems, _ := checkText(t, machine+rule); problems != nil {
+			t.Errorf("the hint for %s: %v", wrong, problems)
+		}
+	}
+}
+
+func TestRulesThatUsersCanPassGetAWarning(t *testing.T) {
+	for rule, want := range map[string]string{
+		`'!("contractors" in identity.groups)'`: "excludes a group",
+		`identity.email == "a@example.com"`:     "email address",
+	} {
+		for _, place := range placesOfRules {
+			text := strings.Replace(place.text, "RULE", place.key+": "+rule, 1)
+			problems, warnings := checkText(t, text)
+			if problems != nil || len(warnings) != 1 || !strings.Contains(warnings[0], want) {
+				t.Errorf("%s\n%v %v", text, problems, warnings)
+			}
+		}
+	}
+}
+
+func TestHintForAURLAsUpstream(t *testing.T) {
+	for upstream, want := range map[string]string{
+		"https://wiki.internal":       "write wiki.internal:443, and give the service protocol: http and upstream_tls: {}",
+		"http://[::1]:3000/wiki":      "write '[::1]:3000', and give the service protocol: http in",
+		"postgres://me:geheim@db/app": "write db:5432, and give the service protocol: postgres in",
+		"tcp://db:9000":               "write db:9000",
+	} {
+		problems, _ := checkText(t, "services:\n- name: app\n  allow: true\n  upstream: "+upstream)
+		if len(problems) != 1 || !strings.HasPrefix(problems[0].Hint, want) {
+			t.Errorf("%s: %v", upstream, problems)
+		} else if strings.Contains(problems[0].Error(), "geheim") {
+			t.Errorf("the log would get the password: %v", problems[0])
+		}
+	}
+}
