@@ -41,7 +41,7 @@ demo: build ## the main job on this machine, in under a minute (the kernel's par
 setup: ## installs what the tests need (root); with DRY_RUN=1 it only says what
 	test/scripts/setup.sh
 
-generate: ## the BPF objects and the cluster's messages, from their sources
+generate: ## the BPF objects, the cluster's messages and the JSON Schema, from their sources
 	test/scripts/setup.sh generate
 	$(GO) generate ./...
 

@@ -1,3 +1,4 @@
+# yaml-language-server: $schema=/usr/share/curfew/curfew.schema.json
 # An example for /etc/curfew/curfew.yaml, which curfew setup writes. Every key has a comment, or a default that mostly fits.
 #
 #	curfew config check /etc/curfew/curfew.yaml    # every mistake, with its line and a hint

@@ -54,6 +54,9 @@ type Config struct {
 	ExplicitName string
 }
 
+// SchemaComment is the first line of a configuration. It tells editors where the package has put the JSON Schema.
+const SchemaComment = "# yaml-language-server: $schema=/usr/share/curfew/curfew.schema.json"
+
 // Values of Config.Enforcement.
 const (
 	EnforceKernel    = "kernel"

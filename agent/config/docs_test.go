@@ -19,7 +19,8 @@ func blocks(t *testing.T, doc string) []string {
 	}
 	var blocks []string
 	for i, part := range strings.Split(string(text), "```") {
-		if code, ok := strings.CutPrefix(part, "yaml\n"); ok && i%2 == 1 {
+		info, code, _ := strings.Cut(part, "\n")
+		if language, _, _ := strings.Cut(info, " "); (language == "yaml" || language == "yml") && i%2 == 1 {
 			indent := code[strings.LastIndex(code, "\n"):] // of a block in a list
 			blocks = append(blocks, strings.ReplaceAll("\n"+code, indent, "\n")[1:])
 		}

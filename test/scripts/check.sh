@@ -29,6 +29,7 @@ generated() { sha256sum bpf/*.o bpf/*_bpfel.go internal/ssh/procmark/*_bpfel.* a
 before=$(generated)
 go generate ./bpf ./internal/ssh/procmark ./agent/replication/wire
 [ "$before" = "$(generated)" ] || { echo "generated files differ from the sources: run 'make generate' and commit" >&2; exit 1; }
+go test ./agent/config -run TestSchemaIsCurrent
 
 step "module files are tidy"
 go mod tidy -diff

@@ -17,5 +17,6 @@ trap 'rm -rf "$root"' EXIT
 for arch in x86_64 aarch64; do
 	rpm --root "$root/$arch" --ignorearch --nodeps --noscripts -i dist/*."$arch".rpm
 	rpm --root "$root/$arch" --nodeps --noscripts -V curfew
+	cmp packaging/curfew.schema.json "$root/$arch/usr/share/curfew/curfew.schema.json"
 done
 echo "packages: the programs for arm64 start, and the packages for Red Hat install"
