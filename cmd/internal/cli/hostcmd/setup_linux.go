@@ -12,7 +12,6 @@ import (
 	"net"
 	"net/url"
 	"os"
-	"path/filepath"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -72,7 +71,7 @@ func (a *app) newSetupCmd() *cobra.Command {
 		Long: `Write the configuration of this host, and start the agent. This asks for the OpenID
 provider and the first service, or takes them from flags. It checks that this host can
 reach both, says what to register at the provider, and starts the service of systemd.
-After a mistake, nothing is written.
+After a wrong answer, it asks again. Nothing is written until all is right.
 
 Without a terminal, --issuer, --client-id, --service and --allow are needed. The client
 secret is copied to a file beside the configuration, which only root can read.
@@ -138,6 +137,9 @@ func (s serviceFlag) Set(value string) error {
 		if err := checkProcessesAnswer(text); key == "processes" && err != nil {
 			return fmt.Errorf("processes=%w", err)
 		}
+		if key == "protocol" {
+			text = strings.ToLower(text)
+		}
 		*keys[key] = text
 	}
 	return nil
@@ -167,7 +169,8 @@ func (a *app) setUp(ctx context.Context, s *setup) error {
 	for _, warning := range proxyenv.Sanitize() {
 		a.Warnf("%s", warning)
 	}
-	if err := a.answer(ctx, s); err != nil {
+	in := bufio.NewReader(os.Stdin)
+	if err := a.answer(ctx, s, in); err != nil {
 		return err
 	}
 
@@ -181,11 +184,7 @@ func (a *app) setUp(ctx context.Context, s *setup) error {
 		_, err := fmt.Fprint(a.Out, s.yaml())
 		return errors.Join(err, s.write(hooks, os.TempDir(), false))
 	}
-	dir := filepath.Dir(s.path)
-	if err := os.MkdirAll(dir, 0o755); err != nil {
-		return cli.Hint(err, "run this as root: repeat the command with sudo")
-	}
-	if err := s.write(hooks, dir, true); err != nil {
+	if err := a.install(ctx, s, hooks, in); err != nil {
 		return err
 	}
 	started, err := a.startService(ctx, s.path)

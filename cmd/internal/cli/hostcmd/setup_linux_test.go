@@ -3,6 +3,7 @@
 package hostcmd
 
 import (
+	"bufio"
 	"errors"
 	"os"
 	"path/filepath"
@@ -78,6 +79,34 @@ func TestPackagedExamples(t *testing.T) {
 	}
 }
 
+// onRead is a terminal at which a user does something, and then presses Enter.
+type onRead func()
+
+func (f onRead) Read(p []byte) (int, error) {
+	f()
+	return copy(p, "\n"), nil
+}
+
+func TestSetupKeepsTheAnswersIfItCannotWrite(t *testing.T) {
+	obstacle := filepath.Join(t.TempDir(), "etc")
+	if err := os.WriteFile(obstacle, nil, 0o600); err != nil {
+		t.Fatal(err)
+	}
+	s := &setup{url: "https://localhost", issuer: "https://idp", clientID: "curfew", allow: "true", asked: true,
+		service: firstService{name: "db", upstream: "db:1", protocol: "tcp"}, path: filepath.Join(obstacle, "curfew.yaml")}
+
+	var said strings.Builder
+	a := &app{App: &cli.App{Err: &said}}
+	terminal := bufio.NewReader(onRead(func() { _ = os.Remove(obstacle) }))
+	if err := a.install(t.Context(), s, configHooks(t.Context(), false), terminal); err != nil {
+		t.Fatal(err)
+	}
+
+	if _, err := os.Stat(s.path); err != nil || !strings.Contains(said.String(), "your answers are kept") {
+		t.Errorf("%v\n%s", err, &said)
+	}
+}
+
 func TestSetupWithATokenNeedsNoProvider(t *testing.T) {
 	dir := t.TempDir()
 	token := pki.Token{Addrs: []string{"127.0.0.1:7946"}, Root: "r", ID: "i", Secret: []byte("s")}.Text()
@@ -139,6 +168,9 @@ func TestSetupLetsThePersonCount(t *testing.T) {
 			t.Fatal(err)
 		}
 
+		if !strings.HasPrefix(s.yaml(), config.SchemaComment+"\n") {
+			t.Errorf("%s: the file does not name the schema", name)
+		}
 		if c.Sessions.IdleCounts != config.IdleCountsPerson || !c.Services[1].WarningBar {
 			t.Errorf("%s:\n%s", name, s.yaml())
 		}

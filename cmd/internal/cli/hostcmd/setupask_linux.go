@@ -30,16 +30,15 @@ type question struct {
 	hidden   bool                // the terminal does not show the answer
 	propose  func() string       // replaces fallback if the question is asked; may be nil
 	tidy     func(string) string // corrects a pasted answer before its check; may be nil
+	skip     func() bool         // whether earlier answers make the question needless; may be nil
 	check    func(context.Context, string) error
 }
 
-// answer completes s: from its flags and, if a necessary one is missing and there is a terminal, by asking. It checks all answers.
-func (a *app) answer(ctx context.Context, s *setup) error {
+// questions returns the questions about the host and the first service, in their order.
+func (s *setup) questions() []question {
 	host, _ := os.Hostname() // without a name, there is no default
-	in := bufio.NewReader(os.Stdin)
-	lacksProvider := s.token == "" && (s.issuer == "" || s.clientID == "")
-	ask := isTerminal(os.Stdin) && (lacksProvider || s.service.name == "" || s.service.upstream == "" || s.allow == "")
-	for _, q := range []question{
+	ruleIsFlag := s.allow != ""
+	return []question{
 		{flag: "url", text: "URL of this host for browsers and clients", answer: &s.url, fallback: "https://" + host + ":8443",
 			tidy: tidyURL, check: checkURL},
 		{flag: "issuer", text: "Issuer URL of your OpenID provider", answer: &s.issuer,
@@ -48,34 +47,63 @@ func (a *app) answer(ctx context.Context, s *setup) error {
 		{flag: "client-secret-file", text: "Client secret (empty for a public client)", answer: &s.secret, optional: true, hidden: true},
 		{flag: "service", text: "Name of the first service", answer: &s.service.name},
 		{flag: "service", text: "Its address, as HOST:PORT", answer: &s.service.upstream, check: s.online(checkUpstream)},
-		{flag: "service", text: "Its protocol: tcp, postgres, mysql, redis or ssh", answer: &s.service.protocol, fallback: "tcp",
+		{flag: "service", text: "Its protocol: tcp, postgres, mysql, redis, ssh, or http for a web application",
+			answer: &s.service.protocol, fallback: "tcp", tidy: strings.ToLower,
 			propose: func() string { return config.UsualProtocol(s.service.upstream) }},
-		{flag: "allow", text: `Who may use it, such as "dba" in identity.groups; true: everybody who can sign in`, answer: &s.allow,
-			check: func(_ context.Context, expr string) error { return compilePolicy(expr) }},
-	} {
-		if s.token != "" && slices.Contains(providerFlags, q.flag) {
-			continue
-		}
-		if ask && q.flag == "client-id" && s.clientID == "" {
-			fmt.Fprintf(a.Err, "Register a client at the provider, with the redirect URL %s\n", s.redirectURL())
-		}
-		if err := a.put(ctx, q, in, ask); err != nil {
+		{flag: "service", text: "Its host name in the browser, such as wiki.example.com", answer: &s.service.host,
+			skip: func() bool { return !s.asked || s.service.protocol != config.ProtocolHTTP }},
+		{flag: "allow", text: `Who may use it, such as "dba" in identity.groups; true: everybody who can sign in`,
+			answer: &s.allow, check: func(_ context.Context, expr string) error { return checkRule(expr, ruleIsFlag) }},
+	}
+}
+
+// answer completes s: from its flags and, if a necessary one is missing and there is a terminal, by asking. It checks all answers.
+func (a *app) answer(ctx context.Context, s *setup, in *bufio.Reader) error {
+	lacksProvider := s.token == "" && (s.issuer == "" || s.clientID == "")
+	lacksHost := s.service.protocol == config.ProtocolHTTP && s.service.host == ""
+	lacksService := s.service.name == "" || s.service.upstream == "" || s.allow == "" || lacksHost
+	s.asked = isTerminal(os.Stdin) && (lacksProvider || lacksService)
+
+	questions := slices.DeleteFunc(s.questions(), func(q question) bool {
+		return s.token != "" && slices.Contains(providerFlags, q.flag)
+	})
+	for i := range s.more {
+		questions = append(questions, question{flag: "service", answer: &s.more[i].upstream, check: s.online(checkUpstream)})
+	}
+
+	// The flags come first, so that a mistake in one costs no typed answer.
+	var open []question
+	for _, q := range questions {
+		if s.asked && *q.answer == "" && q.text != "" {
+			open = append(open, q)
+		} else if err := a.put(ctx, s, q, in, false); err != nil {
 			return err
 		}
 	}
-	if err := a.offerProcesses(ctx, &s.service, in, ask); err != nil {
+	if s.asked {
+		if err := s.checkBeforeAsking(ctx); err != nil {
+			return err
+		}
+	}
+
+	for _, q := range open {
+		if q.flag == "client-id" {
+			fmt.Fprintf(a.Err, "Register a client at the provider, with the redirect URL %s\n", s.redirectURL())
+		}
+		if err := a.put(ctx, s, q, in, true); err != nil {
+			return err
+		}
+	}
+
+	if err := a.offerProcesses(ctx, s, &s.service, in); err != nil {
 		return err
 	}
 	for i := range s.more {
-		q := question{flag: "service", answer: &s.more[i].upstream, check: s.online(checkUpstream)}
-		if err := a.put(ctx, q, in, false); err != nil {
-			return err
-		}
-		if err := a.offerProcesses(ctx, &s.more[i], in, ask); err != nil {
+		if err := a.offerProcesses(ctx, s, &s.more[i], in); err != nil {
 			return err
 		}
 	}
-	s.asked = ask
+
 	if s.token != "" {
 		return nil
 	}
@@ -88,14 +116,16 @@ func (a *app) answer(ctx context.Context, s *setup) error {
 }
 
 // put gets and checks the answer to a question. If it asks, it does so until the answer is right.
-func (a *app) put(ctx context.Context, q question, in *bufio.Reader, ask bool) error {
+func (a *app) put(ctx context.Context, s *setup, q question, in *bufio.Reader, ask bool) error {
+	if q.skip != nil && q.skip() {
+		return nil
+	}
 	if ask && q.propose != nil {
 		q.fallback = q.propose()
 	}
 
-	given := *q.answer != ""
 	for {
-		if !given && ask {
+		if ask {
 			fmt.Fprint(a.Err, q.text)
 			if q.fallback != "" {
 				fmt.Fprintf(a.Err, " [%s]", q.fallback)
@@ -119,10 +149,13 @@ func (a *app) put(ctx context.Context, q question, in *bufio.Reader, ask bool) e
 		case *q.answer != "" && q.check != nil:
 			err = q.check(ctx, *q.answer)
 		}
+		if err == nil && ask {
+			err = s.checkDraft(ctx)
+		}
 		if err == nil {
 			return nil
 		}
-		if given || !ask {
+		if !ask {
 			return fmt.Errorf("--%s: %w", q.flag, err)
 		}
 		a.Report(err)

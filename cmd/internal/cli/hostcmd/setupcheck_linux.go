@@ -16,7 +16,9 @@ import (
 	"strings"
 	"time"
 
+	"github.com/curfew-proxy/curfew/agent/config"
 	"github.com/curfew-proxy/curfew/cmd/internal/cli"
+	"github.com/curfew-proxy/curfew/internal/util/shell"
 )
 
 // reachTimeout limits each check whether the provider or the service can be reached.
@@ -100,10 +102,33 @@ func (s *setup) checkIssuer(ctx context.Context, issuer string) error {
 
 // checkUpstream connects to a service.
 func checkUpstream(ctx context.Context, address string) error {
+	if _, _, err := net.SplitHostPort(address); err != nil || strings.Contains(address, "/") {
+		return nil // the check of the configuration has the better hint
+	}
+
 	dialer := net.Dialer{Timeout: reachTimeout}
 	conn, err := dialer.DialContext(ctx, "tcp", address)
 	if err != nil {
 		return cli.Hint(fmt.Errorf("reach the service: %w", err), "start the service, or skip this check with --offline")
 	}
 	return conn.Close()
+}
+
+// checkRule compiles the rule of the services. The check of the configuration knows which of them may see requests.
+func checkRule(expr string, isFlag bool) error {
+	err := compileWeb(expr)
+	if err == nil {
+		return nil
+	}
+
+	advice := "did you mean"
+	rule := config.CorrectRule(expr, compileWeb)
+	if rule == "" {
+		advice = "true allows everybody who can sign in; for a group, write"
+		rule = `"dba" in identity.groups`
+	}
+	if isFlag {
+		rule = "--allow " + shell.Quote(rule)
+	}
+	return cli.Hint(err, "%s: %s", advice, rule)
 }

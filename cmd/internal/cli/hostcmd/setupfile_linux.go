@@ -29,6 +29,7 @@ func (s *setup) redirectURL() string { return s.url + "/callback/" + providerNam
 func (s *setup) yaml() string {
 	var b strings.Builder
 	line := func(format string, args ...any) { fmt.Fprintf(&b, format+"\n", args...) }
+	line("%s", config.SchemaComment)
 	line("# Written by curfew setup. For more settings, see /etc/curfew/example.yaml.")
 	line("# After a change, run: systemctl reload curfew")
 	line("url: %s", quote(s.url))

@@ -29,13 +29,13 @@ Curfew can spare those, and warn of them. The price: a thief with sudo can use t
 
 // offerProcesses asks for the settings "processes" and "spare_shared" of an sshd on this host. If it may not ask, it
 // prints a note.
-func (a *app) offerProcesses(ctx context.Context, f *firstService, in *bufio.Reader, ask bool) error {
+func (a *app) offerProcesses(ctx context.Context, s *setup, f *firstService, in *bufio.Reader) error {
 	if f.processes != "" || f.protocol != config.ProtocolSSH || !isOnThisHost(f.upstream) {
 		return nil
 	}
 
 	name := text.Clean(f.name)
-	if !ask { // as a comment, because a script can write both streams of --dry-run into the file
+	if !s.asked { // as a comment, because a script can write both streams of --dry-run into the file
 		fmt.Fprintf(a.Err, "# note: what people start through %s goes on after a kill; to end it, "+
 			"add processes=end-on-kill to its --service\n", name)
 		return nil
@@ -44,13 +44,13 @@ func (a *app) offerProcesses(ctx context.Context, f *firstService, in *bufio.Rea
 	fmt.Fprintf(a.Err, aboutProcesses, name)
 	q := question{flag: "service", text: "End people's processes", answer: &f.processes, fallback: config.EndOnKill,
 		check: func(_ context.Context, answer string) error { return checkProcessesAnswer(answer) }}
-	if err := a.put(ctx, q, in, true); err != nil {
+	if err := a.put(ctx, s, q, in, true); err != nil {
 		return err
 	}
-	return a.offerSparing(ctx, f, in)
+	return a.offerSparing(ctx, s, f, in)
 }
 
-func (a *app) offerSparing(ctx context.Context, f *firstService, in *bufio.Reader) error {
+func (a *app) offerSparing(ctx context.Context, s *setup, f *firstService, in *bufio.Reader) error {
 	if f.processes == noProcesses || f.spareShared != "" {
 		return nil
 	}
@@ -66,7 +66,7 @@ func (a *app) offerSparing(ctx context.Context, f *firstService, in *bufio.Reade
 
 	fmt.Fprint(a.Err, aboutSharing)
 	q := question{flag: "service", text: "Spare containers and mounts", answer: new(""), fallback: "no", check: check}
-	return a.put(ctx, q, in, true)
+	return a.put(ctx, s, q, in, true)
 }
 
 func checkProcessesAnswer(answer string) error {
