@@ -186,6 +186,18 @@ func (s *Store) LoadSession() (api.Session, error) {
 	return sess, err
 }
 
+// ForgetEnded removes the stored session if it has ended. A newer sign-in stays.
+func (s *Store) ForgetEnded() error {
+	defer s.lockKey()()
+	if sess, err := s.LoadSession(); err != nil || sess.Ended == nil {
+		return nil
+	}
+	if err := retryInUse(func() error { return os.Remove(s.Path(sessionFile)) }); err != nil {
+		return fmt.Errorf("forget the session: %w", err)
+	}
+	return nil
+}
+
 // WipeKey overwrites and removes the files of the client's key, if they exist.
 func (s *Store) WipeKey() error {
 	for _, file := range []string{KeyFile, PKCS8File, PKCS12File, CertFile} {

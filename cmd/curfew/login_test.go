@@ -73,7 +73,9 @@ func newSignInServer(t *testing.T) *signInServer {
 			s.answer(w, api.LoggedOut{})
 			return
 		}
-		s.session.State, s.session.Ended = api.StateEnded, &session.End{Reason: session.ReasonLogout}
+		if s.session.Ended == nil {
+			s.session.State, s.session.Ended = api.StateEnded, &session.End{Reason: session.ReasonLogout}
+		}
 		s.loggedOut.Session = s.session
 		s.answer(w, s.loggedOut)
 	})

@@ -5,11 +5,13 @@ package usercmd
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 
 	"github.com/spf13/cobra"
 
 	"github.com/curfew-proxy/curfew/agent/api"
+	"github.com/curfew-proxy/curfew/agent/session"
 	"github.com/curfew-proxy/curfew/cmd/client"
 	"github.com/curfew-proxy/curfew/internal/report/orderreport"
 	"github.com/curfew-proxy/curfew/internal/util/shell"
@@ -25,6 +27,9 @@ func (a *app) newLogoutCmd() *cobra.Command {
 provider, and your key is wiped from this machine. With --provider, your browser also
 signs out at the identity provider, and perhaps of other applications.
 
+After a kill or a timeout, this forgets the ended session, so that curfew status no
+longer reports it.
+
 The exit code is 3 if something may be left: for example, a database statement may still
 run, or a node of a cluster has not confirmed the end.`,
 		Example: `  curfew logout
@@ -36,10 +41,18 @@ run, or a node of a cluster has not confirmed the end.`,
 				return err
 			}
 			others := a.logoutOfMembers(c.Context(), agent)
+			last, _ := agent.Store.LoadSession() // without one, Logout reports that
 			out, err := client.Logout(c.Context(), agent, provider)
+			if _, hasEnded := errors.AsType[*client.EndedError](err); hasEnded && endedOtherwise(last) {
+				return cmp.Or(a.forgetSession(agent, last, provider), others)
+			}
 			if err != nil {
 				return withExitCode(err)
 			}
+			if endedOtherwise(out.Session) {
+				others = cmp.Or(others, agent.Store.ForgetEnded())
+			}
+
 			if a.JSON() {
 				return cmp.Or(a.PrintJSON(out), a.concludeLogout(out, "You are signed", agent), others)
 			}
@@ -62,6 +75,28 @@ run, or a node of a cluster has not confirmed the end.`,
 	cmd.Flags().BoolVar(&provider, "provider", false, "sign out at the identity provider, too, in your browser")
 	cmd.Flags().BoolVar(&noBrowser, "no-browser", false, "with --provider: print the page's address instead of opening it")
 	return cmd
+}
+
+// endedOtherwise reports whether a session has ended, but not by a sign-out. A sign-out stays on record, so that a second
+// logout cannot look like the success of an incomplete one.
+func endedOtherwise(s api.Session) bool {
+	return s.Ended != nil && s.Ended.Reason != session.ReasonLogout
+}
+
+// forgetSession is the logout of an ended session, whose key is wiped already.
+func (a *app) forgetSession(agent *client.Agent, ended api.Session, atProvider bool) error {
+	if err := agent.Store.ForgetEnded(); err != nil {
+		return err
+	}
+	if atProvider {
+		a.Warnf("--provider needs a live session; sign out on the provider's own page")
+	}
+
+	if a.JSON() {
+		return a.PrintJSON(api.LoggedOut{Session: ended})
+	}
+	_, err := fmt.Fprintf(a.Out, "Your session at %s had already ended. This computer has now forgotten it.\n", agent.Address)
+	return err
 }
 
 const logoutDoubt = "The sign-out is incomplete"

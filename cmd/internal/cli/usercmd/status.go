@@ -37,7 +37,8 @@ traffic of your programs. See docs/guides/timeouts.md.
 If your session has ended, this prints the reason, and the exit code is 4.
 
 On the host of an agent, root also sees the status of the agent, and its fingerprint,
-which users compare at their first sign-in. The exit code is 1 if the agent is not ready.`,
+which users compare at their first sign-in. The exit code is 1 if the agent is not ready.
+There, an ended session counts only until curfew logout.`,
 		Example: `  curfew status
   curfew status db
   curfew status --search "postgres berlin"
@@ -82,8 +83,8 @@ func (a *app) status(ctx context.Context, host, search string) error {
 		}
 	}
 	err := a.ownSession(ctx, host, &report)
-	if e, ok := errors.AsType[*api.Error](err); ok && e.Code == api.CodeNotFound && report.Local != nil {
-		err = nil // an operator who never signed in
+	if report.Local != nil && isNotSignedIn(err) {
+		err = nil // an operator needs no session
 	}
 	if err != nil && report.Local == nil {
 		return err
@@ -94,8 +95,13 @@ func (a *app) status(ctx context.Context, host, search string) error {
 	switch {
 	case err != nil:
 		return err
-	case report.Session != nil && report.Session.Ended != nil:
+	case report.Local == nil && report.Session != nil && report.Session.Ended != nil:
 		return withExitCode(client.Ended(*report.Session))
+	case report.Session != nil && endedOtherwise(*report.Session):
+		ended := client.Ended(*report.Session)
+		cause, _ := errors.AsType[*api.Error](ended)
+		return &cli.Hinted{Err: ended, Code: ended.ExitCode(),
+			Hint: cause.Hint + "; to see only the agent, forget the session with `curfew logout`"}
 	case report.Local != nil && report.Local.Drain != nil:
 		return cli.Hint(errors.New("the agent of this host drains"), "see what is left: curfew connections --node %s",
 			shell.Quote(report.Local.Node))
@@ -103,6 +109,12 @@ func (a *app) status(ctx context.Context, host, search string) error {
 		return cli.Hint(errors.New("the agent of this host is not ready"), "see its log: journalctl -u curfew")
 	}
 	return nil
+}
+
+// isNotSignedIn reports whether an error only means that the user has no session. A damaged key has a cause.
+func isNotSignedIn(err error) bool {
+	e, ok := errors.AsType[*api.Error](err)
+	return ok && (e.Code == api.CodeNotFound || e.Code == api.CodeNoCertificate && e.Cause == nil)
 }
 
 // localAgent returns the status of the agent of this host, or nil if there is none or the user is not allowed to see it.
