@@ -74,7 +74,7 @@ func TestMemberNeedsTheEndorsementOfAnAuthority(t *testing.T) {
 		t.Error("a member has vouched for itself")
 	}
 
-	mustWarn(t, authority, "follow by themselves", "upgrade")
+	mustWarn(t, authority, "a copy of the old ca.pem", "upgrade")
 	harness.Eventually(t, "the member to pass the endorsement on", ask)
 }
 

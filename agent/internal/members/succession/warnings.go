@@ -13,6 +13,9 @@ import (
 // warnFor is how long the status tells of a change.
 const warnFor = 24 * time.Hour
 
+// clientsFollowSince is the first day on which all new clients follow an endorsement.
+var clientsFollowSince = time.Date(2027, time.January, 1, 0, 0, 0, 0, time.UTC)
+
 // Warnings says who must act because the certificate or the port has changed lately.
 func (k *Keeper) Warnings() []api.Problem {
 	v := k.look()
@@ -72,7 +75,7 @@ func (k *Keeper) certificateWarnings(v view, before summary, g Gateway) (list []
 	case !isEndorsed:
 		add("users who have compared this node's fingerprint are locked out, because no authority of the cluster "+
 			"has such a certificate", "give it to an authority first, or promote this node; otherwise "+mustRun)
-	default:
+	case k.cfg.Node.Root().NotBefore.Before(clientsFollowSince): // a younger site has never had such clients
 		add("users who have compared a fingerprint follow by themselves, unless their client is from 2026-12-31 "+
 			"or earlier", "with such a client, "+mustRun)
 	}
