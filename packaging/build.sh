@@ -17,7 +17,10 @@ export CGO_ENABLED=0 VERSION ARCH SOURCE_DATE_EPOCH
 SOURCE_DATE_EPOCH=$(git log -1 --format=%ct)
 
 # The manual, and the files that it links to. They keep their paths, because links and messages name them.
-manual=(README.md SECURITY.md CONTRIBUTING.md test/README.md docs packaging/{alerts.yaml,curfew.service,needrestart.conf,helm,kubernetes/curfew.yaml})
+manual=(
+	README.md SECURITY.md CONTRIBUTING.md test/README.md docs
+	packaging/{alerts.yaml,ansible,curfew.service,needrestart.conf,helm,kubernetes/curfew.yaml}
+)
 
 # The pages in the users' archives.
 user_pages=(clients.md addresses.md troubleshooting.md)

@@ -1,0 +1,55 @@
+# SPDX-License-Identifier: Apache-2.0
+---
+- name: Check that the inventory has members
+  ansible.builtin.assert:
+    that: curfew_all_members | length > 0
+    fail_msg: The inventory has no host in the group curfew_members.
+    quiet: true
+
+- name: Check that all hosts of the play are here
+  ansible.builtin.assert:
+    that: curfew_missing | length == 0
+    fail_msg: >-
+      Nothing was changed, because these hosts have failed or do not answer: {{ curfew_missing | join(', ') }}.
+      Repair them, or leave them out with --limit. The play must not have the keyword serial.
+    quiet: true
+  vars:
+    curfew_missing: "{{ ansible_play_hosts_all | difference(ansible_play_batch) }}"
+
+- name: Check the name of the package
+  ansible.builtin.assert:
+    that: curfew_package is search('\.(deb|rpm)$')
+    fail_msg: Set curfew_package to a .deb or .rpm file from `make packages`. It is "{{ curfew_package }}".
+    quiet: true
+  when: curfew_is_member or curfew_is_connector
+
+- name: Check the keys that the role relies on
+  ansible.builtin.assert:
+    that:
+      - curfew_config.cluster.listen is defined
+      - curfew_config.cluster.token_file is undefined and curfew_config.cluster.secret_file is undefined
+      - curfew_config.run is undefined and curfew_config.control_socket is undefined
+    fail_msg: >-
+      curfew_config needs cluster.listen, such as 0.0.0.0:7946. It must not have cluster.token_file,
+      cluster.secret_file, run or control_socket, because the role makes the tokens and uses the default paths.
+    quiet: true
+  when: curfew_is_member
+
+# Hosts with one name would take turns in replacing each other.
+- name: Note the name of each connector
+  ansible.builtin.set_fact:
+    curfew_noted_name: "{{ curfew_connector_name }}"
+  when: curfew_is_connector
+
+- name: Check that each connector has a name of its own, and no token
+  ansible.builtin.assert:
+    that:
+      - curfew_names | select('eq', curfew_connector_name) | list | length == 1
+      - curfew_connector.join is undefined
+    fail_msg: Give curfew_connector a name that no other host has, and no key join. The name is {{ curfew_noted_name }}.
+    quiet: true
+  vars:
+    curfew_names: >-
+      {{ ansible_play_batch | select('in', groups.curfew_connectors) | map('extract', hostvars, 'curfew_noted_name')
+         | list }}
+  when: curfew_is_connector

@@ -1,0 +1,82 @@
+# SPDX-License-Identifier: Apache-2.0
+---
+- name: Write connector.yaml
+  ansible.builtin.copy:
+    content: "{{ curfew_connector_text }}"
+    dest: /etc/curfew/connector.yaml
+    owner: root
+    mode: "0600"
+  diff: false # a file that was written by hand has a token
+
+- name: Put the connector into use
+  when: not ansible_check_mode
+  vars:
+    curfew_must_rejoin: "{{ 'name' in curfew_connector_changes or 'labels' in curfew_connector_changes }}"
+    curfew_needs_token: "{{ not curfew_membership.joined or curfew_must_rejoin }}"
+    curfew_runs_old_program: >-
+      {{ curfew_connector_serves and curfew_running.stat.inode | default(0) != curfew_program.stat.inode }}
+    curfew_restarts: >-
+      {{ curfew_needs_token or curfew_connector_changes | length > 0
+         or (curfew_runs_old_program and curfew_allow_cuts | bool) }}
+  block:
+    - name: Look at the program that the connector runs
+      ansible.builtin.stat:
+        path: /proc/{{ curfew_connector_unit.status.MainPID }}/exe
+        follow: true
+        get_checksum: false
+        get_mime: false
+        get_attributes: false
+      register: curfew_running
+      when: curfew_connector_serves
+
+    # Members work with connectors of all earlier releases.
+    - name: Say that the old connector still runs
+      ansible.builtin.debug:
+        msg: The connector runs the old version until a restart, which cuts its connections. {{ curfew_allow_cuts_hint }}
+      when: curfew_runs_old_program and not curfew_restarts
+
+    # Its certificate has the name and the labels.
+    - name: Remove a connector that must join anew
+      ansible.builtin.command:
+        argv: [curfew, cluster, remove, --connector, "{{ curfew_membership.name }}"]
+      delegate_to: "{{ curfew_authority }}"
+      register: curfew_removal
+      changed_when: true
+      failed_when: curfew_removal.rc not in [0, 3] # 3: a member is silent, which the drill reports
+      when: curfew_must_rejoin
+
+    - name: Give the connector a token
+      ansible.builtin.import_tasks: give_token.yml
+      vars:
+        # With --replace, a rebuilt host takes its name from its old key.
+        curfew_token_flags: >-
+          {{ ['--connector', curfew_connector_name, '--replace']
+             + curfew_label_list | map('regex_replace', '^', '--label=') | list }}
+        curfew_token_file: /run/curfew-connector-join.env
+      when: curfew_needs_token
+
+    - name: Start the connector, also at each boot
+      ansible.builtin.systemd:
+        name: curfew-connector
+        state: "{{ 'restarted' if curfew_restarts else 'started' }}"
+        enabled: true
+
+    - name: Wait until the connector has joined
+      ansible.builtin.command: curfew connector status -o json
+      register: curfew_connector_status
+      until: curfew_connector_status.stdout | from_json != curfew_membership
+      retries: 60
+      delay: 2
+      changed_when: false
+      ignore_errors: true # the token must go first
+      when: curfew_needs_token
+
+    - name: Delete the connector's token
+      ansible.builtin.file:
+        path: /run/curfew-connector-join.env
+        state: absent
+
+    - name: Stop after a failed join of the connector
+      ansible.builtin.fail:
+        msg: "The connector has not joined. Its log says why: journalctl -u curfew-connector"
+      when: curfew_connector_status is failed

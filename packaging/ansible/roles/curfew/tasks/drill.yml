@@ -1,0 +1,41 @@
+# SPDX-License-Identifier: Apache-2.0
+---
+- name: Wait until the cluster lists the connector as connected
+  ansible.builtin.command: curfew connectors -o json
+  delegate_to: "{{ curfew_authority }}"
+  register: curfew_connected
+  until: >-
+    curfew_connected.stdout | default('[]', true) | from_json | selectattr('name', 'eq', curfew_connector_name)
+    | selectattr('nodes', 'defined') | list | length > 0
+  retries: 30
+  delay: 2
+  changed_when: false
+  ignore_errors: true # the next task says more
+  when: curfew_is_connector
+
+- name: Stop at a connector that is not connected
+  ansible.builtin.fail:
+    msg: >-
+      The connector is not connected. A member needs a service with `connectors` that matches its labels. If it was
+      removed, take it out of the inventory. Its log says more: journalctl -u curfew-connector
+  when: curfew_connected is failed
+
+- name: Run a drill on all nodes
+  ansible.builtin.command: curfew drill
+  delegate_to: "{{ curfew_authority }}"
+  run_once: true
+  register: curfew_drill
+  changed_when: false
+
+- name: Ask the authority for its status
+  ansible.builtin.command: curfew status
+  delegate_to: "{{ curfew_authority }}"
+  run_once: true
+  register: curfew_report
+  changed_when: false
+  failed_when: false
+
+- name: Show the status and the drill
+  ansible.builtin.debug:
+    msg: "{{ curfew_report.stdout_lines + curfew_drill.stdout_lines }}"
+  run_once: true

@@ -1,0 +1,29 @@
+# SPDX-License-Identifier: Apache-2.0
+#
+# Makes a token for this host, and puts it where the unit finds it at its next start. It takes these variables:
+#
+#   curfew_token_flags   further flags of curfew cluster token
+#   curfew_token_file    the unit's EnvironmentFile
+---
+- name: Make a token
+  ansible.builtin.command:
+    argv: "{{ ['curfew', 'cluster', 'token', '--ttl', '15m', '--uses', '1'] + curfew_token_flags }}"
+  delegate_to: "{{ curfew_authority }}"
+  register: curfew_token
+  changed_when: true
+  failed_when: false
+  no_log: true
+
+- name: Stop without a token
+  ansible.builtin.fail:
+    msg: "{{ [curfew_authority ~ ' has made no token:'] + curfew_token.stderr_lines }}"
+  when: curfew_token.rc != 0
+
+- name: Hand the token to the unit
+  ansible.builtin.copy:
+    content: "CURFEW_JOIN={{ curfew_token.stdout }}\n"
+    dest: "{{ curfew_token_file }}"
+    owner: root
+    mode: "0600"
+  diff: false
+  no_log: true

@@ -1,0 +1,40 @@
+# SPDX-License-Identifier: Apache-2.0
+#
+# Installs the package. Agents and connectors that run keep their old program for now.
+---
+- name: Make a directory for the package
+  ansible.builtin.file:
+    path: /var/cache/curfew
+    state: directory
+    mode: "0755"
+
+- name: Copy the package
+  ansible.builtin.copy:
+    src: "{{ curfew_package }}"
+    dest: /var/cache/curfew/curfew{{ curfew_package | splitext | last }}
+    mode: "0644"
+  register: curfew_copy
+  diff: false
+
+# With --check, a new file has not arrived.
+- name: Install it
+  when: not (ansible_check_mode and curfew_copy is changed)
+  environment:
+    CURFEW_SKIP_UPGRADE: "1" # the package's script would hide a failed upgrade, and may restart the agent
+  block:
+    - name: Install the .deb
+      ansible.builtin.apt:
+        deb: /var/cache/curfew/curfew.deb
+      when: curfew_package.endswith('.deb')
+
+    - name: Install the .rpm
+      ansible.builtin.dnf:
+        name: /var/cache/curfew/curfew.rpm
+        disable_gpg_check: true # the packages are not signed
+      when: curfew_package.endswith('.rpm')
+
+- name: Look for the program
+  ansible.builtin.stat:
+    path: /usr/bin/curfew
+    get_checksum: false
+  register: curfew_program

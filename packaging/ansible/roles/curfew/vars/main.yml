@@ -1,0 +1,31 @@
+# SPDX-License-Identifier: Apache-2.0
+#
+# What the tasks derive from the inventory and from Curfew's answers. None of it is a setting.
+---
+curfew_all_members: "{{ groups.curfew_members | default([]) }}"
+curfew_members_in_play: "{{ curfew_all_members | select('in', ansible_play_hosts_all) | list }}"
+curfew_is_member: "{{ inventory_hostname in curfew_all_members }}"
+curfew_is_connector: "{{ inventory_hostname in groups.curfew_connectors | default([]) }}"
+
+curfew_header: "# Written by Ansible. The next run replaces any change.\n"
+curfew_schema_line: "# yaml-language-server: $schema=/usr/share/curfew/curfew.schema.json\n"
+
+# Without wait_to_join, a rebuilt host would begin a second cluster.
+curfew_full_config: "{{ curfew_config | combine({'cluster': {'wait_to_join': true}}, recursive=true) }}"
+curfew_config_text: "{{ curfew_schema_line ~ curfew_header ~ curfew_full_config | to_nice_yaml(indent=2, width=999) }}"
+
+curfew_connector_name: "{{ curfew_connector.name | default(inventory_hostname_short) | string | lower }}"
+curfew_full_connector: "{{ curfew_connector | combine({'name': curfew_connector_name}) }}"
+curfew_connector_text: "{{ curfew_header ~ curfew_full_connector | to_nice_yaml(indent=2) }}"
+curfew_label_list: "{{ curfew_connector_labels.items() | map('join', '=') | sort }}"
+
+curfew_allow_cuts_hint: To allow that, run the playbook at a quiet time with -e curfew_allow_cuts=true.
+
+# From the last run of ask_agent.yml.
+curfew_agent: "{{ (curfew_status.stdout | from_json).local_agent }}"
+
+# From the last run of ask_members.yml.
+curfew_joined: "{{ curfew_views | dict2items | rejectattr('value.waiting', 'defined') | list }}"
+curfew_authorities: >-
+  {{ curfew_joined | rejectattr('value.removed', 'defined') | selectattr('value.nodes.0.role', 'eq', 'authority')
+     | sort(attribute='value.ready', reverse=true) | map(attribute='key') | list }}
