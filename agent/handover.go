@@ -138,7 +138,7 @@ func (p *proxyProcess) release(ctx context.Context) (state releasedState) {
 	p.awaitEnds(ctx) // the new process would report these ends as done
 	p.tasks.stopStore()
 	if err = errors.Join(err, p.store.Close()); err != nil {
-		p.log.Error("not closed in order before the handover", "error", err)
+		p.log.Error("not closed cleanly before the handover", "error", err)
 	}
 	state.Unwritten = p.store.Unwritten()
 	return state

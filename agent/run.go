@@ -43,7 +43,7 @@ func (t *tasks) start(list ...task) (stop func()) {
 			defer func() { done <- struct{}{} }()
 			err := run(ctx)
 			if err != nil && ctx.Err() != nil && t.ctx.Err() == nil { // such as the last write on a full disk
-				t.log.Error("a part has not stopped in order", "error", err)
+				t.log.Error("a part has not shut down cleanly", "error", err)
 				return nil
 			}
 			return err

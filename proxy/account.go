@@ -240,7 +240,7 @@ func describeAccount(r Refused) (_ wire.Notice, ok bool) {
 		return newNotice(e.Message, e.Hint), true
 	}
 	if errors.Is(r.Err, wire.ErrDistrust) {
-		return newNotice("the server of "+r.Service+" does not trust Curfew's authority", "Tell the operator."), true
+		return newNotice("the server of "+r.Service+" does not trust Curfew's CA", "Tell the operator."), true
 	}
 	return wire.Notice{}, false
 }

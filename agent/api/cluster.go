@@ -12,7 +12,7 @@ const (
 	NodeAlive   = "alive"
 	NodeSuspect = "suspect" // has not answered for a moment
 	NodeDead    = "dead"
-	NodeLeft    = "left"    // was stopped in order
+	NodeLeft    = "left"    // was shut down cleanly
 	NodeRemoved = "removed" // by an operator, recently
 )
 
@@ -139,7 +139,7 @@ type KilledNode struct {
 	Took         Seconds `json:"took_seconds,omitzero"` // how long the kill took there, with its check
 	Verified     bool    `json:"verified"`
 	Error        string  `json:"error,omitempty"`
-	Stopped      bool    `json:"stopped,omitempty"` // it has not answered because it was stopped in order
+	Stopped      bool    `json:"stopped,omitempty"` // it has not answered because it was shut down cleanly
 
 	// Outdated means that the node's release is too old for locks, and for the authentication after a kill: users can
 	// sign in there as if there were none.

@@ -383,7 +383,7 @@ type CreateSessionRequest struct {
 // CreateSessionResult is the answer to a CreateSessionRequest.
 type CreateSessionResult struct {
 	Session SessionInfo `json:"session"`
-	// CA holds, in PEM, the authorities that issued the agent's certificate, up to the root. It is empty if the agent
+	// CA holds, in PEM, the CAs that issued the agent's certificate, up to the root. It is empty if the agent
 	// does not know the root.
 	CA string `json:"ca"`
 	// Gateway is the host:port at which clients reach it.
@@ -396,7 +396,7 @@ type Status struct {
 	Gateway string `json:"gateway"` // host:port at which clients reach it
 	// Fingerprint is what users compare when they sign in for the first time.
 	Fingerprint Fingerprint `json:"fingerprint"`
-	// AuthorityFingerprint is that of the root above the operator's certificate, or else of its last known authority.
+	// AuthorityFingerprint is that of the root above the operator's certificate, or else of its last known CA.
 	// Users can give it in place of Fingerprint.
 	AuthorityFingerprint *Fingerprint `json:"authority_fingerprint,omitempty"`
 	// Listen has the addresses that the agent listens on, TCP and UDP.

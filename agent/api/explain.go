@@ -38,7 +38,7 @@ type Explanation struct {
 	// have one name, the short ID follows it, also in Stopped.
 	Silent   []string `json:"silent_nodes,omitempty"`
 	Outdated []string `json:"outdated_nodes,omitempty"`
-	// Stopped names the nodes of the service that were stopped in order. They serve nobody, so they do not count.
+	// Stopped names the nodes of the service that were shut down cleanly. They serve nobody, so they do not count.
 	Stopped []string `json:"stopped_nodes,omitempty"`
 }
 

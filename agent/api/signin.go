@@ -45,7 +45,7 @@ type AgentInfo struct {
 	Name      string         `json:"name"`
 	Version   string         `json:"version"`
 	Providers []ProviderInfo `json:"providers"`
-	// CA holds, in PEM, the authorities that issued the agent's certificate, up to the root. It is empty if the agent
+	// CA holds, in PEM, the CAs that issued the agent's certificate, up to the root. It is empty if the agent
 	// does not know the root.
 	CA string `json:"ca,omitempty"`
 	// Cluster is the same for all agents that share their sessions. It is empty for an agent without a cluster.

@@ -55,7 +55,7 @@ func (s *Service) ReadAuthority() (*authority.Authority, error) {
 	}
 	a, err := authority.Parse(content)
 	if err != nil {
-		return nil, fmt.Errorf("%s is no authority: %w", s.AuthorityFile, err)
+		return nil, fmt.Errorf("%s is not a CA: %w", s.AuthorityFile, err)
 	}
 	return a, nil
 }
@@ -164,7 +164,7 @@ func (d *document) checkAuthorities(c *Config, hooks Hooks) {
 			continue
 		}
 		if other, shared := serviceOf[a.Fingerprint()]; shared {
-			d.wrong(key, "the service "+other+" has the same authority, so a certificate for one would open both", create)
+			d.wrong(key, "the service "+other+" has the same CA, so a certificate for one would open both", create)
 		}
 		serviceOf[a.Fingerprint()] = s.Name
 		d.checkOutOfReach(key, s.AuthorityFile, c, hooks)
@@ -186,8 +186,8 @@ func (d *document) checkOutOfReach(key, path string, c *Config, hooks Hooks) {
 	secret, _ := os.ReadFile(path) // ReadAuthority has read it
 	c.eachFile(func(other, content string, file reflect.Value) {
 		if content != contentAuthority && hasContent(file.String(), secret) {
-			d.wrong(other, file.String()+" has the key of an authority, which the proxy process must not get",
-				"name another file; the server's own authority belongs in upstream_tls")
+			d.wrong(other, file.String()+" has the key of a CA, which the proxy process must not get",
+				"name another file; the server's own CA belongs in upstream_tls")
 		}
 	})
 }

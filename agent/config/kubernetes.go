@@ -17,7 +17,7 @@ type Kubernetes struct {
 // checkKubernetes checks a web application that has the key kubernetes.
 func (d *document) checkKubernetes(key string, s *Service) {
 	if s.UpstreamTLS == nil {
-		d.wrongKey(key+".kubernetes", "the token needs TLS", "add upstream_tls, with the cluster's authority as ca")
+		d.wrongKey(key+".kubernetes", "the token needs TLS", "add upstream_tls, with the Kubernetes cluster's CA as ca")
 	}
 
 	for name, set := range map[string]bool{

@@ -259,8 +259,8 @@ func (d *document) checkService(key string, s *Service, c *Config, hooks Hooks) 
 		d.wrongKey(key+".upstream_tls", "a certificate needs its key, and a key its certificate", "give both or none")
 	}
 	if u := s.UpstreamTLS; u != nil && u.CAOnly && u.CA == "" {
-		d.wrongKey(key+".upstream_tls.ca_only", "with the system's authorities, anybody's certificate would pass",
-			"add ca: FILE, with an authority that signs only for this server")
+		d.wrongKey(key+".upstream_tls.ca_only", "with the system's CAs, anybody's certificate would pass",
+			"add ca: FILE, with a CA that signs only for this server")
 	}
 	if s.PauseTimeout > tcpstate.MaxPause {
 		d.wrong(key+".pause_timeout", "it is longer than 24h", "write 24h or less")

@@ -221,7 +221,7 @@ func (s *Supervisor) keepProxyRunning(ctx context.Context) error {
 		}
 		if ctx.Err() != nil {
 			if err != nil {
-				s.log.Error("proxy did not stop in order", "error", err)
+				s.log.Error("proxy did not shut down cleanly", "error", err)
 			}
 			return nil
 		}

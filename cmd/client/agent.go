@@ -115,7 +115,7 @@ func (cfg *Config) meet(ctx context.Context, store *Store) (known, error) {
 	}
 	for _, file := range []string{CAFile, clusterFile} { // both vouch for keys
 		if err := os.Remove(store.Path(file)); err != nil && !errors.Is(err, fs.ErrNotExist) {
-			return known{}, fmt.Errorf("forget the old authorities: %w", err)
+			return known{}, fmt.Errorf("forget the old CAs: %w", err)
 		}
 	}
 	return k, store.writeJSON(agentFile, k)
@@ -146,7 +146,7 @@ func (cfg *Config) decide(ctx context.Context, chain []*x509.Certificate) (Trust
 }
 
 func otherFingerprint(addr Address, t Trust) error {
-	msg := fmt.Sprintf("%s is trusted by the system's certificate authorities, not by its fingerprint", addr)
+	msg := fmt.Sprintf("%s is trusted by the system's CAs, not by its fingerprint", addr)
 	if t.Pin != nil {
 		msg = fmt.Sprintf("%s is trusted by another fingerprint, %s", addr, t.Pin)
 	}

@@ -27,7 +27,7 @@ func (a *Agent) keepAuthorities(ctx context.Context) {
 	}
 }
 
-var errNoRoot = errors.New("the agent does not know the root authority of its certificate; " +
+var errNoRoot = errors.New("the agent does not know the root CA of its certificate; " +
 	"ask the operator to append the root to the file in tls.certificate")
 
 // updateTrust is keepAuthorities with an error.

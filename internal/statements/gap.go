@@ -65,7 +65,7 @@ func (l *List) findGapLocked() {
 	_, err = os.Stat(filepath.Join(l.cfg.SlotDir, canaryFile))
 	slotsAreGone := l.gap.BootID != l.cfg.BootID || (l.gap.Canary && err != nil)
 	if damaged || (l.gap.InUse && slotsAreGone) {
-		l.cfg.Log.Warn("the agent was not stopped in order: earlier database statements are unknown")
+		l.cfg.Log.Warn("the agent was not shut down cleanly: earlier database statements are unknown")
 		l.saveGapLocked(gapNote{Until: time.Now().Add(Lifetime)})
 	}
 }

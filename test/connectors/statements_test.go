@@ -272,7 +272,7 @@ func TestAMemberThatStopsCancelsStatements(t *testing.T) {
 	harness.Signal(t, hung.PID(), syscall.SIGSTOP)
 	m.Stop(t)
 	db.want(1)
-	if strings.Contains(m.Log(), "did not stop in order") {
+	if strings.Contains(m.Log(), "did not shut down cleanly") {
 		t.Error("the stop has waited for the connector that hangs")
 	}
 	m.Run(t)

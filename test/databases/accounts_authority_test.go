@@ -15,7 +15,7 @@ import (
 	"github.com/curfew-proxy/curfew/test/kit/probe"
 )
 
-const notTrusted = "the server of untrusted does not trust Curfew's authority. Tell the operator."
+const notTrusted = "the server of untrusted does not trust Curfew's CA. Tell the operator."
 
 func testRotationCutsNothing(t *testing.T, f *accountFixture) {
 	f.wantNothingCut(t, func(c *client) { f.rotate(t, c) })

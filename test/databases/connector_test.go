@@ -130,7 +130,7 @@ func TestCertificateForOneConnectorOpensNoOther(t *testing.T) {
 			f.admin().mustRun(t, slices.Concat(f.schema, grants[f.protocol])...)
 			a, _ := f.startWithConnectors(t, []string{"db1", "db2"}, db)
 			a.newStaff(t, cell{localPort, db.at("db1")}, intern).wantAccount(t, reader)
-			a.newStaff(t, cell{localPort, db.at("db2")}, intern).wantRefusal(t, "does not trust Curfew's authority")
+			a.newStaff(t, cell{localPort, db.at("db2")}, intern).wantRefusal(t, "does not trust Curfew's CA")
 		})
 	}
 }

@@ -25,7 +25,7 @@ func TestSecondSignalEndsConnectionsInOrder(t *testing.T) {
 	harness.Signal(t, r.EnforcerPID(), syscall.SIGTERM)
 	r.WaitExit(t)
 	r.WaitLog(t, "connection closed")
-	if strings.Contains(r.Log(), "did not stop in order") {
+	if strings.Contains(r.Log(), "did not shut down cleanly") {
 		t.Error("the proxy process was killed")
 	}
 	r.CheckNothingLeft(t)

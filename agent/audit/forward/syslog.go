@@ -59,7 +59,7 @@ func newSyslog(to string, ca []byte) (*syslog, error) {
 		if len(ca) > 0 {
 			s.tls.RootCAs = x509.NewCertPool()
 			if !s.tls.RootCAs.AppendCertsFromPEM(ca) {
-				return nil, errors.New("syslog: the file of authorities holds no certificate in PEM")
+				return nil, errors.New("syslog: the CA file holds no certificate in PEM")
 			}
 		}
 	case "unix":

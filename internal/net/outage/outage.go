@@ -45,7 +45,7 @@ func Refusal(provider any) error {
 // are not about a certificate.
 func Hint(err error, otherwise string) string {
 	if _, ok := errors.AsType[*tls.CertificateVerificationError](err); ok {
-		return "check the provider's certificate; if your own authority has issued it, name that in ca_file"
+		return "check the provider's certificate; if your own CA has issued it, name that in ca_file"
 	}
 	return otherwise
 }

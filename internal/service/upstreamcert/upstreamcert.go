@@ -37,7 +37,7 @@ func CheckAuthorityOnly(c *tls.Config) {
 // Explain adds what to do to the error of a handshake, if the upstream's certificate has caused it.
 func Explain(err error) error {
 	if wrong, ok := errors.AsType[x509.HostnameError](err); ok {
-		const caOnly = "upstream_tls.ca_only: true, if the authority in upstream_tls.ca signs only for this server"
+		const caOnly = "upstream_tls.ca_only: true, if the CA in upstream_tls.ca signs only for this server"
 		if len(wrong.Certificate.DNSNames) == 0 && len(wrong.Certificate.IPAddresses) == 0 {
 			return &refused{"the server's certificate names no host; set " + caOnly, err}
 		}
@@ -45,7 +45,7 @@ func Explain(err error) error {
 	}
 
 	if _, ok := errors.AsType[x509.UnknownAuthorityError](err); ok {
-		return fmt.Errorf("%w; set upstream_tls.ca to a file with the authority of the server's certificate", err)
+		return fmt.Errorf("%w; set upstream_tls.ca to a file with the CA of the server's certificate", err)
 	}
 	return err
 }

@@ -21,7 +21,7 @@ type Account struct {
 }
 
 // ErrDistrust is wrapped by the errors of a Conn whose server has refused the certificate of an Account.
-var ErrDistrust = errors.New("it does not accept the certificate of the service's authority")
+var ErrDistrust = errors.New("it does not accept the certificate of the service's CA")
 
 // FixedAccount is what a client reads that tries to leave its account.
 const FixedAccount = "this connection cannot change its account. Connect again."

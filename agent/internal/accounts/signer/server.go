@@ -222,7 +222,7 @@ func (all Services) find(r *Request) (service, error) {
 		ok = dialout.CheckName(servicename.Host(r.Service)) == nil
 	}
 	if !ok {
-		return s, fmt.Errorf("the service %q has no authority", r.Service)
+		return s, fmt.Errorf("the service %q has no CA", r.Service)
 	}
 	configured := s.CertificateAccounts()
 	if r.Cancel && s.Protocol == config.ProtocolMySQL {

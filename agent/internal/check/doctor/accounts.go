@@ -93,10 +93,10 @@ func withUnseen(s *config.Service, checks []api.Check) []api.Check {
 // unseenByProtocol has the ways to an account with a certificate that no login from the agent's host can find.
 var unseenByProtocol = map[string]string{
 	config.ProtocolPostgres: "users with other names, rules for the Unix socket and other addresses, " +
-		"other authorities, and a pooler's databases with user=",
+		"other CAs, and a pooler's databases with user=",
 	config.ProtocolMySQL: "users with other names",
-	config.ProtocolRedis: "users with other names, older passwords, and other authorities",
-	config.ProtocolSSH:   "users with other names, other keys and authorities, and rules for other addresses",
+	config.ProtocolRedis: "users with other names, older passwords, and other CAs",
+	config.ProtocolSSH:   "users with other names, other keys and CAs, and rules for other addresses",
 }
 
 func unseen(s *config.Service) string {

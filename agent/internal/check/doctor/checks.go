@@ -52,7 +52,7 @@ func runChecks(ctx context.Context, checks []check) []api.Check {
 func checksOf(c *config.Config, paths sandbox.Paths) []check {
 	hintPath := "check that the user " + c.User + " may use it; if it is new or has moved, restart the agent"
 	checks := []check{
-		{"system files", "for names and authorities", hintPath, trySystemFiles},
+		{"system files", "for names and CAs", hintPath, trySystemFiles},
 		{"state", paths.Writable, hintPath, tryWrite},
 		{"audit.dir", paths.Readable, hintPath, tryRead},
 	}

@@ -53,7 +53,7 @@ func (d *Doctor) checkKubernetes(ctx context.Context, s *config.Service) []api.C
 	switch {
 	case errors.As(err, new(*tls.CertificateVerificationError)):
 		c.Detail = err.Error()
-		c.Hint = "upstream_tls needs the cluster's authority as ca, and may need server_name: kubernetes"
+		c.Hint = "upstream_tls needs the Kubernetes cluster's CA as ca, and may need server_name: kubernetes"
 	case err != nil:
 		c.Detail = err.Error()
 		c.Hint = api.HintUpstream

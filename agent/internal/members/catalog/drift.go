@@ -100,7 +100,7 @@ func (c *Catalog) SharedAuthorities() (list []api.Problem) {
 	for _, fingerprint := range slices.Sorted(maps.Keys(services)) {
 		if names := services[fingerprint]; len(names) > 1 && len(list) < maxDrift {
 			list = append(list, api.Problem{About: "authority",
-				Text: listing.FirstFew(names, ", ") + " have the same one, so a certificate for one opens the others",
+				Text: listing.FirstFew(names, ", ") + " have the same CA, so a certificate for one opens the others",
 				Hint: "give each its own, from: curfew authority create FILE"})
 		}
 	}

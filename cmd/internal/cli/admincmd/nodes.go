@@ -31,7 +31,7 @@ func (a *app) newNodesCmd() *cobra.Command {
              enough nodes since its start, or it was removed
   suspect    it has stopped answering
   dead       it has not answered for some time
-  left       it was stopped in order; a warning says if kills exit with 3 because of it
+  left       it was shut down cleanly; a warning says if kills exit with 3 because of it
   removed    by an operator, within the last day
 
 ENFORCES says how the node ends connections: in the kernel, or only in user space.

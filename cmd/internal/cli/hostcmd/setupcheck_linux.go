@@ -78,7 +78,7 @@ func (s *setup) checkIssuer(ctx context.Context, issuer string) error {
 	resp, err := http.DefaultClient.Do(req)
 	if _, untrusted := errors.AsType[*tls.CertificateVerificationError](err); untrusted {
 		return cli.Hint(fmt.Errorf("this host refuses the provider's certificate: %w", err),
-			"if your own authority has issued it, repeat this with its file in the variable SSL_CERT_FILE; "+
+			"if your own CA has issued it, repeat this with its file in the variable SSL_CERT_FILE; "+
 				"then name that file in the provider's ca_file in %s, and reload", s.path)
 	}
 	if err != nil {

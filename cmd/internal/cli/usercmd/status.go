@@ -226,7 +226,7 @@ func (a *app) printAgent(st *api.Status) {
 		fmt.Fprintf(a.Out, "%-12s %s\n", l[0]+":", text.Clean(l[1]))
 	}
 	if f := st.AuthorityFingerprint; f != nil {
-		fmt.Fprintf(a.Out, "%-12s %s (for login --fingerprint; outlasts renewals under this authority)\n", "authority:", f)
+		fmt.Fprintf(a.Out, "%-12s %s (for login --fingerprint; outlasts renewals under this CA)\n", "CA:", f)
 	}
 	fmt.Fprintf(a.Out, "%-12s %s\n", "last drill:", nodehealth.Drill(st.Drill))
 	if st.Grants > 0 {

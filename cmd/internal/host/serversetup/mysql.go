@@ -85,7 +85,7 @@ func mysql(path string, s *config.Service) []Part {
 	return []Part{
 		keepAuthorities(path, "Run this in a shell. Give mysql, or mariadb, the options that it needs to log in.", askMySQL),
 		{"reload-tls", "Only for MySQL: as root, use the file without a restart. This keeps the server's own certificate.\n" +
-			"If the reload fails, add the authorities of that certificate to the file.",
+			"If the reload fails, add the CAs of that certificate to the file.",
 			"SET PERSIST ssl_cert = @@ssl_cert, ssl_key = @@ssl_key, ssl_ca = '" + path + "';\nALTER INSTANCE RELOAD TLS;\n"},
 		{"my.cnf", "Only for MariaDB: in my.cnf, beside the server's own ssl_cert and ssl_key. Then restart the server.\n" +
 			"If it has an ssl_ca already, you can name that file with --path. Then FLUSH SSL replaces the restart.",

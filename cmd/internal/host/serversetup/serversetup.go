@@ -172,7 +172,7 @@ func each(accounts []string, line string) string {
 // OpenSSL stops reading.
 func keepAuthorities(path, where, ask string) Part {
 	return Part{"other-authorities",
-		"Copy the authorities that the server trusts now into that file, so that their clients still get in.\n" + where +
+		"Copy the CAs that the server trusts now into that file, so that their clients still get in.\n" + where +
 			"\nIf it prints an error, stop here. Without this copy, the next steps lock out existing applications.",
 		ask + " |\n    grep -vxF -e '' -e " + path + ` | xargs -rd '\n' awk '/BEGIN.*CERTIFICATE/,/END.*CERTIFICATE/' >> ` +
 			path + "\n"}
