@@ -93,7 +93,7 @@ func TestCertbotRecipe(t *testing.T) {
 	if got := dryRun.Stderr + dryRun.Stdout; !kit.IsShown(shown, got, regexp.MustCompile(`^$`)) {
 		t.Errorf("the guide shows another dry run than:\n%s", got)
 	}
-	mustWarn(t, agent, "`curfew login curfew.test:8443 --forget`", "upgrade")
+	mustWarn(t, agent, "a copy of the old ca.pem", "upgrade")
 	must(t, daily())
 
 	first, err := agent.Control.Status(t.Context())
