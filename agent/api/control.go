@@ -109,7 +109,9 @@ type ConnectionInfo struct {
 	//
 	// So do older nodes.
 	Issuer string `json:"issuer,omitempty"`
-	// Activity is absent in the report of a kill, and from older nodes.
+	// Activity is absent in the report of a kill.
+	//
+	// It is also absent from older nodes.
 	Activity *ConnectionActivity `json:"activity,omitempty"`
 }
 

@@ -91,5 +91,8 @@ type ReloadTrial struct {
 	Cut          *ReloadCuts `json:"cut,omitempty"`
 	Warnings     []string    `json:"warnings,omitempty"` // who would be locked out, and what they must do
 
-	Access *AccessChanges `json:"access,omitempty"` // nil from earlier releases
+	// Access says who would gain or lose a service.
+	//
+	// It is nil from earlier releases.
+	Access *AccessChanges `json:"access,omitempty"`
 }

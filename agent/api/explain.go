@@ -52,7 +52,9 @@ type NodeExplanation struct {
 	Refused int `json:"refused_people,omitempty"`
 	// Omitted counts the sessions that are missing because of a limit on the work or the answer.
 	Omitted int `json:"omitted_sessions,omitempty"`
-	// WayAround is missing from earlier releases. It has no effect on any answer.
+	// WayAround has no effect on any answer.
+	//
+	// It is missing from earlier releases.
 	WayAround WayAround `json:"way_around,omitzero"`
 }
 
