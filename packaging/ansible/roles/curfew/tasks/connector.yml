@@ -13,6 +13,9 @@
   vars:
     curfew_must_rejoin: "{{ 'name' in curfew_connector_changes or 'labels' in curfew_connector_changes }}"
     curfew_needs_token: "{{ not curfew_membership.joined or curfew_must_rejoin }}"
+    curfew_namesakes: >-
+      {{ curfew_earlier.stdout | default('[]', true) | from_json | selectattr('name', 'eq', curfew_connector_name)
+         | list }}
     curfew_runs_old_program: >-
       {{ curfew_connector_serves and curfew_running.stat.inode | default(0) != curfew_program.stat.inode }}
     curfew_restarts: >-
@@ -35,23 +38,41 @@
         msg: The connector runs the old version until a restart, which cuts its connections. {{ curfew_allow_cuts_hint }}
       when: curfew_runs_old_program and not curfew_restarts
 
-    # Its certificate has the name and the labels.
-    - name: Remove a connector that must join anew
-      ansible.builtin.command:
-        argv: [curfew, cluster, remove, --connector, "{{ curfew_membership.name }}"]
+    # The members notice within a minute that the old host is gone.
+    - name: Ask for an earlier connector with this name
+      ansible.builtin.command: curfew connectors -o json
       delegate_to: "{{ curfew_authority }}"
+      throttle: "{{ curfew_logins_at_once }}"
+      register: curfew_earlier
+      until: curfew_namesakes | selectattr('nodes', 'defined') | list | length == 0
+      retries: 30
+      delay: 2
+      changed_when: false
+      ignore_errors: true # the next task says more
+      when: curfew_membership.name | default('') != curfew_connector_name
+
+    - name: Stop at a running connector with this name
+      ansible.builtin.fail:
+        msg: Another running connector is called {{ curfew_connector_name }}. Stop it, or give this host another name.
+      when: curfew_earlier is failed
+
+    # A certificate has the name and the labels, so new ones need a new key. A rebuilt host has one anyway.
+    - name: Remove the old key of this connector
+      ansible.builtin.command:
+        argv: [curfew, cluster, remove, --connector, "{{ item }}"]
+      loop: >-
+        {{ ([curfew_membership.name] if curfew_must_rejoin else []) + curfew_namesakes | map(attribute='name') | list }}
+      delegate_to: "{{ curfew_authority }}"
+      throttle: "{{ curfew_logins_at_once }}"
       register: curfew_removal
       changed_when: true
       failed_when: curfew_removal.rc not in [0, 3] # 3: a member is silent, which the drill reports
-      when: curfew_must_rejoin
 
     - name: Give the connector a token
       ansible.builtin.import_tasks: give_token.yml
       vars:
-        # With --replace, a rebuilt host takes its name from its old key.
         curfew_token_flags: >-
-          {{ ['--connector', curfew_connector_name, '--replace']
-             + curfew_label_list | map('regex_replace', '^', '--label=') | list }}
+          {{ ['--connector', curfew_connector_name] + curfew_label_list | map('regex_replace', '^', '--label=') | list }}
         curfew_token_file: /run/curfew-connector-join.env
       when: curfew_needs_token
 

@@ -3,6 +3,7 @@
 - name: Wait until the cluster lists the connector as connected
   ansible.builtin.command: curfew connectors -o json
   delegate_to: "{{ curfew_authority }}"
+  throttle: "{{ curfew_logins_at_once }}"
   register: curfew_connected
   until: >-
     curfew_connected.stdout | default('[]', true) | from_json | selectattr('name', 'eq', curfew_connector_name)

@@ -7,8 +7,9 @@
 ---
 - name: Make a token
   ansible.builtin.command:
-    argv: "{{ ['curfew', 'cluster', 'token', '--ttl', '15m', '--uses', '1'] + curfew_token_flags }}"
+    argv: "{{ ['curfew', 'cluster', 'token', '--ttl', '15m'] + curfew_token_flags }}"
   delegate_to: "{{ curfew_authority }}"
+  throttle: "{{ curfew_logins_at_once }}"
   register: curfew_token
   changed_when: true
   failed_when: false

@@ -19,6 +19,9 @@ curfew_full_connector: "{{ curfew_connector | combine({'name': curfew_connector_
 curfew_connector_text: "{{ curfew_header ~ curfew_full_connector | to_nice_yaml(indent=2) }}"
 curfew_label_list: "{{ curfew_connector_labels.items() | map('join', '=') | sort }}"
 
+# How many hosts ask the authority at a time. By default, its sshd begins to refuse logins above ten.
+curfew_logins_at_once: 4
+
 curfew_allow_cuts_hint: To allow that, run the playbook at a quiet time with -e curfew_allow_cuts=true.
 
 # From the last run of ask_agent.yml.
