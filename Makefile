@@ -11,7 +11,7 @@ LDFLAGS := -X main.version=$(VERSION)
 export CGO_ENABLED := 0
 export GOFLAGS := $(shell GO='$(GO)' bash -c '. test/scripts/goenv.sh && echo "$$GOFLAGS"')
 
-.PHONY: all help build packages image demo setup quick test test-long test-race soak pictures mutants kernels vm kubernetes wine beside bench bench-cluster bench-vm check generate clean
+.PHONY: all help build packages image demo setup quick test test-long test-race soak pictures mutants kernels vm ansible kubernetes wine beside bench bench-cluster bench-vm check generate clean
 
 all: build
 
@@ -108,6 +108,9 @@ KERNELS ?= 6.1 6.12
 vm: ## the service under systemd, in virtual machines with 6.1, 6.12 and arm64 (over an hour)
 	test/vm/vm.sh --all $(KERNELS)
 	test/vm/arm64.sh
+
+ansible: ## the Ansible role builds, changes and upgrades a site of four containers with systemd (root, half an hour)
+	test/vm/ansible.sh
 
 kubernetes: ## the Kubernetes guides, on a real cluster in virtual machines (micromamba, half an hour)
 	test/vm/kubernetes.sh

@@ -63,6 +63,9 @@ else
 	[ "${CI:-false}" = false ]
 fi
 
+step "the Ansible role"
+(cd packaging/ansible && LC_ALL=C.UTF-8 ansible-lint --offline --profile production -q </dev/null 2>&1 | cat)
+
 step "the Helm chart"
 test/scripts/chart.sh
 

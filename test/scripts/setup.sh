@@ -21,6 +21,7 @@
 #	vm          also the other tools for virtual machines and the container image
 #	vm-arm64    tools for the arm64 machine
 #	kubernetes  main, vm, and kubernetes-programs, which is Kubernetes and Helm
+#	ansible     vm, and Ansible
 #	wine        main, and Wine for the Windows program
 set -euo pipefail
 cd "$(dirname "$0")/../.."
@@ -113,6 +114,7 @@ want() { # GROUP
 		packages+=(
 			[clang]=clang [llvm-strip]=llvm [/usr/include/bpf/bpf_helpers.h]=libbpf-dev [protoc]=protobuf-compiler
 			[promtool]=prometheus [pyflakes3]=pyflakes3 [shellcheck]=shellcheck [javac]=default-jdk-headless [npm]=npm
+			[ansible-lint]=ansible-lint
 		)
 		environments+=([helm/bin/helm]="kubernetes-helm=4" [actionlint/bin/actionlint]="actionlint=1")
 		;;
@@ -150,6 +152,10 @@ want() { # GROUP
 			[helm/bin/helm]="kubernetes-helm=4"
 			[kubernetes/bin/kubelet]="kubernetes-server=1.34 kubernetes-node=1.34 kubernetes-client=1.34 etcd coredns"
 		)
+		;;
+	ansible)
+		want vm
+		packages+=([ansible-playbook]=ansible-core [systemd-nspawn]=systemd-container [/usr/sbin/ip]=iproute2)
 		;;
 	wine)
 		want main

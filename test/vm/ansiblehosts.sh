@@ -1,0 +1,103 @@
+# SPDX-License-Identifier: Apache-2.0
+# shellcheck shell=bash
+#
+# The hosts for ansible.sh, which has namespaces of its own and no route out. Each is a container with systemd:
+# in emulated machines, Ansible would take hours.
+: "${work:?}" "${image:?}" "${cgroup:?}"
+host=10.80.0.1
+declare -A addresses=([gw1]=10.80.0.11 [gw2]=10.80.0.12 [gw3]=10.80.0.13 [web1]=10.80.0.21)
+declare -A machines=() # host -> process of systemd-nspawn
+ssh_options=(-F none -i "$image/key" -o StrictHostKeyChecking=no -o UserKnownHostsFile=/dev/null -o LogLevel=error)
+
+fail() {
+	echo "ansible: $*" >&2
+	exit 1
+}
+
+wait_for() { # COMMAND...
+	local deadline=$((SECONDS + 120))
+	until "$@" >"$work/attempt" 2>&1; do
+		((SECONDS < deadline)) || fail "waited in vain for: $*"$'\n'"$(cat "$work/attempt")"
+		sleep 1
+	done
+}
+
+on() { # HOST ARGUMENT...
+	ssh -n "${ssh_options[@]}" -o ConnectTimeout=30 -l root "${addresses[$1]}" "${@:2}"
+}
+
+make_network() {
+	local name
+	ip link set lo up
+	ip link add switch up type bridge
+	ip address add "$host/24" dev switch
+
+	echo '127.0.0.1 localhost' >"$work/hosts"
+	for name in "${!addresses[@]}"; do
+		echo "${addresses[$name]} $name.curfew.test" >>"$work/hosts"
+	done
+	mount --bind "$work/hosts" /etc/hosts
+}
+
+# prepare_mounts gives systemd-nspawn what it expects of a host with systemd, and reads the disk of a virtual machine.
+prepare_mounts() {
+	mount -t cgroup2 cgroup2 /sys/fs/cgroup
+	mount -t tmpfs tmpfs /run
+	mount --mkdir -o loop,ro "$image/disk" "$work/image"
+}
+
+# make_root writes the files of a new host. Ansible signs in as admin, and uses sudo.
+make_root() { # HOST
+	local root=$work/hosts.d/$1
+	rm -rf "$root"
+	mkdir -p "$root"
+	tar -C "$work/image" --exclude ./usr/lib/modules -c . | tar -C "$root" -x
+
+	echo "$1" >"$root/etc/hostname"
+	printf '127.0.0.1 localhost\n127.0.1.1 %s\n' "$1" >"$root/etc/hosts"
+	tr -d - </proc/sys/kernel/random/uuid >"$root/etc/machine-id"
+	printf '[Match]\nName=host0\n[Network]\nAddress=%s/24\n' "${addresses[$1]}" >"$root/etc/systemd/network/10.network"
+
+	chroot "$root" useradd --create-home --password '*' admin
+	install -D -m 644 "$image/key.pub" "$root/home/admin/.ssh/authorized_keys"
+	echo 'admin ALL=(ALL) NOPASSWD: ALL' >"$root/etc/sudoers.d/admin"
+}
+
+boot() { # HOST
+	mkdir -p "/sys/fs/cgroup/$cgroup/$1.$BASHPID"
+	echo $BASHPID >"/sys/fs/cgroup/$cgroup/$1.$BASHPID/cgroup.procs"
+	mount --mkdir -t bpf -o mode=700 bpf "/run/bpf.$1" # in a container, systemd does not do that
+
+	exec systemd-nspawn --boot --directory "$work/hosts.d/$1" --machine "$1" --keep-unit --register no \
+		--link-journal no --resolv-conf off --timezone off --console pipe --network-bridge switch \
+		--bind "/run/bpf.$1:/sys/fs/bpf" --capability CAP_BPF,CAP_PERFMON \
+		--system-call-filter 'bpf perf_event_open landlock_create_ruleset landlock_add_rule landlock_restrict_self'
+}
+
+# build_hosts starts new hosts, and returns when they answer. Port 9000 of their loopback leads to the provider.
+build_hosts() { # HOST...
+	local name
+	for name; do
+		make_root "$name"
+		boot "$name" </dev/null >"$work/logs/$name-console.log" 2>&1 &
+		machines[$name]=$!
+	done
+
+	for name; do
+		wait_for on "$name" true
+		on "$name" -f -N -R 9000:127.0.0.1:9000 >/dev/null 2>&1
+	done
+}
+
+# destroy_hosts ends hosts as a power cut does: they tell nobody.
+destroy_hosts() { # HOST...
+	local name
+	for name; do
+		ip link delete "vb-$name"
+		echo 1 >"/sys/fs/cgroup/$cgroup/$name.${machines[$name]}/cgroup.kill"
+		wait "${machines[$name]}" 2>/dev/null || true
+		wait_for grep -qx 'populated 0' "/sys/fs/cgroup/$cgroup/$name.${machines[$name]}/cgroup.events"
+	done
+	rm -f "$HOME"/.ansible/cp/* # Ansible's connections to the old hosts
+	ip neighbour flush all
+}
