@@ -52,7 +52,7 @@ type NodeExplanation struct {
 	Refused int `json:"refused_people,omitempty"`
 	// Omitted counts the sessions that are missing because of a limit on the work or the answer.
 	Omitted int `json:"omitted_sessions,omitempty"`
-	// WayAround has no effect on any answer.
+	// WayAround is advice, and has no effect on any answer.
 	//
 	// It is missing from earlier releases.
 	WayAround WayAround `json:"way_around,omitzero"`

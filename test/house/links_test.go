@@ -46,7 +46,7 @@ func TestLinks(t *testing.T) {
 func TestPagesNamedInShippedCode(t *testing.T) {
 	found := 0
 	for _, dir := range []string{"agent", "bpf", "cmd", "gossip", "internal", "packaging", "proxy"} {
-		for _, extension := range []string{".go", ".yaml", ".service", ".sh"} {
+		for _, extension := range []string{".go", ".yaml", ".yml", ".service", ".sh"} {
 			for _, m := range namedPage.FindAllStringSubmatch(readAll(t, dir, extension), -1) {
 				found++
 				checkTarget(t, "a "+extension+" file in "+dir, filepath.Join("../..", m[1]), m[2])
