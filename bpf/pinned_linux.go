@@ -46,7 +46,7 @@ type PinnedReport struct {
 func Instances() ([]string, error) {
 	root, err := bpffs.Find()
 	if err != nil {
-		return nil, err
+		return nil, hint("find pins", err)
 	}
 	entries, err := os.ReadDir(filepath.Join(root, "curfew"))
 	if errors.Is(err, os.ErrNotExist) {
@@ -71,7 +71,7 @@ func OpenPinned(instance string, pids ...int) (*Pinned, error) {
 	}
 	root, err := bpffs.Find(pids...)
 	if err != nil {
-		return nil, err
+		return nil, hint("find pins", err)
 	}
 	path := filepath.Join(root, "curfew", instance)
 	dir, err := os.Open(path)
@@ -154,6 +154,24 @@ func (p *Pinned) Sessions() ([]PinnedSession, error) {
 	}
 	defer spaces.close()
 	return p.sessions(spaces)
+}
+
+// Sockets returns the tagged sockets in every network namespace of the instance's processes, also those of sessions that
+// have ended.
+func (p *Pinned) Sockets() ([]Record, error) {
+	spaces, err := p.scope()
+	if err != nil {
+		return nil, err
+	}
+	defer spaces.close()
+
+	var all []Record
+	err = spaces.each(func() error {
+		found, err := p.List()
+		all = append(all, found...)
+		return err
+	})
+	return all, err
 }
 
 func (p *Pinned) sessions(spaces namespaces) ([]PinnedSession, error) {

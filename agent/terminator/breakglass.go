@@ -6,6 +6,7 @@ package terminator
 
 import (
 	"bytes"
+	"cmp"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -23,6 +24,7 @@ import (
 	"github.com/curfew-proxy/curfew/agent/rundir"
 	"github.com/curfew-proxy/curfew/agent/session"
 	"github.com/curfew-proxy/curfew/bpf"
+	"github.com/curfew-proxy/curfew/internal/kernel/denial"
 )
 
 // BreakGlass identifies the agent whose connections KillLocal ends.
@@ -59,7 +61,10 @@ func KillLocal(b BreakGlass, req api.KillRequest) (api.KillResult, error) {
 	if !req.DryRun {
 		outliveLogin()
 	}
-	pinned, instance, err := b.open(info)
+	pinned, instance, err := b.open(info, infoErr)
+	if e, ok := errors.AsType[*api.Error](err); ok && e.Code == api.CodeUnavailable {
+		e.Message += ": nothing was ended"
+	}
 	if err != nil {
 		return api.KillResult{}, b.endProcessesAlone(info, req, err)
 	}
@@ -94,8 +99,12 @@ func KillLocal(b BreakGlass, req api.KillRequest) (api.KillResult, error) {
 	return result, err
 }
 
-// open opens the pinned objects of the agent.
-func (b BreakGlass) open(info rundir.Info) (_ *bpf.Pinned, instance string, err error) {
+// open opens the pinned objects of the agent. It takes the results of rundir.Read.
+func (b BreakGlass) open(info rundir.Info, infoErr error) (_ *bpf.Pinned, instance string, err error) {
+	if errors.Is(infoErr, os.ErrPermission) && b.RunNamed && b.Instance == "" { // an agent may well run there
+		return nil, "", &api.Error{Code: api.CodeUnavailable, Message: infoErr.Error(), Cause: infoErr,
+			Hint: denial.Hint("run the command as root")}
+	}
 	if instance, err = b.instance(info); err != nil {
 		return nil, "", err
 	}
@@ -182,15 +191,33 @@ func previewLocal(pinned *bpf.Pinned, req api.KillRequest) (api.KillResult, erro
 	sessions, err := pinned.Sessions()
 	result := api.KillResult{DryRun: true}
 	matcher := newLocalMatcher(req)
+	matched := map[uint64]bpf.PinnedSession{}
 	for _, s := range sessions {
 		if req.All || matcher.match(s) {
 			result.Sessions = append(result.Sessions, s.Label.Session)
+			matched[s.Number] = s
 		}
 	}
+
+	sockets, listErr := pinned.Sockets()
+	err = cmp.Or(err, listErr)
+	for _, rec := range sockets {
+		if s, ok := matched[rec.Number]; ok && rec.Socket.Leg == session.ClientLeg {
+			result.Connections = append(result.Connections, localConnection(s, rec, api.OutcomeMatched))
+		}
+	}
+
 	if err == nil && matcher.unsure() {
 		err = errUnsure(req, matcher, fmt.Sprintf("sessions that match: %d", len(result.Sessions)))
 	}
 	return result, err
+}
+
+// localConnection describes a connection by the socket of its client. The kernel does not know its other leg.
+func localConnection(s bpf.PinnedSession, client bpf.Record, outcome string) api.KilledConnection {
+	return api.KilledConnection{Outcome: outcome, ConnectionInfo: api.ConnectionInfo{
+		Session: s.Label.Session, Subject: s.Label.Subject, Source: client.Socket.Tuple.Remote, Client: client.Socket,
+	}}
 }
 
 func localResult(r bpf.PinnedReport, took time.Duration) api.KillResult {
@@ -204,10 +231,7 @@ func localResult(r bpf.PinnedReport, took time.Duration) api.KillResult {
 		if rec.Socket.Leg != session.ClientLeg {
 			return // list each connection once
 		}
-		s := byNumber[rec.Number]
-		result.Connections = append(result.Connections, api.KilledConnection{Outcome: outcome, ConnectionInfo: api.ConnectionInfo{
-			Session: s.Label.Session, Subject: s.Label.Subject, Source: rec.Socket.Tuple.Remote, Client: rec.Socket,
-		}})
+		result.Connections = append(result.Connections, localConnection(byNumber[rec.Number], rec, outcome))
 	}
 	for _, rec := range r.Destroyed {
 		add(rec, api.OutcomeDestroyed)
@@ -237,7 +261,7 @@ func (b BreakGlass) instance(info rundir.Info) (string, error) {
 	}
 	if b.RunNamed {
 		return "", &api.Error{Code: api.CodeUnavailable,
-			Message: fmt.Sprintf("%s is not the run directory of an agent that runs: nothing was ended", b.Run),
+			Message: fmt.Sprintf("%s is not the run directory of an agent that runs", b.Run),
 			Hint:    "correct --run (it is run in the agent's configuration), or name the agent with --instance; " + stoppedHint}
 	}
 	names, err := bpf.Instances()
@@ -245,8 +269,8 @@ func (b BreakGlass) instance(info rundir.Info) (string, error) {
 	case err != nil:
 		return "", err
 	case len(names) == 0:
-		return "", &api.Error{Code: api.CodeUnavailable, Message: "no agent has pinned anything on this host: nothing was ended",
-			Hint: "is this the right host, and are you root? If so, " + stoppedHint}
+		return "", &api.Error{Code: api.CodeUnavailable, Message: "no agent has pinned anything on this host",
+			Hint: "is this the right host? If so, " + stoppedHint}
 	case len(names) > 1:
 		return "", &api.Error{Code: api.CodeBadRequest, Message: fmt.Sprintf("several agents are on this host: %s", strings.Join(names, ", ")),
 			Hint: "choose one with --instance"}

@@ -20,7 +20,7 @@ func (a *app) checkTarget(c *cobra.Command, args []string) error {
 	a.Running = c
 	_, name, _ := strings.Cut(c.CommandPath(), " ")
 	switch {
-	case name == "reload", name == "upgrade", name == "kill" && c.Flag("local").Value.String() == "true":
+	case name == "reload", name == "upgrade", (name == "kill" || name == "connections") && a.Given("local") == "true":
 		return a.followSocket(c, "run")
 	case name == "audit verify":
 		if a.Agent != "" {

@@ -56,6 +56,10 @@ func (p *player) killRound(ctx context.Context, n int) (r Result, err error) {
 	p.say("  alice has a websocket through the first node, and a stream through each node")
 	time.Sleep(time.Second) // time for the viewer
 
+	if err := p.showKernelMap(ctx, s.members[1]); err != nil {
+		return r, err
+	}
+
 	p.say("  an administrator runs this on the second node:\n")
 	began := hostclock.Clock{}.Boot()
 	if err := p.runKill(ctx, s.members[1]); err != nil {
@@ -82,19 +86,39 @@ func (p *player) killRound(ctx context.Context, n int) (r Result, err error) {
 	return r, p.showRefusals(&r, s, config)
 }
 
-// runKill runs the real program at a member, and prints its report.
-func (p *player) runKill(ctx context.Context, at *member) error {
-	p.say("    $ curfew kill --subject %s --reason %q", user, killReason)
+// showKernelMap prints what the kernel knows of a member's connections.
+func (p *player) showKernelMap(ctx context.Context, at *member) error {
+	if !p.mode.inKernel() {
+		return nil
+	}
 
-	cmd := exec.CommandContext(ctx, p.Program, "kill", "--subject", user, "--reason", killReason)
+	p.say("  the kernel of the second node knows her session, and both sockets of her stream:\n")
+	p.say("    $ curfew connections --local")
+	if report, err := p.runCurfew(ctx, at, "connections", "--local"); err != nil {
+		return fmt.Errorf("list the kernel's map at %s: %w\n%s", at.name, err, report)
+	}
+	return nil
+}
+
+// runCurfew runs the real program at a member, and prints its output.
+func (p *player) runCurfew(ctx context.Context, at *member, args ...string) ([]byte, error) {
+	cmd := exec.CommandContext(ctx, p.Program, args...)
 	cmd.Env = []string{"CURFEW_SOCKET=" + at.path("run/control.sock")} // no inherited variable may name a real agent
 	report, err := cmd.CombinedOutput()
 	for line := range strings.Lines(string(report)) {
 		p.say("    %s", strings.TrimRight(line, " \n"))
 	}
 	p.say("")
+	return report, err
+}
 
-	if !p.mode.inKernel() && cmd.ProcessState.ExitCode() == notVerified {
+// runKill runs the kill at a member.
+func (p *player) runKill(ctx context.Context, at *member) error {
+	p.say("    $ curfew kill --subject %s --reason %q", user, killReason)
+	report, err := p.runCurfew(ctx, at, "kill", "--subject", user, "--reason", killReason)
+
+	exit, failed := errors.AsType[*exec.ExitError](err)
+	if !p.mode.inKernel() && failed && exit.ExitCode() == notVerified {
 		p.say("  the command exits with %d, because only the kernel can prove that nothing is left", notVerified)
 		return nil
 	}

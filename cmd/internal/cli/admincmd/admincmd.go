@@ -22,9 +22,10 @@ type app struct {
 func Commands(run *cli.App) []*cobra.Command {
 	a := &app{App: run}
 	kill := a.newKillCmd()
+	connections := a.newConnectionsCmd()
 	remote := []*cobra.Command{a.newSessionsCmd(), kill, a.newLockCmd(), a.newUnlockCmd(), a.newLocksCmd(),
 		a.newGrantCmd(), a.newRevokeCmd(), a.newGrantsCmd(),
-		a.newConnectionsCmd(), a.newProcessesCmd(), a.newEventsCmd(), a.newTopCmd(), a.newAuditCmd(), a.newServicesCmd(),
+		connections, a.newProcessesCmd(), a.newEventsCmd(), a.newTopCmd(), a.newAuditCmd(), a.newServicesCmd(),
 		a.newExplainCmd(), a.newNodesCmd(), a.newConnectorsCmd(), a.newClusterCmd(), a.newDrainCmd(), a.newDrillCmd(),
 		a.newClearStatementCmd()}
 	for _, cmd := range remote {
@@ -34,5 +35,6 @@ func Commands(run *cli.App) []*cobra.Command {
 		a.guardKill(cmd)
 	}
 	kill.MarkFlagsMutuallyExclusive("agent", "local")
+	connections.MarkFlagsMutuallyExclusive("agent", "local")
 	return remote
 }

@@ -23,7 +23,8 @@ import (
 
 func (a *app) newConnectionsCmd() *cobra.Command {
 	var f control.ConnectionFilter
-	var allNodes bool
+	var allNodes, local bool
+	var target localTarget
 	cmd := &cobra.Command{
 		Use:   "connections",
 		Short: "List the live connections of the cluster, oldest first",
@@ -36,11 +37,20 @@ The list has all connections of this node, and those of other nodes that are amo
 oldest 1,000. A warning says if some are missing.
 
 The JSON has only the connections of this node. With --all-nodes, both forms have the
-oldest 1,000 of the cluster, and the command fails if a node is silent or too old.`,
+oldest 1,000 of the cluster, and the command fails if a node is silent or too old.
+
+With --local, this shows what the kernel of this host knows: each session with its
+deadline, and below it its sockets. It needs root, and also works while the agent hangs.
+The kernel does not know services, or which two sockets form a connection.`,
 		Example: `  curfew connections --service db
-  curfew connections --session 4n6q2x -o json`,
+  curfew connections --session 4n6q2x -o json
+  curfew connections --local        # the kernel's own list, without the agent`,
 		Args: cobra.NoArgs,
 		RunE: func(c *cobra.Command, _ []string) error {
+			if local {
+				target.named = c.Flags().Changed("run")
+				return a.listKernelMap(target, f.Session)
+			}
 			if _, node := api.SplitService(f.Service); allNodes || node != "" || f.Node != "" {
 				return a.listClusterConnections(c.Context(), f)
 			}
@@ -53,6 +63,12 @@ oldest 1,000 of the cluster, and the command fails if a node is silent or too ol
 	cmd.Flags().StringVar(&f.Node, "node", "", "those of this node, in the format of --all-nodes")
 	cmd.Flags().BoolVar(&allNodes, "all-nodes", false,
 		"name the node of each, also in the JSON, and fail if a node is missing")
+
+	cmd.Flags().BoolVar(&local, "local", false, "list the sessions and sockets in this host's kernel, without the agent")
+	target.addFlags(cmd)
+	for _, needsAgent := range []string{"service", "subject", "node", "all-nodes"} {
+		cmd.MarkFlagsMutuallyExclusive("local", needsAgent)
+	}
 	return cmd
 }
 

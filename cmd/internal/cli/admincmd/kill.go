@@ -124,8 +124,7 @@ func (f *killFlags) add(cmd *cobra.Command) {
 	flags.BoolVar(&f.local, "local", false, "end sessions on this host without the agent")
 	cmd.MarkFlagsMutuallyExclusive("lock", "local")
 	cmd.MarkFlagsMutuallyExclusive("lock", "no-wait")
-	flags.StringVar(&f.agent.run, "run", cli.DefaultRun, "with --local: the agent's run directory")
-	flags.StringVar(&f.agent.instance, "instance", "", "with --local: the agent's name, if this host has several")
+	f.agent.addFlags(cmd)
 }
 
 func (a *app) kill(ctx context.Context, req api.KillRequest, local bool, target localTarget) error {
@@ -179,7 +178,7 @@ func (a *app) kill(ctx context.Context, req api.KillRequest, local bool, target 
 		if err := a.PrintJSON(res); err != nil {
 			return err
 		}
-	} else if err := a.printKill(ctx, req, res); err != nil {
+	} else if err := a.printKill(ctx, req, res, local); err != nil {
 		return err
 	}
 	return a.concludeKill(orderreport.Kill{Request: req, Result: res, Local: local, Verbose: a.verbose, Repeat: a.repeat()})
@@ -191,8 +190,13 @@ const killByName = "curfew kill --local --subject NAME"
 // killLocal ends sessions on this host without the agent. It is nil if the platform does not support that: see kill_linux.go.
 var killLocal func(localTarget, api.KillRequest) (api.KillResult, error)
 
-// localTarget selects an agent of this host for kill --local.
+// localTarget selects an agent of this host for --local.
 type localTarget struct {
 	run, instance string
 	named         bool // run is not the default of the flag
+}
+
+func (t *localTarget) addFlags(cmd *cobra.Command) {
+	cmd.Flags().StringVar(&t.run, "run", cli.DefaultRun, "with --local: the agent's run directory")
+	cmd.Flags().StringVar(&t.instance, "instance", "", "with --local: the agent's name, if this host has several")
 }

@@ -13,4 +13,7 @@ func init() {
 		return terminator.KillLocal(terminator.BreakGlass{Run: target.run, RunNamed: target.named, Instance: target.instance,
 			NoteArgs: []string{cli.NoteVerb}}, req)
 	}
+	listLocal = func(target localTarget) (api.KernelMap, error) {
+		return terminator.ListLocal(terminator.BreakGlass{Run: target.run, RunNamed: target.named, Instance: target.instance})
+	}
 }

@@ -23,12 +23,12 @@ import (
 const maxListed = 20
 
 // printKill prints what stands above the report of a kill: its lock, and a table of what it has found.
-func (a *app) printKill(ctx context.Context, req api.KillRequest, res api.KillResult) error {
+func (a *app) printKill(ctx context.Context, req api.KillRequest, res api.KillResult, local bool) error {
 	if res.Lock != nil {
 		a.printLock(res.Lock)
 	}
 	if res.DryRun && req.Connection == 0 {
-		return a.printMatched(ctx, res)
+		return a.printMatched(ctx, res, local)
 	}
 	return a.printEnded(res)
 }
@@ -49,8 +49,9 @@ func (a *app) printEnded(res api.KillResult) error {
 	return a.printKilledNodes(res.Nodes)
 }
 
-// printMatched lists the sessions that a dry run found, with or without connections.
-func (a *app) printMatched(ctx context.Context, res api.KillResult) error {
+// printMatched lists the sessions that a dry run found, with or without connections. After a local one, it does not ask
+// the agent for names, because that may hang.
+func (a *app) printMatched(ctx context.Context, res api.KillResult, local bool) error {
 	if len(res.Sessions) == 0 {
 		return nil
 	}
@@ -63,6 +64,9 @@ func (a *app) printMatched(ctx context.Context, res api.KillResult) error {
 	}
 	listed := res.Sessions[:min(len(res.Sessions), maxListed)]
 	for _, id := range listed {
+		if local {
+			break
+		}
 		if s, err := a.client().Session(ctx, id.String()); err == nil { // it may have ended, or the agent may hang
 			users[id] = s.Identity
 			names.Add(s.Identity.Label(), s.Identity.Issuer)

@@ -63,8 +63,8 @@ func TestListsTellNamesakesApart(t *testing.T) {
 		"connections": func() error { return a.newConnectionsCmd().RunE(cmd, nil) },
 		"locks":       func() error { return a.newLocksCmd().RunE(cmd, nil) },
 		"all nodes":   func() error { return a.listClusterConnections(ctx, control.ConnectionFilter{}) },
-		"kill":        func() error { return a.printKill(ctx, api.KillRequest{}, kill) },
-		"dry run":     func() error { return a.printMatched(ctx, api.KillResult{Sessions: kill.Sessions}) },
+		"kill":        func() error { return a.printKill(ctx, api.KillRequest{}, kill, false) },
+		"dry run":     func() error { return a.printMatched(ctx, api.KillResult{Sessions: kill.Sessions}, false) },
 	} {
 		out.Reset()
 		if err := list(); err != nil || strings.Contains(out.String(), "bob at") {
