@@ -22,7 +22,7 @@ type Finding struct {
 	OK     bool   `json:"ok"`
 	Detail string `json:"detail,omitempty"`
 	Hint   string `json:"hint,omitempty"`
-	// Untested is as in api.Check.
+	// Untested is as in api.Check. Without OK, it means that this process may not run the test.
 	Untested bool `json:"untested,omitempty"`
 }
 
@@ -33,7 +33,8 @@ func (f Finding) Slow() bool { return bpf.ProbeItem{Hint: f.Hint}.Slow() }
 // an agent, because it moves the process between cgroups.
 func Examine() (findings []Finding, canStart bool) {
 	for _, item := range bpf.Probe() {
-		findings = append(findings, Finding{Name: item.Name, OK: item.OK, Detail: item.Detail, Hint: item.Hint})
+		findings = append(findings, Finding{Name: item.Name, OK: item.OK, Detail: item.Detail, Hint: item.Hint,
+			Untested: item.Denied})
 		canStart = canStart || item.Name == "gate" && item.OK
 	}
 	confined := Finding{Name: "sandbox", OK: true}

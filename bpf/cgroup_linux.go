@@ -21,6 +21,27 @@ import (
 // sees it. If there is none, CgroupRoot mounts cgroup2 for this process alone (fsmount(2)): all mounts show the same
 // hierarchy.
 func CgroupRoot() (string, error) {
+	dir, err := mountedCgroup2()
+	if !errors.Is(err, errNoCgroup2) {
+		return dir, err
+	}
+
+	fd, err := detachedCgroup2()
+	if err != nil {
+		// The cause is not wrapped: that the unit forbids a mount is not what the operator must correct.
+		return "", &advisedError{fmt.Errorf("%w, and none can be made: %s", errNoCgroup2, err.Error()), hintCgroup2}
+	}
+	return fmt.Sprintf("/proc/self/fd/%d", fd), nil
+}
+
+var errNoCgroup2 = errors.New("no cgroup2 mount found")
+
+// hintCgroup2 suggests no mount, because cgroup2 on top of /sys/fs/cgroup breaks a systemd that uses cgroup v1.
+const hintCgroup2 = "boot with the kernel parameter systemd.unified_cgroup_hierarchy=1; " +
+	"a container needs /sys/fs/cgroup of the host"
+
+// mountedCgroup2 is CgroupRoot without a mount of its own.
+func mountedCgroup2() (string, error) {
 	const usual, hybrid = "/sys/fs/cgroup", "/sys/fs/cgroup/unified"
 	for _, dir := range []string{usual, hybrid, "/proc/1/root" + usual, "/proc/1/root" + hybrid} {
 		var st unix.Statfs_t
@@ -28,11 +49,11 @@ func CgroupRoot() (string, error) {
 			return dir, nil
 		}
 	}
-	fd, err := detachedCgroup2()
-	if err != nil {
-		return "", fmt.Errorf("no cgroup2 mount found, and none can be made: %w (hint: mount -t cgroup2 none /sys/fs/cgroup)", err)
+
+	if err := unix.Statfs(usual, new(unix.Statfs_t)); errors.Is(err, os.ErrPermission) {
+		return "", hint("look at "+usual, err)
 	}
-	return fmt.Sprintf("/proc/self/fd/%d", fd), nil
+	return "", errNoCgroup2
 }
 
 // detachedCgroup2 stays open for the life of the process.

@@ -27,26 +27,52 @@ var (
 // proxy process also needs CAP_SETUID, CAP_SETGID and CAP_KILL. Mounting bpffs needs CAP_SYS_ADMIN.
 var Capabilities = []int{unix.CAP_BPF, unix.CAP_PERFMON, unix.CAP_NET_ADMIN}
 
+// advisedError is an error with advice for the operator.
+type advisedError struct {
+	err    error
+	advice string
+}
+
+func (e *advisedError) Error() string { return fmt.Sprintf("%v (hint: %s)", e.err, e.advice) }
+func (e *advisedError) Unwrap() error { return e.err }
+
+func advise(op string, err error, advice string) error {
+	return &advisedError{fmt.Errorf("%s: %w", op, err), advice}
+}
+
 // hint wraps err with the operation. If the cause is known, it adds advice.
 func hint(op string, err error) error {
 	switch refusal := verifier.Explain(err); {
 	case err == nil:
 		return nil
 	case refusal != nil:
-		return fmt.Errorf("%s: %w (hint: %s)", op, refusal, refusal.Hint)
-	case errors.Is(err, unix.EPERM) || errors.Is(err, os.ErrPermission):
-		return fmt.Errorf("%s: %w (hint: run as root, or with CAP_BPF, CAP_PERFMON and CAP_NET_ADMIN)", op, err)
+		return advise(op, refusal, refusal.Hint)
+	case errors.Is(err, os.ErrPermission):
+		return advise(op, err, verifier.HintDenied())
 	case errors.Is(err, unix.EROFS):
-		return fmt.Errorf("%s: %w (hint: a container needs /sys/fs/cgroup and /sys/fs/bpf of the host, writable)", op, err)
+		return advise(op, err, "a container needs /sys/fs/cgroup and /sys/fs/bpf of the host, writable")
 	case !kernelHasBTF():
-		return fmt.Errorf("%s: %w (hint: /sys/kernel/btf/vmlinux is missing; use a kernel with CONFIG_DEBUG_INFO_BTF)", op, err)
+		return advise(op, err, "/sys/kernel/btf/vmlinux is missing; use a kernel with CONFIG_DEBUG_INFO_BTF")
 	case errors.Is(err, ebpf.ErrNotSupported):
-		return fmt.Errorf("%s: %w (hint: use Linux 5.19 or newer)", op, err)
+		return advise(op, err, "use Linux 5.19 or newer")
 	}
 	return fmt.Errorf("%s: %w", op, err)
 }
 
+// hintAttach is hint for a program that was loaded, but that a cgroup does not take. The load has proved the
+// capabilities, and security modules answer EACCES. So EPERM comes from the kernel's hierarchy_allows_attach.
+func hintAttach(op string, err error) error {
+	if !errors.Is(err, unix.EPERM) {
+		return hint(op, err)
+	}
+
+	// The cause is not wrapped, because no privilege would help.
+	return advise(op, fmt.Errorf("another BPF program probably holds this hook of the cgroup alone (%s)", err.Error()),
+		"find it with `bpftool cgroup tree`, and let its owner attach it with BPF_F_ALLOW_MULTI, or remove it")
+}
+
+// kernelHasBTF also returns true if this process may not look.
 func kernelHasBTF() bool {
 	_, err := os.Stat("/sys/kernel/btf/vmlinux")
-	return err == nil
+	return !errors.Is(err, os.ErrNotExist)
 }

@@ -164,7 +164,7 @@ func (o *Objects) AttachGate(dir string) error {
 	for _, p := range o.gatePrograms() {
 		l, err := link.AttachCgroup(link.CgroupOptions{Path: dir, Attach: p.attach, Program: p.prog})
 		if err != nil {
-			return hint("attach "+p.name, err)
+			return hintAttach("attach "+p.name, err)
 		}
 		o.gate = append(o.gate, l)
 		if o.pins == nil {

@@ -8,6 +8,7 @@ import (
 	"os"
 	"path/filepath"
 	"strconv"
+	"strings"
 	"time"
 
 	"golang.org/x/sys/unix"
@@ -24,6 +25,8 @@ type ProbeItem struct {
 	OK     bool
 	Detail string
 	Hint   string // advice if not OK
+	// Denied means that this process may not run the test, so that the host may have the feature all the same.
+	Denied bool
 }
 
 // Slow reports whether the test has run out of time, so that the host may have the feature all the same.
@@ -44,7 +47,7 @@ func Probe() (items []ProbeItem) {
 			"mount -t bpf bpf " + bpffs.Path + " (the agent does it itself if it may; a container needs that of the host)"},
 		{"destroy", probeDestroy, "needs CAP_NET_ADMIN, CONFIG_INET_DIAG_DESTROY and, as a module, tcp_diag"},
 		{"sweep", withGate(probeSweep), needs},
-		{"gate", withGate(func(_ *Objects, t *Tagger) (string, error) { return "cgroup_skb", t.SelfTest(1) }), needs},
+		{"gate", probeGate, needs},
 		{"stack", withGate(probeStack), needs + "; also timer_create, and room in RLIMIT_SIGPENDING"},
 	} {
 		detail, err := p.probe()
@@ -54,15 +57,38 @@ func Probe() (items []ProbeItem) {
 }
 
 func newProbeItem(name, detail string, err error, hintMissing string) ProbeItem {
-	switch refusal, isRefused := errors.AsType[*verifier.Refusal](err); {
+	refusal, isRefused := errors.AsType[*verifier.Refusal](err)
+	advised, hasAdvice := errors.AsType[*advisedError](err)
+
+	detailOfError := fmt.Sprint(err)
+	if hasAdvice {
+		detailOfError = strings.Replace(detailOfError, advised.Error(), advised.err.Error(), 1)
+	}
+
+	switch {
 	case err == nil:
 		return ProbeItem{Name: name, OK: true, Detail: detail}
 	case isSlow(err):
 		return ProbeItem{Name: name, Detail: "not tested in time", Hint: hintSlow}
-	case isRefused:
-		return ProbeItem{Name: name, Detail: refusal.Error(), Hint: refusal.Hint}
+	case isRefused: // the verifier answers EACCES for most faults of a program
+		return ProbeItem{Name: name, Detail: refusal.Error(), Hint: refusal.Hint, Denied: refusal.Unprivileged}
+	case errors.Is(err, os.ErrPermission):
+		return ProbeItem{Name: name, Detail: "not tested: " + detailOfError, Hint: verifier.HintDenied(), Denied: true}
+	case hasAdvice:
+		return ProbeItem{Name: name, Detail: detailOfError, Hint: advised.advice}
 	}
-	return ProbeItem{Name: name, Detail: err.Error(), Hint: hintMissing}
+	return ProbeItem{Name: name, Detail: detailOfError, Hint: hintMissing}
+}
+
+// probeGate also fails if only this process can reach cgroup2. The agent's unit may not mount it, as CgroupRoot does.
+func probeGate() (string, error) {
+	_, mountErr := mountedCgroup2()
+	_, systemdErr := os.Stat("/run/systemd/system") // as sd_booted(3)
+	if errors.Is(mountErr, errNoCgroup2) && systemdErr == nil {
+		return "", advise("systemd uses only cgroup v1, so the service cannot start", mountErr, hintCgroup2)
+	}
+
+	return withGate(func(_ *Objects, t *Tagger) (string, error) { return "cgroup_skb", t.SelfTest(1) })()
 }
 
 func probeKernel() (string, error) {

@@ -12,6 +12,10 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"github.com/cilium/ebpf"
+	"github.com/cilium/ebpf/asm"
+	"github.com/cilium/ebpf/link"
 )
 
 func init() { roles["probe"] = probeMain }
@@ -150,6 +154,51 @@ func TestSlowIsNotMissing(t *testing.T) {
 		if item.OK || item.Slow() != slow || strings.Contains(item.Hint, "kernel") == slow {
 			t.Errorf("%v: %+v", cause, item)
 		}
+	}
+}
+
+func TestDeniedIsNotMissing(t *testing.T) {
+	for cause, denied := range map[error]bool{syscall.EACCES: true, syscall.EPERM: true, syscall.ENOENT: false} {
+		item := newProbeItem("gate", "", hint("load programs", cause), "a newer kernel")
+		if item.OK || item.Denied != denied || (item.Hint == "a newer kernel") == denied {
+			t.Errorf("%v: %+v", cause, item)
+		}
+		if strings.Contains(item.Detail+item.Hint, "as root") {
+			t.Errorf("root is told to become root: %+v", item)
+		}
+	}
+}
+
+func TestProgramThatHoldsTheHookIsNamed(t *testing.T) {
+	dir, err := CreateCgroup(newInstance(t))
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer func() {
+		if err := RemoveCgroup(dir); err != nil {
+			t.Error(err)
+		}
+	}()
+	cgroup, err := os.Open(dir)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer cgroup.Close()
+
+	passAll, err := ebpf.NewProgram(&ebpf.ProgramSpec{Type: ebpf.CGroupSKB,
+		Instructions: asm.Instructions{asm.Mov.Imm(asm.R0, 1), asm.Return()}})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer passAll.Close()
+	alone := link.RawAttachProgramOptions{Target: int(cgroup.Fd()), Program: passAll, Attach: ebpf.AttachCGroupInetIngress}
+	if err := link.RawAttachProgram(alone); err != nil {
+		t.Fatal(err)
+	}
+
+	out := probe(t, dir, "env")
+	if !strings.Contains(out, "BPF_F_ALLOW_MULTI") || strings.Contains(out, "root") || strings.Contains(out, "not tested") {
+		t.Error(out)
 	}
 }
 

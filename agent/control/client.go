@@ -20,6 +20,7 @@ import (
 	"time"
 
 	"github.com/curfew-proxy/curfew/agent/api"
+	"github.com/curfew-proxy/curfew/internal/kernel/denial"
 	"github.com/curfew-proxy/curfew/internal/net/stall"
 )
 
@@ -295,7 +296,8 @@ func (c *Client) explain(err error) error {
 	case errors.Is(err, fs.ErrNotExist):
 		return c.unreachable("there is no control socket at "+c.socket, "is the agent running? Start it with: curfew agent", err)
 	case errors.Is(err, fs.ErrPermission):
-		return c.unreachable("the control socket "+c.socket+" cannot be opened by this user", "run the command as root", err)
+		return c.unreachable("the control socket "+c.socket+" cannot be opened by this user",
+			denial.Hint("run the command as root"), err)
 	case errors.Is(err, context.Canceled):
 		return c.unreachable("interrupted", "", err)
 	case errors.Is(err, context.DeadlineExceeded), errors.Is(err, os.ErrDeadlineExceeded):

@@ -28,7 +28,7 @@ func TestDoctor(t *testing.T) {
 	t.Parallel()
 	type finding struct {
 		Name, Detail, Hint string
-		OK                 bool
+		OK, Untested       bool
 	}
 	for who, code := range map[string]int{"root": 0, "nobody": 1} {
 		laptop := harness.NewLaptop(t)
@@ -46,13 +46,16 @@ func TestDoctor(t *testing.T) {
 			if layers[f.Name] && f.OK != (who == "root") || !f.OK && (f.Hint == "" || f.Detail == "") {
 				t.Errorf("%s: %+v", who, f)
 			}
+			if layers[f.Name] && f.Untested == f.OK {
+				t.Errorf("%s: a layer must work, or be unknown: %+v", who, f)
+			}
 			delete(layers, f.Name)
 		}
 		if len(layers) > 0 {
 			t.Errorf("%s: no result for %v", who, layers)
 		}
-		if who == "nobody" && !strings.Contains(res.Stderr, "enforcement: userspace") {
-			t.Errorf("no hint to use userspace enforcement: %s", res.Stderr)
+		if who == "nobody" && !strings.Contains(res.Stderr, "run as root") {
+			t.Errorf("no hint to run it as root: %s", res.Stderr)
 		}
 	}
 }

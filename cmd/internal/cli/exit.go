@@ -6,11 +6,13 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"io/fs"
 
 	"github.com/spf13/cobra"
 
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/cmd/text"
+	"github.com/curfew-proxy/curfew/internal/kernel/denial"
 )
 
 // Exit codes. Scripts rely on them: they are part of the interface.
@@ -69,6 +71,10 @@ func (a *App) Report(err error) int {
 	if errors.Is(err, ErrQuiet) {
 		return code
 	}
+	if advice != "" && errors.Is(err, fs.ErrPermission) { // commands write that hint for ordinary users
+		advice = denial.Hint(advice)
+	}
+
 	fmt.Fprintf(a.Err, "error: %s\n", text.CleanLines(err.Error()))
 	if advice != "" {
 		fmt.Fprintf(a.Err, "hint: %s\n", text.CleanLines(a.Aim(advice)))

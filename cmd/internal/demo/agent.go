@@ -109,7 +109,7 @@ func (a *agent) waitReady(ctx context.Context) error {
 func (a *agent) failed(what string) error {
 	body, _ := os.ReadFile(a.path("agent.log")) // empty without a log
 	lines := strings.Split(strings.TrimSpace(string(body)), "\n")
-	return &api.Error{Message: what + ":\n" + strings.Join(lines[max(0, len(lines)-8):], "\n"), Hint: "run as root, and see: curfew doctor"}
+	return &api.Error{Message: what + ":\n" + strings.Join(lines[max(0, len(lines)-8):], "\n"), Hint: "see: curfew doctor"}
 }
 
 // stop stops the agent if it was started.

@@ -16,7 +16,7 @@ import (
 
 // kernelNeeds ends the first and the last line of a demo without the kernel's part.
 const kernelNeeds = "It needs root with the right to load BPF programs and to make cgroups: " +
-	"use sudo on a host or in a virtual machine."
+	"a host or a virtual machine gives that, and most containers do not."
 
 // mode is how the demo's agents can run on this host.
 type mode struct {

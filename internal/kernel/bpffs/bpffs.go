@@ -31,6 +31,10 @@ func Find(pids ...int) (string, error) {
 			return dir, nil
 		}
 	}
+
+	if err := unix.Statfs(Path, new(unix.Statfs_t)); errors.Is(err, os.ErrPermission) {
+		return "", fmt.Errorf("look at %s: %w", Path, err)
+	}
 	return "", fmt.Errorf("no bpffs at %s: %w", Path, os.ErrNotExist)
 }
 
@@ -45,8 +49,8 @@ func Need() (string, error) {
 	if err := unix.Flock(int(lock.Fd()), unix.LOCK_EX); err != nil {
 		return "", fmt.Errorf("mount bpffs: lock: %w", err)
 	}
-	if dir, err := Find(); err == nil {
-		return dir, nil
+	if dir, err := Find(); !errors.Is(err, os.ErrNotExist) {
+		return dir, err
 	}
 	if err := unix.Mount("bpf", Path, "bpf", unix.MS_NOSUID|unix.MS_NODEV|unix.MS_NOEXEC, "mode=700"); err != nil {
 		return "", fmt.Errorf("mount bpffs: %w (hint: mount -t bpf bpf %s; a container needs that of the host)", err, Path)

@@ -11,15 +11,22 @@ import (
 
 	"github.com/cilium/ebpf"
 	"golang.org/x/sys/unix"
+
+	"github.com/curfew-proxy/curfew/internal/kernel/denial"
 )
 
 const (
-	hintCapability = "run as root, or with CAP_BPF, CAP_PERFMON and CAP_NET_ADMIN"
-	hintLockdown   = "the kernel's lockdown=confidentiality forbids these programs: boot with lockdown=integrity"
-	hintOldKernel  = "use Linux 5.19 or newer"
-	hintNewKernel  = "this kernel is new enough: upgrade Curfew, or report this message and boot a kernel " +
+	hintLockdown  = "the kernel's lockdown=confidentiality forbids these programs: boot with lockdown=integrity"
+	hintOldKernel = "use Linux 5.19 or newer"
+	hintNewKernel = "this kernel is new enough: upgrade Curfew, or report this message and boot a kernel " +
 		"from the list in docs/guides/production.md"
 )
+
+// HintDenied returns the advice for a process that may not use BPF.
+func HintDenied() string {
+	return denial.Hint("run as root, or with CAP_BPF, CAP_PERFMON and CAP_NET_ADMIN",
+		denial.BPF, denial.Perfmon, denial.NetAdmin)
+}
 
 // shownLines is how much of the verifier's log a Refusal has.
 const shownLines = 4
@@ -27,6 +34,8 @@ const shownLines = 4
 // Refusal is an error with the kernel's release, the program's name and the verifier's last lines, all on one line.
 type Refusal struct {
 	Hint string // what the operator can do
+	// Unprivileged means that this process lacks capabilities. With them, the kernel may take the program.
+	Unprivileged bool
 
 	text  string
 	cause error
@@ -46,9 +55,10 @@ func Explain(err error) *Refusal {
 	lines := strings.Join(refused.Log[max(0, len(refused.Log)-shownLines):], " | ")
 	summary := strings.Replace(err.Error(), refused.Error(), refused.Cause.Error(), 1)
 	return &Refusal{
-		Hint:  h.hintFor(refused),
-		text:  fmt.Sprintf("Linux %s refuses a BPF program: %s; the verifier's last lines: %s", h.release, summary, lines),
-		cause: err,
+		Hint:         h.hintFor(refused),
+		Unprivileged: !h.privileged,
+		text:         fmt.Sprintf("Linux %s refuses a BPF program: %s; the verifier's last lines: %s", h.release, summary, lines),
+		cause:        err,
 	}
 }
 
@@ -83,7 +93,7 @@ func (h host) hintFor(refused *ebpf.VerifierError) string {
 	mayBeLockedDown := h.lockdown == "" && strings.Contains(refused.Error(), "bpf_probe_read")
 	switch {
 	case !h.privileged:
-		return hintCapability
+		return HintDenied()
 	case strings.Contains(h.lockdown, "[confidentiality]") || mayBeLockedDown:
 		return hintLockdown
 	case major < 5 || major == 5 && minor < 19:

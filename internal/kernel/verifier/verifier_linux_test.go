@@ -19,7 +19,7 @@ func TestHintNamesTheCause(t *testing.T) {
 		{host{"7.2.12+deb13-cloud-amd64", true, ""}, "R1 has unknown scalar value", hintNewKernel},
 		{host{"5.19.0", true, ""}, "R1 has unknown scalar value", hintNewKernel},
 		{host{"5.15.0-91-generic", true, ""}, "invalid func unknown#187", hintOldKernel},
-		{host{"6.1.0", false, ""}, probe, hintCapability},
+		{host{"6.1.0", false, ""}, probe, HintDenied()},
 		{host{"6.12.0", true, "none integrity [confidentiality]"}, probe, hintLockdown},
 		{host{"6.12.0", true, "none [integrity] confidentiality"}, probe, hintNewKernel},
 		{host{"6.12.0", true, ""}, probe, hintLockdown},

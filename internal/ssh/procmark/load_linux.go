@@ -15,6 +15,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/curfew-proxy/curfew/internal/kernel/bpffs"
+	"github.com/curfew-proxy/curfew/internal/kernel/denial"
 	"github.com/curfew-proxy/curfew/internal/kernel/verifier"
 )
 
@@ -259,8 +260,8 @@ func explain(operation string, err error) error {
 		hint = refusal.Hint
 	case errors.Is(err, ebpf.ErrMapIncompatible):
 		hint = "another release of Curfew has pinned them; to give up all marks, remove /sys/fs/bpf/" + pinRoot
-	case errors.Is(err, unix.EPERM):
-		hint = "run as root, or with CAP_BPF and CAP_PERFMON"
+	case errors.Is(err, os.ErrPermission):
+		hint = denial.Hint("run as root, or with CAP_BPF and CAP_PERFMON", denial.BPF, denial.Perfmon)
 	}
 	return fmt.Errorf("%s: %w (hint: %s)", operation, err, hint)
 }

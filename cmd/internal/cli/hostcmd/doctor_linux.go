@@ -6,6 +6,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"io/fs"
 	"slices"
 	"strings"
 
@@ -34,8 +35,8 @@ shows. Notes say which servers of this host answer at an outside address, and wh
 connected to them directly. Notes never change the exit code.
 
 The exit code is about the host alone. It is 0 if all layers work, 3 if something is
-missing that the agent can do without, and 1 if the agent would refuse to start or the
-host is too slow for the tests. It needs root.
+missing that the agent can do without, and 1 if the agent would refuse to start, or if
+the tests are too slow or not permitted. It needs root.
 
 With --strict, the exit code is also 3 if the agent does not run, has a problem, or fails
 a check. Examples are a dead upstream, and an account that works without Curfew.
@@ -86,13 +87,25 @@ func (a *app) doctor(ctx context.Context, strict bool) error {
 	return verdict
 }
 
+var errTestDenied = errors.New("this process may not run a test, so it is unknown what this host can enforce")
+
 // judgeHost returns the error with which doctor exits, or nil.
 func judgeHost(list []agent.Finding, canStart bool) error {
-	switch slow := slices.IndexFunc(list, agent.Finding.Slow); {
+	slow := slices.IndexFunc(list, agent.Finding.Slow)
+	denied := slices.IndexFunc(list, func(f agent.Finding) bool { return !f.OK && f.Untested })
+	gateDenied := slices.ContainsFunc(list, func(f agent.Finding) bool { return f.Name == "gate" && f.Untested })
+
+	switch {
 	case slow >= 0:
 		return cli.Hint(errors.New("a test did not finish, so it is unknown what this host can enforce"), "%s", list[slow].Hint)
-	case !canStart:
+	case !canStart && !gateDenied:
 		return cli.Hint(errors.New("without the gate the agent refuses to start"), "correct it, or set enforcement: userspace")
+	case denied >= 0:
+		unknown := &cli.Hinted{Err: errTestDenied, Hint: list[denied].Hint}
+		if canStart {
+			unknown.Code = cli.ExitLeft
+		}
+		return unknown
 	case slices.ContainsFunc(list, func(f agent.Finding) bool { return !f.OK }):
 		return &cli.Hinted{Err: errors.New("something is missing that the agent can do without"), Code: cli.ExitLeft, Hint: "see the hints above"}
 	}
@@ -168,6 +181,7 @@ func notChecked(err error) agent.Finding {
 	if e, ok := errors.AsType[*api.Error](err); ok {
 		f.Hint = cmp.Or(e.Hint, f.Hint)
 	}
+	f.Untested = errors.Is(err, fs.ErrPermission)
 	return f
 }
 

@@ -34,3 +34,12 @@ func TestStrictDoctorFailsOnlyOnFailedChecks(t *testing.T) {
 		t.Errorf("with a dead upstream: %#v", err)
 	}
 }
+
+func TestDoctorCallsNothingMissingThatItMayNotTest(t *testing.T) {
+	for name, canStart := range map[string]bool{"gate": false, "bpffs": true} {
+		err, ok := errors.AsType[*cli.Hinted](judgeHost([]agent.Finding{{Name: name, Untested: true, Hint: "cause"}}, canStart))
+		if !ok || !errors.Is(err, errTestDenied) || err.Hint != "cause" || (err.Code == cli.ExitLeft) != canStart {
+			t.Errorf("%s: %#v", name, err)
+		}
+	}
+}

@@ -6,6 +6,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"io/fs"
 	"os/exec"
 	"path/filepath"
 	"slices"
@@ -14,6 +15,8 @@ import (
 	"github.com/curfew-proxy/curfew/agent/config"
 	"github.com/curfew-proxy/curfew/agent/rundir"
 	"github.com/curfew-proxy/curfew/cmd/internal/cli"
+	"github.com/curfew-proxy/curfew/internal/kernel/denial"
+	"github.com/curfew-proxy/curfew/internal/kernel/verifier"
 	"github.com/curfew-proxy/curfew/internal/ssh/reaper"
 	"github.com/curfew-proxy/curfew/internal/ssh/sshpenalty"
 )
@@ -33,7 +36,13 @@ func (a *app) examineProcesses(ctx context.Context) ([]agent.Finding, error) {
 
 	const advice = "correct it, or remove processes from the configuration"
 	waitsForInput := exec.Command("/proc/self/exe", cli.NoteVerb, "unused")
-	if err := reaper.SelfTest(waitsForInput); err != nil {
+	err = reaper.SelfTest(waitsForInput)
+	if errors.Is(err, fs.ErrPermission) && verifier.Explain(err) == nil {
+		hint := denial.Hint("run this as root", denial.BPF, denial.Perfmon)
+		unknown := agent.Finding{Name: "processes", Untested: true, Detail: "not tested: " + err.Error(), Hint: hint}
+		return []agent.Finding{unknown}, cli.Hint(errTestDenied, "%s", hint)
+	}
+	if err != nil {
 		failed := agent.Finding{Name: "processes", Detail: err.Error(), Hint: advice}
 		return []agent.Finding{failed}, cli.Hint(errors.New("this host cannot track processes"), advice)
 	}
