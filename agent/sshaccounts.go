@@ -9,6 +9,7 @@ import (
 	"crypto"
 	"crypto/ecdsa"
 	"crypto/elliptic"
+	"crypto/fips140"
 	"crypto/rand"
 	"errors"
 	"fmt"
@@ -153,6 +154,7 @@ func (a *sshAccounts) try(ctx context.Context, via *proxy.Proxy, s *config.Servi
 	defer conn.Close()
 	offered := []string{"none"} // unless the server asks for more
 	client, _, _, err := ssh.NewClientConn(conn, s.Upstream, &ssh.ClientConfig{User: account, Auth: []ssh.AuthMethod{proof},
+		Config:          sshAlgorithms(),
 		HostKeyCallback: ssh.InsecureIgnoreHostKey(), // the proof is of no use to another server
 		AuthCallback: func(c *ssh.ClientAuthContext) (ssh.AuthMethod, error) {
 			offered = slices.Clone(c.AllowedMethods)
@@ -173,6 +175,17 @@ func (a *sshAccounts) try(ctx context.Context, via *proxy.Proxy, s *config.Servi
 			fmt.Errorf("the login works, but the server also lets %s in by %s", account, strings.Join(others, ", "))
 	}
 	return "", nil
+}
+
+// sshAlgorithms returns the library's defaults, unless GODEBUG=fips140=only forbids their X25519 and AES-GCM.
+func sshAlgorithms() ssh.Config {
+	if !fips140.Enforced() {
+		return ssh.Config{}
+	}
+	return ssh.Config{
+		KeyExchanges: []string{ssh.KeyExchangeECDHP256, ssh.KeyExchangeECDHP384, ssh.KeyExchangeECDHP521},
+		Ciphers:      []string{ssh.CipherAES128CTR, ssh.CipherAES192CTR, ssh.CipherAES256CTR},
+	}
 }
 
 // ownProof makes a key, and gets a certificate for it.

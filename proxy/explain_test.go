@@ -104,6 +104,57 @@ func TestEveryReasonReachesEveryClient(t *testing.T) {
 	}
 }
 
+// crypto/tls sends no alert with a reason. A tunnel that it ends must still not look complete.
+func TestGoodbyeCutsATunnelUnderFIPSOnly(t *testing.T) {
+	kit.UnderFIPSOnly(t, func() {
+		const answer = "+PONG\r\n"
+		to := upstream(t, func(c *net.TCPConn) {
+			_, _ = c.Read(make([]byte, 1))
+			_, _ = io.WriteString(c, answer) // the client reads it, or the test fails
+			_, _ = io.Copy(io.Discard, c)
+		})
+		r := newRig(t, func(r *rig, c *Config) {
+			c.Services = []Service{{Name: "db", Listen: []string{r.addr("db")}, Protocol: ProtocolRedis,
+				Upstream: Upstream{Address: to}}}
+		})
+
+		tcp, err := net.Dial("tcp", r.addrs["db"])
+		noError(t, err)
+		defer tcp.Close()
+		noError(t, tcp.SetDeadline(time.Now().Add(patience)))
+		config := r.tlsConfig(r.client)
+		config.NextProtos = []string{alpnCurfew}
+		below := &endWatcher{Conn: tcp}
+		c := tls.Client(below, config)
+
+		_, err = io.WriteString(c, "*1\r\n$4\r\nPING\r\n")
+		noError(t, err)
+		_, err = io.ReadFull(c, make([]byte, len(answer)))
+		noError(t, err)
+		kit.Eventually(t, "the relay takes a goodbye", func() bool {
+			_, relayed, _ := r.events()
+			return len(relayed) > 0 && relayed[0].Connection.Relay.Goodbye(allEnds(t)[0], func(bool) {})
+		})
+
+		text, _ := io.ReadAll(c) // a reset is fine, too
+		if len(text) == 0 || !below.ended {
+			t.Errorf("the client reads %q; the stream ends without close_notify: %v", text, below.ended)
+		}
+	})
+}
+
+// endWatcher notes the end of a TCP stream. After close_notify, crypto/tls does not read that far.
+type endWatcher struct {
+	net.Conn
+	ended bool
+}
+
+func (w *endWatcher) Read(p []byte) (int, error) {
+	n, err := w.Conn.Read(p)
+	w.ended = err != nil
+	return n, err
+}
+
 // wantTold reads a connection to its end, and closes it.
 func wantTold(t *testing.T, c net.Conn, why error, withText bool) {
 	t.Helper()

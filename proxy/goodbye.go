@@ -96,10 +96,15 @@ func (r *relay) tellStopped(why error, text []byte) (told bool) {
 			if err := writeBytes(r.clientLeg, text); err != nil {
 				return err
 			}
-			if a, ok := outermost(r.clientLeg).(alerter); ok && r.tunnel && !isRefusedCommand(why) { // as in lastMessage
+			if !r.tunnel || isRefusedCommand(why) { // as in lastMessage
+				return r.clientLeg.closeWrite()
+			}
+
+			outer := outermost(r.clientLeg)
+			if a, ok := outer.(alerter); ok {
 				return a.alert(alertFor(session.ReasonOf(why), why))
 			}
-			return r.clientLeg.closeWrite()
+			return outer.truncate() // crypto/tls sends no alert of ours. After close_notify, nobody would ask for the reason.
 		})
 	}
 	if told { // the upstream gets a reset in any case: what the client has sent may be incomplete

@@ -6,6 +6,7 @@ import (
 	"bytes"
 	"crypto/aes"
 	"crypto/cipher"
+	"crypto/fips140"
 	"crypto/hkdf"
 	"crypto/sha256"
 	"crypto/sha512"
@@ -145,7 +146,9 @@ func (s *secrets) Write(line []byte) (int, error) {
 func (s *secrets) takeOver(conn *tls.Conn, in *recordConn, client bool) (leg, error) {
 	state := conn.ConnectionState()
 	suite := suites[state.CipherSuite]
-	if state.Version != tls.VersionTLS13 || suite == nil {
+
+	// In FIPS mode, the nonces of AES-GCM must come from Go's cryptographic module.
+	if state.Version != tls.VersionTLS13 || suite == nil || fips140.Enabled() {
 		in.Conn = legSocket{in.Conn, in.sock}
 		return &stdLeg{conn: conn, in: in}, nil
 	}

@@ -4,6 +4,7 @@ package jose
 
 import (
 	"context"
+	"crypto/fips140"
 	"crypto/rsa"
 	"encoding/json"
 	"errors"
@@ -93,6 +94,11 @@ func (s *KeySet) VerifySignature(ctx context.Context, token string) ([]byte, err
 
 // verify is VerifySignature. See Verifier.WaitForKeys for wait.
 func (s *KeySet) verify(ctx context.Context, token string, wait bool) ([]byte, error) {
+	if fips140.Enforced() {
+		if _, err := header(token); err != nil {
+			return nil, fmt.Errorf("malformed token: %w", err)
+		}
+	}
 	jws, err := gojose.ParseSignedCompact(token, asymmetric)
 	if err != nil {
 		return nil, fmt.Errorf("malformed token: %w", err)
@@ -201,7 +207,7 @@ func parseKeys(jwks []byte) ([]gojose.JSONWebKey, error) {
 	var keys []gojose.JSONWebKey
 	for _, raw := range set.Keys {
 		var key gojose.JSONWebKey
-		if key.UnmarshalJSON(raw) == nil && usable(key) {
+		if key.UnmarshalJSON(withoutCertificates(raw)) == nil && usable(key) {
 			keys = append(keys, key)
 		}
 	}
@@ -209,6 +215,19 @@ func parseKeys(jwks []byte) ([]gojose.JSONWebKey, error) {
 		return nil, errors.New("are none that can be used in the JWK Set")
 	}
 	return keys, nil
+}
+
+// withoutCertificates removes x5c from a key under GODEBUG=fips140=only, because go-jose would panic in the SHA-1 of its
+// thumbprint. The key's own fields are enough to verify a token.
+func withoutCertificates(key json.RawMessage) json.RawMessage {
+	var fields map[string]json.RawMessage
+	if !fips140.Enforced() || json.Unmarshal(key, &fields) != nil {
+		return key
+	}
+
+	delete(fields, "x5c")
+	key, _ = json.Marshal(fields) // they were valid a moment ago
+	return key
 }
 
 func usable(key gojose.JSONWebKey) bool {

@@ -3,6 +3,9 @@
 package jose
 
 import (
+	"crypto/fips140"
+	"crypto/x509"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"net/http"
@@ -12,7 +15,11 @@ import (
 	"testing"
 	"time"
 
+	gojose "github.com/go-jose/go-jose/v4"
+
+	"github.com/curfew-proxy/curfew/test/kit"
 	"github.com/curfew-proxy/curfew/test/kit/jwt"
+	"github.com/curfew-proxy/curfew/test/kit/selfsigned"
 )
 
 func httpClient(t *testing.T) *http.Client {
@@ -159,4 +166,35 @@ func TestErrorsDoNotQuoteAnswers(t *testing.T) {
 		}
 		bad.Close()
 	}
+}
+
+// Entra ID, Keycloak and Auth0 publish their keys with x5c. Anybody can put such a key into the header of a token.
+func TestKeysWithCertificatesUnderFIPSOnly(t *testing.T) {
+	kit.UnderFIPSOnly(t, func() {
+		pair := selfsigned.Certificate(t, "idp.localhost")
+		leaf, err := x509.ParseCertificate(pair.Certificate[0])
+		if err != nil {
+			t.Fatal(err)
+		}
+		var jwk []byte
+		fips140.WithoutEnforcement(func() { // the issuer's part
+			jwk, err = json.Marshal(gojose.JSONWebKey{Key: leaf.PublicKey, Certificates: []*x509.Certificate{leaf}})
+		})
+		if err != nil {
+			t.Fatal(err)
+		}
+
+		keys, err := NewFixedKeySet(fmt.Appendf(nil, `{"keys": [%s]}`, jwk))
+		if err != nil {
+			t.Fatal(err)
+		}
+
+		token := jwt.NewKey(t, "k").Sign(t, map[string]any{"alg": "ES256", "jwk": json.RawMessage(jwk)}, "{}")
+		_, err = keys.VerifySignature(t.Context(), token)
+		for _, err := range []error{err, CheckType(token, Untyped)} {
+			if err == nil || !strings.Contains(err.Error(), "fips140=only") {
+				t.Errorf("got %v, want an error that names the mode", err)
+			}
+		}
+	})
 }

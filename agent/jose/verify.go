@@ -8,7 +8,9 @@ package jose
 
 import (
 	"context"
+	"crypto/fips140"
 	"encoding/base64"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"slices"
@@ -152,6 +154,11 @@ func header(token string) (Claims, error) {
 	if err != nil {
 		return nil, fmt.Errorf("header: %w", err)
 	}
+
+	// No key from a header is ever used, but go-jose would parse it. See withoutCertificates.
+	if key, ok := h["jwk"]; ok && fips140.Enforced() && hasCertificates(key) {
+		return nil, errors.New("header has a key with x5c, whose SHA-1 GODEBUG=fips140=only forbids")
+	}
 	return h, nil
 }
 
@@ -177,4 +184,9 @@ func Algorithms(list []string) ([]string, error) {
 		}
 	}
 	return slices.Clone(list), nil
+}
+
+func hasCertificates(key json.RawMessage) bool {
+	var fields map[string]json.RawMessage
+	return json.Unmarshal(key, &fields) == nil && fields["x5c"] != nil
 }

@@ -5,6 +5,7 @@ package client
 import (
 	"crypto/ecdsa"
 	"crypto/elliptic"
+	"crypto/fips140"
 	"crypto/rand"
 	"crypto/tls"
 	"crypto/x509"
@@ -95,7 +96,9 @@ func (k *Key) Files() ([]KeyData, error) {
 		return nil, fmt.Errorf("encode client key: %w", err)
 	}
 	// Some systems cannot read newer algorithms. They would add nothing, because everybody knows the password.
-	p12, err := pkcs12.LegacyDES.Encode(k.private, k.cert, nil, PKCS12Password)
+	// For the same reason, this file is exempt from GODEBUG=fips140=only.
+	var p12 []byte
+	fips140.WithoutEnforcement(func() { p12, err = pkcs12.LegacyDES.Encode(k.private, k.cert, nil, PKCS12Password) })
 	if err != nil {
 		return nil, fmt.Errorf("encode client key: %w", err)
 	}

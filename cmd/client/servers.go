@@ -3,6 +3,7 @@
 package client
 
 import (
+	"crypto/fips140"
 	"fmt"
 	"maps"
 	"slices"
@@ -173,7 +174,8 @@ func (v *clusterView) isPart(s api.CatalogService) bool {
 // serverMarks returns the names for ALPN with which other nodes than the named one check that they still have the
 // user's server. The catalog of a tunnel can be days old. The service is a result of find.
 func (v *clusterView) serverMarks(s api.CatalogService, named Address) (marks []string) {
-	if s.Server != "" {
+	keyIsForbidden := v.MarkKey == "" && fips140.Enforced() // older agents send none, and an HMAC would panic
+	if s.Server != "" && !keyIsForbidden {
 		marks = append(marks, tunnelhello.Mark(v.MarkKey, s.Server))
 	}
 

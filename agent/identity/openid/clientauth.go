@@ -6,6 +6,7 @@ import (
 	"cmp"
 	"crypto/ecdsa"
 	"crypto/ed25519"
+	"crypto/fips140"
 	"crypto/rand"
 	"crypto/rsa"
 	"crypto/sha1"
@@ -123,8 +124,11 @@ func newAssertionSigner(data []byte, keyID string) (*assertionSigner, error) {
 		if err != nil {
 			return nil, err
 		}
-		old, sum := sha1.Sum(pair.Certificate[0]), sha256.Sum256(pair.Certificate[0])
-		options.WithHeader("x5t", base64.RawURLEncoding.EncodeToString(old[:]))
+		if !fips140.Enforced() { // it forbids SHA-1
+			old := sha1.Sum(pair.Certificate[0])
+			options.WithHeader("x5t", base64.RawURLEncoding.EncodeToString(old[:]))
+		}
+		sum := sha256.Sum256(pair.Certificate[0])
 		options.WithHeader("x5t#S256", base64.RawURLEncoding.EncodeToString(sum[:]))
 	}
 	signer, err := gojose.NewSigner(key, options)

@@ -3,6 +3,7 @@
 package signals
 
 import (
+	"crypto/hkdf"
 	"crypto/hmac"
 	"crypto/rand"
 	"crypto/sha256"
@@ -33,11 +34,14 @@ type awaited struct {
 }
 
 func newVerifications(t *Transmitter) *verifications {
-	mac := hmac.New(sha256.New, []byte(t.Access.Token+t.Access.ClientSecret))
+	var secret []byte
 	for _, token := range append([]string{"curfew stream verification", t.Issuer, t.Audience}, t.Tokens...) {
-		mac.Write([]byte(token + "\x00")) // never fails
+		secret = append(secret, token+"\x00"...)
 	}
-	return &verifications{key: mac.Sum(nil), waiting: map[string]*awaited{}}
+
+	// Unlike the key of an HMAC, a salt may be short or empty also in FIPS mode. Only a short secret would fail.
+	key, _ := hkdf.Extract(sha256.New, secret, []byte(t.Access.Token+t.Access.ClientSecret))
+	return &verifications{key: key, waiting: map[string]*awaited{}}
 }
 
 // begin makes a state for the verification of a stream. Arrived is closed when the event reaches this node. The

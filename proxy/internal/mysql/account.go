@@ -3,6 +3,7 @@
 package mysql
 
 import (
+	"crypto/fips140"
 	"crypto/sha1"
 	"crypto/sha256"
 	"crypto/subtle"
@@ -90,9 +91,9 @@ func (s *server) prove(a *wire.Account) (ok []byte, err error) {
 		if !s.auth.asked {
 			continue
 		}
-		proof, known := s.auth.proofOf(a.Password)
-		if !known {
-			return nil, a.Refused("it asks for the unknown plugin " + s.auth.plugin)
+		proof, err := s.auth.proofOf(a.Password)
+		if err != nil {
+			return nil, a.Refused("it asks for " + err.Error())
 		}
 		if proof, _, err = s.auth.fromClient(proof); err != nil {
 			return nil, err
@@ -103,25 +104,31 @@ func (s *server) prove(a *wire.Account) (ok []byte, err error) {
 	}
 }
 
-// proofOf returns what a client with TLS answers to the server's question.
-func (a *auth) proofOf(password string) (_ []byte, known bool) {
+var errNativeForbidden = errors.New(nativePassword + ", whose SHA-1 GODEBUG=fips140=only forbids; " +
+	"give the account " + cachingSHA2 + ", or a certificate")
+
+// proofOf returns what a client with TLS answers to the server's question. The error names what the server asks
+// for.
+func (a *auth) proofOf(password string) ([]byte, error) {
 	switch {
 	case a.password, a.plugin == clearPassword, a.plugin == cachingSHA2 && password == "":
-		return appendText(nil, password), true
+		return appendText(nil, password), nil
 	case a.plugin == nativePassword && password == "":
-		return []byte{}, true
+		return []byte{}, nil
+	case a.plugin == nativePassword && fips140.Enforced():
+		return nil, errNativeForbidden
 	case a.plugin == nativePassword:
 		once := sha1.Sum([]byte(password))
 		twice := sha1.Sum(once[:])
 		mask := sha1.Sum(slices.Concat(a.salt, twice[:]))
 		subtle.XORBytes(once[:], once[:], mask[:])
-		return once[:], true
+		return once[:], nil
 	case a.plugin == cachingSHA2:
 		once := sha256.Sum256([]byte(password))
 		twice := sha256.Sum256(once[:])
 		mask := sha256.Sum256(slices.Concat(twice[:], a.salt))
 		subtle.XORBytes(once[:], once[:], mask[:])
-		return once[:], true
+		return once[:], nil
 	}
-	return nil, false
+	return nil, errors.New("the unknown plugin " + a.plugin)
 }

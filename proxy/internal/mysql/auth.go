@@ -4,6 +4,7 @@ package mysql
 
 import (
 	"bytes"
+	"crypto/fips140"
 	"crypto/rand"
 	"crypto/rsa"
 	"crypto/sha1"
@@ -109,6 +110,9 @@ func (a *auth) fromClient(body []byte) (toServer, toClient []byte, err error) {
 		toServer = a.wrongProof()
 	case !a.password, a.clientTLS == a.serverTLS, len(body) == 1 && !asksForKey: // or an empty password
 		toServer = body
+	case fips140.Enforced(): // all further cases use RSA-OAEP with SHA-1
+		err = deny("without TLS on both sides, your password needs SHA-1, which GODEBUG=fips140=only forbids. " +
+			"Use TLS, and ask for upstream_tls.")
 	case a.clientTLS && a.serverKey == nil:
 		toServer, a.fetching = keyRequests[a.plugin], true
 	case a.clientTLS:

@@ -4,6 +4,7 @@ package mysql
 
 import (
 	"context"
+	"crypto/fips140"
 	"crypto/tls"
 	"database/sql"
 	"errors"
@@ -285,6 +286,7 @@ func (s *Service) killConfig(k *killer, a *wire.Account, at wire.Server, v wire.
 	if c.TLS == nil && v.TLS {               // the server may insist on TLS; only upstream_tls says how to check it
 		c.TLS = &tls.Config{InsecureSkipVerify: true}
 	}
+	c.AllowNativePasswords = !fips140.Enforced() || a.Password == "" // the driver would panic in SHA-1
 	c.DialFunc = func(ctx context.Context, _, _ string) (net.Conn, error) {
 		conn, err := at.Dial(ctx)
 		if err != nil {
@@ -305,7 +307,11 @@ func (k *killer) logIn(ctx context.Context, c *driver.Config, server string) err
 	}
 	k.db = sql.OpenDB(connector)
 	for range maxKillAttempts {
-		if k.conn, err = k.db.Conn(ctx); err != nil {
+		k.conn, err = k.db.Conn(ctx)
+		if errors.Is(err, driver.ErrNativePassword) {
+			err = fmt.Errorf("the server asks for %w", errNativeForbidden)
+		}
+		if err != nil {
 			return fmt.Errorf("log in as %s: %w", c.User, err)
 		}
 		var identity string

@@ -64,12 +64,12 @@ func (t *tracker) continueRelogin(p []byte) wire.Step {
 	if t.relogin.password != nil {
 		password = t.relogin.password()
 	}
-	proof, known := t.auth.proofOf(password)
-	if !known {
-		return wire.Step{Err: fmt.Errorf("the server asks for the unknown plugin %q", t.auth.plugin)}
+	proof, err := t.auth.proofOf(password)
+	if err != nil {
+		return wire.Step{Err: fmt.Errorf("the server asks for %w", err)}
 	}
 
-	proof, _, err := t.auth.fromClient(proof)
+	proof, _, err = t.auth.fromClient(proof)
 	return wire.Step{Send: t.toServer.frame(proof), Wait: true, Err: err}
 }
 

@@ -3,6 +3,7 @@
 package postgres
 
 import (
+	"crypto/fips140"
 	"crypto/md5"
 	"crypto/tls"
 	"encoding/binary"
@@ -184,6 +185,8 @@ func (l *login) answerAs(a *wire.Account, request []byte) error {
 		return send(l.server, &pgproto3.PasswordMessage{Password: a.Password})
 	case method == pgproto3.AuthTypeCleartextPassword:
 		return a.Refused("it asks for the password in clear text, which needs upstream_tls")
+	case method == pgproto3.AuthTypeMD5Password && fips140.Enforced():
+		return a.Refused("it asks for MD5, which GODEBUG=fips140=only forbids, and needs a password that is stored for SCRAM")
 	case method == pgproto3.AuthTypeMD5Password && a.AllowsMD5:
 		salted := fmt.Appendf(nil, "%x%s", md5.Sum([]byte(a.Password+a.Name)), request[headerSize+4:])
 		l.server.Discard(len(request))

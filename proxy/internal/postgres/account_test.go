@@ -9,6 +9,7 @@ import (
 
 	"github.com/curfew-proxy/curfew/proxy/internal/wire"
 	"github.com/curfew-proxy/curfew/proxy/internal/wiretest"
+	"github.com/curfew-proxy/curfew/test/kit"
 )
 
 func startupWith(version uint32, parameters string) string {
@@ -61,6 +62,16 @@ func TestLoginAsAnAccount(t *testing.T) {
 			t.Errorf("%s: the server gets %q", name, server.Out)
 		}
 	}
+}
+
+func TestMD5IsAnErrorUnderFIPSOnly(t *testing.T) {
+	kit.UnderFIPSOnly(t, func() {
+		account := &wire.Account{Name: "reader", Password: "secret", AllowsMD5: true}
+		err := new(login).answerAs(account, []byte(message('R', "\x00\x00\x00\x05salt")))
+		if err == nil || !strings.Contains(err.Error(), "fips140=only") {
+			t.Errorf("got %v, want an error that names the mode", err)
+		}
+	})
 }
 
 func FuzzLoginAsAnAccount(f *testing.F) {

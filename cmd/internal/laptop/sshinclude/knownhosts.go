@@ -3,6 +3,7 @@
 package sshinclude
 
 import (
+	"crypto/fips140"
 	"crypto/hmac"
 	"crypto/sha1"
 	"encoding/base64"
@@ -37,9 +38,15 @@ func isKnownAs(field, name string) bool {
 	if hashed, found := strings.CutPrefix(field, "|1|"); found {
 		salt, sum, _ := strings.Cut(hashed, "|")
 		key, _ := base64.StdEncoding.DecodeString(salt) // a bad one gives another sum
-		mac := hmac.New(sha1.New, key)
-		mac.Write([]byte(name))
-		return base64.StdEncoding.EncodeToString(mac.Sum(nil)) == sum
+
+		// This only reads OpenSSH's format, and protects nothing. A host that was missed would lose its name to a service.
+		var own []byte
+		fips140.WithoutEnforcement(func() {
+			mac := hmac.New(sha1.New, key)
+			mac.Write([]byte(name))
+			own = mac.Sum(nil)
+		})
+		return base64.StdEncoding.EncodeToString(own) == sum
 	}
 
 	return slices.ContainsFunc(strings.Split(strings.ToLower(field), ","), func(host string) bool {

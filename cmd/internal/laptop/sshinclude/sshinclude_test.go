@@ -9,6 +9,8 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"github.com/curfew-proxy/curfew/test/kit"
 )
 
 func FuzzRemoveUndoesAdd(f *testing.F) {
@@ -157,4 +159,13 @@ func TestLaterUserAfterAConditionalInclude(t *testing.T) {
 			}
 		}
 	}
+}
+
+func TestHashedHostsAreFoundUnderFIPSOnly(t *testing.T) {
+	kit.UnderFIPSOnly(t, func() {
+		const hashed = "|1|Y5VjwEqRMpf9qyBZMWgd5g5NPPI=|wu2WKJ/NuCC0FksYGO2P5sSsDlE=" // by ssh-keygen -H
+		if !isKnownAs(hashed, "web1") || isKnownAs(hashed, "web2") {
+			t.Error("the hash must match web1 alone")
+		}
+	})
 }
