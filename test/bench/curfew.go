@@ -32,7 +32,8 @@ const (
 // agent is a way to run the real agent. It has a provider, and the default audit trail and log.
 type agent struct {
 	enforcement string
-	program     string // empty: that of the setup
+	program     string   // empty: that of the setup
+	env         []string // more variables
 }
 
 // start starts the agent, and signs in. Each connection belongs to a session with an absolute and an idle timeout.
@@ -52,7 +53,9 @@ func (a agent) start(ctx context.Context, s setup, t *target) error {
 	if err != nil {
 		return err
 	}
-	p, err := t.launch(ctx, s.dir, exec.Command(s.program, "agent", "--config", file))
+	cmd := exec.Command(s.program, "agent", "--config", file)
+	cmd.Env = append(os.Environ(), a.env...)
+	p, err := t.launch(ctx, s.dir, cmd)
 	if err != nil {
 		return err
 	}

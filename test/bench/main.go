@@ -39,6 +39,7 @@ type options struct {
 	program, beside string
 	perf            string
 	web, json, pids bool
+	fips            bool
 }
 
 func parseFlags() (o options) {
@@ -49,6 +50,7 @@ func parseFlags() (o options) {
 		"; default: all but no gate")
 	flag.StringVar(&o.program, "program", "", "the build of curfew to measure; default: build this tree")
 	flag.StringVar(&o.beside, "beside", "", "another build of curfew, to be measured beside this one")
+	flag.BoolVar(&o.fips, "fips", false, "run curfew with "+fipsMode+", and the same program without as the other build")
 	flag.BoolVar(&o.json, "json", false, "print every measurement as JSON instead of the table")
 	flag.BoolVar(&o.web, "web", false, "measure a web application beside nginx with auth_request: the same as -loads web")
 	flag.BoolVar(&o.pids, "pids", false, "print the process IDs of each subject before its load begins")
@@ -91,7 +93,11 @@ func bench(ctx context.Context, o options) error {
 	if err != nil {
 		return fmt.Errorf("-loads: %w", err)
 	}
-	subjects, err := pick(allSubjects(o.beside), o.only, noGate)
+	offered := allSubjects(o.beside)
+	if o.fips {
+		offered = fipsSubjects()
+	}
+	subjects, err := pick(offered, o.only, noGate)
 	if err != nil {
 		return fmt.Errorf("-only: %w", err)
 	}

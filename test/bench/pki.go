@@ -108,7 +108,7 @@ func (p *pki) clientConfig() *tls.Config {
 		Certificates:                []tls.Certificate{p.client},
 		InsecureSkipVerify:          true, // the benchmark does not test the servers' certificates
 		MinVersion:                  tls.VersionTLS13,
-		CurvePreferences:            []tls.CurveID{tls.X25519},
+		CurvePreferences:            []tls.CurveID{tls.X25519, tls.CurveP256}, // only FIPS mode asks for the second
 		DynamicRecordSizingDisabled: true,
 	}
 }

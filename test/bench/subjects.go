@@ -54,6 +54,16 @@ func allSubjects(beside string) []subject {
 	return slices.Insert(all, 1, subject{name: otherBuild, start: other.start, ours: true})
 }
 
+const fipsMode = "GODEBUG=fips140=only"
+
+// fipsSubjects returns the subjects whose ratio is the cost of FIPS mode. That refuses X25519, and so the load "new".
+func fipsSubjects() []subject {
+	return []subject{
+		{name: curfew, start: agent{enforcement: config.EnforceKernel, env: []string{fipsMode}}.start, ours: true},
+		{name: otherBuild, start: agent{enforcement: config.EnforceKernel}.start, ours: true},
+	}
+}
+
 // peersTerminateTLS reports whether HAProxy and nginx can terminate a protocol's TLS. PostgreSQL begins it within the
 // protocol, so they pass it on to the server.
 func peersTerminateTLS(protocol string) bool { return protocol != "postgres" }
