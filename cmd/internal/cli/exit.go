@@ -53,6 +53,15 @@ func Usage(format string, args ...any) error {
 	return &Hinted{Err: err, Hint: advice, Code: ExitUsage}
 }
 
+// HintNeedsRoot adds advice to the error of a file that only root may use. If the permission was denied, an ordinary
+// user is told to become root, and root gets the likely cause. All other errors get the advice otherwise.
+func HintNeedsRoot(err error, otherwise string) error {
+	if errors.Is(err, fs.ErrPermission) {
+		return Hint(err, "%s", denial.Hint("run this as root: repeat the command with sudo"))
+	}
+	return Hint(err, "%s", otherwise)
+}
+
 // Report prints err with its hint and returns the exit code.
 func (a *App) Report(err error) int {
 	if err == nil {
@@ -71,10 +80,6 @@ func (a *App) Report(err error) int {
 	if errors.Is(err, ErrQuiet) {
 		return code
 	}
-	if advice != "" && errors.Is(err, fs.ErrPermission) { // commands write that hint for ordinary users
-		advice = denial.Hint(advice)
-	}
-
 	fmt.Fprintf(a.Err, "error: %s\n", text.CleanLines(err.Error()))
 	if advice != "" {
 		fmt.Fprintf(a.Err, "hint: %s\n", text.CleanLines(a.Aim(advice)))

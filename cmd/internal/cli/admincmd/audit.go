@@ -7,7 +7,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io/fs"
 	"slices"
 	"strings"
 	"time"
@@ -251,11 +250,9 @@ something is wrong.`,
 			if errors.As(err, &fault) {
 				return cli.Hint(err, "compare the file with a copy that was sent to another host")
 			}
-			if errors.Is(err, fs.ErrPermission) {
-				return cli.Hint(err, "run this as root")
-			}
 			if err != nil {
-				return cli.Hint(err, "run this on the host of the agent; --dir names the directory in the configuration, audit.dir")
+				return cli.HintNeedsRoot(err,
+					"run this on the host of the agent; --dir names the directory in the configuration, audit.dir")
 			}
 			if a.JSON() {
 				return a.PrintJSON(r)

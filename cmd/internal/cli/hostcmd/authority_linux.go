@@ -56,10 +56,8 @@ func (a *app) createAuthority(path string) error {
 	f, err := os.OpenFile(path, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
 	if errors.Is(err, fs.ErrExist) {
 		return cli.Hint(fmt.Errorf("%s exists, and servers may trust it", path), "choose another name")
-	} else if errors.Is(err, fs.ErrPermission) {
-		return cli.Hint(err, "run this as root")
 	} else if err != nil {
-		return cli.Hint(err, "name a file in a directory that exists and can be written")
+		return cli.HintNeedsRoot(err, "name a file in a directory that exists and can be written")
 	}
 	_, err = f.Write(content)
 	if err = errors.Join(err, f.Sync(), f.Close(), atomicfile.SyncDir(filepath.Dir(path))); err != nil {

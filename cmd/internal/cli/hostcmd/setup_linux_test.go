@@ -176,3 +176,12 @@ func TestSetupLetsThePersonCount(t *testing.T) {
 		}
 	}
 }
+
+func TestSetupAsksForRootOnlyIfThatHelps(t *testing.T) {
+	s := &setup{path: "/dev/null/curfew.yaml"}
+	for _, err := range []error{s.checkBeforeAsking(t.Context()), s.write(config.Hooks{}, "/dev/null", true)} {
+		if hinted, ok := errors.AsType[*cli.Hinted](err); !ok || hinted.Hint != hintUnwritable {
+			t.Errorf("got %#v", err)
+		}
+	}
+}

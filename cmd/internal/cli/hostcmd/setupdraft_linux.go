@@ -56,11 +56,13 @@ func (s *setup) checkDraft(ctx context.Context) error {
 	return cli.Hint(fmt.Errorf("%s: %s", first.Key, first.Message), "%s", first.Hint)
 }
 
+const hintUnwritable = "name a file in a directory that can be written, with --config"
+
 // checkBeforeAsking reports the mistakes that no answer can correct: those of the host, and of flags without a question.
 func (s *setup) checkBeforeAsking(ctx context.Context) error {
 	if !s.dryRun {
 		if err := checkWritable(filepath.Dir(s.path)); err != nil {
-			return cli.Hint(err, "run this as root: repeat the command with sudo")
+			return cli.HintNeedsRoot(err, hintUnwritable)
 		}
 	}
 	return s.checkDraft(ctx)
@@ -85,7 +87,7 @@ func (a *app) install(ctx context.Context, s *setup, hooks config.Hooks, in *buf
 	for {
 		err := os.MkdirAll(dir, 0o755)
 		if err != nil {
-			err = cli.Hint(err, "run this as root: repeat the command with sudo")
+			err = cli.HintNeedsRoot(err, hintUnwritable)
 		} else {
 			err = s.write(hooks, dir, true)
 		}

@@ -113,7 +113,7 @@ func (s *setup) listen() string {
 func (s *setup) write(hooks config.Hooks, dir string, install bool) (err error) {
 	staging, err := os.MkdirTemp(dir, ".setup-*")
 	if err != nil {
-		return cli.Hint(err, "run this as root: repeat the command with sudo")
+		return cli.HintNeedsRoot(err, hintUnwritable)
 	}
 	defer func() { err = errors.Join(err, os.RemoveAll(staging)) }()
 	name, content := secretName, s.secret

@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"os"
 	"runtime"
 	"slices"
 	"strings"
@@ -125,6 +126,12 @@ func (a *app) localAgent(ctx context.Context) (*api.Status, error) {
 	ctx, cancel := context.WithTimeout(ctx, cli.LocalAgentTimeout)
 	defer cancel()
 	st, err := a.LocalClient().Status(ctx)
+
+	// Root expects the agent's status, and would otherwise only be told to sign in.
+	if e, ok := errors.AsType[*api.Error](err); ok && errors.Is(err, fs.ErrPermission) && os.Geteuid() == 0 {
+		fmt.Fprintf(a.Err, "note: %s; %s\n", e.Message, e.Hint)
+	}
+
 	if errors.Is(err, fs.ErrNotExist) || errors.Is(err, fs.ErrPermission) {
 		return nil, nil
 	}
