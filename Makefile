@@ -105,8 +105,9 @@ kernels: ## BPF, a deadline and a kill on each of Debian's kernels (minutes; SER
 	test/vm/kernels.sh $(SERIES)
 
 KERNELS ?= 6.1 6.12
-vm: ## the service under systemd, in virtual machines with 6.1, 6.12 and arm64 (over an hour)
+vm: ## the service under systemd, in virtual machines with 6.1, 6.12, SELinux and arm64 (over an hour)
 	test/vm/vm.sh --all $(KERNELS)
+	test/vm/vm.sh --hardened $(lastword $(KERNELS))
 	test/vm/arm64.sh
 
 ansible: ## the Ansible role builds, changes and upgrades a site of four containers with systemd (root, half an hour)
@@ -138,6 +139,7 @@ bench: beside ## ratios to that commit, HAProxy, nginx, PgBouncer, ssh -L and ss
 	$(GO) run ./test/bench -beside bin/beside/curfew
 	$(GO) run ./test/bench -beside bin/beside/curfew -loads end-fast,tunnel-end-fast -rounds 61
 	$(GO) run ./test/bench -beside bin/beside/curfew -web
+	$(GO) run ./test/bench -fips -loads idle,new-pq,bulk,requests
 	$(COMPARE) -turns 11 ./test/bench/kills Start
 	$(COMPARE) ./test/ontime 'ClosingTime|Crowd'
 	$(COMPARE) -turns 5 ./test/bench/kills KillAll

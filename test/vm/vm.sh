@@ -3,12 +3,15 @@
 #
 # Boots Debian with systemd in QEMU, installs the package, and runs the tests of this folder in it. It needs no KVM.
 #
-#	vm.sh [--all | --bench] KERNEL...     such as 6.1 or 6.12: Debian's cloud kernels, from the suites that apt uses here
+#	vm.sh [--all | --bench | --hardened] KERNEL...
+#
+# KERNEL is 6.1 or 6.12: one of Debian's cloud kernels, from the suites that apt uses here.
 #
 # Without an option, the guest has one processor, and leaves out the slow tests of what SSH logins start. With --all, it
 # has two, and runs all tests. LOGINS can then set the number of logins in the largest of them. Two processors need
 # QEMU 8.1 or newer; if this machine's is older, the script unpacks Debian's backport into the cache.
 # With --bench, it runs only the benchmarks. Its clock then counts instructions: one for each nanosecond.
+# With --hardened, it runs only hardened_test.go, with the settings of harden.sh, and then with only cgroup v1.
 #
 # Images are built once and kept in ~/.cache/curfew-vm, or in $CURFEW_VM_CACHE. A guest works on a copy.
 # CURFEW_VM_FILES can name an archive from files.sh. Then this script compiles nothing, and leaves dist/ alone.
@@ -27,12 +30,17 @@ case ${1:-} in
 	processors+=(-icount shift=0)
 	shift
 	;;
+--hardened)
+	mode=hardened
+	shift
+	;;
 esac
-[ $# -gt 0 ] || { echo "usage: vm.sh [--all | --bench] KERNEL..., such as 6.1" >&2; exit 2; }
+[ $# -gt 0 ] || { echo "usage: vm.sh [--all | --bench | --hardened] KERNEL..., such as 6.1" >&2; exit 2; }
 cd "$(dirname "$0")/../.."
 boot_timeout=600 # seconds; 30 are enough on an idle machine
 packages=podman,crun,containernetworking-plugins,netavark,aardvark-dns,iptables,uidmap,busybox-static
 packages+=,sudo,tmux,libpam-systemd,dbus-user-session,sshfs,dropbear-bin,nftables
+[ "$mode" != hardened ] || packages=selinux-policy-default,policycoreutils,selinux-utils,auditd,libpam-systemd
 work=$(mktemp -d)
 . test/vm/image.sh
 . test/vm/suites.sh
@@ -74,12 +82,12 @@ use_qemu_for_two() {
 }
 
 # boot starts QEMU on a free port. QEMU always ends with this script.
-boot() {
+boot() { # [KERNEL_PARAMETER...]
 	port=$(python3 -c 'import socket; s = socket.socket(); s.bind(("127.0.0.1", 0)); print(s.getsockname()[1])')
 	: >"$work/console" # deletes the output of an earlier boot
 	setpriv --pdeathsig KILL "${emulator[@]}" "${processors[@]}" -cpu max -m 1024 -nodefaults -no-reboot -display none -serial "file:$work/console" \
 		-uuid 00000000-0000-4000-8000-000000000001 \
-		-kernel "$image/vmlinuz" -initrd "$image/initrd" -append "console=ttyS0 quiet panic=5 net.ifnames=0 mitigations=off" \
+		-kernel "$image/vmlinuz" -initrd "$image/initrd" -append "console=ttyS0 quiet panic=5 net.ifnames=0 mitigations=off $*" \
 		-drive "file=$work/disk,format=raw,if=virtio,cache=unsafe" -drive "file=$files,format=raw,if=virtio,readonly=on" \
 		-netdev "user,id=n,hostfwd=tcp:127.0.0.1:$port-:22" -device virtio-net-pci,netdev=n,romfile= </dev/null >"$work/qemu" 2>&1 &
 	qemu=$!
@@ -97,6 +105,13 @@ wait_for_boot() {
 	return 1
 }
 
+reboot_guest() { # [KERNEL_PARAMETER...]
+	guest systemctl reboot || true # the connection ends first
+	wait "$qemu" || true # QEMU ends instead of a reset (-no-reboot), because kernels hung after a reset under load
+	boot "$@"
+	wait_for_boot
+}
+
 vm_test() { # FLAG...
 	guest CURFEW_TEST_GUEST=1 /root/vm.test -test.v -test.failfast "${@@Q}"
 }
@@ -104,7 +119,7 @@ vm_test() { # FLAG...
 run_tests() {
 	local slow='^TestProcesses' late='AfterReboot|Purge' left_out=()
 
-	vm_test -test.skip "$slow|$late"
+	vm_test -test.skip "$slow|$late|^TestHardened"
 	if [ "$mode" = all ]; then
 		vm_test -test.run "$slow" -test.skip "$late" ${LOGINS:+-logins "$LOGINS"}
 	else
@@ -112,11 +127,20 @@ run_tests() {
 	fi
 	guest /root/bpf.test -test.v -test.run IPsec
 
-	guest systemctl reboot || true # the connection ends first
-	wait "$qemu" || true # QEMU ends instead of a reset (-no-reboot), because kernels hung after a reset under load
-	boot
-	wait_for_boot
+	reboot_guest
 	vm_test -test.run "$late" "${left_out[@]}"
+}
+
+run_hardened_tests() {
+	guest CURFEW_TEST_GUEST=1 bash -s <test/vm/harden.sh
+
+	reboot_guest security=selinux enforcing=1 lockdown=integrity
+	guest mount -o bind,ro /usr /usr # from fstab, systemd would make the whole root read-only
+	vm_test -test.run '^TestHardened' -test.skip CgroupV1
+
+	reboot_guest selinux=0 systemd.unified_cgroup_hierarchy=0 systemd.legacy_systemd_cgroup_controller=1 \
+		SYSTEMD_CGROUP_ENABLE_LEGACY_FORCE=1
+	vm_test -test.run '^TestHardened.*CgroupV1'
 }
 
 run_benchmarks() {
@@ -125,7 +149,7 @@ run_benchmarks() {
 }
 
 test_kernel() { # VERSION
-	local name image port
+	local name image port kind=linux-image parameters=()
 	name=$(package "$1")
 	[ -n "$name" ] || { apt-get update -qq && name=$(package "$1"); }
 	if [ -z "$name" ]; then
@@ -133,17 +157,21 @@ test_kernel() { # VERSION
 		[ -z "${CI:-}" ] # in CI a skipped test must fail
 		return
 	fi
-	use_image "linux-image-$1" "$name" "$(. /etc/os-release && echo "$VERSION_CODENAME")" "$packages"
+	if [ "$mode" = hardened ]; then
+		kind=hardened
+		parameters=(security=selinux enforcing=0) # until the files have their labels
+	fi
+	use_image "$kind-$1" "$name" "$(. /etc/os-release && echo "$VERSION_CODENAME")" "$packages"
 	cp --sparse=always "$image/disk" "$work/disk"
-	boot
+	boot "${parameters[@]}"
 	wait_for_boot
 	echo "vm: testing on kernel $(guest uname -r)"
 	guest "tar -xf /dev/vdb -C / 2>/dev/null"
-	if [ "$mode" = bench ]; then
-		run_benchmarks
-	else
-		run_tests
-	fi
+	case $mode in
+	bench) run_benchmarks ;;
+	hardened) run_hardened_tests ;;
+	*) run_tests ;;
+	esac
 	kill "$qemu" && wait "$qemu" || true
 	qemu=
 	echo "vm: kernel $1 passed"
