@@ -132,7 +132,7 @@ func (s *Service) killMethods(at wire.Server, hasAccount bool) (methods []killMe
 		methods = append(methods,
 			killMethod{account: at.Account, statement: plainKill},
 			killMethod{account: at.Canceller, statement: "CALL " + s.cfg.KillProcedure + "(%d)",
-				remedy: "as root at the server, apply the SQL for the service's authority again"})
+				remedy: "as root at the server, apply the SQL for the service's CA again"})
 	}
 	return methods
 }

@@ -25,7 +25,7 @@ func (a *app) newAuthorityCmd() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "authority",
 		Short: "Let a server trust Curfew's logins to its accounts",
-		Long: `Work with the authority that signs the certificates of a service's accounts. Each service
+		Long: `Work with the certificate authority (CA) that signs for a service's accounts. Each service
 needs its own. See docs/guides/accounts.md.`,
 		Example: `  sudo curfew authority create /etc/curfew/db.authority
   sudo curfew authority show db`,
@@ -40,7 +40,7 @@ func (a *app) newAuthorityCreateCmd() *cobra.Command {
 	return &cobra.Command{
 		Use:   "create FILE",
 		Short: "Make the file for a service's authority_file",
-		Long: `Make an authority: a private key and its certificate. Keep the file secret, because it
+		Long: `Make a CA: a private key and its certificate. Keep the file secret, because it
 opens the service's accounts. This never replaces a file.`,
 		Example: `  sudo curfew authority create /etc/curfew/db.authority`,
 		Args:    cobra.ExactArgs(1),
@@ -78,10 +78,10 @@ func (a *app) newAuthorityShowCmd() *cobra.Command {
 	var server serversetup.Options
 	cmd := &cobra.Command{
 		Use:   "show SERVICE",
-		Short: "Print what the server of a service needs to trust its authority",
-		Long: `Print the public part of a service's authority, and the settings with which its server
+		Short: "Print what the server of a service needs to trust its CA",
+		Long: `Print the public part of a service's CA, and the settings with which its server
 accepts the service's accounts by certificate and in no other way. The steps keep the
-server's other users and authorities. This reads the configuration file, so it works
+server's other users and CAs. This reads the configuration file, so it works
 before a reload. It prints no secret.`,
 		Example: `  sudo curfew authority show db
   sudo curfew authority show db -o json | jq -r '.parts[0].content' > curfew-db.crt`,
