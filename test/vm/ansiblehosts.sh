@@ -54,7 +54,7 @@ make_root() { # HOST
 	tar -C "$work/image" --exclude ./usr/lib/modules -c . | tar -C "$root" -x
 
 	echo "$1" >"$root/etc/hostname"
-	printf '127.0.0.1 localhost\n127.0.1.1 %s\n' "$1" >"$root/etc/hosts"
+	echo "127.0.1.1 $1" | cat "$work/hosts" - >"$root/etc/hosts"
 	tr -d - </proc/sys/kernel/random/uuid >"$root/etc/machine-id"
 	printf '[Match]\nName=host0\n[Network]\nAddress=%s/24\n' "${addresses[$1]}" >"$root/etc/systemd/network/10.network"
 
