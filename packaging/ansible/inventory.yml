@@ -11,7 +11,7 @@ curfew_members:
     gw3: {ansible_host: 10.0.0.13}
   vars:
     curfew_files:
-      client-secret: "{{ lookup('file', 'client-secret') }}"
+      client-secret: "{{ lookup('file', 'client-secret') | string }}"
     curfew_config: # this becomes /etc/curfew/curfew.yaml
       name: "{{ inventory_hostname }}"
       url: "https://{{ inventory_hostname }}.example.com:8443"

@@ -95,7 +95,8 @@ copy_example() {
 
 	edit "s/10\.0\.0\.5:5432|127\.0\.0\.1:22/$host:9001/; s/10\.0\.[01]\./10.80.0./; s/protocol: .*/protocol: tcp/"
 	edit 's|https://login\.example\.com|http://127.0.0.1:9000|; s/example\.com/curfew.test/; s/"(dba|ops)"/"demo"/'
-	edit 's/^    curfew_files:/&\n      other-secret: not-for-logs/'
+	echo '{"secret": "not-for-logs", "valid": true}' >"$site/keys.json"
+	edit "s/^      client-secret: .*/&\n      keys.json: \"{{ lookup('file', 'keys.json') | string }}\"/"
 }
 
 declare -A streams=() # service -> process
@@ -121,6 +122,12 @@ streams_flow() {
 	done
 }
 
+# start_during_the_run starts an agent with its old files, after the role has seen that it does not run.
+start_during_the_run() { # HOST
+	: >"$log"
+	(wait_for grep -q 'TASK .*Note whether the agent runs' "$log" && on "$1" systemctl start curfew) &
+}
+
 test_building() {
 	step "no cluster is founded while a member does not answer"
 	build_hosts gw1 gw2 web1
@@ -131,6 +138,7 @@ test_building() {
 	build_hosts gw3
 	playbook
 	one_cluster
+	expect "a further file" "$(on gw2 cat /etc/curfew/keys.json)" "$(cat "$site/keys.json")"
 
 	step "a second run changes nothing"
 	changes_nothing
@@ -149,8 +157,11 @@ test_changes() {
 	expect "the file of gw1" "$(checksum gw1)" "$before"
 	edit "s/'soon'/'1h'/"
 
-	step "a rule goes in by a reload"
+	step "a rule goes in by a reload, also where the agent starts during the run"
+	on gw3 systemctl stop curfew
+	start_during_the_run gw3
 	playbook
+	on gw3 curfew reload --dry-run -o json | jq -e '.changed | length == 0' >/dev/null || fail "gw3 has the old rule"
 	expect "old processes" "$(agent gw1 '.old_processes | length')" 0
 	on gw2 curfew sessions create --subject bob --group sre --out /root/bob >/dev/null
 	on gw2 curfew explain db --subject bob >/dev/null
@@ -204,9 +215,12 @@ test_rebuilding() {
 	step "rebuilt hosts join again, also the founder under --limit"
 	on gw2 curfew lock --subject mallory --reason offboarding >/dev/null
 	destroy_hosts gw1 web1
+	refused "The changes are in place, but the drill has not passed" --limit gw2
 	build_hosts gw1 web1
 	playbook --limit gw1,web1
 	one_cluster
+	grep -A 200 'TASK .*Remove the old key of this connector' "$log" | grep 'Connector web1 is removed' >/dev/null ||
+		fail "the connector's old key was not removed"
 	on gw1 curfew locks | grep mallory >/dev/null || fail "the rebuilt host lacks the lock"
 	expect "problems of the cluster" "$(agent gw2 '[.problems[]? | select(.about == "cluster").text] | join("; ")')" ""
 	changes_nothing

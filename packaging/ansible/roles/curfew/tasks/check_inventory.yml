@@ -35,6 +35,15 @@
     quiet: true
   when: curfew_is_member
 
+# Ansible turns text that looks like a number or like JSON into data, and would write that in another form.
+- name: Check that each further file is text
+  ansible.builtin.assert:
+    that: curfew_files[item] == curfew_files[item] | string
+    fail_msg: Put the value of {{ item }} in curfew_files into quotes, and end a template with the filter `string`.
+    quiet: true
+  loop: "{{ curfew_files | list }}"
+  when: curfew_is_member
+
 # Hosts with one name would take turns in replacing each other.
 - name: Note the name of each connector
   ansible.builtin.set_fact:
@@ -45,8 +54,11 @@
   ansible.builtin.assert:
     that:
       - curfew_names | select('eq', curfew_connector_name) | list | length == 1
+      - curfew_connector_name not in curfew_all_members | map('split', '.') | map('first')
       - curfew_connector.join is undefined
-    fail_msg: Give curfew_connector a name that no other host has, and no key join. The name is {{ curfew_noted_name }}.
+    fail_msg: >-
+      Give curfew_connector a `name` that no member and no other connector has, and no key `join`. The name is
+      {{ curfew_noted_name }}.
     quiet: true
   vars:
     curfew_names: >-

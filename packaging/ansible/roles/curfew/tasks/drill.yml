@@ -27,6 +27,7 @@
   run_once: true
   register: curfew_drill
   changed_when: false
+  failed_when: false # the status may say why
 
 - name: Ask the authority for its status
   ansible.builtin.command: curfew status
@@ -40,3 +41,9 @@
   ansible.builtin.debug:
     msg: "{{ curfew_report.stdout_lines + curfew_drill.stdout_lines }}"
   run_once: true
+
+- name: Stop after a failed drill
+  ansible.builtin.fail:
+    msg: "{{ ['The changes are in place, but the drill has not passed:'] + curfew_drill.stderr_lines }}"
+  run_once: true
+  when: curfew_drill.rc != 0

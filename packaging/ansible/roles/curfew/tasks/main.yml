@@ -21,35 +21,23 @@
       ansible.builtin.import_tasks: check_connector.yml
       when: curfew_is_connector and curfew_program.stat.exists
 
-    # Each item includes the file for one host, so the hosts take turns.
-    - name: Change the running members, one at a time
+    - name: Start the members that do not run
+      ansible.builtin.import_tasks: start_member.yml
+      when: curfew_is_member and curfew_program.stat.exists
+
+    # Each item includes the file for one host, so the hosts take turns. Those that did not run take one, too: systemd
+    # may have started them with their old files in the meantime.
+    - name: Change the members, one at a time
       ansible.builtin.include_tasks: change_member.yml
       loop: "{{ curfew_members_in_play }}"
       loop_control:
         loop_var: curfew_turn
-      when: curfew_turn == inventory_hostname and curfew_was_running | default(false)
+      when: curfew_turn == inventory_hostname and (curfew_was_running | default(false) or not ansible_check_mode)
 
-    - name: Start the other members
-      ansible.builtin.import_tasks: start_member.yml
-      when: curfew_is_member and curfew_program.stat.exists
-
-    - name: Build the cluster
-      when: not ansible_check_mode
-      block:
-        - name: Find the cluster, or found it
-          ansible.builtin.import_tasks: found.yml
-
-        - name: Join the members that wait
-          ansible.builtin.import_tasks: join_member.yml
-          when: curfew_is_member and curfew_views[inventory_hostname].waiting is defined
-
-        - name: Tidy the list of members
-          ansible.builtin.import_tasks: tidy_members.yml
-
-    - name: Set up the connectors
-      ansible.builtin.import_tasks: connector.yml
+    - name: Write the connectors' files
+      ansible.builtin.import_tasks: write_connector.yml
       when: curfew_is_connector and curfew_program.stat.exists
 
-    - name: Prove that a kill works
-      ansible.builtin.import_tasks: drill.yml
+    - name: Build the cluster
+      ansible.builtin.include_tasks: build_cluster.yml
       when: not ansible_check_mode

@@ -1,15 +1,8 @@
 # SPDX-License-Identifier: Apache-2.0
+#
+# Joins a connector that needs it, and restarts one that has changed. check_connector.yml has allowed the cut.
 ---
-- name: Write connector.yaml
-  ansible.builtin.copy:
-    content: "{{ curfew_connector_text }}"
-    dest: /etc/curfew/connector.yaml
-    owner: root
-    mode: "0600"
-  diff: false # a file that was written by hand has a token
-
 - name: Put the connector into use
-  when: not ansible_check_mode
   vars:
     curfew_must_rejoin: "{{ 'name' in curfew_connector_changes or 'labels' in curfew_connector_changes }}"
     curfew_needs_token: "{{ not curfew_membership.joined or curfew_must_rejoin }}"
@@ -96,6 +89,13 @@
       ansible.builtin.file:
         path: /run/curfew-connector-join.env
         state: absent
+
+    # Its next tries would lack the token, and hide the cause in the log.
+    - name: Stop a connector that has not joined
+      ansible.builtin.systemd:
+        name: curfew-connector
+        state: stopped
+      when: curfew_connector_status is failed
 
     - name: Stop after a failed join of the connector
       ansible.builtin.fail:

@@ -1,0 +1,9 @@
+# SPDX-License-Identifier: Apache-2.0
+---
+- name: Write connector.yaml
+  ansible.builtin.copy:
+    content: "{{ curfew_connector_text }}"
+    dest: /etc/curfew/connector.yaml
+    owner: root
+    mode: "0600"
+  diff: false # a file that was written by hand has a token
