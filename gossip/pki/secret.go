@@ -15,6 +15,12 @@ import (
 	"time"
 )
 
+// derivedRootsBegin is the start of the validity of every root that derives from a secret.
+var derivedRootsBegin = time.Date(2025, time.January, 1, 0, 0, 0, 0, time.UTC)
+
+// IsDerived reports whether a root derives from a secret. Its dates then say nothing about the age of the cluster.
+func IsDerived(root *x509.Certificate) bool { return root.NotBefore.Equal(derivedRootsBegin) }
+
 // deriveRoot returns the root of the cluster with a secret. Clients and tokens name a root by its hash, so all nodes
 // and all releases must derive the same bytes.
 func deriveRoot(secret string) (certificate, privateKey, error) {
@@ -28,7 +34,7 @@ func deriveRoot(secret string) (certificate, privateKey, error) {
 	}
 	public, _ := key.PublicKey.Bytes() // never fails for a parsed key
 	id := sha256.Sum256(public)
-	begin := time.Date(2025, time.January, 1, 0, 0, 0, 0, time.UTC)
+	begin := derivedRootsBegin
 	template := &x509.Certificate{
 		SerialNumber: big.NewInt(1), SubjectKeyId: id[:20], NotBefore: begin, NotAfter: begin.AddDate(100, 0, 0),
 		Subject:  pkix.Name{Organization: []string{organization}, CommonName: fmt.Sprintf("Curfew root %x", id[:8])},

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/curfew-proxy/curfew/agent/api"
+	"github.com/curfew-proxy/curfew/gossip/pki"
 	"github.com/curfew-proxy/curfew/internal/util/shell"
 )
 
@@ -39,6 +40,12 @@ func (k *Keeper) warnings(v view, before summary, g Gateway) []api.Problem {
 			Hint: "keep the old port in listen; otherwise they must run `curfew login " + shell.Quote(g.Address) + "`"})
 	}
 	return list
+}
+
+// mayHaveOldClients reports whether the root shows that the site is older than clientsFollowSince.
+func (k *Keeper) mayHaveOldClients() bool {
+	root := k.cfg.Node.Root()
+	return !pki.IsDerived(root) && root.NotBefore.Before(clientsFollowSince)
 }
 
 func (k *Keeper) certificateWarnings(v view, before summary, g Gateway) (list []api.Problem) {
@@ -75,7 +82,7 @@ func (k *Keeper) certificateWarnings(v view, before summary, g Gateway) (list []
 	case !isEndorsed:
 		add("users who have compared this node's fingerprint are locked out, because no authority of the cluster "+
 			"has such a certificate", "give it to an authority first, or promote this node; otherwise "+mustRun)
-	case k.cfg.Node.Root().NotBefore.Before(clientsFollowSince): // a younger site has never had such clients
+	case k.mayHaveOldClients():
 		add("users who have compared a fingerprint follow by themselves, unless their client is from 2026-12-31 "+
 			"or earlier", "with such a client, "+mustRun)
 	}

@@ -13,20 +13,31 @@ import (
 )
 
 func TestOnlyAnOldSiteIsWarnedOfOldClients(t *testing.T) {
-	for founded, want := range map[time.Time]bool{
-		time.Date(2026, time.December, 31, 12, 0, 0, 0, time.UTC): true,
-		time.Date(2027, time.January, 3, 0, 0, 0, 0, time.UTC):    false,
+	early := time.Date(2026, time.December, 31, 12, 0, 0, 0, time.UTC)
+	late := time.Date(2027, time.January, 3, 0, 0, 0, 0, time.UTC)
+	bySecret := func(node *pki.Identity) error {
+		return node.JoinBySecret(strings.Repeat("s", 32), false, func() error { return nil })
+	}
+
+	for name, site := range map[string]struct {
+		founded time.Time
+		found   func(*pki.Identity) error
+		warned  bool
+	}{
+		"an old site":              {early, (*pki.Identity).NewRoot, true},
+		"a new site":               {late, (*pki.Identity).NewRoot, false},
+		"a new site with a secret": {late, bySecret, false},
 	} {
 		dir := t.TempDir()
 		if err := os.Chmod(dir, 0o700); err != nil {
 			t.Fatal(err)
 		}
 		node, err := pki.Open(pki.Config{Dir: dir, Name: "node", Hosts: func() []string { return nil },
-			Now: func() time.Time { return founded }})
+			Now: func() time.Time { return site.founded }})
 		if err != nil {
 			t.Fatal(err)
 		}
-		if err := node.NewRoot(); err != nil {
+		if err := site.found(node); err != nil {
 			t.Fatal(err)
 		}
 		k := New(Config{Node: node})
@@ -39,8 +50,8 @@ func TestOnlyAnOldSiteIsWarnedOfOldClients(t *testing.T) {
 		for _, warning := range k.warnings(view{authority: true}, selfMade, next) {
 			said += warning.Text + "\n"
 		}
-		if strings.Contains(said, "their client") != want || !strings.Contains(said, "old ca.pem") {
-			t.Errorf("a site from %s is told:\n%s", founded.Format(time.DateOnly), said)
+		if strings.Contains(said, "their client") != site.warned || !strings.Contains(said, "old ca.pem") {
+			t.Errorf("%s is told:\n%s", name, said)
 		}
 	}
 }
