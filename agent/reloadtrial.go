@@ -40,6 +40,7 @@ func TryReload(ctx context.Context, run string) (rundir.ReloadResult, error) {
 	trial, err := control.NewClient(info.Socket).TryReload(ctx, content)
 	result.Error = trial.Error
 	result.Access = trial.Access
+	result.RestartHint = trial.RestartHint
 	result.Warnings = append(result.Warnings, trial.Warnings...)
 	result.ReloadNote = rundir.ReloadNote{Changed: trial.Changed, NeedsRestart: trial.NeedsRestart, Advice: trial.Advice,
 		Cut: trial.Cut}
@@ -58,13 +59,16 @@ func (p *proxyProcess) tryReload(ctx context.Context, content io.Reader) (api.Re
 	if _, _, err := p.prepare(next); err != nil {
 		return api.ReloadTrial{Error: err.Error()}, nil
 	}
-	note, _ := p.compare(p.config.Load(), next, p.unusedKeysOf(next, p.cluster.NeedRestart(ctx)))
+
+	unused := p.unusedKeysOf(next, p.cluster.NeedRestart(ctx))
+	note, _ := p.compare(p.config.Load(), next, unused)
 	if p.cluster != nil && len(next.strictServices()) > 0 && !p.cluster.Nodes().Majority {
 		const risk = "this node has no majority, so connections to strict services may end, too"
 		note.Advice = strings.TrimSpace(note.Advice + "\n" + risk)
 	}
 
-	trial := api.ReloadTrial{Changed: note.Changed, NeedsRestart: note.NeedsRestart, Advice: note.Advice}
+	trial := api.ReloadTrial{Changed: note.Changed, NeedsRestart: note.NeedsRestart, Advice: note.Advice,
+		RestartHint: p.hintFor(unused)}
 	for _, warning := range p.fleet.succession.Try(p.certs.wouldShow(next)) {
 		trial.Warnings = append(trial.Warnings, warning.String()+"; "+warning.Hint)
 	}

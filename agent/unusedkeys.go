@@ -64,14 +64,19 @@ func (p *proxyProcess) unusedKeyProblems() []api.Problem {
 		return nil
 	}
 
-	hint := api.HintUpgrade
-	switch {
-	case p.initial.InPod:
-		hint = api.HintRestartPods
-	case unused.onlyByRestart:
-		hint = api.HintRestart
-	}
-
 	text := "changed, but not in use: " + strings.Join(unused.names, ", ")
-	return []api.Problem{{About: api.AboutConfiguration, Text: text, Hint: hint}}
+	return []api.Problem{{About: api.AboutConfiguration, Text: text, Hint: p.hintFor(unused)}}
+}
+
+// hintFor says how to apply unused keys. It returns "" if there are none.
+func (p *proxyProcess) hintFor(unused *unusedKeys) string {
+	switch {
+	case len(unused.names) == 0:
+		return ""
+	case p.initial.InPod:
+		return api.HintRestartPods
+	case unused.onlyByRestart:
+		return api.HintRestart
+	}
+	return api.HintUpgrade
 }

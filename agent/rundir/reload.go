@@ -77,6 +77,8 @@ type ReloadResult struct {
 	DryRun bool `json:"dry_run,omitempty"`
 	// Access says who would gain and lose each service. Only a dry run has it.
 	Access *api.AccessChanges `json:"access,omitempty"`
+	// RestartHint says how to apply the keys in NeedsRestart. Only a dry run has it.
+	RestartHint string `json:"restart_hint,omitempty"`
 }
 
 // Running returns the Info of the agent that runs with a run directory. It sends no signal.

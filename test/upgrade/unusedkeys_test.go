@@ -22,7 +22,15 @@ func TestAKeyThatIsNotInUseIsAProblem(t *testing.T) {
 		c := r.config
 		c.Extra = metrics + extra
 		n.Configure(t, c)
-		return n.MustCurfew(t, "reload", "--run", n.Dir+"/run").Stderr
+
+		dryRun := n.MustCurfew(t, "reload", "--dry-run", "--run", n.Dir+"/run").Stderr
+		stderr = n.MustCurfew(t, "reload", "--run", n.Dir+"/run").Stderr
+		for _, hint := range []string{"curfew upgrade", api.HintRestart} {
+			if strings.Contains(dryRun, hint) != strings.Contains(stderr, hint) {
+				t.Errorf("the hint of the dry run: %s\nthe hint of the reload: %s", dryRun, stderr)
+			}
+		}
+		return stderr
 	}
 	wantUnused := func(hint string, keys ...string) {
 		t.Helper()

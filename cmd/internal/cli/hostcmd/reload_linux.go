@@ -9,7 +9,6 @@ import (
 	"fmt"
 	"io/fs"
 	"os"
-	"slices"
 	"strings"
 	"time"
 
@@ -102,7 +101,11 @@ func (a *app) reload(ctx context.Context, run string, dryRun bool) error {
 			fmt.Fprintf(a.Out, "needs a restart: %s\n", text.Clean(key))
 		}
 		if len(result.NeedsRestart) > 0 {
-			a.hintUnusedKeys(ctx, run, dryRun)
+			hint := result.RestartHint
+			if !dryRun {
+				hint = restartHintInStatus(ctx, run)
+			}
+			a.hintUnusedKeys(hint)
 		}
 		for line := range strings.Lines(result.Advice) {
 			fmt.Fprintf(a.Out, "note: %s\n", text.Clean(a.Aim(strings.TrimSpace(line))))
@@ -121,20 +124,24 @@ func (a *app) reload(ctx context.Context, run string, dryRun bool) error {
 	return err
 }
 
-// hintUnusedKeys says how to apply the keys that a reload or an upgrade has left out. The agent knows best whether an
-// upgrade would help, unless this is a dry run or the agent is of an earlier release.
-func (a *app) hintUnusedKeys(ctx context.Context, run string, dryRun bool) {
-	hint := api.HintUpgrade
-	problems := statusAfterChange(ctx, run).Problems
-	own := slices.IndexFunc(problems, func(p api.Problem) bool { return p.About == api.AboutConfiguration })
-
-	switch {
-	case cli.InPod():
+// hintUnusedKeys says how to apply the keys that a reload or an upgrade leaves out. It prints the agent's own hint,
+// which an earlier release does not give.
+func (a *app) hintUnusedKeys(ofAgent string) {
+	hint := cmp.Or(ofAgent, api.HintUpgrade)
+	if cli.InPod() {
 		hint = api.HintRestartPods
-	case own >= 0 && !dryRun:
-		hint = problems[own].Hint
 	}
 	fmt.Fprintln(a.Err, "hint:", text.Clean(a.Aim(hint)))
+}
+
+// restartHintInStatus returns the agent's hint for the keys that are not in use now, or "".
+func restartHintInStatus(ctx context.Context, run string) string {
+	for _, problem := range statusAfterChange(ctx, run).Problems {
+		if problem.About == api.AboutConfiguration {
+			return problem.Hint
+		}
+	}
+	return ""
 }
 
 // statusAfterChange returns the status of the agent. It ignores errors, because the change is done.

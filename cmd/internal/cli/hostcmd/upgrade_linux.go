@@ -64,7 +64,7 @@ func (a *app) upgrade(ctx context.Context, run string) error {
 			fmt.Fprintf(a.Out, "needs a restart: %s\n", text.Clean(key))
 		}
 		if len(result.NeedsRestart) > 0 {
-			a.hintUnusedKeys(ctx, run, false)
+			a.hintUnusedKeys(restartHintInStatus(ctx, run))
 		}
 	}
 	return errors.Join(err, upgradeError(&result))
