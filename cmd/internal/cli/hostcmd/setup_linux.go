@@ -45,7 +45,11 @@ type setup struct {
 }
 
 // firstService is the value of --service.
-type firstService struct{ name, upstream, protocol, listen, host, local, processes, spareShared string }
+type firstService struct {
+	name, upstream, protocol, listen, host, local, processes, spareShared string
+
+	tlsScheme string // a key of tlsPorts, if upstream was given as such a URL
+}
 
 // setupResult is the JSON of setup.
 type setupResult struct {
@@ -72,6 +76,7 @@ func (a *app) newSetupCmd() *cobra.Command {
 provider and the first service, or takes them from flags. It checks that this host can
 reach both, says what to register at the provider, and starts the service of systemd.
 After a wrong answer, it asks again. Nothing is written until all is right.
+If the service's address begins with https:// or rediss://, the agent uses TLS to it.
 
 Without a terminal, --issuer, --client-id, --service and --allow are needed. The client
 secret is copied to a file beside the configuration, which only root can read.

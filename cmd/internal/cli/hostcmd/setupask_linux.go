@@ -46,10 +46,11 @@ func (s *setup) questions() []question {
 		{flag: "client-id", text: "Client ID at the provider", answer: &s.clientID},
 		{flag: "client-secret-file", text: "Client secret (empty for a public client)", answer: &s.secret, optional: true, hidden: true},
 		{flag: "service", text: "Name of the first service", answer: &s.service.name},
-		{flag: "service", text: "Its address, as HOST:PORT", answer: &s.service.upstream, check: s.online(checkUpstream)},
+		{flag: "service", text: "Its address, as HOST:PORT", answer: &s.service.upstream,
+			tidy: s.service.tidyUpstream, check: s.checkAddress},
 		{flag: "service", text: "Its protocol: tcp, postgres, mysql, redis, ssh, or http for a web application",
 			answer: &s.service.protocol, fallback: "tcp", tidy: strings.ToLower,
-			propose: func() string { return config.UsualProtocol(s.service.upstream) }},
+			propose: s.service.usualProtocol},
 		{flag: "service", text: "Its host name in the browser, such as wiki.example.com", answer: &s.service.host,
 			skip: func() bool { return !s.asked || s.service.protocol != config.ProtocolHTTP }},
 		{flag: "allow", text: `Who may use it, such as "dba" in identity.groups; true: everybody who can sign in`,
@@ -68,7 +69,9 @@ func (a *app) answer(ctx context.Context, s *setup, in *bufio.Reader) error {
 		return s.token != "" && slices.Contains(providerFlags, q.flag)
 	})
 	for i := range s.more {
-		questions = append(questions, question{flag: "service", answer: &s.more[i].upstream, check: s.online(checkUpstream)})
+		f := &s.more[i]
+		questions = append(questions,
+			question{flag: "service", answer: &f.upstream, tidy: f.tidyUpstream, check: s.checkAddress})
 	}
 
 	// The flags come first, so that a mistake in one costs no typed answer.

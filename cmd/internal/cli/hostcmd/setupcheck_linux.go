@@ -100,6 +100,53 @@ func (s *setup) checkIssuer(ctx context.Context, issuer string) error {
 	return nil
 }
 
+// tlsPorts has the schemes that ask for TLS to a service, with their usual ports.
+var tlsPorts = map[string]string{"https": "443", "rediss": "6379"}
+
+// cutTLSURL splits a URL that asks for TLS. For any other text, the scheme is "". HasMore means that the URL says more
+// than the scheme and the address.
+func cutTLSURL(text string) (scheme, address string, hasMore bool) {
+	u, err := url.Parse(text)
+	if err != nil || tlsPorts[u.Scheme] == "" || u.Hostname() == "" {
+		return "", "", false
+	}
+
+	address = net.JoinHostPort(u.Hostname(), cmp.Or(u.Port(), tlsPorts[u.Scheme]))
+	return u.Scheme, address, u.User != nil || strings.Trim(u.Path, "/") != "" || u.RawQuery != ""
+}
+
+// tidyUpstream turns a URL that asks for TLS into its address, and notes the scheme.
+func (f *firstService) tidyUpstream(text string) string {
+	scheme, address, hasMore := cutTLSURL(text)
+	f.tlsScheme = scheme
+	if scheme == "" || hasMore {
+		return text
+	}
+	return address
+}
+
+// usualProtocol returns the protocol that the address of the service suggests.
+func (f *firstService) usualProtocol() string {
+	switch f.tlsScheme {
+	case "https":
+		return config.ProtocolHTTP
+	case "rediss":
+		return config.ProtocolRedis
+	}
+	return config.UsualProtocol(f.upstream)
+}
+
+// checkAddress checks the result of tidyUpstream. Its hint keeps the scheme, so that the next answer asks for TLS, too.
+func (s *setup) checkAddress(ctx context.Context, text string) error {
+	if scheme, address, hasMore := cutTLSURL(text); hasMore {
+		return cli.Hint(errors.New("the address of a service has no user, path or query"), "write %s://%s", scheme, address)
+	}
+	if s.offline {
+		return nil
+	}
+	return checkUpstream(ctx, text)
+}
+
 // checkUpstream connects to a service.
 func checkUpstream(ctx context.Context, address string) error {
 	if _, _, err := net.SplitHostPort(address); err != nil || strings.Contains(address, "/") {

@@ -51,6 +51,9 @@ func (s *setup) yaml() string {
 	line("services:")
 	for _, f := range s.services() {
 		line("  - name: %s\n    upstream: %s\n    protocol: %s", quote(f.name), quote(f.upstream), quote(f.protocol))
+		if f.tlsScheme != "" {
+			line("    upstream_tls: {} # trusts this system's CAs; for your own, write {ca: FILE}")
+		}
 		if f.listen != "" {
 			line("    listen: [%s]", quote(f.listen))
 		}
