@@ -52,4 +52,6 @@ func quote(expr string) string {
 }
 
 // policyWords are what people write for the expressions true and false.
-var policyWords = []string{"yes", "no", "on", "off", "all", "any", "none", "everyone", "everybody", "nobody", "*"}
+var policyWords = []string{
+	"yes", "no", "on", "off", "all", "any", "none", "everyone", "everybody", "authenticated", "nobody", "*",
+}

@@ -3,6 +3,7 @@
 package config
 
 import (
+	"net/netip"
 	"slices"
 	"strconv"
 	"strings"
@@ -97,7 +98,7 @@ func groupsRule(names []string) string {
 	for _, name := range names {
 		isTruthValue := strings.EqualFold(name, "true") || strings.EqualFold(name, "false")
 		isRule := strings.Contains(name, `"`) || hasVariable().MatchString(name)
-		if name == "" || name == "*" || isTruthValue || isRule {
+		if name == "" || name == "*" || isTruthValue || isRule || isAddress(name) {
 			return ""
 		}
 		quoted = append(quoted, strconv.Quote(name))
@@ -110,6 +111,14 @@ func groupsRule(names []string) string {
 		return quoted[0] + " in identity.groups"
 	}
 	return "sets.intersects(identity.groups, [" + strings.Join(quoted, ", ") + "])"
+}
+
+// isAddress reports whether a name looks like an email address, an IP address or a prefix. Taken for a group, it would
+// most likely give a valid rule that refuses everybody.
+func isAddress(name string) bool {
+	ip, _, _ := strings.Cut(name, "/")
+	_, err := netip.ParseAddr(ip)
+	return err == nil || strings.Contains(name, "@")
 }
 
 // ruleHint returns the hint for a wrong rule at key. Without a correction, it gives an example.

@@ -63,6 +63,10 @@ func TestHintForARuleWorks(t *testing.T) {
 		// These have no correction, and get an example.
 		`identity.grups`: dba, `identity.groups != "temps"`: dba, `a or b`: dba, `{groups: [a]}`: dba, `[]`: dba,
 		`['"a" in identity.groups']`: dba,
+
+		// As names of groups, these would give valid rules that refuse everybody.
+		`10.0.0.0/8`: dba, `10.0.0.5`: dba, `fd00::/8`: dba, `[sre, 10.0.0.0/8]`: dba,
+		`alice@example.com`: dba, `[alice@example.com, bob@example.com]`: dba,
 	} {
 		for _, place := range placesOfRules {
 			with := func(rule string) string { return strings.Replace(place.text, "RULE", place.key+": "+rule, 1) }
@@ -75,6 +79,13 @@ func TestHintForARuleWorks(t *testing.T) {
 				t.Errorf("%s\n%v %v", with(want), problems, warnings)
 			}
 		}
+	}
+}
+
+func TestHintForAuthenticatedNamesTrue(t *testing.T) {
+	problems, _ := checkText(t, oneService+"  allow: authenticated\n")
+	if len(problems) != 1 || !strings.Contains(problems[0].Hint, "true allows everybody who has signed in") {
+		t.Errorf("have %v", problems)
 	}
 }
 
