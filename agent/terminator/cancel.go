@@ -38,8 +38,12 @@ func (t *Terminator) beginCancel(j *job, conn *session.Connection, of session.Re
 	c := &cancellation{conn: conn, relay: of, over: t.cancelling.extend(j.cause())}
 	c.running = relay.Cancel(func(s session.Statements) {
 		if c.reported.CompareAndSwap(nil, &s) {
-			if s.MayRun == 0 && c.counted.Load() {
-				t.Statements.End(statements.KeyOf(conn), s.Cancelled)
+			switch key := statements.KeyOf(conn); {
+			case s.MayRun > 0:
+			case c.counted.Load():
+				t.Statements.End(key, s.Cancelled)
+			case s.Cancelled > 0:
+				t.Statements.NoteCounted(key, s.Cancelled)
 			}
 			c.over()
 			done()

@@ -6,12 +6,15 @@ package terminator
 
 import (
 	"errors"
+	"log/slog"
 	"testing"
 	"testing/synctest"
 	"time"
 
 	"github.com/curfew-proxy/curfew/agent/api"
+	"github.com/curfew-proxy/curfew/agent/hostclock"
 	"github.com/curfew-proxy/curfew/agent/session"
+	"github.com/curfew-proxy/curfew/internal/statements"
 )
 
 func everybody(*session.Session, api.RunningStatement) bool { return true }
@@ -46,4 +49,55 @@ func TestCutHasTheProofOfAnEnd(t *testing.T) {
 			}
 		})
 	}
+}
+
+// oldRelay runs in the process before an upgrade. That one has a file for each cancel, and deletes it at the end.
+type oldRelay struct {
+	databaseRelay
+	cancel func()
+}
+
+func (r *oldRelay) Cancel(done func(session.Statements)) int {
+	go func() {
+		r.cancel()
+		done(session.Statements{Cancelled: 1})
+	}()
+	return 1
+}
+
+func TestCancelOfAnOldProcessCountsOnce(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var changes []statements.Change
+		clock := hostclock.Clock{}
+		config := statements.Config{Clock: clock, Log: slog.New(slog.DiscardHandler), Dir: t.TempDir()}
+		old := statements.New(config)
+		old.Retire()
+
+		config.Changed = func(_ statements.Entry, c statements.Change) { changes = append(changes, c) }
+		term := New(Config{Clock: clock, State: t.TempDir(), Ended: func(Outcome) {}, Statements: statements.New(config)})
+		go func() { _ = term.Run(t.Context()) }()
+
+		relay := &oldRelay{}
+		conn := &session.Connection{Relay: relay, Database: true}
+		relay.cancel = func() {
+			old.Add(statements.EntryOf(conn), 0)
+			term.Statements.Stop(t.Context(), 0, everybody) // the new process happens to read the file now
+			old.End(statements.KeyOf(conn), 1)
+		}
+
+		began := clock.Boot()
+		out, err := term.CutAndProve(t.Context(), conn, errors.New("denied"))
+		if err != nil {
+			t.Fatal(err)
+		}
+
+		later, running := term.StopStatements(t.Context(), began, everybody)
+		finished := term.Statements.CountFinished(began, everybody)
+		if out.Statements.Cancelled+later != 1 || finished != 0 || len(running) != 0 {
+			t.Errorf("cancelled %d and %d, finished %d, running %v", out.Statements.Cancelled, later, finished, running)
+		}
+		if len(changes) != 2 || changes[1] != statements.Stopped {
+			t.Errorf("the audit trail gets %v", changes)
+		}
+	})
 }

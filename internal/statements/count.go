@@ -18,6 +18,7 @@ import (
 type kill struct {
 	statements int
 	at         time.Time
+	counted    bool // see NoteCounted
 }
 
 // stoppedEntry is a listed entry whose statements were cancelled. It waits for an order to count it.
@@ -39,7 +40,21 @@ type finishedEntry struct {
 func (l *List) NoteKill(key string, statements int) {
 	l.endingMu.Lock()
 	defer l.endingMu.Unlock()
-	l.kills[key] = kill{statements, time.Now()}
+	l.kills[key] = kill{statements: statements, at: time.Now()}
+}
+
+// NoteCounted is NoteKill for statements that an order already counts as cancelled. The list of a new process needs
+// that after an upgrade: it only sees that the old process deletes the entry's file, and not why.
+func (l *List) NoteCounted(key string, statements int) {
+	l.endingMu.Lock()
+	defer l.endingMu.Unlock()
+	l.kills[key] = kill{statements: statements, at: time.Now(), counted: true}
+}
+
+func (l *List) isCounted(key string) bool {
+	l.endingMu.Lock()
+	defer l.endingMu.Unlock()
+	return l.kills[key].counted
 }
 
 func (l *List) killed(key string) (statements int) {
@@ -50,7 +65,7 @@ func (l *List) killed(key string) (statements int) {
 
 // keepStoppedLocked keeps an entry that has ended for countStopped, if it was cancelled.
 func (l *List) keepStoppedLocked(e Entry) {
-	if cancelled := l.killed(e.Key); cancelled > 0 && l.stopped[e.Key] == nil {
+	if cancelled := l.killed(e.Key); cancelled > 0 && l.stopped[e.Key] == nil && !l.isCounted(e.Key) {
 		l.stopped[e.Key] = &stoppedEntry{e, l.cfg.Clock.Boot(), cancelled}
 	}
 }
