@@ -66,6 +66,11 @@ func (r *oldRelay) Cancel(done func(session.Statements)) int {
 }
 
 func TestCancelOfAnOldProcessCountsOnce(t *testing.T) {
+	t.Run("the report comes first", func(t *testing.T) { testCancelOfAnOldProcess(t, false) })
+	t.Run("the file is missed first", func(t *testing.T) { testCancelOfAnOldProcess(t, true) })
+}
+
+func testCancelOfAnOldProcess(t *testing.T, missedFirst bool) {
 	synctest.Test(t, func(t *testing.T) {
 		var changes []statements.Change
 		clock := hostclock.Clock{}
@@ -83,6 +88,9 @@ func TestCancelOfAnOldProcessCountsOnce(t *testing.T) {
 			old.Add(statements.EntryOf(conn), 0)
 			term.Statements.Stop(t.Context(), 0, everybody) // the new process happens to read the file now
 			old.End(statements.KeyOf(conn), 1)
+			if missedFirst {
+				term.Statements.Stop(t.Context(), 0, everybody)
+			}
 		}
 
 		began := clock.Boot()
@@ -96,7 +104,7 @@ func TestCancelOfAnOldProcessCountsOnce(t *testing.T) {
 		if out.Statements.Cancelled+later != 1 || finished != 0 || len(running) != 0 {
 			t.Errorf("cancelled %d and %d, finished %d, running %v", out.Statements.Cancelled, later, finished, running)
 		}
-		if len(changes) != 2 || changes[1] != statements.Stopped {
+		if !missedFirst && (len(changes) != 2 || changes[1] != statements.Stopped) {
 			t.Errorf("the audit trail gets %v", changes)
 		}
 	})

@@ -40,7 +40,7 @@ type finishedEntry struct {
 func (l *List) NoteKill(key string, statements int) {
 	l.endingMu.Lock()
 	defer l.endingMu.Unlock()
-	l.kills[key] = kill{statements: statements, at: time.Now()}
+	l.kills[key] = kill{statements: statements, at: time.Now(), counted: l.kills[key].counted}
 }
 
 // NoteCounted is NoteKill for statements that an order already counts as cancelled. The list of a new process needs
@@ -113,7 +113,9 @@ func (l *List) CountFinished(since session.Instant, which func(*session.Session,
 	// The ends of an order can reach a member before its question does.
 	since = since.Add(-session.CancelTimeout)
 	selects := l.selector(which)
-	selected := slices.DeleteFunc(all, func(f *finishedEntry) bool { return f.at < since || !selects(f.Entry) })
+	selected := slices.DeleteFunc(all, func(f *finishedEntry) bool {
+		return f.at < since || l.isCounted(f.Key) || !selects(f.Entry)
+	})
 
 	l.mu.Lock()
 	defer l.mu.Unlock()
