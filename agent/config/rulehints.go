@@ -157,7 +157,7 @@ func collectionHint(key string, n ast.Node) string {
 	}
 
 	rule := groupsRule(names)
-	if len(rule) > maxCorrected {
+	if len(rule) > maxCorrected || len(names) == 1 && isPolicyWord(names[0]) {
 		rule = ""
 	}
 	return ruleHint(key, rule)

@@ -65,7 +65,7 @@ func TestHintForARuleWorks(t *testing.T) {
 		`['"a" in identity.groups']`: dba,
 
 		// As names of groups, these would give valid rules that refuse everybody.
-		`10.0.0.0/8`: dba, `10.0.0.5`: dba, `fd00::/8`: dba, `[sre, 10.0.0.0/8]`: dba,
+		`10.0.0.0/8`: dba, `10.0.0.5`: dba, `fd00::/8`: dba, `[sre, 10.0.0.0/8]`: dba, `[everyone]`: dba,
 		`alice@example.com`: dba, `[alice@example.com, bob@example.com]`: dba,
 	} {
 		for _, place := range placesOfRules {
