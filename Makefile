@@ -110,7 +110,7 @@ vm: ## the service under systemd, in virtual machines with 6.1, 6.12, SELinux an
 	test/vm/vm.sh --hardened $(lastword $(KERNELS))
 	test/vm/arm64.sh
 
-ansible: ## the Ansible role builds, changes and upgrades a site of four containers with systemd (root, half an hour)
+ansible: ## the Ansible role builds, changes and upgrades a site of four containers with systemd (root, 20 minutes)
 	test/vm/ansible.sh
 
 kubernetes: ## the Kubernetes guides, on a real cluster in virtual machines (micromamba, half an hour)
