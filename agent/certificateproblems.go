@@ -16,7 +16,8 @@ import (
 func (c *certificates) problems() (list []api.Problem) {
 	const about, hint = "certificate", "start an authority; if all are lost for good, see: curfew nodes"
 	if c.gateway.Authorities() == nil && !c.usesIssued() { // an issued one lacks them only outside its lifetime
-		list = append(list, api.Problem{About: about, Text: "the root CA of the gateway's certificate is not known, so psql and others cannot check it",
+		list = append(list, api.Problem{About: about,
+			Text: "the root CA of the gateway's certificate is not known, so psql and others cannot check it",
 			Hint: "append the root to the file in tls.certificate"})
 	}
 	list = append(list, c.renewalProblems()...)

@@ -128,7 +128,8 @@ func (a *app) printCreated(res api.CreateSessionResult, subject string, paths []
 		fmt.Fprintf(a.Out, "wrote %s\n", path)
 	}
 	if res.CA == "" {
-		fmt.Fprintf(a.Err, "there is no %s for psql and others: the agent does not know the root CA of its certificate; append the root to the file in tls.certificate\n", client.CAFile)
+		fmt.Fprintf(a.Err, "there is no %s for psql and others: the agent does not know the root CA of its "+
+			"certificate; append the root to the file in tls.certificate\n", client.CAFile)
 	}
 	return nil
 }

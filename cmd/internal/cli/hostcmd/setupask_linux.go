@@ -58,7 +58,8 @@ func (s *setup) questions() []question {
 	}
 }
 
-// answer completes s: from its flags and, if a necessary one is missing and there is a terminal, by asking. It checks all answers.
+// answer completes s: from its flags and, if a necessary one is missing and there is a terminal, by asking.
+// It checks all answers.
 func (a *app) answer(ctx context.Context, s *setup, in *bufio.Reader) error {
 	lacksProvider := s.token == "" && (s.issuer == "" || s.clientID == "")
 	lacksHost := s.service.protocol == config.ProtocolHTTP && s.service.host == ""
