@@ -122,10 +122,10 @@ streams_flow() {
 	done
 }
 
-# start_during_the_run starts an agent with its old files, after the role has seen that it does not run.
-start_during_the_run() { # HOST
+# start_during_the_run starts a unit with its old files, after the role has seen that it does not run.
+start_during_the_run() { # HOST UNIT TASK
 	: >"$log"
-	(wait_for grep -q 'TASK .*Note whether the agent runs' "$log" && on "$1" systemctl start curfew) &
+	(wait_for grep -q "TASK .*$3" "$log" && on "$1" systemctl start "$2") &
 }
 
 test_building() {
@@ -159,7 +159,7 @@ test_changes() {
 
 	step "a rule goes in by a reload, also where the agent starts during the run"
 	on gw3 systemctl stop curfew
-	start_during_the_run gw3
+	start_during_the_run gw3 curfew "Note whether the agent runs"
 	playbook
 	on gw3 curfew reload --dry-run -o json | jq -e '.changed | length == 0' >/dev/null || fail "gw3 has the old rule"
 	expect "old processes" "$(agent gw1 '.old_processes | length')" 0
@@ -211,6 +211,14 @@ test_cuts() {
 	changes_nothing -e curfew_allow_cuts=true
 }
 
+test_late_connector() {
+	step "a connector that starts during the run does not pass with its old file"
+	edit 's/^      allow: \[/&127.0.0.1:6379, /'
+	on web1 systemctl stop curfew-connector
+	start_during_the_run web1 curfew-connector "Start the agent, also"
+	refused "The connector needs a restart for: allow"
+}
+
 test_rebuilding() {
 	step "rebuilt hosts join again, also the founder under --limit"
 	on gw2 curfew lock --subject mallory --reason offboarding >/dev/null
@@ -258,6 +266,7 @@ copy_example
 test_building
 test_changes
 test_cuts
+test_late_connector
 test_rebuilding
 test_pilot
 step "passed"

@@ -1,6 +1,4 @@
 # SPDX-License-Identifier: Apache-2.0
-#
-# A connector has no reload, so each change of a running one is a cut.
 ---
 - name: Check connector.yaml
   ansible.builtin.import_tasks: check_files.yml
@@ -9,46 +7,5 @@
     curfew_checked_text: "{{ curfew_connector_text }}"
     curfew_checked_files: {}
 
-- name: Ask systemd about the connector
-  ansible.builtin.systemd:
-    name: curfew-connector
-  register: curfew_connector_unit
-
-- name: Ask whether the connector has joined
-  ansible.builtin.command: curfew connector status -o json
-  register: curfew_connector_status
-  changed_when: false
-  check_mode: false
-
-- name: Note the connector's state
-  ansible.builtin.set_fact:
-    curfew_membership: "{{ curfew_answer }}"
-    curfew_connector_serves: "{{ curfew_answer.joined and curfew_connector_unit.status.ActiveState == 'active' }}"
-  vars:
-    curfew_answer: "{{ curfew_connector_status.stdout | from_json }}"
-
-# systemd keeps the copy with which the connector has started. One that was set up by hand has a token.
-- name: Read the file that the connector uses
-  ansible.builtin.slurp:
-    src: /run/credentials/curfew-connector.service/connector.yaml
-  register: curfew_connector_file
-  no_log: true
-  when: curfew_connector_serves
-
-- name: Note the connector's changed keys
-  ansible.builtin.set_fact:
-    curfew_connector_changes: "{{ curfew_differs | dict2items | selectattr('value') | map(attribute='key') | list }}"
-  vars:
-    curfew_allowed: "{{ (curfew_connector_file.content | b64decode | from_yaml).allow | default([]) }}"
-    curfew_joined_labels: "{{ (curfew_membership.labels | default({})).items() | map('join', '=') | sort }}"
-    curfew_differs:
-      allow: "{{ curfew_connector_serves and curfew_allowed != curfew_connector.allow | default([]) }}"
-      name: "{{ curfew_membership.joined and curfew_membership.name != curfew_connector_name }}"
-      labels: "{{ curfew_membership.joined and curfew_joined_labels != curfew_label_list }}"
-
-- name: Stop before a cut at the connector
-  ansible.builtin.fail:
-    msg: >-
-      No file was replaced on any host. The connector needs a restart for: {{ curfew_connector_changes | join(', ') }}.
-      That cuts its connections. {{ curfew_allow_cuts_hint }}
-  when: curfew_connector_serves and curfew_connector_changes | length > 0 and not curfew_allow_cuts | bool
+- name: Compare the connector before any file is replaced
+  ansible.builtin.import_tasks: compare_connector.yml

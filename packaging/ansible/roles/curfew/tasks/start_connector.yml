@@ -1,6 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 #
-# Joins a connector that needs it, and restarts one that has changed. check_connector.yml has allowed the cut.
+# Joins a connector that needs it, and restarts one that has changed. compare_connector.yml has allowed the cut.
 ---
 - name: Put the connector into use
   vars:
