@@ -53,12 +53,12 @@ func (r *AuditRecord) Judged() *Verdict {
 	return new(Judge(KillRequest{}, r.Kill.result()))
 }
 
-// KillOutcome unpacks the answer to a kill. A kill that has begun and then failed answers with an error that has the
-// result. KillOutcome returns that result, whose verdict has the failure. An error means that there is no result.
+// KillOutcome unpacks the response to a kill. A kill that was carried out is an error if its verdict isn't over.
+// KillOutcome returns the result of such a kill without the error, so an error means that there is no result.
 func KillOutcome(res KillResult, err error) (KillResult, error) {
 	failed, ok := errors.AsType[*Error](err)
-	if !ok || failed.Kill == nil {
-		return res, err
+	if !ok || failed.Kill == nil || failed.Verdict != nil {
+		return res, ExceptVerdict(err)
 	}
 
 	res = *failed.Kill

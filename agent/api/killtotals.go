@@ -23,7 +23,7 @@ type KillTotals struct {
 // Totals returns the outcome at all nodes.
 func (r KillResult) Totals() KillTotals {
 	nodes := slices.Clone(r.everyNode())
-	verified := Judge(KillRequest{}, r).Over
+	verified := Judge(KillRequest{}, r).Over && (r.Verdict == nil || r.Verdict.Over)
 	t := totalsOf(nodes, verified)
 
 	hasNamesakes := false

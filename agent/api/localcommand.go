@@ -53,6 +53,7 @@ func (r KillRequest) LockCommand() string {
 // forLockedPerson puts the person in the place of the session, if r has made a lock by session. The lock covers all of
 // the person's sessions, and another node may not know that one.
 func (r KillRequest) forLockedPerson(lock *Lock) KillRequest {
+	r.Lock = r.Lock || lock != nil // a kill can lock without being asked to
 	if r.Session == "" || lock == nil || len(lock.Users) == 0 {
 		return r
 	}

@@ -46,7 +46,7 @@ func (r *Recorder) Ordered(req api.KillRequest, res api.KillResult, by api.Calle
 
 // brief returns a verdict that fits into a record.
 func brief(v api.Verdict) *api.Verdict {
-	short := &api.Verdict{Over: v.Over}
+	short := &api.Verdict{Over: v.Over, MayGoOn: v.MayGoOn}
 	seen := map[api.ProblemKind]int{}
 	for _, p := range v.Problems {
 		seen[p.Kind]++

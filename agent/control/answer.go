@@ -14,6 +14,7 @@ import (
 
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/agent/session"
+	"github.com/curfew-proxy/curfew/internal/report/orderreport"
 )
 
 func badRequest(message, hint string) *api.Error {
@@ -45,8 +46,20 @@ func answer(serve handler) http.HandlerFunc {
 			w.Header().Set(headerTotal, strconv.Itoa(p.total))
 			result = p.items
 		}
-		write(w, http.StatusOK, result)
+		status := http.StatusOK
+		if failed, ok := result.(orderreport.Response); ok {
+			status = statusOf[failed.Error.Code]
+		}
+		write(w, status, result)
 	}
+}
+
+// judged returns the response for the result of an order: the result itself only if its verdict is over.
+func judged(result any, verdict *api.Verdict, doubt string) any {
+	if verdict == nil || verdict.Over {
+		return result
+	}
+	return orderreport.NewResponse(result, *verdict, doubt)
 }
 
 // readJSON reads exactly one JSON value. It refuses unknown fields: to ignore a misspelt selector would end more sessions.
@@ -101,6 +114,7 @@ var statusOf = map[string]int{
 	api.CodeNotFound:        http.StatusNotFound,
 	api.CodeTooMany:         http.StatusTooManyRequests,
 	api.CodeUnavailable:     http.StatusServiceUnavailable,
+	api.CodeNotOver:         http.StatusInternalServerError,
 	api.CodeUnreachable:     http.StatusBadGateway,
 	api.CodeInternal:        http.StatusInternalServerError,
 }

@@ -30,10 +30,11 @@ const (
 	auditTimeout  = time.Minute
 	probeTimeout  = 3 * time.Second
 	changeTimeout = actTimeout + 30*time.Second // a removal may wait that minute, and then asks about statements
-	maxErrorBody  = 1 << 16                     // bytes
+	maxErrorBody  = 64 << 20                    // bytes; an error can have the result of a large kill
 )
 
-// Client calls the operators' API. Its errors are *api.Error, with a hint if possible. It is safe for concurrent use.
+// Client calls the operators' API. Its errors are *api.Error, with a hint if possible. An order whose verdict isn't
+// over returns both its result and an error: see api.ExceptVerdict. A Client is safe for concurrent use.
 type Client struct {
 	socket string // or host:port
 	base   string // of URLs
@@ -248,11 +249,15 @@ func (c *Client) post(ctx context.Context, path string, body, into any) error {
 }
 
 func (c *Client) roundTrip(ctx context.Context, method, path string, body []byte, into any) error {
-	resp, err := c.send(ctx, method, path, body)
+	resp, err := c.exchange(ctx, method, path, body)
 	if err != nil {
 		return err
 	}
 	defer resp.Body.Close()
+
+	if resp.StatusCode != http.StatusOK {
+		return readError(resp, into)
+	}
 	if err := json.NewDecoder(resp.Body).Decode(into); err != nil {
 		return c.explain(fmt.Errorf("read answer: %w", err))
 	}
@@ -261,6 +266,16 @@ func (c *Client) roundTrip(ctx context.Context, method, path string, body []byte
 
 // send returns a successful answer, or an error. The caller closes the body.
 func (c *Client) send(ctx context.Context, method, path string, body []byte) (*http.Response, error) {
+	resp, err := c.exchange(ctx, method, path, body)
+	if err != nil || resp.StatusCode == http.StatusOK {
+		return resp, err
+	}
+	defer resp.Body.Close()
+	return nil, readError(resp, &struct{}{})
+}
+
+// exchange returns a response with any status. The caller closes the body.
+func (c *Client) exchange(ctx context.Context, method, path string, body []byte) (*http.Response, error) {
 	req, err := http.NewRequestWithContext(ctx, method, c.base+path, bytes.NewReader(body))
 	if err != nil {
 		return nil, fmt.Errorf("write request: %w", err)
@@ -271,19 +286,23 @@ func (c *Client) send(ctx context.Context, method, path string, body []byte) (*h
 		return nil, c.explain(err)
 	}
 	resp.Body = stall.Body(ctx, resp.Body)
-	if resp.StatusCode == http.StatusOK {
-		return resp, nil
-	}
-	defer resp.Body.Close()
+	return resp, nil
+}
+
+// readError returns the error in a response. If it has a verdict, the response also has a result, which goes to result.
+func readError(resp *http.Response, result any) error {
 	e := &api.Error{}
-	limit := int64(maxErrorBody)
-	if resp.StatusCode == http.StatusInternalServerError {
-		limit = 64 << 20 // it can have the result of a large kill
+	body, err := io.ReadAll(io.LimitReader(resp.Body, maxErrorBody))
+	if err == nil {
+		err = json.Unmarshal(body, e)
 	}
-	if err := json.NewDecoder(io.LimitReader(resp.Body, limit)).Decode(e); err != nil || e.Message == "" {
-		return nil, &api.Error{Code: api.CodeInternal, Message: "the agent answered " + resp.Status}
+	if err == nil && e.Verdict != nil {
+		err = json.Unmarshal(body, result)
 	}
-	return nil, e
+	if err != nil || e.Message == "" {
+		return &api.Error{Code: api.CodeInternal, Message: "the agent answered " + resp.Status}
+	}
+	return e
 }
 
 // explain returns an error with a hint for a request that got no answer.

@@ -7,6 +7,7 @@ import (
 	"net/http"
 
 	"github.com/curfew-proxy/curfew/agent/api"
+	"github.com/curfew-proxy/curfew/internal/report/orderreport"
 )
 
 // Connectors shows, admits and removes the connectors of the cluster. Its errors are like those of an Actor.
@@ -40,7 +41,9 @@ func (s *Server) revokeConnector(r *http.Request) (any, error) {
 	if err := readJSON(r, &req); err != nil {
 		return nil, err
 	}
-	return s.cfg.Connectors.Revoke(req, callerOf(r).Caller)
+
+	res, err := s.cfg.Connectors.Revoke(req, callerOf(r).Caller)
+	return judged(res, res.Verdict, orderreport.RemovalDoubt), err
 }
 
 // Connectors lists the connectors of the cluster by name.

@@ -72,7 +72,7 @@ func (s *Server) unlock(r *http.Request) (any, error) {
 	if err == nil && wantsReport(r) {
 		return orderreport.OfUnlock(res, res.Judged(), (*api.Lock).Target), nil
 	}
-	return res, err
+	return judged(res, res.Verdict, orderreport.UnlockDoubt), err
 }
 
 // checkLock returns an error if a kill asks for a lock that cannot be made.

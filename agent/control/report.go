@@ -5,7 +5,6 @@ package control
 import (
 	"net/http"
 
-	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/internal/report/orderreport"
 	"github.com/curfew-proxy/curfew/internal/report/proclist"
 )
@@ -17,18 +16,13 @@ const headerReport = "X-Curfew-Report"
 
 func wantsReport(r *http.Request) bool { return r.Header.Get(headerReport) != "" }
 
-// reportKill returns the answer to a kill for the dashboard. A kill that has begun and then failed has a report, too.
-func reportKill(req api.KillRequest, res api.KillResult, err error) (any, error) {
-	res, err = api.KillOutcome(res, err)
-	if err != nil {
-		return nil, err
-	}
-
-	if req.DryRun { // the dialog has its own words for the sessions and connections that would end
+// reportKill returns the response to a kill for the dashboard.
+func reportKill(k orderreport.Kill) any {
+	if k.Request.DryRun { // the dialog has its own words for the sessions and connections that would end
 		return struct {
 			proclist.KillResult
 			Unseen string `json:"unseen,omitempty"`
-		}{proclist.DescribeDryRun(res), orderreport.Unseen(res)}, nil
+		}{proclist.DescribeDryRun(k.Result), orderreport.Unseen(k.Result)}
 	}
-	return orderreport.Kill{Request: req, Result: res}.ReportWithLock(), nil
+	return k.ReportWithLock()
 }

@@ -16,6 +16,7 @@ import (
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/agent/jose"
 	"github.com/curfew-proxy/curfew/agent/session"
+	"github.com/curfew-proxy/curfew/internal/report/orderreport"
 )
 
 // maxBody is the maximum length of a request: the longest ones have a token.
@@ -224,6 +225,9 @@ func (h *Handler) logout(r *http.Request, key session.Key) (int, any, error) {
 	replaced := q.Get("replaced") == "true"
 	s, answer, err := h.logins.logout(r.Context(), key, q.Get("provider") == "true", replaced)
 	answer.Session = h.describe(s)
+	if verdict := answer.Judged(); !verdict.Over {
+		return http.StatusServiceUnavailable, orderreport.NewResponse(answer, verdict, orderreport.SignOutDoubt), err
+	}
 	return http.StatusOK, answer, err
 }
 

@@ -38,8 +38,8 @@ export async function post(path, body, more = {}) {
 }
 
 /**
- * order sends a kill, a lock, an unlock or a revocation. The agent answers with the report that the command line
- * would print. The answer to a dry run is its result, with the texts about its processes.
+ * order sends a kill, a lock, an unlock, a revocation or a drill. The agent answers with the report that the command line
+ * would print. For a drill it returns the result, and for a dry run the result with the texts about its processes.
  * @param {string} path
  * @param {object} body
  * @returns {Promise<any>}

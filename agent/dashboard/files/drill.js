@@ -2,7 +2,7 @@
 
 // The drill, which proves that a kill and a deadline end connections on every node.
 
-import { post } from "./api.js";
+import { order } from "./api.js";
 import { isolate } from "./bidi.js";
 import { count, duration, element, fill, plural, took } from "./dom.js";
 import { moment, part, say, secondsSince, showNotices } from "./parts.js";
@@ -77,7 +77,7 @@ async function run() {
   showOutcome("The drill is running. That usually takes a few seconds.", "");
 
   try {
-    showResult(await post("drill", {}));
+    showResult(await order("drill", {}));
   } catch (error) {
     showOutcome(`The drill has no result: ${/** @type {Error} */ (error).message}`, "bad");
   }

@@ -28,12 +28,7 @@ func (x *Executor) addAftermath(res *api.KillResult, req api.KillRequest, ended 
 		}
 		killed[key] = true
 	}
-	for _, s := range x.Table.CreatedBy(func(creator *session.Identity) bool {
-		return killed[[2]string{creator.Issuer, creator.Subject}] || creator.HasName(req.Subject)
-	}) {
-		res.Created = append(res.Created, api.CreatedSession{ID: s.ID, Subject: s.Identity.Subject, Creator: s.Creator.Label()})
-	}
-	x.addCreatedFor(res, req, ended)
+	x.addCreated(res, req, ended)
 
 	_, spared := x.Table.Resolve(usersOf(req))
 	for _, i := range spared {
@@ -44,6 +39,20 @@ func (x *Executor) addAftermath(res *api.KillResult, req api.KillRequest, ended 
 	if req.Subject != "" && len(res.Sessions) == 0 {
 		res.Near = x.Near(req.Subject)
 	}
+}
+
+// addCreated adds the live sessions that the people created as administrators, or that were created under their names.
+func (x *Executor) addCreated(res *api.KillResult, req api.KillRequest, ended []session.Ended) {
+	killed := make(map[person]bool, len(ended))
+	for _, e := range ended {
+		killed[personOf(e.User)] = true
+	}
+
+	isKilled := func(creator *session.Identity) bool { return killed[personOf(creator)] || creator.HasName(req.Subject) }
+	for _, s := range x.Table.CreatedBy(isKilled) {
+		res.Created = append(res.Created, api.CreatedSession{ID: s.ID, Subject: s.Identity.Subject, Creator: s.Creator.Label()})
+	}
+	x.addCreatedFor(res, req, ended)
 }
 
 // addCreatedFor adds the sessions that were created under a name of the people. Their issuer is another one, so an order
@@ -116,7 +125,7 @@ func (x *Executor) wayBack(s session.Ended) string {
 		return api.ComeBackMachine
 	case !slices.Contains(x.Reauthenticate(), session.AfterKill):
 		return api.ComeBackNotRequired
-	case !x.Table.Reauthentication(session.Identity{Issuer: s.User.Issuer}, "", nil).Timed:
+	case !x.reportsAuthTime(s.User.Issuer):
 		return api.ComeBackUnchecked
 	}
 	return ""

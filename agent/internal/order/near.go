@@ -9,14 +9,18 @@ import (
 	"maps"
 	"slices"
 	"strings"
+	"unicode"
 
 	"github.com/curfew-proxy/curfew/agent/session"
 	"github.com/curfew-proxy/curfew/internal/util/spelling"
 )
 
 const (
-	maxNear   = 5 // suggestions
-	minInside = 3 // bytes of a name that is suggested as a part of another
+	maxNear = 5 // suggestions
+	// minTypo is the shortest name in which a mistake can be told from another name, in bytes.
+	minTypo = 3
+	// longName is the length from which a name may have two mistakes.
+	longName = 10
 )
 
 // Near returns names of known users that resemble a name, the most similar first. It returns none if a user has the
@@ -42,27 +46,58 @@ func (x *Executor) Near(name string) []string {
 type candidate struct{ text, name string }
 
 func nearest(typed string, candidates []candidate) []string {
-	typed = strings.ToLower(typed)
-	allowed, mistakes := min(len(typed)/4+1, 3), map[string]int{}
+	mistakes := map[string]int{}
 	for _, c := range candidates {
-		text := strings.ToLower(c.text)
-		n := allowed + 1
-		switch {
-		case text == "":
-			continue
-		case max(len(text)-len(typed), len(typed)-len(text)) <= allowed:
-			n = spelling.Distance(typed, text)
-		}
-		local, _, _ := strings.Cut(typed, "@")
-		if len(local) >= minInside && strings.Contains(text, local) {
-			n = min(n, allowed)
-		}
-		if old, seen := mistakes[c.name]; n <= allowed && (!seen || n < old) {
+		n, resembles := compareNames(strings.ToLower(typed), strings.ToLower(c.text))
+		if old, seen := mistakes[c.name]; resembles && (!seen || n < old) {
 			mistakes[c.name] = n
 		}
 	}
+
 	list := slices.SortedFunc(maps.Keys(mistakes), func(a, b string) int {
 		return cmp.Or(cmp.Compare(mistakes[a], mistakes[b]), cmp.Compare(a, b))
 	})
 	return list[:min(len(list), maxNear)]
+}
+
+// compareNames reports whether typed looks like a slip for known, and how far off it is. A match fails the kill's
+// verdict, so a colleague's name must not count. That's why the domain of an address makes two names no more alike.
+func compareNames(typed, known string) (mistakes int, resembles bool) {
+	typedName, typedDomain, _ := strings.Cut(typed, "@")
+	knownName, knownDomain, _ := strings.Cut(known, "@")
+
+	switch {
+	case knownName == "":
+		return 0, false
+	case typedName == knownName:
+		return spelling.Distance(typedDomain, knownDomain), true
+	case len(typedName) < minTypo:
+		return 0, false
+	case typedDomain != "" && knownDomain != "" && typedDomain != knownDomain:
+		return 0, false
+	case typedDomain == "" && slices.Contains(strings.FieldsFunc(knownName, isSeparator), typedName):
+		return len(known) - len(typed), true // "alice" for "alice.smith"
+	case differInNumbers(typedName, knownName):
+		return 0, false
+	}
+
+	allowed := 1
+	if len(typedName) >= longName {
+		allowed = 2
+	}
+	if max(len(knownName)-len(typedName), len(typedName)-len(knownName)) > allowed {
+		return 0, false
+	}
+	mistakes = spelling.Distance(typedName, knownName)
+	return mistakes, mistakes <= allowed
+}
+
+func isSeparator(r rune) bool { return !unicode.IsLetter(r) && !unicode.IsDigit(r) }
+
+// differInNumbers reports whether two names are like e1041 and e1042. Nearly every numbered name has such a neighbor.
+func differInNumbers(a, b string) bool {
+	const digits = "0123456789"
+	stemA := strings.TrimRight(a, digits)
+	stemB := strings.TrimRight(b, digits)
+	return stemA == stemB && stemA != a && stemB != b
 }

@@ -105,8 +105,10 @@ type Result struct {
 	Err error
 }
 
-// Failed reports whether the caller must not be told that the order has succeeded.
-func (r Result) Failed() bool { return r.Err != nil || (r.Verdict != nil && r.Verdict.Failed()) }
+// NeedsRetry reports whether the order was refused, or failed in a way that repeating it can fix.
+func (r Result) NeedsRetry() bool {
+	return r.Err != nil || (r.Verdict != nil && r.Verdict.NeedsRetry())
+}
 
 // Problems describes for operators what is wrong. It is empty if nothing is.
 func (r Result) Problems() string {

@@ -21,12 +21,13 @@ func (e notOverError) Error() string { return "access may not be over: " + e.ver
 
 // mustRepeat returns why the client must repeat a deactivation, or nil.
 func mustRepeat(res order.Result, now time.Time) error {
-	if res.Verdict == nil || !res.Failed() {
+	if res.Verdict == nil || !res.NeedsRetry() {
 		return res.Err
 	}
 
-	isOther := func(p api.OrderProblem) bool { return p.Kind != api.ProblemStatementMayRun }
-	onlyStatements := !slices.ContainsFunc(res.Verdict.Failures(), isOther)
+	isStatement := func(p api.OrderProblem) bool { return p.Kind == api.ProblemStatementMayRun }
+	others := api.Verdict{Problems: slices.DeleteFunc(slices.Clone(res.Verdict.Problems), isStatement)}
+	onlyStatements := !others.NeedsRetry()
 
 	isRecent := func(s api.RunningStatement) bool { return now.Sub(s.Since) < maxStatementWait }
 	waitIsOver := len(res.Sessions) == 0 && len(res.Running) > 0 && !slices.ContainsFunc(res.Running, isRecent)

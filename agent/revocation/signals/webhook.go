@@ -81,7 +81,7 @@ func (s *Signals) kill(w http.ResponseWriter, r *http.Request) {
 	if !who.ID.IsZero() {
 		log = log.With("session", who.ID)
 	}
-	if res.Failed() {
+	if res.NeedsRetry() {
 		s.cfg.Count(WebhookFailed)
 		log.Error("webhook", "outcome", WebhookFailed, "error", res.Problems())
 

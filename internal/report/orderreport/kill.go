@@ -37,8 +37,8 @@ func (k Kill) Report() Report {
 	r.Unseen = k.unseen()
 	r.Warnings = slices.Concat(k.namesakes(), finishedStatements(res), k.waysBack(), processes.Notes(maxListed))
 
-	verdict := adviseClearing(api.JudgeKill(k.Request, res), res)
-	if verdict.Failed() && len(res.Near) > 0 && res.Lock == nil { // otherwise the error, or the lock's warning, says it
+	verdict := adviseClearing(res.Judged(k.Request), res)
+	if verdict.Failed() && len(res.Near) > 0 && res.Lock == nil && !k.Missed() { // otherwise the error, or the lock's warning, says it
 		r.Warnings = append(r.Warnings, "no known user has this name; did you mean: "+strings.Join(res.Near, ", "))
 	}
 	r.conclude(verdict, k.words(verdict))
@@ -58,16 +58,26 @@ func (k Kill) ReportWithLock() Report {
 	return r
 }
 
-// FoundNothing reports whether the kill has neither ended nor locked anything. Unless it has failed, its exit code is 1.
+// FoundNothing reports whether the kill neither ended nor locked anything.
 func (k Kill) FoundNothing() bool {
 	res := k.Result
 	return !res.Matched() && !res.Noted && res.Lock == nil && res.Failure == ""
+}
+
+// Missed reports whether the exit code is 1: the kill matched nobody, and no node that it waited for failed.
+func (k Kill) Missed() bool {
+	hasFailed := func(p api.OrderProblem) bool { return p.Kind != api.ProblemMayGoOn && p.Kind != api.ProblemNotAwaited }
+	notAsked := k.Request.NoWait && k.Request.Plain()
+	return k.Result.Missed() && (notAsked || !slices.ContainsFunc(k.Result.Judged(k.Request).Failures(), hasFailed))
 }
 
 // The words with which the verdict on a failure begins.
 const (
 	AccessDoubt     = "Access may not be over"
 	DryRunDoubt     = "The dry run is incomplete"
+	DrillDoubt      = "The drill is incomplete"
+	RemovalDoubt    = "The removal is incomplete"
+	SignOutDoubt    = "The sign-out is incomplete"
 	RevocationDoubt = "The revocation is incomplete"
 	UnlockDoubt     = "The unlock is incomplete"
 )
@@ -111,9 +121,6 @@ func (k Kill) words(verdict api.Verdict) Words {
 	case k.Local:
 		w.After = "Access may go on elsewhere, and statements may still run. " +
 			strings.TrimSuffix("When an agent answers, repeat the kill there: "+k.Repeat, ": ")
-
-	case verdict.Has(api.ProblemNotAwaited):
-		w.After = "Access may not be over on the other nodes."
 
 	case req.Connection != 0:
 		w.After = "The session goes on."
@@ -161,7 +168,7 @@ func (k Kill) wordsForNothing(w Words, verdict api.Verdict) Words {
 		w.After = mayBeForgotten
 
 	case !res.AllClear:
-		w.Done = "No live session matches" + onlyMember
+		w.Done = "No live session matches" + scope
 
 	case k.Request.EndsWholeAccess():
 		w.After = mayHaveCommitted

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
 // Package orderreport puts the result of an order into words. The command line, curfew top and the dashboard all show
-// these words. Whether an order has succeeded is decided by api.Judge and api.JudgeKill, and not here.
+// these words. Whether an order has succeeded is decided by api.Judge, and not here.
 // The hint for each kind of problem is in agent/api/problemkind.go.
 //
 //	report.go      the verdict's sentence, for any order
@@ -12,6 +12,7 @@
 //	ended.go       the counts of what has ended
 //	details.go     the statements, processes and nodes that need attention
 //	warnings.go    how people may still have access
+//	response.go    the HTTP response for a verdict that isn't over
 //	unseen.go      what Curfew cannot see
 //
 // The texts have names from strangers, and are not cleaned for terminals. A command always ends its text.

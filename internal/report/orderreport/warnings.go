@@ -40,6 +40,11 @@ func (k Kill) waysBack() (warnings []string) {
 	}
 	warnings = append(warnings, GrantsLeft(res.Grants, k.hasSignedOut)...)
 
+	if l := res.Lock; l != nil && !k.Request.Lock {
+		warn("the kill also locked %s, because the provider doesn't report when it authenticates users (auth_time) and "+
+			"its cookie would be enough to sign in again; end the user's sessions at the provider, then run: "+
+			"curfew unlock %s", l.Target(), l.ID)
+	}
 	if l := res.Lock; l != nil && l.Subject != "" && len(l.Users) == 0 {
 		advice := "it holds for whoever comes with it, but not after a rename before that"
 		if len(res.Near) > 0 {
@@ -57,7 +62,7 @@ func (k Kill) waysBack() (warnings []string) {
 func (k Kill) hasSignedOut(user session.Identity) bool {
 	req := k.Request
 	isNamed := req.Subject != "" && user.HasName(req.Subject) && len(k.Result.Spared) == 0
-	reachedAll := api.JudgeKill(req, k.Result).Over && len(k.Result.SecondCluster) == 0
+	reachedAll := k.Result.Judged(req).Over && len(k.Result.SecondCluster) == 0
 	return req.EndsWholeAccess() && (req.All || isNamed) && reachedAll
 }
 

@@ -33,12 +33,12 @@ func (a *app) newLockCmd() *cobra.Command {
 		Short: "End the sessions of a user or a group, and refuse new ones",
 		Long: `End the sessions of a user or a group as kill does, and refuse every new one until
 curfew unlock. The user need not be signed in, and a rename does not escape the lock.
-Where an SSH service has the setting "processes", what they have started there ends, too.
+This also terminates their processes on the agent's own SSH host.
 
 The exit code is one of:
   0  every node that can serve has stored the lock, and nothing is left
-  3  something may be left; a node did not answer or is too old to know locks;
-     or the agent was not reached or has refused the lock`,
+  3  access may continue, for the same reasons as after a kill; or nobody has the name,
+     but a known user has a similar one (the lock is made anyway)`,
 		Example: `  curfew lock --subject alice@example.com --reason "laptop stolen"
   curfew lock --group contractors --for 7d --reason "contract ended"`,
 		Args: cobra.NoArgs,
@@ -107,7 +107,7 @@ The exit code is one of:
 			}
 			req.Timeout = api.Seconds(wait)
 			res, err := a.client().Unlock(c.Context(), req)
-			if err != nil {
+			if api.ExceptVerdict(err) != nil {
 				return err
 			}
 			return a.printUnlock(req, res)
