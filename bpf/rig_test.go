@@ -13,7 +13,6 @@ import (
 	"net/netip"
 	"os"
 	"os/exec"
-	"strings"
 	"sync"
 	"syscall"
 	"testing"
@@ -142,16 +141,7 @@ func (p *proxyProcess) kill() {
 
 func (p *proxyProcess) signal(s syscall.Signal) {
 	p.t.Helper()
-	if err := p.cmd.Process.Signal(s); err != nil {
-		p.t.Fatal(err)
-	}
-	if s == unix.SIGSTOP {
-		kit.Eventually(p.t, "proxy is stopped", func() bool {
-			b, _ := os.ReadFile(fmt.Sprintf("/proc/%d/stat", p.cmd.Process.Pid))
-			_, after, _ := strings.Cut(string(b), ") ")
-			return strings.HasPrefix(after, "T")
-		})
-	}
+	kit.Signal(p.t, p.cmd.Process.Pid, s)
 }
 
 // try carries out an order and returns the proxy's error in the answer.

@@ -184,7 +184,5 @@ func dial(t testing.TB, addr string, n int) []*net.TCPConn {
 
 func signalTo(t testing.TB, pid int, s unix.Signal) {
 	t.Helper()
-	if err := unix.Kill(pid, s); err != nil {
-		t.Fatal(err)
-	}
+	kit.Signal(t, pid, s)
 }

@@ -19,6 +19,7 @@ import (
 	"time"
 
 	"github.com/curfew-proxy/curfew/test/internal/harness"
+	"github.com/curfew-proxy/curfew/test/kit"
 	"github.com/curfew-proxy/curfew/test/kit/peers"
 	"github.com/curfew-proxy/curfew/test/kit/probe"
 )
@@ -150,7 +151,5 @@ func eventuallyWithin(t testing.TB, limit time.Duration, what string, f func() e
 
 func signalTo(t testing.TB, pid int, sig syscall.Signal) {
 	t.Helper()
-	if err := syscall.Kill(pid, sig); err != nil {
-		t.Fatalf("signal %v to process %d: %v", sig, pid, err)
-	}
+	kit.Signal(t, pid, sig)
 }

@@ -170,12 +170,10 @@ func (a *Agent) WaitLog(t testing.TB, text string) {
 	})
 }
 
-// Signal sends a signal to a process.
+// Signal is kit.Signal.
 func Signal(t testing.TB, pid int, sig syscall.Signal) {
 	t.Helper()
-	if err := syscall.Kill(pid, sig); err != nil {
-		t.Fatalf("signal %v to process %d: %v", sig, pid, err)
-	}
+	kit.Signal(t, pid, sig)
 }
 
 // Stop ends the agent in order and checks that it leaves nothing. Further calls do nothing.

@@ -96,7 +96,7 @@ func checkNoLeak(t *testing.T, ask func()) {
 // checkSurvivesHang stops a server that AtDesktop needs, and lets it go on.
 func checkSurvivesHang(t *testing.T, server *peers.Process) {
 	t.Helper()
-	must(t, server.Process.Signal(syscall.SIGSTOP))
+	kit.Signal(t, server.Process.Pid, syscall.SIGSTOP)
 	defer func() { must(t, server.Process.Signal(syscall.SIGCONT)) }()
 
 	ask := func() error {
