@@ -18,7 +18,7 @@ SOURCE_DATE_EPOCH=$(git log -1 --format=%ct)
 
 # The manual, and the files that it links to. They keep their paths, because links and messages name them.
 manual=(
-	README.md SECURITY.md CONTRIBUTING.md test/README.md docs
+	README.md CHANGELOG.md SECURITY.md CONTRIBUTING.md test/README.md docs
 	packaging/{alerts.yaml,ansible,curfew.service,needrestart.conf,helm,kubernetes/curfew.yaml}
 )
 
@@ -99,6 +99,12 @@ build_packages() {
 		dist/nfpm package --config packaging/nfpm.yaml --packager "$packager" --target dist/
 	done
 }
+
+# go.mod names the current patch release of Go, which the go command downloads unless GOTOOLCHAIN forbids that.
+patched=$(awk '$1 == "toolchain" { print $2 }' go.mod)
+in_use=$($go env GOVERSION)
+printf '%s\n' "$patched" "${in_use%% *}" | sort --version-sort --check=quiet ||
+	echo "warning: $in_use lacks the security fixes of $patched; for packages that you install, set GOTOOLCHAIN=auto" >&2
 
 option=
 if [[ ${1:-} == --image || ${1:-} == --add ]]; then

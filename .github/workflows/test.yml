@@ -39,6 +39,7 @@ jobs:
       - uses: actions/setup-go@v6
         with:
           go-version: ${{ matrix.go }}
+          check-latest: true
           cache: false # root has its own
       - uses: mamba-org/setup-micromamba@v2
       - run: sudo env "PATH=$PATH" CI=true make ${{ matrix.targets }}
