@@ -95,6 +95,9 @@ func (r release) record(t *testing.T) {
 	if slices.Contains(sinceSeventh, r) {
 		dirs["laptop"] = r.recordLaptop(t)
 	}
+	if slices.Contains(sinceEighth, r) {
+		dirs["history"] = r.recordHistory(t)
+	}
 	for _, s := range []*site{single, authority, member, removed} {
 		s.Stop(t)
 	}
