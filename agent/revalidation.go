@@ -102,7 +102,7 @@ func (v *revalidationReport) limitations() []api.Problem {
 		if n := ending[provider.Name]; n > 0 {
 			list = append(list, api.Problem{About: about,
 				Text: sessionsAre(n) + " overdue for revalidation, and will end after revalidate.grace",
-				Hint: "see the agent's log; if a node has lost its tokens or is gone, users can run: curfew extend"})
+				Hint: "see the agent's log; if a sign-in brought no refresh token or a node lost it, users can run: curfew extend"})
 		}
 	}
 	return list

@@ -39,7 +39,7 @@ func TestJudge(t *testing.T) {
 		{with(KilledNode{State: "of a later release", Verified: true}), "false true not-verified@n2"},
 		{locked, "false true node-outdated@n2"},
 		{with(locked.Nodes[1]), "true false no-password@n2"},
-		{with(KilledNode{State: KillSent}), "false false not-awaited@n2"},
+		{with(KilledNode{State: KillSent}), "false true not-awaited@n2"},
 		{KillResult{Verified: true, Unrecorded: "full", RemovedMayServe: []string{"n3"}},
 			"true false removed-node-may-serve@n3 not-recorded@"},
 	} {
@@ -98,9 +98,19 @@ func TestAFailedLockBySessionAdvisesCommandsForThePerson(t *testing.T) {
 	}
 }
 
-func TestAWarningOfALaterReleaseDoesNotFailAKillAfterWhichAccessMayGoOn(t *testing.T) {
-	v := Verdict{MayGoOn: []string{GoesOnAtRemovedNode}, Problems: []OrderProblem{{Kind: "new"}}}
-	if v.Failed() {
-		t.Errorf("%+v has failed", v)
+func TestOnlyWhatARetryCanCureNeedsOne(t *testing.T) {
+	alice := KillRequest{Subject: "alice"}
+	for name, c := range map[string]struct {
+		res   KillResult
+		retry bool
+	}{
+		"removed node":    {KillResult{Verified: true, RemovedMayServe: []string{"n3"}}, false},
+		"created session": {KillResult{Verified: true, Created: []CreatedSession{{}}}, false},
+		"lost process":    {KillResult{Verified: true, Processes: ProcessCounts{Lost: 1}}, false},
+		"silent node":     {KillResult{Verified: true, Created: []CreatedSession{{}}, Nodes: []KilledNode{{State: KillSilent}}}, true},
+	} {
+		if v := Judge(alice, c.res); v.Over || !v.Failed() || v.NeedsRetry() != c.retry {
+			t.Errorf("%s: %+v", name, v)
+		}
 	}
 }

@@ -47,7 +47,7 @@ func MissingGrant(in Input, offered []api.GrantNeed, rules ...*Program) (api.Gra
 	}
 
 	need := offered[slices.IndexFunc(offered, func(n api.GrantNeed) bool { return n.Name == missing[0].Name })]
-	need.Who = cmp.Or(in.Session.Identity.Vouched().Email, in.Session.Identity.Subject)
+	need.Who = cmp.Or(in.Session.Identity.Verified().Email, in.Session.Identity.Subject)
 	if need.NeedsIssuer {
 		need.Issuer = in.Session.Identity.Issuer
 	}

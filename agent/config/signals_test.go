@@ -37,7 +37,7 @@ func TestSignals(t *testing.T) {
 		t.Fatal(err)
 	}
 	s := c.Signals[0]
-	if s.MaxAge != 24*time.Hour || s.CredentialChange != "end" || s.DeviceCompliance != "end" || s.Opaque != "session" || s.SessionIDs != "sid" {
+	if s.MaxAge != 24*time.Hour || s.CredentialChange != "fresh" || s.DeviceCompliance != "end" || s.Opaque != "session" || s.SessionIDs != "sid" {
 		t.Errorf("%+v", s)
 	}
 	if c.SCIM[0].UserName != "email" || c.SCIM[0].ExternalID != "ignore" || c.Webhooks[0].Issuer != "" {

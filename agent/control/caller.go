@@ -90,7 +90,7 @@ func (s *Server) refuse(r *http.Request, role string) *api.Error {
 	default:
 		e.Message = fmt.Sprintf("this needs the role %s, and %s has: %s", role, c.Name, strings.Join(c.Roles, ", "))
 	}
-	if role != roleRoot && c.User != nil && c.User.EmailUnverified {
+	if role != roleRoot && c.User != nil && c.User.HasUnverifiedEmail() {
 		e.Hint += "; " + session.ErrUnverifiedEmail.Error()
 	}
 	return e

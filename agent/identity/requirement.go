@@ -102,7 +102,7 @@ func (r requirement) check(user session.Identity, now time.Time) error {
 // The clocks of the provider and of the sender of the change can differ by session.AuthLeeway. So an auth_time of up to a minute after the
 // change counts only if the provider was asked to authenticate the user in this sign-in (requested). An earlier auth_time never counts: users
 // enter the old credential to change it, and a thief with a stolen session may do the same. An honest user whose clocks differ waits a minute.
-func (l *logins) notFresh(s *openid.SignIn, requested bool) string {
+func (l *logins) notFresh(s *openid.SignIn, requested bool, method string) string {
 	changed := l.cfg.FreshSince(s.Identity, s.SID)
 	if changed.IsZero() {
 		return ""
@@ -112,6 +112,8 @@ func (l *logins) notFresh(s *openid.SignIn, requested bool) string {
 		earliest = changed.Add(session.AuthLeeway)
 	}
 	switch {
+	case at.IsZero() && (requested || method == session.MethodDevice) && l.neverReportsTime(s):
+		// Nothing can be checked, and a refusal would shut out everybody who ever changes a password.
 	case at.IsZero():
 		return "the provider does not say when it authenticated you (auth_time)"
 	case at.After(l.now().Add(session.AuthLeeway)):
@@ -120,6 +122,12 @@ func (l *logins) notFresh(s *openid.SignIn, requested bool) string {
 		return fmt.Sprintf("the provider authenticated you at %s, and your credential has changed at %s", at.UTC().Format(time.TimeOnly), changed.UTC().Format(time.TimeOnly))
 	}
 	return ""
+}
+
+// neverReportsTime reports whether a provider has sent no auth_time, although every sign-in asks for it.
+func (l *logins) neverReportsTime(s *openid.SignIn) bool {
+	alwaysAsks, _ := l.cfg.Ends.Request(s.Identity.Issuer)
+	return alwaysAsks && !l.cfg.Ends.Reauthentication(s.Identity, s.SID, session.MethodBrowser).Timed
 }
 
 // checkKept refuses an extension by the device flow that has less than the present session. That flow cannot ask the

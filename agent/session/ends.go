@@ -30,7 +30,7 @@ func (endRule) check(w *Cutoff) error {
 }
 
 func (endRule) ends(t *Table, w *Cutoff, s *Session) bool {
-	return s.stale(w) || s.evades(w, false) || t.bornBeforeLocked(s.Origin, s.Born, w)
+	return s.stale(w, t.issuers[s.Identity.Issuer].timed) || s.evades(w, false) || t.bornBeforeLocked(s.Origin, s.Born, w)
 }
 
 // forgetAt uses the wall clock if the clock of the cutoff cannot be read. Then all nodes delete the cutoff at about

@@ -10,16 +10,16 @@ func FreshFrom(t time.Time) int64 {
 }
 
 // stale reports whether the cutoff requires a more recent authentication than the user has (claim auth_time). It also returns true
-// if the provider does not report the time. It has no tolerance for clocks, because an attacker may have authenticated only seconds
+// if the time is missing, and timed says that the provider reports it. It has no tolerance for clocks, because an attacker may have authenticated only seconds
 // before the user changed the password.
 //
 // Tokens of machines mostly have no auth_time. For them the caller compares the time of issue with Before.
-func (s *Session) stale(w *Cutoff) bool {
+func (s *Session) stale(w *Cutoff, timed bool) bool {
 	switch {
 	case w.Fresh == 0:
 		return false
 	case s.Identity.AuthTime.IsZero():
-		return s.Method != MethodToken
+		return timed && s.Method != MethodToken
 	}
 	return s.Identity.AuthTime.Unix() < w.Fresh
 }

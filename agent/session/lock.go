@@ -176,6 +176,8 @@ func (t *Table) checkLocksLocked(user *Identity) error {
 		named.Email = cmp.Or(user.Email, known.Email)
 		named.UserName, named.UPN = cmp.Or(user.UserName, known.UserName), cmp.Or(user.UPN, known.UPN)
 	}
+	t.noteGroupsLocked(user)
+
 	w, locked := t.lockForLocked(&named)
 	if !locked {
 		return nil
@@ -188,7 +190,7 @@ func (t *Table) checkLocksLocked(user *Identity) error {
 func (t *Table) lockForLocked(user *Identity) (Cutoff, bool) {
 	if len(t.cutoffs.locks) > 0 {
 		for w := range t.cutoffs.of(user, "") {
-			if t.inForceLocked(w) {
+			if t.inForceLocked(w) || t.holdsAsMemberLocked(w, user) {
 				return w.Cutoff, true
 			}
 		}

@@ -38,7 +38,7 @@ func (h *harness) lockedOut(t *testing.T, user Identity) bool {
 }
 
 func renamed(user Identity) Identity {
-	user.UserName, user.UPN, user.Email, user.Groups = "other", "", "other@example.com", nil
+	user.UserName, user.UPN, user.Email, user.Groups = "other", "", "other@example.com", []string{"others"}
 	return user
 }
 

@@ -35,6 +35,7 @@ func (t *Table) Validate(id ID, identity Identity) error {
 	var changed bool
 	t.changeLocked(e, func() { changed = t.describeLocked(e, &r) })
 	s := t.sessionLocked(e)
+	t.noteGroupsLocked(&identity)
 	lock, locked := t.lockForLocked(&identity)
 	t.mu.Unlock()
 	if locked { // a new name or group

@@ -2,17 +2,6 @@
 
 package session
 
-// Some providers pass on addresses that nobody has checked, and do not mark them as unverified. Rules and applications
-// see those, because sites rely on that. But rights that are bound to a name must not go to a namesake.
-
-// Vouched returns the identity for Kubernetes and for grants: without an address that is unverified or doubted.
-func (i Identity) Vouched() Identity {
-	if i.EmailDoubted {
-		i.Email = ""
-	}
-	return i.Verified()
-}
-
 // WithTrustedEmail returns the identity for a provider whose addresses the operator trusts.
 func (i Identity) WithTrustedEmail() Identity {
 	i.EmailVouched = i.EmailVouched || i.EmailDoubted

@@ -31,7 +31,7 @@ func TestAddressThroughAnOlderNodeIsDoubted(t *testing.T) {
 			t.Helper()
 			_, err := table.Merge([]Record{r})
 			got, _ := table.ByID(s.ID)
-			if err != nil || got.Identity.Vouched().Email != want || got.Identity.Verified().Email != user.Email {
+			if err != nil || got.Identity.Verified().Email != want || got.Identity.Email != user.Email {
 				t.Errorf("%+v, %v; want the address %q", got.Identity, err, want)
 			}
 		}

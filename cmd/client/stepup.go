@@ -50,7 +50,7 @@ func stepUp(svc api.Service) error {
 
 // ExplainPolicy adds to the hint of a refusal what the user's last sign-in can have to do with it.
 func (a *Agent) ExplainPolicy(refusal *api.Error) error {
-	if s, err := a.Store.LoadSession(); err == nil && s.Identity.EmailUnverified {
+	if s, err := a.Store.LoadSession(); err == nil && s.Identity.HasUnverifiedEmail() {
 		refusal.Hint += "; " + session.ErrUnverifiedEmail.Error()
 	}
 	return refusal

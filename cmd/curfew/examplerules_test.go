@@ -13,6 +13,7 @@ import (
 
 	"github.com/curfew-proxy/curfew/agent/authz"
 	"github.com/curfew-proxy/curfew/agent/session"
+	"github.com/curfew-proxy/curfew/internal/service/loophole"
 )
 
 // exampleRule matches a rule in single quotes, or in a block of YAML.
@@ -42,8 +43,8 @@ func TestExampleRulesRefuseAUserWithoutGroups(t *testing.T) {
 
 		for _, match := range exampleRule.FindAllStringSubmatch(string(text), -1) {
 			rule := match[1] + match[2]
-			if excludesGroup, readsName := authz.Pitfalls(rule); excludesGroup || readsName {
-				t.Errorf("%s: %s gets a warning", path, rule)
+			if authz.FindLoophole([]string{rule}, []loophole.Provider{{HasScopes: true}}) != loophole.None {
+				t.Errorf("%s: %s has a loophole", path, rule)
 			}
 			if !strings.Contains(rule, "identity.groups") {
 				continue

@@ -194,6 +194,7 @@ func TestDrillIsRepeatedAfterAKillOfAll(t *testing.T) {
 	go func() {
 		defer close(done)
 		res, err = n.Control.Drill(t.Context())
+		err = api.ExceptVerdict(err)
 	}()
 
 	harness.Eventually(t, "the session that waits for its deadline", func() error {

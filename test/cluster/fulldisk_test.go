@@ -34,7 +34,7 @@ func TestKillsWhenTheReserveOfAFullDiskIsUsedUp(t *testing.T) {
 	reason, accepted := strings.Repeat("x", 200), 0
 	for ; accepted < 10_000; accepted++ {
 		req := api.KillRequest{Subject: fmt.Sprint("user", accepted), Reason: reason, NoWait: true}
-		if _, err := full.Control.Kill(t.Context(), req); err != nil {
+		if res, err := api.KillOutcome(full.Control.Kill(t.Context(), req)); err != nil || res.Unstored != "" {
 			break
 		}
 	}

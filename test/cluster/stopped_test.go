@@ -65,9 +65,9 @@ func TestKillNamesStoppedNodes(t *testing.T) {
 	stopped.stop(t, first)
 
 	first.killNames(t, stopped, "--subject", "alice")
-	hasty := first.MustCurfew(t, "kill", "--subject", "bob", "--no-wait")
-	if !strings.Contains(hasty.Stderr, stopped.Name+" (stopped)") {
-		t.Errorf("--no-wait does not warn: %+v", hasty)
+	hasty := first.Curfew(t, "kill", "--subject", "bob", "--no-wait")
+	if hasty.Code != 3 || !strings.Contains(hasty.Stderr, stopped.Name+" (stopped)") {
+		t.Errorf("--no-wait claims success: %+v", hasty)
 	}
 	first.killNames(t, stopped, "--subject", "mallory", "--lock")
 	first.killNames(t, stopped, "--subject", "nobody")

@@ -18,6 +18,6 @@ var grantMutants = []mutant{
 	{"grants: a giver can give to himself", "agent/internal/access/grants/holder.go",
 		"return belongsTo(&s, by.User)", "return false", []string{"./agent/internal/access/grants"}},
 	{"grants: an address that nobody vouches for names a person", "agent/internal/access/grants/holder.go",
-		"sameAddress(user.Vouched().Email, req.Who)", "sameAddress(user.Verified().Email, req.Who)",
+		"sameAddress(user.Verified().Email, req.Who)", "sameAddress(user.Email, req.Who)",
 		[]string{"./test/signin", "-run", "DoubtedAddress"}},
 }

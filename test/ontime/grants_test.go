@@ -112,5 +112,5 @@ func (s *realSite) give(user string, host int, length time.Duration) string {
 
 func (s *realSite) revoke(id string, host int) {
 	_, err := s.Nodes[host].Control.Revoke(s.t.Context(), api.RevokeRequest{ID: id, Timeout: api.Seconds(time.Second)})
-	must(s.t, err)
+	must(s.t, api.ExceptVerdict(err)) // a node may be cut off
 }

@@ -102,7 +102,8 @@ func endThenKill(end func(*round)) func(*round, *job) func() reply {
 
 // refuseGroupFrom begins at the waiter's node. If the other one is late, its end is another one, and comes second.
 func (r *round) refuseGroupFrom(when time.Time) {
-	allow := fmt.Sprintf("!(%q in identity.groups) || now < timestamp(%q)", r.group(), when.UTC().Format(time.RFC3339Nano))
+	allow := fmt.Sprintf(`session.method in ["control", "token"] && !(%q in identity.groups) || now < timestamp(%q)`,
+		r.group(), when.UTC().Format(time.RFC3339Nano))
 	for i, n := range r.Nodes {
 		n.Configure(r.t, r.configWith(i, allow))
 		n.MustCurfew(r.t, "reload", "--run", filepath.Join(n.Dir, "run"))

@@ -35,12 +35,13 @@ func TestKillNamesCreatedSessions(t *testing.T) {
 		!strings.Contains(r.Stderr, "did you mean: carol@example.com") {
 		t.Errorf("kill by the full name: %+v", r)
 	}
-	r := agent.MustCurfew(t, "kill", "--subject", "CAROL@example.com")
+	r := agent.Curfew(t, "kill", "--subject", "CAROL@example.com")
 	command := regexp.MustCompile(`created a session for backup, which goes on; to end it: curfew (kill \w+)`).FindStringSubmatch(r.Stderr)
-	if command == nil {
+	if r.Code != 3 || command == nil {
 		t.Fatalf("%+v", r)
 	}
 	agent.MustCurfew(t, strings.Fields(command[1])...)
+	agent.MustCurfew(t, "kill", "--subject", "carol")
 	if list, err := agent.Control.Sessions(t.Context(), "", false); err != nil || len(list) != 0 {
 		t.Errorf("%+v, %v", list, err)
 	}

@@ -46,9 +46,10 @@ func TestGlewlwydSignsInAgain(t *testing.T) {
 			}
 
 			alice.MustLogin(t)
-			if r := a.MustCurfew(t, "kill", "--subject", "alice@example.com"); !strings.Contains(r.Stderr, "curfew lock") {
-				t.Errorf("the kill does not warn that the password cannot be checked: %+v", r)
+			if r := a.MustCurfew(t, "kill", "--subject", "alice@example.com"); !strings.Contains(r.Stderr, "also locked") {
+				t.Errorf("the kill doesn't lock, although the password can't be checked: %+v", r)
 			}
+			a.MustCurfew(t, "unlock", "--subject", "alice@example.com")
 
 			alice.MustLogin(t)
 			if browser.Passwords != 1+2*c.passwords {

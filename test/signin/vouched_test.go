@@ -13,13 +13,13 @@ import (
 	"github.com/curfew-proxy/curfew/test/kit/oidc"
 )
 
-// Anybody can have Carol's address at Entra ID. Rules see it, but it gets no grant.
+// Anybody can have Carol's address at Entra ID. It passes no rule, and gets no grant.
 func TestDoubtedAddressGetsNoGrant(t *testing.T) {
 	t.Parallel()
 	const address = "carol@example.com"
 	d, guest := deployWith(t, func(o *oidc.Options) { o.Users["alice"] = oidc.Claims{"email": address} },
 		", profile: entra", "grants: [{name: prod, max: 1h}]")
-	rule := `"prod" in grants && identity.email == "` + address + `"`
+	rule := `"prod" in grants || identity.email == "` + address + `"`
 	d.Config.Services = strings.Replace(d.Config.Services, "true", rule, 1)
 	d.Agent.Configure(t, d.Config)
 	d.Agent.MustCurfew(t, "reload")

@@ -118,8 +118,11 @@ func TestWorkdayAtEachProvider(t *testing.T) {
 			step("the second extension", extend, c.again, first, second)
 
 			r := a.MustCurfew(t, "kill", "--subject", "alice@example.com")
-			if strings.Contains(r.Stderr, "without a password") != c.warns {
+			if strings.Contains(r.Stderr, "the kill also locked") != c.warns {
 				t.Errorf("kill: %+v", r)
+			}
+			if c.warns {
+				a.MustCurfew(t, "unlock", "--subject", "alice@example.com")
 			}
 			for _, u := range []*sso.User{first, second} {
 				if r := u.Curfew(t, "status"); r.Code != 4 {

@@ -35,7 +35,7 @@ func TestTheAnswerOfThreeNodes(t *testing.T) {
 		`Access is over: 1 session and 3 connections ended on 3 nodes for alice, in [\d.]+ m?s, with 1 warning\.`)
 
 	// The first answer could have lacked the service, as after kill --local.
-	mustMatch(t, s.front.Screen(t, "kill", "--subject", "alice"), 1, `.* begun in echo; .*\nAccess is over: no session .*`)
+	mustMatch(t, s.front.Screen(t, "kill", "--subject", "alice"), 0, `.* begun in echo; .*\nAccess is over: no session .*`)
 
 	// Only the node that has the connection knows its service.
 	bob := s.signIn(t, "bob")
@@ -72,14 +72,13 @@ func TestASessionThatWasCreatedForThePersonGoesOn(t *testing.T) {
 	check(t, err)
 	created, _ := s.front.CreateSession(t, "alice", time.Hour)
 
-	mustMatch(t, s.front.Screen(t, "kill", "--lock", own[0].ID.String()), 0,
-		`locked .*\nwarning: root has created a session for alice, .*: curfew kill `+created.ID.Short()+`\n`+
-			`1 session ended .*\. But access may go on through a created session\.`)
+	const failed = `error: Access may not be over: a session created by or for the user is still live; .*`
+	mustMatch(t, s.front.Screen(t, "kill", "--lock", own[0].ID.String()), 3, `locked .*\n1 session ended .*\n`+
+		`warning: root has created a session for alice, .*: curfew kill `+created.ID.Short()+`\n`+failed)
 
 	// Her own session has ended now.
-	mustMatch(t, s.front.Screen(t, "kill", "--lock", own[0].ID.String()), 0,
-		`locked .*\nwarning: .*\nNothing had to end .*\. But access may go on through a created session\.`)
-	mustMatch(t, s.front.Screen(t, "kill", own[0].ID.String()), 1, `warning: root has created .*\nThat session .*`)
+	mustMatch(t, s.front.Screen(t, "kill", "--lock", own[0].ID.String()), 3, `locked .*\nwarning: .*\n`+failed)
+	mustMatch(t, s.front.Screen(t, "kill", own[0].ID.String()), 0, `warning: root has created .*\nThat session .*`)
 }
 
 func TestTheAdvisedRepeat(t *testing.T) {
@@ -110,10 +109,10 @@ func TestTheAdvisedRepeat(t *testing.T) {
 
 	const finished = `(?:warning: 1 statement finished without a cancel, .*\n)?` // its end can fall into the repeat
 	const committed = `no statement.* runs now.*\. A statement that has ended by itself may have committed\.`
-	mustMatch(t, repeat, 1, finished+`Access is over: no session is live.* for alice, and `+committed)
+	mustMatch(t, repeat, 0, finished+`Access is over: no session is live.* for alice, and `+committed)
 
 	session := strings.Fields(strings.Split(first.Stdout, "\n")[1])[0]
-	mustMatch(t, s.front.Screen(t, "kill", session), 1, finished+`That session has ended before, and `+committed)
+	mustMatch(t, s.front.Screen(t, "kill", session), 0, finished+`That session has ended before, and `+committed)
 
 	mustMatch(t, s.front.Screen(t, "kill", "--subject", "nobody"), 1, `error: no live session matches\nhint: .*`)
 }

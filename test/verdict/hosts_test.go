@@ -147,9 +147,9 @@ func TestARepeatSaysThatAStatementWasForgotten(t *testing.T) {
 
 	repeat := func() {
 		t.Helper()
-		mustEndWith(t, s.front.Screen(t, "kill", "--subject", "alice"), 1,
+		mustEndWith(t, s.front.Screen(t, "kill", "--subject", "alice"), 0,
 			`Access is over: no session is live for alice\. But an earlier statement may still run: .* or .* crash\. .*`)
-		mustEndWith(t, s.front.Screen(t, "kill", "--subject", "bob"), 1, `Access is over: .* for bob, and no statement runs now.*`)
+		mustEndWith(t, s.front.Screen(t, "kill", "--subject", "bob"), 0, `Access is over: .* for bob, and no statement runs now.*`)
 	}
 	repeat()
 	stopBack(t, s)

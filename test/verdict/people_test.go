@@ -3,7 +3,9 @@
 package verdict
 
 import (
+	"errors"
 	"fmt"
+	"net/http"
 	"regexp"
 	"slices"
 	"strings"
@@ -35,22 +37,23 @@ func TestTheLastLineNamesThePerson(t *testing.T) {
 	const alice = ` for alice@example\.com`
 	mustEndWith(t, agent.Screen(t, "kill", "--subject", "alice", "--dry-run"), 0, `Dry run: .* 1 session`+alice+`\. .*`)
 	mustMatch(t, agent.Screen(t, "kill", "--subject", "alice"), 0, `Access is over: 1 session ended`+alice+`, in .*`)
-	mustMatch(t, agent.Screen(t, "kill", "--subject", "alice"), 1,
+	mustMatch(t, agent.Screen(t, "kill", "--subject", "alice"), 0,
 		`Access is over: no session is live`+alice+`, and no statement runs now\. .*`)
 
 	repeat, res := agent.KillJSON(t, "--subject", "alice")
-	if !repeat.AllClear || !repeat.Verdict.Over || res.Code != 1 || res.Stderr != "" {
+	if !repeat.AllClear || !repeat.Verdict.Over || res.Code != 0 || res.Stderr != "" {
 		t.Errorf("the repeat in JSON: %+v", res)
 	}
 }
 
-func TestOverIsFalseWhereAccessMayGoOn(t *testing.T) {
+func TestNothingSignalsSuccessWhereAccessMayGoOn(t *testing.T) {
 	t.Parallel()
 	s := startSite(t, harness.ClusterConfig{Nodes: 2})
-	for _, name := range []string{"alice", "bob", "carol"} {
+	for _, name := range []string{"alice", "bob", "carol", "erin"} {
 		s.signIn(t, name)
 	}
 
+	failed := 0
 	want := func(command string, code int, ways ...string) {
 		t.Helper()
 		args := append(strings.Fields(command), "--reason", command)
@@ -61,28 +64,40 @@ func TestOverIsFalseWhereAccessMayGoOn(t *testing.T) {
 
 		trail, err := s.front.Control.Audit(t.Context(), api.AuditQuery{Action: api.AuditKill, Node: s.front.Name, Limit: 1})
 		check(t, err)
-		if r := trail.Records[0]; r.Reason != command || !r.Kill.Verified || !r.Verdict.Over {
-			t.Errorf("%s: the record is not verified: %+v", command, r)
+		r := trail.Records[0]
+		if r.Reason != command || r.Kill.Verified != (len(ways) == 0) || r.Verdict.Over != r.Kill.Verified ||
+			!slices.Equal(r.Verdict.MayGoOn, ways) {
+			t.Errorf("%s: the record differs: %+v", command, r)
 		}
+		failed += min(len(ways), 1)
 	}
 
 	want("--subject alcie", 1, api.GoesOnUnderOtherName)
-	want("--subject alcie --lock", 0, api.GoesOnUnderOtherName)
+	want("--subject alcie --lock", 3, api.GoesOnUnderOtherName)
 	want("--subject zzzzzzzz", 1)
 	want("--subject alice", 0)
 
 	own, err := s.front.Control.Sessions(t.Context(), "bob", false)
 	check(t, err)
 	s.front.CreateSession(t, "bob", time.Hour)
-	want("--lock "+own[0].ID.String(), 0, api.GoesOnInCreatedSession)
+	want("--lock "+own[0].ID.String(), 3, api.GoesOnInCreatedSession)
 
 	check(t, netfault.Cut(s.Net, 1))
 	s.front.Curfew(t, "cluster", "remove", s.back.Name, "--wait", "1s")
-	want("--subject carol", 0, api.GoesOnAtRemovedNode)
-	want("--group nobody", 1)
+	want("--subject carol", 3, api.GoesOnAtRemovedNode)
+	want("--group nobody", 1, api.GoesOnAtRemovedNode)
+	want("--group nobody --lock", 3, api.GoesOnAtRemovedNode)
 
-	if metrics := s.front.Metrics(t); regexp.MustCompile(`"kill",verdict="not-over"} [1-9]`).MatchString(metrics) {
-		t.Errorf("the metric counts a failed kill:\n%s", metrics)
+	if metrics := s.front.Metrics(t); !strings.Contains(metrics, fmt.Sprintf(`"kill",verdict="not-over"} %d`, failed)) {
+		t.Errorf("the metric doesn't count %d failed kills:\n%s", failed, metrics)
+	}
+
+	// A retry wouldn't help, so a webhook succeeds, but its record says what may go on.
+	erin := &user{site: s, name: "erin"}
+	got := erin.post(t, api.PathKill, "application/json", `{"subject":"erin"}`)
+	recorded := erin.recordOf(t, order{action: api.AuditKill}).Verdict
+	if got.status != http.StatusOK || recorded.Over || !slices.Equal(recorded.MayGoOn, []string{api.GoesOnAtRemovedNode}) {
+		t.Errorf("the webhook: %+v, with the record %+v", got, recorded)
 	}
 
 	// The cluster has one member now.
@@ -90,7 +105,7 @@ func TestOverIsFalseWhereAccessMayGoOn(t *testing.T) {
 	only := ` on ` + s.front.Name + ` \(the only member\)`
 	s.signIn(t, "dave")
 	mustEndWith(t, s.front.Screen(t, "kill", "--subject", "dave"), 0, `Access is over: 1 session ended`+only+` for dave, .*`)
-	mustEndWith(t, s.front.Screen(t, "kill", "--subject", "dave"), 1, `Access is over: .* live`+only+` for dave, .*`)
+	mustEndWith(t, s.front.Screen(t, "kill", "--subject", "dave"), 0, `Access is over: .* live`+only+` for dave, .*`)
 	mustMatch(t, s.front.Screen(t, "kill", "--subject", "zzzzzzzz"), 1, `error: no live session matches`+only+`\nhint: .*`)
 	mustEndWith(t, s.front.Screen(t, "drill"), 0, `The drill has passed`+only+`, in .*`)
 }
@@ -106,6 +121,12 @@ func TestTheAdviceOfAFailedLockKeepsThePersonOut(t *testing.T) {
 		`curfew kill --local --subject alice --reason leaked\n\z`).FindStringSubmatch(failed.Stderr)
 	if failed.Code != 3 || advice == nil {
 		t.Fatalf("%+v", failed)
+	}
+
+	// The API has an error status for the same failure, and its client still gets the result.
+	res, err := s.front.Control.Kill(t.Context(), api.KillRequest{Subject: "alice", Timeout: api.Seconds(time.Second)})
+	if e, ok := errors.AsType[*api.Error](err); !ok || e.Code != api.CodeNotOver || !res.Verdict.Has(api.ProblemNodeSilent) {
+		t.Errorf("a kill with a silent node: %+v, %v", res, err)
 	}
 
 	s.back.Curfew(t, append(strings.Fields(advice[1]), "--wait", "1s")...) // it fails too, because front is silent

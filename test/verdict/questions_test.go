@@ -160,7 +160,7 @@ func askToDrill(t *testing.T, u *user) (found finding, _ any) {
 	}
 
 	res, err := u.front.Control.Drill(t.Context())
-	check(t, err)
+	check(t, api.ExceptVerdict(err))
 
 	for _, n := range res.Nodes {
 		if u.isBack(n.Name) {

@@ -31,7 +31,7 @@ func TestAnAdministratorClearsAStatement(t *testing.T) {
 		{"clear-statement 7 --reason typo", 1, "no statement was found for connection 7"},
 		{"kill --subject alice", 3, "clear-statement " + alice.connection},
 		{"clear-statement --reason only-sleeps " + alice.connection, 0, "cleared: alice on shop"},
-		{"kill --subject alice", 1, "no statement runs now"},
+		{"kill --subject alice", 0, "no statement runs now"},
 	} {
 		res := s.front.Curfew(t, strings.Fields(step.command)...)
 		if res.Code != step.code || !strings.Contains(res.Stdout+res.Stderr, step.prints) {
@@ -66,13 +66,13 @@ func TestAKillWarnsAfterAPowerCut(t *testing.T) {
 	s.back.Run(t)
 	s.WaitJoined(t, s.Nodes...)
 
-	wantWarning := func(code int) {
+	wantWarning := func() {
 		res := s.front.Curfew(t, "kill", "--subject", "alice")
-		if res.Code != code || !strings.Contains(res.Stderr, "power cut or a crash are unknown on "+s.back.Name) {
-			t.Errorf("want status %d and a warning: %+v", code, res)
+		if res.Code != 0 || !strings.Contains(res.Stderr, "power cut or a crash are unknown on "+s.back.Name) {
+			t.Errorf("want a warning: %+v", res)
 		}
 	}
-	wantWarning(0)
+	wantWarning()
 	s.back.Stop(t)
-	wantWarning(1)
+	wantWarning()
 }

@@ -39,7 +39,7 @@ type fixture struct {
 }
 
 // allow lets a session name its own end, as the name of its user.
-const allow = `identity.name == "" || now < timestamp(identity.name)`
+const allow = `identity.name == "" || session.method == "control" && now < timestamp(identity.name)`
 
 func newFixture(t testing.TB) *fixture {
 	t.Helper()

@@ -11,7 +11,7 @@ import (
 )
 
 // DoubtsEmail reports whether an issuer is known to pass on addresses that nobody has checked: see
-// session.Identity.Vouched. The name of its profile may be empty.
+// session.Identity.EmailDoubted. The name of its profile may be empty.
 func DoubtsEmail(issuer, profileName string) bool {
 	return profile.VouchClaim(issuer, profile.Named(profileName)) != ""
 }

@@ -10,8 +10,8 @@ import (
 	"github.com/curfew-proxy/curfew/agent/session"
 )
 
-// bothAddresses returns the address for rules, and that for Kubernetes and grants.
-func bothAddresses(i session.Identity) string { return i.Verified().Email + "," + i.Vouched().Email }
+// bothAddresses returns the address for kills, and the one for rules and applications.
+func bothAddresses(i session.Identity) string { return i.Email + "," + i.Verified().Email }
 
 func TestEntraMustVouchForAnAddress(t *testing.T) {
 	const (
@@ -35,7 +35,7 @@ func TestEntraMustVouchForAnAddress(t *testing.T) {
 		"withdrawn":          {entra, []step{{vouched, a, "a@x,a@x"}, {none, a, "a@x,a@x"}, {a, a, "a@x,"}}},
 		"another address":    {entra, []step{{vouched, a, "a@x,a@x"}, {none, b, "b@x,"}}},
 		"email_verified":     {entra, []step{{a + `,"email_verified":true`, "", "a@x,a@x"}}},
-		"both claims":        {entra, []step{{vouched + `,"email_verified":false`, "", ","}}},
+		"both claims":        {entra, []step{{vouched + `,"email_verified":false`, "", "a@x,"}}},
 		"trusted":            {trusting, []step{{a, a, "a@x,a@x"}}},
 		"another provider":   {func(*openid.Config) {}, []step{{a, a, "a@x,a@x"}}},
 	} {

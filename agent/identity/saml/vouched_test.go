@@ -29,7 +29,7 @@ func TestAddressFromEntraNeedsTrust(t *testing.T) {
 		idp.SignAssertion(t, d)
 
 		s, refusal := signIn(t, p, fakesaml.Form(t, d))
-		if s.Identity.Verified().Email != "a@example.com" || s.Identity.Vouched().Email != want {
+		if s.Identity.Email != "a@example.com" || s.Identity.Verified().Email != want {
 			t.Errorf("with trust %t: %q, %+v", trusts, refusal, s.Identity)
 		}
 	}

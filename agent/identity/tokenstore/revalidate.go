@@ -37,6 +37,7 @@ func (s *Store) revalidateWhenDue(ctx context.Context, p *openid.Provider) {
 		case <-ctx.Done():
 		case <-changed:
 		case now := <-time.After(max(every/20, 50*time.Millisecond)):
+			s.awaitMissing(p)
 			for _, e := range s.claim(func(e *entry) bool { return e.Provider == p && !e.refreshing && e.isDue(now) }) {
 				workers.Go(func() error {
 					if ctx.Err() == nil {

@@ -50,7 +50,7 @@ func (r *rig) config(t *testing.T) Config {
 		}
 		return nil
 	}
-	return Config{Providers: r.providers, Find: find, Sessions: r.sessions, Disk: r.disk, Key: make([]byte, KeySize),
+	return Config{Providers: r.providers, Find: find, Sessions: r.sessions, Refreshes: noRefreshes{}, Disk: r.disk, Key: make([]byte, KeySize),
 		Log: slog.New(slog.NewTextHandler(t.Output(), nil)), Count: func(string) {}, OnWipe: func() {}}
 }
 
@@ -154,3 +154,9 @@ func (d *fakeDisk) LoadTokens() (map[session.ID][]byte, error) {
 	defer d.mu.Unlock()
 	return maps.Clone(d.tokens), nil
 }
+
+// noRefreshes remembers no provider. test/signin has the tests with the real registry.
+type noRefreshes struct{}
+
+func (noRefreshes) NeedsRefresh(_, _ string, hasToken bool) bool { return hasToken }
+func (noRefreshes) AwaitRefresh(session.ID) error                { return nil }

@@ -56,14 +56,15 @@ type Disk interface {
 type Config struct {
 	Providers *openid.Providers // that are asked about sessions
 	// Find returns the configured provider for a registration, or nil.
-	Find     func(openid.Registration) Provider
-	Sessions Sessions
-	Disk     Disk
-	Key      []byte // encrypts the tokens on the disk; KeySize bytes
-	Log      *slog.Logger
-	Count    func(event string)
-	OnWipe   func() // is called when tokens were wiped from memory; must not block
-	People   People // optional: without it, no user has a second session
+	Find      func(openid.Registration) Provider
+	Sessions  Sessions
+	Refreshes Refreshes
+	Disk      Disk
+	Key       []byte // encrypts the tokens on the disk; KeySize bytes
+	Log       *slog.Logger
+	Count     func(event string)
+	OnWipe    func() // is called when tokens were wiped from memory; must not block
+	People    People // optional: without it, no user has a second session
 	// SignInsAt returns the providers with a pending sign-in whose user is not known yet. It is optional.
 	SignInsAt func() map[Provider]bool
 	// Informed is session.Table.Informed. It is optional.

@@ -84,7 +84,7 @@ func TestTheWordsAgreeWithOver(t *testing.T) {
 	}{
 		"a removed node":    {func(r *api.KillResult) { r.RemovedMayServe = []string{"d"} }, false},
 		"a created session": {func(r *api.KillResult) { r.Created = make([]api.CreatedSession, 1) }, false},
-		"a slip":            {func(r *api.KillResult) { *r = api.KillResult{Near: []string{"alice"}} }, false},
+		"a slip":            {func(r *api.KillResult) { *r = api.KillResult{Verified: true, Near: []string{"alice"}} }, false},
 		"a second cluster":  {func(r *api.KillResult) { r.SecondCluster = []string{"d"} }, true},
 		"a namesake":        {func(r *api.KillResult) { r.Namesakes = make([]api.Namesake, 1) }, true},
 	} {
@@ -92,9 +92,9 @@ func TestTheWordsAgreeWithOver(t *testing.T) {
 		c.change(&res)
 
 		for _, judgedBy := range []string{"the command", "the agent"} {
-			verdict := api.JudgeKill(alice, res)
+			verdict := api.Judge(alice, res)
 			line := Kill{Request: alice, Result: res}.Report().Verdict
-			if verdict.Over != c.over || verdict.Failed() || strings.HasPrefix(line, "Access is over") != c.over {
+			if verdict.Over != c.over || verdict.Failed() == c.over || strings.HasPrefix(line, "Access is over") != c.over {
 				t.Errorf("%s, judged by %s: %+v, and %q", name, judgedBy, verdict, line)
 			}
 			res.Verdict = &verdict

@@ -68,11 +68,13 @@ func TestVerdictsOnKills(t *testing.T) {
 		}, Warn, "Access is over: " + ended + ", with 3 warnings."},
 
 		{"a removed node", func(k *Kill) { k.Result.RemovedMayServe = []string{"d"} },
-			Warn, ended + ", with 1 warning. But access may go on at a removed node."},
+			Bad, "Access may not be over: a removed node may still be serving users; also 1 warning. " +
+				"Stop its agent or shut down its host, then run: curfew cluster confirm-stopped NODE"},
 
 		{"a repeat, and a created session", func(k *Kill) {
 			k.Result = api.KillResult{AllClear: true, Created: make([]api.CreatedSession, 1)}
-		}, Warn, "Nothing had to end, with 1 warning. But access may go on through a created session."},
+		}, Bad, "Access may not be over: a session created by or for the user is still live; also 1 warning. " +
+			"Kill that session too, by its ID."},
 
 		{"a power cut", func(k *Kill) { k.Result.StatementsUnknownOn = []string{"b"} },
 			Warn, "Access is over: " + ended + ", with 1 warning. But some statements or processes may still run."},
@@ -103,7 +105,8 @@ func TestVerdictsOnKills(t *testing.T) {
 			"and at their deadlines in any case; to end them now, run on that node: curfew kill --local --subject alice"},
 
 		{"no wait", func(k *Kill) { k.Result.Nodes = []api.KilledNode{k.Result.Nodes[0], {Name: "b", State: api.KillSent}} },
-			Warn, "1 session and 1 connection ended on a, in 1 ms, with 1 warning. Access may not be over on the other nodes."},
+			Bad, "Access may not be over: the kill has taken effect here, but may not have on b. " +
+				"Leave out --no-wait to wait for all nodes."},
 
 		{"without the agent", func(k *Kill) {
 			k.Local = true
@@ -124,6 +127,7 @@ func TestVerdictsOnKills(t *testing.T) {
 		{"an unknown name", func(k *Kill) { k.Result = api.KillResult{} }, Warn, "No live session matches."},
 
 		{"a lock on an unknown name", func(k *Kill) {
+			k.Request.Lock = true
 			k.Result = api.KillResult{Verified: true, Lock: &api.Lock{Subject: "alcie"}}
 		}, Warn, "The lock is made, but it has matched nobody, with 1 warning."},
 	} {

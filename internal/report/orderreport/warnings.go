@@ -92,7 +92,7 @@ func GrantsLeft(list []api.Grant, isSignedOut func(holder session.Identity) bool
 }
 
 // Holder returns a name of a grant's holder that the person cannot have chosen.
-func Holder(g api.Grant) string { return cmp.Or(g.User.Vouched().Email, g.User.Subject) }
+func Holder(g api.Grant) string { return cmp.Or(g.User.Verified().Email, g.User.Subject) }
 
 // timeLeft needs no time zone, which the agent does not know for a browser.
 func timeLeft(d time.Duration) string {

@@ -46,14 +46,14 @@ func (k *Keeper) holderOf(req api.GrantRequest, by api.Caller) (session.Identity
 
 // isNamed goes by the subject and the verified address. People can choose their other names.
 func isNamed(user *session.Identity, req api.GrantRequest) bool {
-	hasName := user.Subject == req.Who || sameAddress(user.Vouched().Email, req.Who)
+	hasName := user.Subject == req.Who || sameAddress(user.Verified().Email, req.Who)
 	return hasName && (req.Issuer == "" || req.Issuer == user.Issuer)
 }
 
 // sameAddress ignores only the case of ASCII letters. Unicode would also take the Kelvin sign for a k.
 func sameAddress(a, b string) bool { return a != "" && len(a) == len(b) && strings.EqualFold(a, b) }
 
-func safeName(user *session.Identity) string { return cmp.Or(user.Vouched().Email, user.Subject) }
+func safeName(user *session.Identity) string { return cmp.Or(user.Verified().Email, user.Subject) }
 
 // belongsTo also counts a session at another provider with the same address, and one that the person has created.
 func belongsTo(s *session.Session, user *session.Identity) bool {

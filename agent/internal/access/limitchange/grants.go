@@ -33,7 +33,7 @@ func ExplainGrants(old, now *config.Config, inForce []api.Grant) (full, brief st
 			change = "removed"
 		}
 		lines = append(lines, fmt.Sprintf("grants: %s is %s, but its holder %.80q keeps it until %s; to end it: %s",
-			g.Name, change, cmp.Or(g.User.Vouched().Email, g.User.Subject), g.Until.Format(time.RFC3339),
+			g.Name, change, cmp.Or(g.User.Verified().Email, g.User.Subject), g.Until.Format(time.RFC3339),
 			api.RevokeRequest{ID: g.ID}.Command()))
 	}
 	if len(lines) == 0 {

@@ -191,7 +191,7 @@ func (r *trialReport) names() api.Check {
 		c.Hint = "policy and headers do not get this address; if users cannot choose theirs, set trust_unverified_email"
 	case u.EmailDoubted:
 		c.Detail += " (not vouched for)"
-		c.Hint = "Kubernetes and grants know this user by the subject; docs/guides/providers.md says how to change that"
+		c.Hint = "rules, headers, Kubernetes and grants don't get this address; see docs/guides/providers.md#microsoft-entra-id"
 	case u.UserName == "" && u.Email == "":
 		c.OK = false
 		c.Hint = "a kill finds this user only by the subject; have the provider send an address or a user name"

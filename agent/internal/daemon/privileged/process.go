@@ -95,6 +95,7 @@ func start(ctx context.Context, o Options) (_ *process, err error) {
 	if err = e.openTrail(ownLimitsOf(c)); err != nil {
 		return nil, err
 	}
+	e.loader.starting.Store(true)
 	e.supervisor, err = enforcer.New(e.enforcerConfig(ownLimitsOf(c)))
 	return e, err
 }

@@ -17,6 +17,7 @@ import (
 	"github.com/curfew-proxy/curfew/agent/enforcer"
 	"github.com/curfew-proxy/curfew/agent/internal/accounts/signer"
 	"github.com/curfew-proxy/curfew/agent/internal/daemon/settings"
+	"github.com/curfew-proxy/curfew/agent/internal/trail/configaudit"
 	"github.com/curfew-proxy/curfew/agent/jose"
 	"github.com/curfew-proxy/curfew/agent/memory"
 	"github.com/curfew-proxy/curfew/agent/rundir"
@@ -33,6 +34,7 @@ type settingsLoader struct {
 	trail    *trail.Writer             // gets its limits from each configuration that is accepted
 	keys     *authorities              // nil in the check of an upgrade
 	tracking *processTracking          // likewise
+	starting atomic.Bool               // the next load is for the start of the agent
 }
 
 func (l *settingsLoader) load() (enforcer.Settings, error) {
@@ -41,10 +43,14 @@ func (l *settingsLoader) load() (enforcer.Settings, error) {
 		l.options.Log.Warn("doubtful environment", "warning", warning)
 	}
 
-	c, err := LoadConfig(l.options.ConfigPath, func(p *config.Problem) {
+	checks := hooks(func(p *config.Problem) {
 		l.options.Log.Warn("doubtful configuration", "warning", p.Error())
 		warnings = append(warnings, p.Error())
 	})
+	if l.starting.Swap(false) {
+		checks.WasInUse = configaudit.WasInUse()
+	}
+	c, err := config.Load(l.options.ConfigPath, checks)
 	l.warnings.Store(&warnings)
 	if err != nil {
 		return enforcer.Settings{}, err
@@ -104,9 +110,11 @@ func (l *settingsLoader) recordReload(r enforcer.ReloadResult) {
 	}
 }
 
-// LoadConfig is agent.LoadConfig. It also passes doubtful settings to warn, which may be nil.
+// LoadConfig reads the configuration for the start of an agent. It passes doubtful settings to warn, which may be nil.
 func LoadConfig(path string, warn func(*config.Problem)) (*config.Config, error) {
-	return config.Load(path, hooks(warn))
+	checks := hooks(warn)
+	checks.WasInUse = configaudit.WasInUse()
+	return config.Load(path, checks)
 }
 
 func hooks(warn func(*config.Problem)) config.Hooks {
@@ -119,7 +127,7 @@ func hooks(warn func(*config.Problem)) config.Hooks {
 		LookupUser:    config.LookupUser,
 
 		UnknownTimeZones: authz.UnknownTimeZones,
-		Pitfalls:         authz.Pitfalls,
+		FindLoophole:     authz.FindLoophole,
 		GrantsIn:         authz.GrantsIn,
 	}
 }

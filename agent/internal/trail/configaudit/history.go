@@ -7,8 +7,10 @@ package configaudit
 import (
 	"encoding/json"
 	"fmt"
+	"io"
 	"os"
 	"path/filepath"
+	"syscall"
 
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/agent/atomicfile"
@@ -38,13 +40,41 @@ type History struct {
 // Open reads the history in a state directory. If it is missing or damaged, the next records have all settings.
 // Write must return only when its records are on the disk.
 func Open(state string, write func([]api.AuditRecord) error) *History {
-	h := &History{state: state, write: write}
+	return &History{state: state, write: write, last: read(state)}
+}
 
-	content, err := os.ReadFile(filepath.Join(state, fileName))
-	if err != nil || json.Unmarshal(content, &h.last) != nil {
-		h.last = nil
+// maxFile limits what read takes into memory, in bytes.
+const maxFile = 256 << 20
+
+// read returns the last recorded snapshot, or nil. Root calls it too, on a directory that the proxy process can write,
+// so it neither follows a link nor waits for a pipe.
+func read(state string) (last snapshot) {
+	f, err := os.OpenFile(filepath.Join(state, fileName), os.O_RDONLY|syscall.O_NOFOLLOW|syscall.O_NONBLOCK, 0)
+	if err != nil {
+		return nil
 	}
-	return h
+	defer f.Close()
+
+	if json.NewDecoder(io.LimitReader(f, maxFile)).Decode(&last) != nil {
+		return nil
+	}
+	return last
+}
+
+// WasInUse returns a config.Hooks.WasInUse for one load of a configuration.
+func WasInUse() func(state string, part *config.Config) bool {
+	var last snapshot
+	return func(state string, part *config.Config) bool {
+		if last == nil {
+			last = read(state)
+		}
+		for key, value := range snapshotOf(part) {
+			if last[key] != value {
+				return false
+			}
+		}
+		return true
+	}
 }
 
 // Exists reports whether an agent has recorded its configuration in a state directory.

@@ -94,14 +94,8 @@ func (a *app) standInFor(c *cobra.Command, args []string) standIn {
 	case "cluster remove", "cluster promote", "cluster confirm-stopped", "cluster withdraw":
 		return withRole(api.AdminCluster)
 	case "sessions", "sessions list", "sessions show", "locks", "processes", "services", "connectors", "explain",
-		"audit", "audit accesses", "top", "grants": // without the role, a member would list only some grants
+		"connections", "audit", "audit accesses", "top", "grants": // without the role, a member would list only some grants
 		return withRole(api.AdminView)
-	case "connections":
-		_, host := api.SplitService(a.Given("service"))
-		namesNodes := a.Given("all-nodes") == "true" || a.Given("node") != "" || host != ""
-		if namesNodes || !a.JSON() { // the plain JSON has only the node's own
-			return withRole(api.AdminView)
-		}
 	case "grant":
 		return func(me api.Caller) bool {
 			return slices.Contains(me.MayGive, grant) || (isOwn(me) && slices.Contains(me.MayTake, grant))

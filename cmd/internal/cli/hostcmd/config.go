@@ -60,15 +60,18 @@ See docs/reference/configuration.md.`,
 			if config.IsConnectorFile(path) {
 				return a.checkConnectorFile(path)
 			}
+
+			hooks := configHooks(c.Context(), !noFiles)
 			if wait {
 				a.awaitAddresses(c.Context(), path)
+				hooks.WasInUse = wasInUse()
 			}
-			return a.checkConfig(path, configHooks(c.Context(), !noFiles))
+			return a.checkConfig(path, hooks)
 		},
 	}
 	cmd.Flags().BoolVar(&noFiles, "no-files", false, "check only the text, without the files, users and ports of this host")
 	cmd.Flags().BoolVar(&wait, "wait-for-addresses", false,
-		"if only addresses are missing on this host, wait up to a minute for them")
+		"check for a start: wait up to a minute for missing addresses, and only warn of unsafe rules already in use")
 	cmd.MarkFlagsMutuallyExclusive("no-files", "wait-for-addresses")
 	return cmd
 }
@@ -79,6 +82,7 @@ func (a *app) awaitAddresses(ctx context.Context, path string) {
 	hooks := configHooks(ctx, true)
 	hooks.Credentials = config.ServiceCredentials
 	hooks.Held = nil
+	hooks.FindLoophole = nil
 	c, err := config.Load(path, hooks)
 	if err != nil {
 		return
@@ -89,6 +93,9 @@ func (a *app) awaitAddresses(ctx context.Context, path string) {
 			config.AddressWait.Seconds(), missing)
 	})
 }
+
+// wasInUse returns config.Hooks.WasInUse. It is nil on systems that run no agent: see config_linux.go.
+var wasInUse = func() func(state string, part *config.Config) bool { return nil }
 
 // findConfig returns the default configuration of this host.
 func findConfig() string {
@@ -105,7 +112,7 @@ func configHooks(ctx context.Context, host bool) config.Hooks {
 	hooks := config.Hooks{Compile: compilePolicy, CompileClaims: compileClaims, CheckKeys: checkKeys, SkipFiles: !host}
 	hooks.CompileWeb = compileWeb
 	hooks.UnknownTimeZones = authz.UnknownTimeZones
-	hooks.Pitfalls = authz.Pitfalls
+	hooks.FindLoophole = authz.FindLoophole
 	hooks.GrantsIn = authz.GrantsIn
 	if host {
 		hooks.LookupUser = config.LookupUser

@@ -9,7 +9,9 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/curfew-proxy/curfew/agent/authz"
 	"github.com/curfew-proxy/curfew/agent/config"
+	"github.com/curfew-proxy/curfew/agent/session"
 )
 
 const oneService = "services:\n- name: app\n  upstream: 10.0.0.5:9000\n"
@@ -104,17 +106,70 @@ func TestHintForAMachineNamesNoGroups(t *testing.T) {
 	}
 }
 
-func TestRulesThatUsersCanPassGetAWarning(t *testing.T) {
-	for rule, want := range map[string]string{
-		`'!("contractors" in identity.groups)'`: "excludes a group",
-		`identity.email == "a@example.com"`:     "email address",
+func TestRulesThatUsersCanPassAreRefused(t *testing.T) {
+	const (
+		corp    = "providers:\n- {name: corp, issuer: 'https://id.example.com', client_id: c}\n"
+		partner = "- {name: partner, issuer: 'https://id.example.net', client_id: c}\n"
+		gitlab  = "providers:\n- {name: lab, issuer: 'https://gitlab.com', client_id: c}\n"
+	)
+	for _, tc := range []struct{ providers, rule, want string }{
+		{corp, `'!("contractors" in identity.groups)'`, "excludes a group"},
+		{"", `'!("contractors" in identity.groups)'`, "excludes a group"},
+		{corp + partner, `'!("contractors" in identity.groups)'`, "excludes a group"},
+		{corp, `identity.name == "Alice"`, "a name that users can change"},
+		{corp + partner, `'"dba" in identity.groups'`, "without the issuer"},
+		{gitlab, `true`, "anybody who registers at https://gitlab.com"},
 	} {
 		for _, place := range placesOfRules {
-			text := strings.Replace(place.text, "RULE", place.key+": "+rule, 1)
-			problems, warnings := checkText(t, text)
-			if problems != nil || len(warnings) != 1 || !strings.Contains(warnings[0], want) {
-				t.Errorf("%s\n%v %v", text, problems, warnings)
+			if tc.rule == "true" && strings.Contains(place.text, "allow: true") {
+				continue // the service's own rule is the fault there
 			}
+			with := func(rule string) string {
+				return tc.providers + strings.Replace(place.text, "RULE", place.key+": "+rule, 1)
+			}
+
+			problems, _ := checkText(t, with(tc.rule))
+			if len(problems) != 1 || !strings.Contains(problems[0].Message, tc.want) {
+				t.Errorf("%s\n%v", with(tc.rule), problems)
+				continue
+			}
+
+			_, safe, _ := strings.Cut(problems[0].Hint, "as in: ")
+			if problems, _ := checkText(t, with("'"+safe+"'")); problems != nil {
+				t.Errorf("the hint for %s doesn't load: %v", tc.rule, problems)
+			}
+			if !strings.Contains(tc.rule, "name") && !admitsCreatedSession(t, safe) {
+				t.Errorf("the hint for %s shuts out created sessions: %s", tc.rule, safe)
+			}
+		}
+	}
+}
+
+func admitsCreatedSession(t *testing.T, rule string) bool {
+	program, err := authz.Compile(rule)
+	if err != nil {
+		t.Fatal(err)
+	}
+
+	created := session.Session{Identity: session.Identity{Issuer: session.MethodControl, Groups: []string{"dba"}}}
+	created.Method = session.MethodControl
+	allowed, _ := program.Allow(authz.Input{Session: &created})
+	return allowed
+}
+
+func TestAnotherConditionMakesARuleSafe(t *testing.T) {
+	const (
+		gitlab  = "providers:\n- {name: lab, issuer: 'https://gitlab.com', client_id: c}\n" + oneService
+		account = "  protocol: redis\n  upstream_tls: {}\n  accounts:\n  - name: a\n    password_file: p\n    allow: "
+	)
+	for _, rest := range []string{
+		`  allow: identity.email == "a@example.com"`,
+		"  allow: true\n  opa: {url: 'http://127.0.0.1:8181/v1/data/curfew/decision'}",
+		"  allow: true\n" + account + `'"acme/dba" in identity.groups'`,
+		`  allow: '"acme" in identity.groups'` + "\n" + account + `'!("acme/temps" in identity.groups)'`,
+	} {
+		if problems, warnings := checkText(t, gitlab+rest); problems != nil || warnings != nil {
+			t.Errorf("%s\n%v %v", rest, problems, warnings)
 		}
 	}
 }

@@ -25,7 +25,9 @@ import (
 // has that setting. The error means that the agent would refuse the file.
 func (a *app) examineProcesses(ctx context.Context) ([]agent.Finding, error) {
 	info, _ := rundir.Read(filepath.Dir(a.Socket)) // without a running agent, the default file counts
-	c, err := config.Load(cmp.Or(info.Config, cli.DefaultConfig), configHooks(ctx, false))
+	hooks := configHooks(ctx, false)
+	hooks.FindLoophole = nil
+	c, err := config.Load(cmp.Or(info.Config, cli.DefaultConfig), hooks)
 	if err != nil {
 		return nil, nil // curfew config check says why
 	}

@@ -1,0 +1,177 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package config
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/curfew-proxy/curfew/internal/service/loophole"
+)
+
+// publicIssuers are the providers at which anybody can register, without a trailing slash.
+var publicIssuers = []string{
+	"https://accounts.google.com",
+	"https://appleid.apple.com",
+	"https://codeberg.org",
+	"https://gitea.com",
+	"https://gitlab.com",
+	"https://login.microsoftonline.com/9188040d-6c67-4c5b-b112-36a304b66dad/v2.0", // personal Microsoft accounts
+}
+
+// judgedRule is a rule about users, with the service's rule if it belongs to an account.
+type judgedRule struct {
+	key   string
+	text  string
+	outer *judgedRule // of the account's service
+	part  Config      // has only this rule
+}
+
+// checkLoopholes refuses the rules that users can get past by themselves.
+func (d *document) checkLoopholes(c *Config, hooks Hooks) {
+	if hooks.FindLoophole == nil || len(d.problems) > 0 { // it needs valid rules
+		return
+	}
+
+	providers := signInsOf(c)
+	found := map[[2]string]loophole.Kind{} // with YAML aliases, thousands of rules can share one text
+	find := func(outer, text string) loophole.Kind {
+		both := [2]string{outer, text}
+		if _, known := found[both]; !known {
+			found[both] = hooks.FindLoophole(both[:], providers)
+		}
+		return found[both]
+	}
+
+	reported := map[string]bool{}
+	for _, rule := range judgedRules(c) {
+		kind := find("true", rule.text)
+		blamed := &rule
+		if rule.outer != nil {
+			// An account's rule is at fault only for a loophole that it has by itself, too.
+			own := kind
+			if kind = find(rule.outer.text, rule.text); kind != own || own == loophole.Anybody {
+				blamed = rule.outer
+			}
+		}
+		if kind == loophole.None || reported[blamed.key] {
+			continue
+		}
+
+		// A reboot after an unattended upgrade must not take a site down. But a new provider can open an old rule.
+		for _, p := range c.Providers {
+			rule.part.Providers = append(rule.part.Providers, Provider{Name: p.Name, Issuer: p.Issuer})
+		}
+		message, hint := describeLoophole(kind, blamed.text, c)
+		if hooks.WasInUse == nil || !hooks.WasInUse(c.State, &rule.part) {
+			reported[blamed.key] = true
+			d.wrong(blamed.key, message, hint)
+		} else if note := blamed.key + ": " + message; !slices.Contains(c.Loopholes, note) {
+			c.Loopholes = append(c.Loopholes, note)
+			d.warnOf(blamed.key, message, hint)
+		}
+	}
+}
+
+// signInsOf describes the providers. A node without any sign-ins serves those of other nodes, which it can't see.
+func signInsOf(c *Config) (list []loophole.Provider) {
+	for _, p := range c.Providers {
+		list = append(list, loophole.Provider{Issuer: p.Issuer, HasScopes: p.Type != ProviderSAML, IsPublic: isPublic(p)})
+	}
+	if len(c.Providers)+len(c.Machines) == 0 {
+		list = []loophole.Provider{{HasScopes: true}}
+	}
+	return list
+}
+
+func isPublic(p Provider) bool {
+	return slices.Contains(publicIssuers, strings.TrimSuffix(p.Issuer, "/"))
+}
+
+// judgedRules leaves out the services with a policy engine, which may check whatever their rules don't.
+func judgedRules(c *Config) (list []judgedRule) {
+	add := func(key, text string, outer *judgedRule, part Config) {
+		if text != "" {
+			list = append(list, judgedRule{key, text, outer, part})
+		}
+	}
+
+	for i, a := range c.Admins {
+		add(fmt.Sprintf("admins[%d].allow", i), a.Allow, nil, Config{Admins: c.Admins[:i+1]}) // recorded by position
+	}
+	for i, g := range c.Grants {
+		add(fmt.Sprintf("grants[%d].give", i), g.Give, nil, Config{Grants: []Grant{{Name: g.Name, Give: g.Give}}})
+		add(fmt.Sprintf("grants[%d].take", i), g.Take, nil, Config{Grants: []Grant{{Name: g.Name, Take: g.Take}}})
+	}
+
+	for i, s := range c.Services {
+		if s.OPA != nil {
+			continue
+		}
+		with := func(accounts ...Account) Config {
+			return Config{Services: []Service{{Name: s.Name, Connectors: s.Connectors, Allow: s.Allow, Accounts: accounts}}}
+		}
+
+		own := &judgedRule{key: fmt.Sprintf("services[%d].allow", i), text: s.Allow}
+		if len(s.Accounts) == 0 {
+			add(own.key, own.text, nil, with())
+		}
+		for j, a := range s.Accounts {
+			add(fmt.Sprintf("services[%d].accounts[%d].allow", i, j), a.Allow, own, with(Account{Name: a.Name, Allow: a.Allow}))
+		}
+	}
+	return list
+}
+
+// describeLoophole returns a hint that ends with a rule to copy.
+func describeLoophole(kind loophole.Kind, rule string, c *Config) (message, hint string) {
+	// Created sessions and machines often have no groups, and must keep their access.
+	others := `session.method == "control"`
+	if len(c.Machines) > 0 {
+		others = `session.method in ["control", "token"]`
+	}
+	orOthers := func(condition string) string { return "(" + condition + " || " + others + ")" }
+
+	// In a file with several issuers, a suggested group or subject needs its issuer, too.
+	ofUsers := func(p Provider, condition string) string {
+		if slices.ContainsFunc(c.Providers, func(other Provider) bool { return other.Issuer != p.Issuer }) {
+			return fmt.Sprintf("identity.issuer == %q && %s", p.Issuer, condition)
+		}
+		return condition
+	}
+	var first Provider
+	if len(c.Providers) > 0 {
+		first = c.Providers[0]
+	}
+
+	rule = strings.Join(strings.Fields(rule), " ")
+	switch kind {
+	case loophole.ExcludesGroup:
+		return "the rule excludes a group, but its members can sign in without their groups and then pass",
+			"also require a group that the allowed users have, as in: " +
+				orOthers(ofUsers(first, `"staff" in identity.groups`)) + " && (" + rule + ")"
+
+	case loophole.EditableName:
+		return "the rule relies on a name that users can change at many providers",
+			"use a group, the verified identity.email, or the subject from `curfew sessions show ID`, as in: " +
+				ofUsers(first, `identity.subject == "SUBJECT"`)
+
+	case loophole.Anybody:
+		public := c.Providers[slices.IndexFunc(c.Providers, isPublic)]
+		group := `"my-group" in identity.groups`
+		if strings.Contains(public.Issuer, "google") {
+			group = `"example.com" in identity.groups` // the Workspace domain
+		}
+
+		safe := orOthers(ofUsers(public, group))
+		if rule != "true" {
+			safe += " && (" + rule + ")"
+		}
+		return "the rule lets in anybody who registers at " + public.Issuer, "require your own group, as in: " + safe
+	}
+
+	return "the rule reads groups or names without the issuer, so each provider's users can have them",
+		"name the issuer that you mean, as in: " + orOthers(fmt.Sprintf("identity.issuer == %q", first.Issuer)) +
+			" && (" + rule + ")"
+}

@@ -1,0 +1,94 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package session
+
+import "runtime"
+
+// A user can remove the request for groups from the sign-in link. So a lock on a group also holds the people who are
+// known to be its members, whenever they come without any group. A list of groups that lacks it releases them.
+
+// memberRule notes that a person is in the group of a lock, or has left it. Its cutoff is a copy of the lock's, and
+// Fresh says which of a person's two notes is the later one.
+type memberRule struct {
+	lockRule
+	left bool
+}
+
+func (r memberRule) ends(t *Table, w *Cutoff, s *Session) bool {
+	return !r.left && len(s.Identity.Groups) == 0 && r.inForce(t, w) && t.membershipLocked(r.id, &s.Identity).holds()
+}
+
+// membership has the times of a person's notes for one lock. Zero means none.
+type membership struct{ joined, left int64 }
+
+func (m membership) holds() bool { return m.joined > m.left }
+
+func (t *Table) membershipLocked(lock string, user *Identity) (m membership) {
+	for _, w := range t.cutoffs.byScope[cutoffScope{issuer: user.Issuer, subject: user.Subject}] {
+		switch r, isNote := w.rule.(memberRule); {
+		case !isNote || r.id != lock:
+		case r.left:
+			m.left = max(m.left, w.Fresh)
+		default:
+			m.joined = max(m.joined, w.Fresh)
+		}
+	}
+	return m
+}
+
+// holdsAsMemberLocked reports whether a cutoff keeps out a user as a known member of a locked group.
+func (t *Table) holdsAsMemberLocked(w *storedCutoff, user *Identity) bool {
+	return is[memberRule](w) && w.rule.ends(t, &w.Cutoff, &Session{Identity: *user})
+}
+
+// noteGroupsLocked brings a user's notes up to date with what the provider just reported.
+func (t *Table) noteGroupsLocked(user *Identity) {
+	if len(user.Groups) == 0 {
+		return
+	}
+
+	for _, w := range t.cutoffs.byScope[cutoffScope{}] {
+		if w.to.group == "" || !t.inForceLocked(w) {
+			continue
+		}
+		m := t.membershipLocked(w.lock().id, user)
+		if isMember := user.HasGroup(w.to.group); isMember != m.holds() {
+			t.noteMemberLocked(w, user, !isMember, max(m.joined+1, m.left+1, FreshFrom(t.cfg.Clock.Wall())))
+		}
+	}
+}
+
+func (t *Table) noteMemberLocked(lock *storedCutoff, user *Identity, left bool, at int64) {
+	note := lock.Cutoff
+	note.Fresh = at
+	t.keepLocked(meaning{memberRule{lockRule{id: lock.lock().id}, left}, userTarget(user), true}.with(note))
+}
+
+// noteMembers notes the people whose newest session with groups has the group of a new lock, even if it has ended.
+// All nodes make the same notes.
+func (t *Table) noteMembers(lock *storedCutoff) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+
+	visited := 0
+	for _, people := range t.people {
+		for _, p := range people.bySubject {
+			var newest *entry
+			for e := range entriesOf(p) {
+				if len(e.identity.Groups) > 0 && (newest == nil || e.created > newest.created) {
+					newest = e
+				}
+			}
+			if newest != nil && newest.identity.HasGroup(lock.to.group) {
+				t.noteMemberLocked(lock, &newest.identity.Identity, false, lock.Fresh)
+			}
+
+			visited++
+			if visited%scopesAtOnce == 0 { // kills must not wait
+				t.mu.Unlock()
+				runtime.Gosched()
+				t.mu.Lock()
+			}
+		}
+	}
+}
