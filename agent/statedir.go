@@ -13,6 +13,8 @@ import (
 	"strings"
 	"syscall"
 
+	"golang.org/x/sys/unix"
+
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/agent/cluster"
 	"github.com/curfew-proxy/curfew/agent/internal/daemon/settings"
@@ -29,6 +31,24 @@ func (p *proxyProcess) openMark() error {
 	return nil
 }
 
+// isMountPoint reports whether a directory is a mount of its own, like a container's volume. The files beside such a
+// directory disappear with the container.
+func isMountPoint(dir string) bool {
+	var own, parent unix.Statx_t
+	if unix.Statx(unix.AT_FDCWD, dir, 0, 0, &own) != nil {
+		return false
+	}
+	if own.Attributes_mask&unix.STATX_ATTR_MOUNT_ROOT != 0 {
+		return own.Attributes&unix.STATX_ATTR_MOUNT_ROOT != 0
+	}
+
+	// Before Linux 5.8, only a mount of another file system can be recognized.
+	if unix.Statx(unix.AT_FDCWD, dir+"/..", 0, 0, &parent) != nil {
+		return false
+	}
+	return own.Dev_major != parent.Dev_major || own.Dev_minor != parent.Dev_minor
+}
+
 // watchState lets the terminator wait for the notes of "curfew kill --local". After an error it polls for them.
 func (p *proxyProcess) watchState() (err error) {
 	if p.stateEvents, err = terminator.WatchState(p.initial.State); err != nil {
@@ -42,7 +62,7 @@ func (p *proxyProcess) reportRestore() error {
 	if !p.store.Restored() {
 		return nil
 	}
-	const what = "the state directory is from a backup, or its session file was removed: " +
+	const what = "the state directory is from a backup, or its session file or its mark was removed: " +
 		"its sessions are deleted, and later locks are missing"
 	p.log.Warn(what, "state", p.initial.State, "hint", "see docs/guides/backup.md")
 	p.audit.ConfigurationChanged(api.Caller{Name: "restore"}, what)

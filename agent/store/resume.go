@@ -28,7 +28,9 @@ func (s *Store) Resume() error {
 	if err != nil {
 		return fmt.Errorf("open %s: %w", path, err)
 	}
-	return s.use(db, func() error { return nil })
+
+	// The file comes from a running agent, so it is no backup even if somebody deleted the mark.
+	return s.use(db, func() error { return nil }, false)
 }
 
 // CheckResumable returns an error if Resume would not find what this store has written.

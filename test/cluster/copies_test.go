@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/curfew-proxy/curfew/test/internal/harness"
+	"github.com/curfew-proxy/curfew/test/kit"
 	"github.com/curfew-proxy/curfew/test/kit/probe"
 )
 
@@ -111,7 +112,7 @@ func (n *node) restore(t *testing.T, archive string) {
 	shell(t, fmt.Sprintf("rm -rf %[1]s/state && tar -C %[1]s -xpf %[2]s", n.Dir, archive))
 }
 
-// A restored agent forgets the sessions of its backup. Without its mark, the file "restored" has the same effect.
+// A restored agent forgets the sessions of its backup. It also does so on a new host, which has no mark.
 func TestRestoreRevivesNoSession(t *testing.T) {
 	t.Parallel()
 	n := newRig(t, harness.ClusterConfig{Nodes: 1}).nodes[0]
@@ -121,7 +122,7 @@ func TestRestoreRevivesNoSession(t *testing.T) {
 	n.Run(t)
 	n.MustCurfew(t, "kill", "--subject", "alice")
 	n.Kill(t)
-	for i, more := range []string{"true %[1]s", "rm %[1]s.mark && touch %[1]s/restored"} {
+	for i, more := range []string{"true %[1]s", "rm %[1]s.mark", "rm %[1]s.mark && touch %[1]s/restored"} {
 		n.restore(t, archive)
 		shell(t, fmt.Sprintf(more, n.State()))
 		n.Run(t)
@@ -137,6 +138,20 @@ func TestRestoreRevivesNoSession(t *testing.T) {
 		})
 		n.Stop(t)
 	}
+}
+
+// A container whose only volume is the state directory loses the mark whenever it is replaced.
+func TestStateOnItsOwnMountNeedsNoMark(t *testing.T) {
+	t.Parallel()
+	kit.Need(t, kit.Mounts)
+	n := newRig(t, harness.ClusterConfig{Nodes: 1}).nodes[0]
+	n.UseSmallDisk(t)
+	_, alice := n.CreateSession(t, "alice", time.Hour)
+
+	n.Stop(t)
+	shell(t, "rm "+n.State()+".mark")
+	n.Run(t)
+	n.mustOpen(t, alice, 0)
 }
 
 // A restored node waits for the others, in spite of start_alone, and gets the good sessions and the locks from them.
