@@ -123,7 +123,7 @@ func inEffect(initial, now *runtimeConfig) *config.Config {
 // readAtStart returns the keys of a cluster that are read only at the start.
 func readAtStart(c config.Cluster) config.Cluster {
 	c.StrictAfter = 0
-	c.TokenFile, c.WaitToJoin = "", false // they have no effect on a member
+	c.TokenFile = "" // it has no effect on a member
 	return c
 }
 

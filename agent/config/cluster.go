@@ -22,7 +22,7 @@ const (
 func (d *document) checkCluster(c *Config) {
 	k := c.Cluster
 	if !k.Enabled() {
-		if k.Advertise != "" || len(k.Seeds) > 0 || k.TokenFile != "" || k.WaitToJoin || k.SecretFile != "" || k.Size != 0 {
+		if k.Advertise != "" || len(k.Seeds) > 0 || k.TokenFile != "" || k.SecretFile != "" || k.Size != 0 {
 			d.wrongKey("cluster", "has no listen address, where the other nodes reach this one", "for example listen: 0.0.0.0:7946")
 		}
 		for i, s := range c.Services {
