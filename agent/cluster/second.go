@@ -17,9 +17,9 @@ import (
 	"github.com/curfew-proxy/curfew/internal/util/listing"
 )
 
-// A member that has lost its state, and was not told to join, begins a second cluster. Its former members go on
-// dialling it, so both sides can notice. But they share no key, and a stranger can fake either sign. So the signs only
-// cause warnings, and they expire.
+// Running "curfew cluster init" on a rebuilt host founds a second cluster. The nodes of the first cluster keep dialing
+// that host, so both sides can notice. They share no key, though, and a stranger can fake either sign, so the signs
+// only cause warnings, which expire.
 
 const (
 	// signLife is how long a failed handshake counts. Members dial a stopped one only every ten seconds, or less often.

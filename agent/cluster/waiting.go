@@ -12,22 +12,27 @@ import (
 
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/agent/atomicfile"
+	"github.com/curfew-proxy/curfew/agent/cluster/internal/standing"
 	"github.com/curfew-proxy/curfew/agent/internal/members/roster"
 	"github.com/curfew-proxy/curfew/gossip/pki"
 )
 
-// A node that was told to join must not begin a cluster of its own: kills there would succeed, and reach nobody. It
-// has a root for its gateway's certificate, so that it can answer health checks. But it serves nobody until it has
-// joined, or an operator has made it the first node.
+// A node without cluster state never founds a cluster unasked. It may be a rebuilt host, and in a cluster of its own it
+// would admit locked users, while its kills would succeed and reach nobody. It has a root for its main port's
+// certificate, so that it can answer health checks, but it serves nobody until it joins or an administrator runs
+// "curfew cluster init".
 
 // waitingFile in Config.Dir has the ID of the node that waits. A join gives the node another one.
 const waitingFile = "waiting"
 
-// ExpectJoin notes that this node was told to join, unless it has run in a cluster before. Call it before Enrol.
+// ExpectJoin makes this node wait to join, unless it has run in a cluster before. Call it before Enrol.
 func ExpectJoin(identity *pki.Identity, dir string) error {
 	_, err := os.Stat(filepath.Join(dir, homeFile))
-	ran, _ := WasMember(dir) // Join reports a damaged list
-	if identity.Cluster() != "" && (ran || err == nil) {
+	knowsOthers, _ := WasMember(dir) // Join reports a damaged list
+
+	// Moving a node deletes its home file, which leaves the only node of a cluster with just its own record.
+	ran := err == nil || knowsOthers || standing.HasRecords(dir)
+	if identity.Cluster() != "" && ran {
 		return nil
 	}
 	return atomicfile.Write(filepath.Join(dir, waitingFile), []byte(identity.ID()))

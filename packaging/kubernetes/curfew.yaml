@@ -41,9 +41,9 @@ data:
         protocol: postgres
         allow: '"dba" in identity.groups'
 
-    # Lets the nodes share sessions and kills; see docs/guides/cluster.md. Without it, each node has sessions of its own.
-    # Set size to the number of Linux nodes. cluster-secret is a key of the secret "curfew".
-    #cluster: {listen: 0.0.0.0:7947, seeds: [curfew-agents:7947], secret_file: cluster-secret, size: 3}
+    # The nodes form one cluster, so that a kill or a lock reaches all of them. Set size to the number of Linux nodes;
+    # for a single node or an autoscaler, see the guide. cluster-secret is a key of the secret "curfew".
+    cluster: {listen: 0.0.0.0:7947, seeds: [curfew-agents:7947], secret_file: cluster-secret, size: 3}
 
     # For Prometheus. There is no sign-in: everybody who reaches this port of a node can read them.
     #metrics: 0.0.0.0:9464
@@ -137,7 +137,7 @@ spec:
             defaultMode: 0400 # the agent refuses secrets that others can read
             sources:
               - configMap: {name: curfew}
-              - secret: {name: curfew, optional: true}
+              - secret: {name: curfew}
         # Sessions and the audit trail. They outlive the pod.
         - name: state
           hostPath: {path: /var/lib/curfew, type: DirectoryOrCreate}

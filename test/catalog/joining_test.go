@@ -61,11 +61,11 @@ func TestMemberNeverServesTheClustersSessionsAlone(t *testing.T) {
 	}
 }
 
-func TestNodeThatWasToldToJoinWaits(t *testing.T) {
+func TestNewNodeWaitsToJoin(t *testing.T) {
 	t.Parallel()
 	hook := strings.Repeat("h", 32)
 	var nodes []*harness.Agent
-	for i, setting := range []string{"wait_to_join: true", "seeds: ['127.0.0.1:1']"} {
+	for i, setting := range []string{"", ", seeds: ['127.0.0.1:1']"} {
 		c := harness.Config{Services: echo(t)}
 		a := harness.Start(t, c)
 		a.Stop(t)
@@ -74,7 +74,7 @@ func TestNodeThatWasToldToJoinWaits(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		c.Extra = strings.Replace(clusterYAML(t), "}", ", "+setting+"}", 1) +
+		c.Extra = strings.Replace(clusterYAML(t), "}", setting+"}", 1) +
 			"webhooks: [{name: siem, token_file: " + sso.SecretFile(t, hook) + "}]"
 		a.Configure(t, c)
 		a.Launch(t)
@@ -104,6 +104,9 @@ func TestNodeThatWasToldToJoinWaits(t *testing.T) {
 
 	nodes[0].MustCurfew(t, "cluster", "init")
 	nodes[0].Stop(t)
+	if err := os.Remove(filepath.Join(nodes[0].State(), "cluster", "home.json")); err != nil { // as when it moves
+		t.Fatal(err)
+	}
 	nodes[0].Run(t)
 	nodes[1].Stop(t)
 	nodes[1].Args = []string{"--join", token(t, nodes[0])}

@@ -78,6 +78,7 @@ func TestBothSidesReportASecondCluster(t *testing.T) {
 	first.MustCurfew(t, "lock", "--subject", "alice", "--reason", "test", patiently)
 	first.Kill(t)
 	first.rebuild(t)
+	first.Found(t) // by mistake
 
 	first.awaitStatus(t, `problem: +cluster: unverified.*\n +hint: first check`)
 	oldID := other.awaitStatus(t, secondCluster+`.*\n.*old ID (\w+)`)
@@ -113,19 +114,18 @@ func TestBothSidesReportASecondCluster(t *testing.T) {
 	}
 }
 
-func TestAdvisedSettingPreventsASecondCluster(t *testing.T) {
+func TestRebuiltNodeFoundsNoSecondCluster(t *testing.T) {
 	t.Parallel()
 	r := newRig(t, harness.ClusterConfig{Nodes: 2})
 	first := r.nodes[0]
-
-	setting := first.awaitStatus(t, "hint: add `(wait_to_join.*)`")
-	first.editConfig(t, "cluster: {", "cluster: {"+setting+", ")
-	first.MustCurfew(t, "reload", "--run", filepath.Dir(first.Socket))
-	first.saysNothingOf(t, "wait_to_join")
+	first.MustCurfew(t, "lock", "--subject", "alice", "--reason", "test", patiently)
 
 	first.Kill(t)
 	first.rebuild(t)
 	first.awaitStatus(t, "waits to join")
+	if res := first.Curfew(t, "sessions", "create", "--subject", "alice", "--out", t.TempDir()); res.Code == 0 {
+		t.Errorf("the rebuilt node admits a locked user: %+v", res)
+	}
 	first.awaitFailedHandshakes(t)
 	for _, n := range r.nodes {
 		n.saysNothingOf(t, secondCluster)

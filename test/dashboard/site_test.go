@@ -98,15 +98,7 @@ func startSite(t *testing.T, ago time.Duration) *site {
 	}
 	first := harness.Start(t, config)
 	s.nodes = map[string]*harness.Agent{first.Name: first}
-
-	config.Extra = asMember(config.Extra)
-	first.Configure(t, config) // for the next start
 	return s
-}
-
-// asMember adds the key without which the dashboard warns about a member of a cluster.
-func asMember(yaml string) string {
-	return strings.Replace(yaml, "cluster: {", "cluster: {wait_to_join: true, ", 1)
 }
 
 func must(t *testing.T, err error) {
@@ -179,7 +171,7 @@ func replaceTrail(t *testing.T, dir string, records []api.AuditRecord) {
 func (s *site) join(t *testing.T, name string) {
 	token := strings.TrimSpace(s.nodes["gw-1"].MustCurfew(t, "cluster", "token").Stdout)
 	s.nodes[name] = harness.Start(t, harness.Config{
-		Name: name, Services: s.services, Extra: asMember(s.extra + harness.OwnCluster(t)),
+		Name: name, Services: s.services, Extra: s.extra + harness.OwnCluster(t),
 		Args: []string{"--join", token},
 	})
 }

@@ -19,10 +19,10 @@ func (s *site) foundCluster() {
 	gw.edit(func(c object) { c["cluster"] = object{"listen": "0.0.0.0:7946", "advertise": gw.address + ":7946"} })
 	s.announce(gw.must("curfew reload --dry-run").text())
 	gw.restart()
+	gw.found()
 	s.mayHaveCut = true
 	s.backup = "" // it lacks the cluster's keys
 	s.followHints()
-	gw.setWaitToJoin(true)
 }
 
 func (n *node) isInCluster() bool { return n.config()["cluster"] != nil }

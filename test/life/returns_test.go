@@ -11,9 +11,9 @@ import (
 
 const stateDir = "/var/lib/curfew/state"
 
-func (n *node) setWaitToJoin(wait bool) {
-	n.edit(func(c object) { c["cluster"].(object)["wait_to_join"] = wait })
-	n.apply()
+// found runs the command with which a waiting node's hint says to found a cluster.
+func (n *node) found() {
+	n.must(n.site.find(n.awaitProblem("waits to join").Hint, "curfew cluster init"))
 }
 
 // wipeFirst rebuilds the first host from configuration management: it has the same files, and no state.
@@ -44,15 +44,13 @@ func (s *site) rebuildFirst() {
 	s.rejoinFirst(p)
 }
 
-// splitFirst rebuilds the first host of a site that has ignored the advice to set wait_to_join.
+// splitFirst rebuilds the first host, and founds a cluster there although the hint warns against that.
 func (s *site) splitFirst() {
 	gw := s.first()
 	other := s.nodes[1]
-	gw.setWaitToJoin(false)
-	r := gw.must("curfew status")
-	s.expect("a member advises wait_to_join", unless(strings.Contains(r.stdout, "wait_to_join: true"), "%s", r))
 
 	s.wipeFirst()
+	gw.found()
 	for _, n := range []*node{gw, other} {
 		n.awaitProblem("second cluster")
 		r := n.run("curfew lock --subject nobody --reason test")
@@ -60,7 +58,6 @@ func (s *site) splitFirst() {
 	}
 
 	s.rejoinFirst(other.awaitProblem("second cluster"))
-	gw.setWaitToJoin(true)
 }
 
 // rejoinFirst follows "When a host is rebuilt" in docs/guides/lost-node.md. The hints must lead to the old ID's removal.

@@ -302,7 +302,7 @@ test_daemonset() {
 	lost=$(kubectl get nodes -o 'jsonpath={.items[0].metadata.name}')
 	kubectl create -f - <<<'{"apiVersion": "v1", "kind": "Node",
 		"metadata": {"name": "windows", "labels": {"kubernetes.io/os": "windows"}}}'
-	fill_in <packaging/kubernetes/curfew.yaml | sed -E 's/#(cluster|metrics)/\1/' >curfew.yaml
+	fill_in <packaging/kubernetes/curfew.yaml | sed -E 's/#(metrics)/\1/' >curfew.yaml
 	play daemonset
 	pod=$(pod_on node3)
 	eventually authorities "$pod" 1.1.0 2

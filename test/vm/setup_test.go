@@ -36,6 +36,7 @@ func TestOneCommandJoinsAfterReboot(t *testing.T) {
 	must(t, "systemd-run", "--unit=gateway", "--service-type=notify", "curfew", "agent", "--config", path)
 	defer must(t, "systemctl", "stop", "gateway")
 	const socket = "--socket=/run/gateway/control.sock"
+	must(t, "curfew", socket, "cluster", "init")
 	line := regexp.MustCompile(`curfew setup --join .*`).FindString(must(t, "curfew", socket, "cluster", "token"))
 	t.Log(must(t, "sh", "-c", line+" --force --name db1 --allow true"))
 	eventually(t, "the host's service", func() error {

@@ -74,6 +74,7 @@ var gateway = otherAgent{"gw", 1}
 func startCluster(t *testing.T) {
 	t.Helper()
 	gateway.startMember(t)
+	must(t, "curfew", gateway.socket(), "cluster", "init")
 	token, _, _ := strings.Cut(must(t, "curfew", gateway.socket(), "cluster", "token", "--uses", "2"), "\n")
 	otherAgent{"third", 2}.startMember(t, "--join", token)
 

@@ -30,6 +30,7 @@ type agent struct {
 	program string
 	dir     string
 	mode    mode
+	founds  bool          // it has yet to found a cluster
 	cmd     *exec.Cmd     // nil before the start
 	exited  chan struct{} // closed when the agent has exited
 	control *control.Client
@@ -94,6 +95,10 @@ func (a *agent) waitReady(ctx context.Context) error {
 		}
 		if err == nil && status.Ready && len(status.Problems) == 0 {
 			return nil
+		}
+		if err == nil && a.founds {
+			_, err = a.control.ChangeCluster(ctx, api.ClusterChange{Init: true})
+			a.founds = err != nil
 		}
 		select {
 		case <-a.exited:

@@ -75,6 +75,7 @@ func startCluster(ctx context.Context, program string, how mode) (_ *cluster, er
 			return s, err
 		}
 		s.members = append(s.members, m)
+		m.founds = i == 0
 		var join []string
 		if i > 0 {
 			token, err := s.members[0].control.ClusterToken(ctx, api.TokenRequest{})

@@ -41,6 +41,12 @@ func newRecords(dir string) *records {
 	return &records{path: filepath.Join(dir, recordsFile), changed: make(chan struct{}, 1), byID: map[roster.ID]Record{}}
 }
 
+// HasRecords reports whether a node has stored records in Config.Dir, which it does as soon as it runs in a cluster.
+func HasRecords(dir string) bool {
+	_, err := os.Stat(filepath.Join(dir, recordsFile))
+	return err == nil
+}
+
 // get returns the zero record for a member without one.
 func (s *records) get(id roster.ID) Record {
 	s.mu.Lock()

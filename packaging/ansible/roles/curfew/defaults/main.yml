@@ -5,7 +5,7 @@
 # The .deb or .rpm file to install, on the computer that runs Ansible.
 curfew_package: ""
 
-# A member's curfew.yaml, in Curfew's own keys. The role adds cluster.wait_to_join.
+# A member's curfew.yaml, in Curfew's own keys.
 curfew_config: {}
 
 # The contents of further files in a member's /etc/curfew, by name, such as the client secret. Only root can read them,

@@ -10,9 +10,7 @@ curfew_is_connector: "{{ inventory_hostname in groups.curfew_connectors | defaul
 curfew_header: "# Written by Ansible. The next run replaces any change.\n"
 curfew_schema_line: "# yaml-language-server: $schema=/usr/share/curfew/curfew.schema.json\n"
 
-# Without wait_to_join, a rebuilt host would begin a second cluster.
-curfew_full_config: "{{ curfew_config | combine({'cluster': {'wait_to_join': true}}, recursive=true) }}"
-curfew_config_text: "{{ curfew_schema_line ~ curfew_header ~ curfew_full_config | to_nice_yaml(indent=2, width=999) }}"
+curfew_config_text: "{{ curfew_schema_line ~ curfew_header ~ curfew_config | to_nice_yaml(indent=2, width=999) }}"
 
 curfew_connector_name: "{{ curfew_connector.name | default(inventory_hostname_short) | string | lower }}"
 curfew_full_connector: "{{ curfew_connector | combine({'name': curfew_connector_name}) }}"
