@@ -28,15 +28,20 @@ if systemctl is-active --quiet curfew-connector; then # a restart could cut the 
 	echo "curfew: the old connector still runs; to replace it and cut its connections: systemctl restart curfew-connector"
 fi
 systemctl is-active --quiet curfew || exit 0
+
+# An upgrade. A configuration that the new version refuses must not stop the service. A drop-in can give the agent
+# another file, which a restart would load.
+other=$(systemctl show --property ExecStart curfew | sed -n 's/.* --config[ =]\([^ ]*\).*/\1/p')
+[ "$other" != "$config" ] || other=
+for file in "$config" ${other:+"$other"}; do
+	if ! curfew config check "$file"; then
+		echo "curfew: the new version refuses $file, so the old version keeps running" >&2
+		echo "curfew: fix the file before the next restart or reboot, then run: curfew upgrade" >&2
+		exit 0
+	fi
+done
 if [ -n "${CURFEW_SKIP_UPGRADE:-}" ]; then # for tools that must see the outcome, and decide about a restart
 	echo "curfew: the old version keeps running, because CURFEW_SKIP_UPGRADE is set; go on with: curfew upgrade"
-	exit 0
-fi
-
-# An upgrade. A configuration that the new version refuses must not stop the service.
-if ! curfew config check "$config"; then
-	echo "curfew: the new version refuses $config, so the old version keeps running" >&2
-	echo "curfew: correct the file, then run: curfew upgrade" >&2
 	exit 0
 fi
 status=0
