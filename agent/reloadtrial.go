@@ -62,7 +62,7 @@ func (p *proxyProcess) tryReload(ctx context.Context, content io.Reader) (api.Re
 
 	unused := p.unusedKeysOf(next, p.cluster.NeedRestart(ctx))
 	note, _ := p.compare(p.config.Load(), next, unused)
-	if p.cluster != nil && len(next.strictServices()) > 0 && !p.cluster.Nodes().Majority {
+	if p.wouldSuspend(next) {
 		const risk = "this node has no majority, so connections to strict services may end, too"
 		note.Advice = strings.TrimSpace(note.Advice + "\n" + risk)
 	}

@@ -19,7 +19,7 @@ func (n *Node) Find(key session.Key) bool {
 
 var (
 	errNotReady = errors.New("this node has not compared its sessions with enough other nodes yet")
-	errNoLease  = errors.New("too few nodes of the cluster answer, and kills may have passed this one over")
+	errNoLease  = errors.New("this node cannot reach a majority of its cluster, so kills and locks may have skipped it")
 )
 
 // admission returns an error while this node may not know of all kills, so that no session must count here. It is the

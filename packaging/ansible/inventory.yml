@@ -37,6 +37,12 @@ curfew_members:
           connectors: {}
           upstream: 127.0.0.1:22
           allow: '"ops" in identity.groups'
+        - name: emergency # each member's own sshd, also while the member has no majority
+          protocol: ssh
+          local: true
+          partition: available
+          upstream: 127.0.0.1:22
+          allow: '"security" in identity.groups'
 
 curfew_connectors:
   hosts:

@@ -75,7 +75,7 @@ func TestStrictService(t *testing.T) {
 	for _, strict := range []bool{true, false} {
 		t.Run(fmt.Sprintf("strict %v", strict), func(t *testing.T) {
 			t.Parallel()
-			more := ""
+			more := ", partition: available"
 			if strict {
 				more = ", partition: strict"
 			}

@@ -176,7 +176,7 @@ func TestOrdersPassOverAStoppedNode(t *testing.T) {
 func TestKillPassesOverASilentStrictNode(t *testing.T) {
 	kit.Long(t)
 	t.Parallel()
-	r := newRig(t, harness.ClusterConfig{Nodes: 3, Service: ", partition: strict", Cluster: ", strict_after: 6s"})
+	r := newRig(t, harness.ClusterConfig{Nodes: 3, Cluster: ", strict_after: 6s"})
 	first, silent := r.nodes[0], r.nodes[2]
 	othersSee := func(what string, ok func(api.NodeInfo) bool) {
 		for _, witness := range r.nodes[:2] {

@@ -8,6 +8,10 @@
  * The processes are the other nodes. The member changes its terms once, from OLD to NEW, as after a join, a removal or
  * a reload. Terms are sets of other nodes, as bits; 0 means no lease. Time is a step in which a grant runs out: for the
  * member first, and for the witness later. No step has to happen. Each #ifdef takes a rule out.
+ *
+ * With FROM_TWO, the member has only services without "partition". It begins in a cluster of two without a lease. A third
+ * node joins, which gives it the terms OLD, and is removed again, which gives it none. Two more promises apply: the
+ * survivor of two serves, and one of three that has a lease and no grant does not.
  */
 
 #define me          _pid
@@ -17,7 +21,13 @@
 #define MOST(s, of) (2 * SIZE((s) & (of)) > SIZE(of) + 1) /* the member itself is one more */
 
 /* The member. */
-byte old = OLD, offered = OLD; /* the terms that bind it */
+#ifdef FROM_TWO
+byte old, offered;             /* the terms that bind it */
+byte others = 1;               /* the other nodes that it knows */
+bit has_grown, survivor_serves = true;
+#else
+byte old = OLD, offered = OLD;
+#endif
 byte granted, told;            /* live grants; of these, those of nodes with the offered terms */
 bit learnt;                    /* it has the order */
 
@@ -27,7 +37,20 @@ byte fresh;                    /* have not waited long enough to testify */
 byte stored, for_old, for_new; /* have the order; have testified about these terms */
 bit exited_zero;
 
-#define SERVES (!MOST(~granted, old) && !MOST(~granted, offered))
+#define LEASED (!MOST(~granted, old) && !MOST(~granted, offered))
+#ifdef AVAILABLE_AT_REMOVAL
+#define SERVES (LEASED || SIZE(others) < 2)
+#else
+#define SERVES LEASED
+#endif
+
+/* The timer of strict.go. It can be late, so no order relies on it. A grant stands for an answer. */
+#ifdef STRICT_AT_TWO
+#define SUSPENDED (2 * SIZE(granted & others) < SIZE(others))
+#else
+#define SUSPENDED (SIZE(others) >= 2 && 2 * SIZE(granted & others) < SIZE(others))
+#endif
+
 #ifdef ONE_WITNESS
 #define PASSED (for_old | for_new)
 #else
@@ -66,7 +89,16 @@ end:	do
 
 active proctype member() {
 end:	do
+#ifdef FROM_TWO
+	:: d_step { !has_grown -> has_grown = true; others = OLD }
+	:: d_step { others == OLD && offered == 0 && !MOST(~granted, OLD) -> old = OLD; offered = OLD; told = 0 }
+	:: d_step { others == OLD -> others = 1 } /* the removed node may not know that, and still testifies */
+	:: d_step { others == 1 && offered == OLD -> offered = NEW; told = 0 }
+	:: d_step { others == 1 && old == 0 -> survivor_serves = SERVES && !SUSPENDED; assert(survivor_serves) }
+	:: d_step { others == OLD && offered == OLD && granted == 0 -> assert(!SERVES && SUSPENDED) }
+#else
 	:: d_step { offered == OLD -> offered = NEW; told = 0 }
+#endif
 #ifdef OLD_TERMS_DROPPED
 	:: d_step { old = offered }
 #else

@@ -54,3 +54,16 @@ func TestOrdersPassOverSilentMembers(t *testing.T) {
 		t.Run(r.name, r.verify)
 	}
 }
+
+func TestDefaultFollowsTheSizeOfTheCluster(t *testing.T) {
+	kit.SkipIfShort(t, "is slow")
+	size := []string{"NODES=2", "OLD=3", "NEW=0", "FROM_TWO"}
+	for _, r := range []run{
+		{name: "two, three and two again"},
+		{name: "available as soon as the third is removed", more: []string{"AVAILABLE_AT_REMOVAL"}, broke: afterExit},
+		{name: "strict in a cluster of two", more: []string{"STRICT_AT_TWO"}, broke: "survivor_serves"},
+	} {
+		r.model, r.size = "lease.pml", size
+		t.Run(r.name, r.verify)
+	}
+}
