@@ -92,6 +92,7 @@ sessions: {absolute_timeout: %s, idle_timeout: %s}
 	for _, i := range []int{plain, timed, granted, onCall} {
 		c.Services += fmt.Sprintf("  - name: %s\n    upstream: %s\n    allow: '%s'\n    absolute_timeout: %s\n",
 			serviceNames[i], clockServer, set.rules[i], set.limits[i])
+		c.Services += "    partition: available\n" // a node that is cut off must keep the same times
 	}
 	c.Services += fmt.Sprintf("    opa:\n      url: http://%s/v1/data/allow\n      cache: %s\n      timeout: %s\n",
 		engineAddr, inRealTime.every, inRealTime.timeout)

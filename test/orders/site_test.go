@@ -30,15 +30,15 @@ const (
 )
 
 // The service "open" admits every session, and "vault" those with a second factor. If the program has grants, one opens
-// "prod", which is a path for browsers.
+// "prod", which is a path for browsers. All are available, because users work at a node that is cut off.
 const services = `
-  - {name: open, upstream: "` + echoServer + `", allow: 'true'}
-  - {name: vault, upstream: "` + echoServer + `", allow: 'true', require: {acr: [mfa]}}
+  - {name: open, upstream: "` + echoServer + `", allow: 'true', partition: available}
+  - {name: vault, upstream: "` + echoServer + `", allow: 'true', require: {acr: [mfa]}, partition: available}
   - {name: web-open, protocol: http, host: open.curfew.test, upstream: "` + webServer + `",
-     allow: 'request.path != "/prod" || false'}
-  - {name: prod, upstream: "` + echoServer + `", allow: 'false'}
+     allow: 'request.path != "/prod" || false', partition: available}
+  - {name: prod, upstream: "` + echoServer + `", allow: 'false', partition: available}
   - {name: web-vault, protocol: http, host: vault.curfew.test, upstream: "` + webServer + `", allow: 'true',
-     require: {acr: [mfa]}}
+     require: {acr: [mfa]}, partition: available}
 `
 
 const settings = `
