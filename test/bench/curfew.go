@@ -61,6 +61,15 @@ func (a agent) start(ctx context.Context, s setup, t *target) error {
 	}
 	t.ending = endingOfCurfew(s, p)
 	operator := control.NewClient(filepath.Join(s.dir, "run", "control.sock"))
+	if s.connector { // connectors need a cluster
+		found := func() error {
+			_, err := operator.ChangeCluster(ctx, api.ClusterChange{Init: true})
+			return err
+		}
+		if err := p.waitFor(ctx, found); err != nil {
+			return err
+		}
+	}
 	if err := p.waitFor(ctx, func() error { return checkReady(ctx, operator) }); err != nil {
 		return err
 	}

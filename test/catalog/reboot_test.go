@@ -22,7 +22,8 @@ func TestSessionFromBeforeTheClusterOutlivesAReboot(t *testing.T) {
 	a.Stop(t)
 	c.Extra = clusterYAML(t)
 	a.Configure(t, c)
-	a.Run(t)
+	a.Launch(t)
+	a.Found(t)
 	b := join(t, a, echo(t), "")
 
 	a.Stop(t)

@@ -81,7 +81,8 @@ func start(t testing.TB, o options) *rig {
 // services returns the YAML of the services. More is for the stream, and allowWeb is the web application's rule.
 func (r *rig) services(more, allowWeb string) string {
 	yaml := fmt.Sprintf("  - {name: stream, listen: ['0.0.0.0:%d'], upstream: '%s', tls_min: '1.2', allow: 'true'%s}\n"+
-		"  - {name: web, protocol: http, host: %s, listen: ['0.0.0.0:%d'], upstream: '%s', allow: '%s'}\n",
+		"  - {name: web, protocol: http, host: %s, listen: ['0.0.0.0:%d'], upstream: '%s', allow: '%s',\n"+
+		"     partition: available}\n",
 		streamPort, r.echo, more, webHost, webPort, r.web, allowWeb)
 	if r.db != "" {
 		yaml += fmt.Sprintf("  - {name: db, protocol: postgres, listen: ['0.0.0.0:%d'], upstream: '%s', allow: 'true'}\n",
