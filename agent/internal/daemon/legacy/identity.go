@@ -28,15 +28,16 @@ func GatewayCertificate(state string) (*tls.Certificate, error) {
 	return &cert, nil
 }
 
-// CheckNewCluster returns an error if the node was in a cluster of the first release. Without an operator's choice,
-// each node of that cluster would begin one of its own, and report kills as complete that reach no other node.
+// CheckNewCluster returns an error if the node was in a cluster of the first release. Its nodes shared their keys, so an
+// administrator must form the cluster again.
 func CheckNewCluster(state string) error {
 	if !exists(filepath.Join(state, clusterDir, "trust.json")) {
 		return nil
 	}
 	return fmt.Errorf("this node was in a cluster of the first release (2026-11-24), whose keys all nodes shared. "+
 		"Stop all nodes, and delete %[2]s on each. "+
-		"On the one that stopped last, run: mv %[1]s %[1]s.old, and start it. Start the others with --join and a token "+
-		"of that one. Sessions stay; see docs/reference/releases.md", filepath.Join(state, clusterDir),
+		"On the one that stopped last, run: mv %[1]s %[1]s.old; start it, and found the cluster with `curfew cluster init`. "+
+		"Start the others with --join and a token of that one. "+
+		"Sessions stay; see docs/reference/releases.md", filepath.Join(state, clusterDir),
 		filepath.Join(state, keyFile))
 }
