@@ -36,8 +36,8 @@ func CheckNewCluster(state string) error {
 	}
 	return fmt.Errorf("this node was in a cluster of the first release (2026-11-24), whose keys all nodes shared. "+
 		"Stop all nodes, and delete %[2]s on each. "+
-		"On the one that stopped last, run: mv %[1]s %[1]s.old; start it, and found the cluster with `curfew cluster init`. "+
-		"Start the others with --join and a token of that one. "+
+		"On the one that stopped last, run: mv %[1]s %[1]s.old; start it, and found the cluster with "+
+		"`curfew cluster init`. Start the others with --join and a token of that one. "+
 		"Sessions stay; see docs/reference/releases.md", filepath.Join(state, clusterDir),
 		filepath.Join(state, keyFile))
 }
