@@ -19,6 +19,7 @@ import (
 func (r *runtimeConfig) offer(initial *runtimeConfig) *catalog.Offer {
 	o := &catalog.Offer{Address: initial.gateway(), Direct: initial.directAddress(), Settings: r.sharedSettings()}
 	o.Groups, o.AnyGroup = r.policy().Groups()
+	o.ChoosesProtocols = true
 	o.ForbidKeepActive = r.Sessions.ForbidKeepActive
 	for _, p := range r.Providers {
 		o.Providers = append(o.Providers, catalog.Provider{Name: p.Name, Issuer: p.Issuer,
@@ -101,6 +102,9 @@ func (r *runtimeConfig) sharedSettings() map[string]string {
 func ruleHash(s *config.Service) string {
 	rule := config.Service{Protocol: s.Protocol, Allow: s.Allow, Require: s.Require, Partition: s.Partition,
 		AbsoluteTimeout: s.AbsoluteTimeout, IdleTimeout: s.IdleTimeout, TrustedOrigins: s.TrustedOrigins, Accounts: s.Accounts}
+	if s.ProtocolByDefault { // the hash covers what the file says; catalog.Drift compares the protocols in effect
+		rule.Protocol = config.ProtocolTCP
+	}
 	rule.Connectors = s.Connectors
 	rule.Kubernetes = s.Kubernetes
 	if s.IdleCounts == config.IdleCountsPerson { // with the other values, the hash must equal that of older releases

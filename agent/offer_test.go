@@ -25,6 +25,15 @@ func TestReplicasThatDifferInPersonAreADrift(t *testing.T) {
 	}
 }
 
+func TestChosenDefaultsDoNotChangeTheHashOfAFile(t *testing.T) {
+	asWritten := ruleHash(&config.Service{Protocol: config.ProtocolTCP, Allow: "true"})
+	chosen := ruleHash(&config.Service{Protocol: config.ProtocolSSH, ProtocolByDefault: true, Allow: "true",
+		Processes: config.EndOnKill, ProcessesByDefault: true})
+	if chosen != asWritten {
+		t.Errorf("the hash is %s, and that of older releases %s", chosen, asWritten)
+	}
+}
+
 // The catalog leaves a host without sign-ins out of the comparison of a section whose hash is empty.
 func TestSessionsOfAHostThatJoinsAreNoDrift(t *testing.T) {
 	for _, tc := range []struct {

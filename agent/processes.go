@@ -28,7 +28,8 @@ func processPolicies(c *config.Config) map[string]logins.Policy {
 	policies := map[string]logins.Policy{}
 	for _, s := range c.Services {
 		if s.Processes != "" {
-			policies[s.Key()] = logins.Policy{WithSession: s.Processes == config.EndWithSession, SpareShared: s.SpareShared}
+			policies[s.Key()] = logins.Policy{WithSession: s.Processes == config.EndWithSession, SpareShared: s.SpareShared,
+				Optional: s.ProcessesByDefault}
 		}
 	}
 	return policies

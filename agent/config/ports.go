@@ -35,17 +35,34 @@ func UsualProtocol(upstream string) string {
 	return ProtocolTCP
 }
 
-// ProtocolWarning returns a warning if the service seems to relay a database as plain TCP, and otherwise nil.
-func (s *Service) ProtocolWarning() *Problem {
-	usual := UsualProtocol(s.Upstream)
-	isDatabase := usual != ProtocolTCP && usual != ProtocolSSH
-	if s.Protocol != ProtocolTCP || !isDatabase {
-		return nil
+// chooseProtocols gives each service without a protocol the one of its usual port. A service with known_as stays tcp,
+// because its clients expect the server's own certificate, which the agent would replace with its own.
+func (d *document) chooseProtocols(c *Config) {
+	for i := range c.Services {
+		s := &c.Services[i]
+		s.ProtocolByDefault = d.keys[fmt.Sprintf("services[%d].protocol", i)] == nil
+		if s.ProtocolByDefault && len(s.KnownAs) == 0 {
+			s.Protocol = UsualProtocol(s.Upstream)
+		}
+	}
+}
+
+// Notes returns what an administrator can't tell from the service's entry in the file: the protocol that Load chose,
+// and whether a kill can cancel statements.
+func (s *Service) Notes() (notes []string) {
+	switch usual := UsualProtocol(s.Upstream); {
+	case !s.ProtocolByDefault, usual == ProtocolTCP:
+	case s.Protocol == usual:
+		notes = append(notes, fmt.Sprintf("using protocol: %s, the usual one for %s; to relay plain TCP instead, "+
+			"set protocol: tcp", usual, s.Upstream))
+	default:
+		notes = append(notes, fmt.Sprintf("using protocol: tcp because of known_as, so a kill doesn't stop work at "+
+			"the server; unless clients check the server's certificate, set protocol: %s", usual))
 	}
 
-	return &Problem{
-		Message: fmt.Sprintf("%s looks like %s, but the protocol is tcp: a kill does not stop running statements",
-			s.Upstream, usual),
-		Hint: fmt.Sprintf("set protocol: %s; see docs/guides/databases.md", usual),
+	if s.Protocol == ProtocolMySQL && s.CancelAs == nil && len(s.Accounts) == 0 && !s.Passthrough {
+		notes = append(notes, "MySQL needs a login to cancel statements, so add cancel_as; "+
+			"see docs/guides/databases.md#mysql-and-mariadb")
 	}
+	return notes
 }

@@ -6,20 +6,50 @@ import (
 	"fmt"
 	"net"
 	"net/netip"
+	"os"
 	"path/filepath"
 	"slices"
+	"strings"
+
+	"github.com/curfew-proxy/curfew/internal/service/loopback"
 )
+
+// chooseProcesses turns on tracking for each sshd on this host whose service doesn't say otherwise. It leaves out the
+// cases that checkProcesses refuses, because a default must not keep a file from loading.
+func (d *document) chooseProcesses(c *Config) {
+	canTrack := c.Enforcement == EnforceKernel && hasRoomForSockets(c.Run)
+
+	for i := range c.Services {
+		s := &c.Services[i]
+		isOmitted := d.keys[fmt.Sprintf("services[%d].processes", i)] == nil
+
+		if isOmitted && canTrack && s.Protocol == ProtocolSSH && s.Connectors == nil && IsOnThisHost(s.Upstream) {
+			s.Processes = EndOnKill
+			s.ProcessesByDefault = true
+		}
+	}
+}
+
+// clearNever leaves the users of a valid configuration only one way to say that a service isn't tracked.
+func (c *Config) clearNever() {
+	for i := range c.Services {
+		if s := &c.Services[i]; s.Processes == ProcessesNever {
+			s.Processes = ""
+		}
+	}
+}
 
 // checkProcesses refuses the setting "processes" where the agent cannot see the processes of a login.
 func (d *document) checkProcesses(c *Config, hooks Hooks) {
 	tracked := false
 	for i, s := range c.Services {
 		key := fmt.Sprintf("services[%d]", i)
-		if s.Processes == "" && s.SpareShared {
-			d.wrongKey(key+".spare_shared", "without the setting processes, no kill ends a process",
-				"add processes: end-on-kill, or delete this line")
+		isOff := s.Processes == "" || s.Processes == ProcessesNever
+		if isOff && s.SpareShared {
+			d.wrongKey(key+".spare_shared", "no kill ends a process of this service, so there is nothing to spare",
+				"set processes: end-on-kill, or delete this line")
 		}
-		if s.Processes == "" {
+		if isOff {
 			continue
 		}
 		tracked = true
@@ -40,26 +70,38 @@ func (d *document) checkProcesses(c *Config, hooks Hooks) {
 		}
 	}
 
-	// The name of the socket for processes is as long as SignerSocket.
-	if tracked && len(filepath.Join(c.Run, SignerSocket)) > maxSocketPath {
+	if tracked && !hasRoomForSockets(c.Run) {
 		d.wrong("run", "the path is too long for the socket that the setting processes needs", "choose a shorter one")
 	}
 }
 
-// isOtherHost reports whether a host:port has an IP address that no interface has. It does not look up names.
-func isOtherHost(upstream string) bool {
-	target, err := netip.ParseAddrPort(upstream)
-	if err != nil {
-		return false
-	}
-	ip := net.IP(target.Addr().AsSlice())
-	if ip.IsLoopback() || ip.IsUnspecified() {
-		return false
+// hasRoomForSockets reports whether the socket for processes fits into a directory. Its name is as long as SignerSocket.
+func hasRoomForSockets(run string) bool {
+	return len(filepath.Join(run, SignerSocket)) <= maxSocketPath
+}
+
+// IsOnThisHost reports whether a host:port has this host's name, or one of its addresses. It doesn't look up names.
+func IsOnThisHost(upstream string) bool {
+	host, _, _ := net.SplitHostPort(upstream) // empty after an error
+	name, err := os.Hostname()
+	if loopback.Is(upstream) || err == nil && strings.EqualFold(host, name) {
+		return true
 	}
 
-	own, err := net.InterfaceAddrs()
-	return err == nil && !slices.ContainsFunc(own, func(a net.Addr) bool {
+	ip := net.ParseIP(host)
+	return ip != nil && (ip.IsUnspecified() || isOwnAddress(ip))
+}
+
+func isOwnAddress(ip net.IP) bool {
+	own, _ := net.InterfaceAddrs() // empty after an error
+	return slices.ContainsFunc(own, func(a net.Addr) bool {
 		network, ok := a.(*net.IPNet)
 		return ok && network.IP.Equal(ip)
 	})
+}
+
+// isOtherHost reports whether a host:port has an IP address that no interface has. It does not look up names.
+func isOtherHost(upstream string) bool {
+	_, err := netip.ParseAddrPort(upstream)
+	return err == nil && !IsOnThisHost(upstream)
 }

@@ -14,7 +14,7 @@ func TestProcessesNeedSSHOnThisHost(t *testing.T) {
 		{keys: "protocol: ssh, processes: end-on-kill"},
 		{keys: "protocol: ssh, processes: end-with-session"},
 		{keys: "protocol: ssh, processes: end-on-kil", want: `did you mean "end-on-kill"`},
-		{keys: "processes: end-on-kill", want: "services[0].processes: only what people start through SSH"},
+		{keys: "protocol: tcp, processes: end-on-kill", want: "services[0].processes: only what people start through SSH"},
 		{top: inCluster, keys: "protocol: ssh, processes: end-on-kill, connectors: {}", want: "a connector cannot"},
 		{top: "enforcement: userspace\n", keys: "protocol: ssh, processes: end-on-kill", want: "set enforcement: kernel"},
 		{top: longRun, keys: "protocol: ssh, processes: end-on-kill", want: "run: the path is too long"},
@@ -23,6 +23,34 @@ func TestProcessesNeedSSHOnThisHost(t *testing.T) {
 		_, err := parseText(tc.top + "services: [{name: ssh, allow: true, upstream: '127.0.0.1:22', " + tc.keys + "}]")
 		if (err == nil) != (tc.want == "") || !strings.Contains(fmt.Sprint(err), tc.want) {
 			t.Errorf("%s%s: got %v, want %q", tc.top, tc.keys, err, tc.want)
+		}
+	}
+}
+
+func TestOwnSSHHostIsTrackedByDefault(t *testing.T) {
+	longRun := "control_socket: /run/c.sock\nrun: /" + strings.Repeat("r", 100) + "\n"
+	for _, tc := range []struct {
+		top, keys, want string
+		byDefault       bool
+	}{
+		{keys: "upstream: '127.0.0.1:22'", want: EndOnKill, byDefault: true},
+		{keys: "upstream: 'localhost:2222', protocol: ssh, spare_shared: true", want: EndOnKill, byDefault: true},
+		{keys: "upstream: '[::1]:22', processes: end-on-kill", want: EndOnKill},
+		{keys: "upstream: '127.0.0.1:22', processes: never"},
+		{keys: "upstream: '127.0.0.1:22', protocol: tcp"},
+		{keys: "upstream: '127.0.0.1:80', processes: never"},
+		{keys: "upstream: '198.51.100.77:22'"},
+		{keys: "upstream: 'db1.example:22'"},
+		{top: inCluster, keys: "upstream: '127.0.0.1:22', connectors: {}"},
+		{top: "enforcement: userspace\n", keys: "upstream: '127.0.0.1:22'"},
+		{top: longRun, keys: "upstream: '127.0.0.1:22'"},
+	} {
+		c, err := parseText(tc.top + "services: [{name: ssh, allow: true, " + tc.keys + "}]")
+		if err != nil {
+			t.Fatalf("%+v: %v", tc, err)
+		}
+		if s := c.Services[0]; s.Processes != tc.want || s.ProcessesByDefault != tc.byDefault {
+			t.Errorf("%+v: processes is %q, by default: %t", tc, s.Processes, s.ProcessesByDefault)
 		}
 	}
 }

@@ -47,7 +47,7 @@ func (s *site) newNode(name string) *node {
 
 // sshFlags returns the flags of curfew setup for the node's own sshd.
 func (n *node) sshFlags() string {
-	return " --allow '" + staffRule + "' --service name=ssh,protocol=ssh,upstream=" + n.sshd.Addr
+	return " --allow '" + staffRule + "' --service name=ssh,protocol=ssh,processes=no,upstream=" + n.sshd.Addr
 }
 
 func (n *node) start() {
@@ -93,6 +93,18 @@ func (n *node) edit(change func(c object)) {
 	text, err := yaml.Marshal(c)
 	n.site.check(err)
 	n.write(configFile, string(text), 0o644)
+}
+
+// keepUntracked turns off the tracking of processes, which would load tracing programs on the tester's host. The last
+// release doesn't write that value, and refuses it.
+func (n *node) keepUntracked() {
+	n.edit(func(c object) {
+		for _, item := range c["services"].([]any) {
+			if service := item.(object); service["protocol"] == "ssh" {
+				service["processes"] = "never"
+			}
+		}
+	})
 }
 
 // apply puts the configuration file into use, as the guide for production says: a dry run, a reload, and an upgrade

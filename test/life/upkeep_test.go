@@ -74,6 +74,7 @@ func (s *site) upgrade() {
 	s.outdated = false
 	for _, n := range s.nodes {
 		n.install(harness.Program(s.t))
+		n.keepUntracked()
 		n.must("curfew upgrade")
 		s.judgeAccess(s.visitor)
 	}

@@ -38,7 +38,8 @@ type sshService struct {
 var (
 	systemSSH      = sshService{"ssh", 10022, 22, "end-on-kill"}
 	withSessionSSH = sshService{"with-session", 11022, 22, "end-with-session"}
-	untrackedSSH   = sshService{"ssh", 10022, 22, ""}
+	untrackedSSH   = sshService{"ssh", 10022, 22, "never"}
+	defaultSSH     = sshService{"ssh", 10022, 22, ""}
 	byHandSSH      = sshService{"by-hand", 10023, 23, "end-on-kill"}
 	activatedSSH   = sshService{"activated", 10024, 24, "end-on-kill"}
 	bareSSH        = sshService{"bare", 10025, 25, "end-on-kill"}

@@ -33,6 +33,10 @@ func (t *Tracker) Conclude(ctx context.Context, o Order) Report {
 		return r.Report
 	}
 
+	if o.End.IsKill() {
+		t.reportUntracked(r, o.Means)
+	}
+
 	meant, err := t.applyOrder(ctx, o)
 	if err != nil {
 		r.Error = err.Error()

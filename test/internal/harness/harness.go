@@ -112,6 +112,7 @@ func (a *Agent) Configure(t testing.TB, c Config) {
 	if err := os.WriteFile(a.ConfigPath(), []byte(body), 0o600); err != nil {
 		t.Fatal(err)
 	}
+	a.keepUntracked(t)
 }
 
 // ConfigPath returns the path of the configuration file.
@@ -130,6 +131,7 @@ func (a *Agent) Run(t testing.TB) {
 // Launch starts the agent like Run, but does not wait.
 func (a *Agent) Launch(t testing.TB) {
 	t.Helper()
+	a.keepUntracked(t)
 	args := append(append([]string{}, a.wrapper...), a.Program, "agent", "--config", a.ConfigPath(), "--log-format", "text", "--log-level", "debug")
 	args = append(args, a.Args...)
 	cmd := exec.Command(args[0], args[1:]...)

@@ -66,10 +66,6 @@ func checksOf(c *config.Config, paths sandbox.Paths) []check {
 		if s.Connectors == nil {
 			checks = append(checks, check{api.AboutUpstream + s.Name, s.Upstream, api.HintUpstream, tryDial("tcp")})
 		}
-		if p := s.ProtocolWarning(); p != nil {
-			warn := func(context.Context, string) error { return errors.New(p.Message) }
-			checks = append(checks, check{"protocol " + s.Name, s.Upstream, p.Hint, warn})
-		}
 	}
 	return checks
 }

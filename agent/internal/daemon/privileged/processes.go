@@ -192,6 +192,22 @@ func (t *processTracking) close() {
 	t.inherited = nil
 }
 
+// offerOrUntrack calls offer. If that fails, and the file asks for no tracking itself, it turns off the default in c, so
+// that those services work untracked and kills name them. It then returns a warning in place of the error.
+func offerOrUntrack(c *config.Config, offer func(*config.Config) error) (warning string, _ error) {
+	err := offer(c)
+	isRequired := func(s config.Service) bool { return s.Processes != "" && !s.ProcessesByDefault }
+	if err == nil || slices.ContainsFunc(c.Services, isRequired) {
+		return "", err
+	}
+
+	for i := range c.Services {
+		c.Services[i].Processes = ""
+		c.Services[i].ProcessesByDefault = false
+	}
+	return "a kill won't end what users start through SSH: " + err.Error(), nil
+}
+
 // checkTracking returns the error that offer would have, and changes nothing.
 func checkTracking(c *config.Config) error {
 	tracked, _ := trackedServices(c)
@@ -207,6 +223,6 @@ func checkTracking(c *config.Config) error {
 }
 
 func lacksTracking(tracked map[string]reaper.Service, err error) error {
-	return fmt.Errorf("service %s: processes: this host cannot track processes; correct that, or remove the setting: %w",
+	return fmt.Errorf("service %s: processes: this host cannot track processes; fix that, or set processes: never: %w",
 		slices.Min(slices.Collect(maps.Keys(tracked))), err)
 }

@@ -76,8 +76,13 @@ func (l *settingsLoader) load() (enforcer.Settings, error) {
 	if l.tracking != nil {
 		offerTracking = l.tracking.offer
 	}
-	if err := offerTracking(c); err != nil {
+	untracked, err := offerOrUntrack(c, offerTracking)
+	if err != nil {
 		return enforcer.Settings{}, err
+	}
+	if untracked != "" {
+		l.options.Log.Warn("processes are not tracked", "warning", untracked)
+		l.warnings.Store(new(append(warnings, untracked)))
 	}
 	content, err := json.Marshal(r)
 	if err == nil && l.keys != nil {

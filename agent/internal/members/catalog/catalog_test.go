@@ -61,6 +61,19 @@ func TestHostWithoutSignInDiffersOnlyInWhatItSets(t *testing.T) {
 	}
 }
 
+func TestChosenProtocolDiffersFromTCPOnlyAmongNodesThatChoose(t *testing.T) {
+	for _, chooses := range []bool{false, true} {
+		a := member("a", offered("db", "postgres", "db:5432", "true", false))
+		b := member("b", offered("db", "tcp", "db:5432", "true", false))
+		b.Services[0].Rule = a.Services[0].Rule
+		a.ChoosesProtocols, b.ChoosesProtocols = true, chooses
+
+		if drift := newCatalog([]Member{a, b}, nil).Drift(); (len(drift) > 0) != chooses {
+			t.Errorf("both nodes choose: %t; the problems are %v", chooses, drift)
+		}
+	}
+}
+
 func TestHashIgnoresOrderAndPaths(t *testing.T) {
 	a, b := config.Provider{Name: "a", ClientSecretFile: "/one"}, config.Provider{Name: "b"}
 	before := Hash([]config.Provider{a, b})

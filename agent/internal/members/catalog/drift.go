@@ -31,11 +31,8 @@ func (c *Catalog) Drift() (list []api.Problem) {
 	}
 	services := 0
 	for _, e := range c.configured() {
-		v := variants{}
-		for _, r := range e.replicas {
-			v[r.Rule] = append(v[r.Rule], r.member.Name)
-		}
-		if len(v) == 1 {
+		v := e.variants()
+		if len(v) <= 1 {
 			continue
 		}
 		services++
@@ -47,6 +44,23 @@ func (c *Catalog) Drift() (list []api.Problem) {
 		add(fmt.Sprintf("the rules of %d more services differ", services-maxDrift))
 	}
 	return append(list, c.contestedAddresses()...)
+}
+
+// variants compares the replicas of a service. Their hashes can't tell an omitted protocol from tcp, so the protocols
+// are compared as well, among the nodes for which that makes a difference.
+func (e entry) variants() variants {
+	rules, protocols := variants{}, variants{}
+	for _, r := range e.replicas {
+		rules[r.Rule] = append(rules[r.Rule], r.member.Name)
+		if r.member.ChoosesProtocols {
+			protocols[r.Protocol] = append(protocols[r.Protocol], r.member.Name)
+		}
+	}
+
+	if len(rules) > 1 {
+		return rules
+	}
+	return protocols
 }
 
 // configured returns the entries, with only one for each service of connectors.

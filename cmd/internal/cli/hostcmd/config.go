@@ -138,6 +138,13 @@ func (a *app) checkConfig(path string, hooks config.Hooks) error {
 	hooks.Credentials = config.ServiceCredentials
 	hooks.Warn = func(p *config.Problem) { a.Warnf("%v", p) }
 	c, err := config.Load(path, hooks)
+	if err == nil {
+		for _, s := range c.Services {
+			for _, note := range s.Notes() {
+				fmt.Fprintf(a.Err, "note: service %s: %s\n", s.Name, text.Clean(note))
+			}
+		}
+	}
 	return a.reportConfig(path, err, func() string {
 		return text.Count(len(c.Services), "service") + ", " + text.Count(len(c.Providers), "provider")
 	})

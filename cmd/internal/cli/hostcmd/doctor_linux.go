@@ -68,10 +68,11 @@ func (a *app) doctor(ctx context.Context, strict bool) error {
 	notes := a.examineServers(ctx) // first, because other checks connect to the servers
 
 	list, canStart := agent.Examine()
-	processes, untracked := a.examineProcesses(ctx)
+	processes, processWarnings, untracked := a.examineProcesses(ctx)
 	verdict := cmp.Or(untracked, judgeHost(list, canStart))
 
 	checks, warnings := a.examineAgent(ctx)
+	warnings = append(processWarnings, warnings...)
 	list = slices.Concat(list, processes, []agent.Finding{checkClock()}, checks)
 	if strict {
 		verdict = cmp.Or(verdict, judgeAll(list))

@@ -21,46 +21,68 @@ import (
 	"github.com/curfew-proxy/curfew/internal/ssh/sshpenalty"
 )
 
-// examineProcesses tests what the setting "processes" needs. It loads no tracing program unless the configuration file
-// has that setting. The error means that the agent would refuse the file.
-func (a *app) examineProcesses(ctx context.Context) ([]agent.Finding, error) {
+// examineProcesses tests what tracking processes needs. It loads no tracing program unless the configuration file has a
+// tracked service. The error means that the agent would refuse the file. What fails only for the default is a warning.
+func (a *app) examineProcesses(ctx context.Context) (list, warnings []agent.Finding, _ error) {
 	info, _ := rundir.Read(filepath.Dir(a.Socket)) // without a running agent, the default file counts
 	hooks := configHooks(ctx, false)
 	hooks.FindLoophole = nil
 	c, err := config.Load(cmp.Or(info.Config, cli.DefaultConfig), hooks)
 	if err != nil {
-		return nil, nil // curfew config check says why
+		return nil, nil, nil // curfew config check says why
 	}
 	services := slices.DeleteFunc(c.Services, func(s config.Service) bool { return s.Processes == "" })
 	if len(services) == 0 {
-		return nil, nil
+		return nil, nil, nil
 	}
 
-	const advice = "correct it, or remove processes from the configuration"
+	host, err := testTracking()
+	isRequired := slices.ContainsFunc(services, func(s config.Service) bool { return !s.ProcessesByDefault })
+	switch {
+	case err != nil && isRequired:
+		return []agent.Finding{host}, nil, err
+	case err != nil:
+		return nil, []agent.Finding{host}, nil
+	}
+
+	list = []agent.Finding{host}
+	for _, s := range services {
+		if f := examineSSHD(ctx, s); f.OK || !s.ProcessesByDefault {
+			list = append(list, f)
+		} else {
+			warnings = append(warnings, f)
+		}
+	}
+	return list, warnings, nil
+}
+
+// testTracking marks and ends a process of its own.
+func testTracking() (agent.Finding, error) {
+	const advice = "fix the cause, or set processes: never"
+
 	waitsForInput := exec.Command("/proc/self/exe", cli.NoteVerb, "unused")
-	err = reaper.SelfTest(waitsForInput)
+	err := reaper.SelfTest(waitsForInput)
 	if errors.Is(err, fs.ErrPermission) && verifier.Explain(err) == nil {
 		hint := denial.Hint("run this as root", denial.BPF, denial.Perfmon)
 		unknown := agent.Finding{Name: "processes", Untested: true, Detail: "not tested: " + err.Error(), Hint: hint}
-		return []agent.Finding{unknown}, cli.Hint(errTestDenied, "%s", hint)
+		return unknown, cli.Hint(errTestDenied, "%s", hint)
 	}
 	if err != nil {
 		failed := agent.Finding{Name: "processes", Detail: err.Error(), Hint: advice}
-		return []agent.Finding{failed}, cli.Hint(errors.New("this host cannot track processes"), advice)
+		return failed, cli.Hint(errors.New("this host cannot track processes"), advice)
 	}
+	return agent.Finding{Name: "processes", OK: true, Detail: "a new process was marked, found and ended"}, nil
+}
 
-	list := []agent.Finding{{Name: "processes", OK: true, Detail: "a new process was marked, found and ended"}}
-	for _, s := range services {
-		f := agent.Finding{Name: "processes of " + s.Name, OK: true}
-		if f.Detail, err = reaper.ExamineUpstream(ctx, s.Upstream); err != nil {
-			f.OK = false
-			f.Detail = err.Error()
-			f.Hint = "set upstream to the port of OpenSSH's sshd on this host, with no forwarder in between"
-		}
-		if errors.Is(err, sshpenalty.ErrTurnedAway) {
-			f.Hint = "see " + sshpenalty.Guide
-		}
-		list = append(list, f)
+func examineSSHD(ctx context.Context, s config.Service) agent.Finding {
+	detail, err := reaper.ExamineUpstream(ctx, s.Upstream)
+	f := agent.Finding{Name: "processes of " + s.Name, OK: err == nil, Detail: detail}
+	if err != nil {
+		f.Detail = err.Error()
+		f.Hint = "set upstream to the port of OpenSSH's sshd on this host, with no forwarder in between"
 	}
-	return list, nil
+	if errors.Is(err, sshpenalty.ErrTurnedAway) {
+		f.Hint = "see " + sshpenalty.Guide
+	}
+	return f
 }

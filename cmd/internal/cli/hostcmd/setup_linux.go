@@ -89,7 +89,7 @@ another node. See docs/guides/cluster.md, and for processes= docs/guides/ssh.md.
        --service name=db,upstream=10.0.0.5:5432,protocol=postgres \
        --allow '"dba" in identity.groups'
   sudo curfew setup --join curfew-join-1.… --allow '"ops" in identity.groups' \
-       --service name=ssh,upstream=127.0.0.1:22,protocol=ssh,processes=end-on-kill`,
+       --service name=ssh,upstream=127.0.0.1:22,protocol=ssh`,
 		Args: cobra.NoArgs,
 		RunE: func(c *cobra.Command, _ []string) error {
 			if c.Flags().Changed("join") && s.token == "" {
@@ -125,7 +125,7 @@ type serviceFlag struct{ *setup }
 
 func (s serviceFlag) Set(value string) error {
 	if s.service.name != "" && strings.Contains(","+value, ",name=") {
-		s.more = append(s.more, firstService{protocol: config.ProtocolTCP})
+		s.more = append(s.more, firstService{})
 	}
 	f := &s.service
 	if len(s.more) > 0 {

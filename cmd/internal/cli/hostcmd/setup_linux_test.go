@@ -111,8 +111,8 @@ func TestSetupWithATokenNeedsNoProvider(t *testing.T) {
 	dir := t.TempDir()
 	token := pki.Token{Addrs: []string{"127.0.0.1:7946"}, Root: "r", ID: "i", Secret: []byte("s")}.Text()
 	s := &setup{token: token + "\r\n", name: "db1", allow: "true", path: filepath.Join(dir, "curfew.yaml")}
-	for _, value := range []string{"name=ssh,upstream=localhost:22,protocol=ssh", "name=db,upstream=10.0.0.5:1",
-		"name=pool,upstream=127.0.0.1:1,local=false"} {
+	for _, value := range []string{"name=ssh,upstream=localhost:22,protocol=ssh", "name=db,upstream=10.0.0.5:1,protocol=tcp",
+		"name=pool,upstream=127.0.0.1:1,protocol=tcp,local=false"} {
 		if err := (serviceFlag{s}).Set(value); err != nil {
 			t.Fatal(err)
 		}

@@ -25,12 +25,12 @@ type question struct {
 	flag     string // that answers it
 	text     string
 	answer   *string
-	fallback string              // for an empty answer
-	optional bool                // an empty answer is right
-	hidden   bool                // the terminal does not show the answer
-	propose  func() string       // replaces fallback if the question is asked; may be nil
-	tidy     func(string) string // corrects a pasted answer before its check; may be nil
-	skip     func() bool         // whether earlier answers make the question needless; may be nil
+	fallback string                  // for an empty answer
+	optional bool                    // an empty answer is right
+	hidden   bool                    // the terminal does not show the answer
+	propose  func(asked bool) string // replaces fallback; may be nil
+	tidy     func(string) string     // corrects a pasted answer before its check; may be nil
+	skip     func() bool             // whether earlier answers make the question needless; may be nil
 	check    func(context.Context, string) error
 }
 
@@ -49,8 +49,7 @@ func (s *setup) questions() []question {
 		{flag: "service", text: "Its address, as HOST:PORT", answer: &s.service.upstream,
 			tidy: s.service.tidyUpstream, check: s.checkAddress},
 		{flag: "service", text: "Its protocol: tcp, postgres, mysql, redis, ssh, or http for a web application",
-			answer: &s.service.protocol, fallback: "tcp", tidy: strings.ToLower,
-			propose: s.service.usualProtocol},
+			answer: &s.service.protocol, tidy: strings.ToLower, propose: s.service.usualProtocol},
 		{flag: "service", text: "Its host name in the browser, such as wiki.example.com", answer: &s.service.host,
 			skip: func() bool { return !s.asked || s.service.protocol != config.ProtocolHTTP }},
 		{flag: "allow", text: `Who may use it, such as "dba" in identity.groups; true: everybody who can sign in`,
@@ -72,7 +71,8 @@ func (a *app) answer(ctx context.Context, s *setup, in *bufio.Reader) error {
 	for i := range s.more {
 		f := &s.more[i]
 		questions = append(questions,
-			question{flag: "service", answer: &f.upstream, tidy: f.tidyUpstream, check: s.checkAddress})
+			question{flag: "service", answer: &f.upstream, tidy: f.tidyUpstream, check: s.checkAddress},
+			question{flag: "service", answer: &f.protocol, propose: f.usualProtocol})
 	}
 
 	// The flags come first, so that a mistake in one costs no typed answer.
@@ -124,8 +124,8 @@ func (a *app) put(ctx context.Context, s *setup, q question, in *bufio.Reader, a
 	if q.skip != nil && q.skip() {
 		return nil
 	}
-	if ask && q.propose != nil {
-		q.fallback = q.propose()
+	if q.propose != nil {
+		q.fallback = q.propose(ask)
 	}
 
 	for {

@@ -125,12 +125,13 @@ func (f *firstService) tidyUpstream(text string) string {
 	return address
 }
 
-// usualProtocol returns the protocol that the address of the service suggests.
-func (f *firstService) usualProtocol() string {
-	switch f.tlsScheme {
-	case "https":
+// usualProtocol returns the protocol that the address of the service suggests. Only a user who is asked gets http,
+// because a web application also needs a host.
+func (f *firstService) usualProtocol(asked bool) string {
+	switch {
+	case f.tlsScheme == "https" && asked:
 		return config.ProtocolHTTP
-	case "rediss":
+	case f.tlsScheme == "rediss":
 		return config.ProtocolRedis
 	}
 	return config.UsualProtocol(f.upstream)

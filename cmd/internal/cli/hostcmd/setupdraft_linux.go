@@ -34,7 +34,7 @@ func (s *setup) draft() *setup {
 	if f.spareShared == "true" {
 		f.processes = cmp.Or(f.processes, config.EndOnKill)
 	}
-	if f.processes != "" && f.processes != noProcesses {
+	if f.processes != "" && !f.declinesProcesses() {
 		f.protocol = cmp.Or(f.protocol, config.ProtocolSSH)
 	}
 	f.protocol = cmp.Or(f.protocol, config.ProtocolHTTP) // it allows a host, and rules about requests

@@ -9,14 +9,12 @@ import (
 	"net"
 	"net/netip"
 	"os"
-	"slices"
 	"strings"
 
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/agent/config"
 	"github.com/curfew-proxy/curfew/cmd/internal/cli"
 	"github.com/curfew-proxy/curfew/gossip/pki"
-	"github.com/curfew-proxy/curfew/internal/service/loopback"
 	"github.com/curfew-proxy/curfew/internal/util/shell"
 )
 
@@ -67,18 +65,7 @@ func (s *setup) anyAddress() string {
 }
 
 func (s *setup) isLocal(f firstService) bool {
-	return f.local == "true" || f.local == "" && s.token != "" && isOnThisHost(f.upstream)
-}
-
-// isOnThisHost reports whether a host:port has this host's name, or one of its addresses.
-func isOnThisHost(upstream string) bool {
-	host, _, _ := net.SplitHostPort(upstream) // the check of the configuration reports errors
-	name, _ := os.Hostname()
-	own, _ := net.InterfaceAddrs()
-	return loopback.Is(upstream) || strings.EqualFold(host, name) || slices.ContainsFunc(own, func(a net.Addr) bool {
-		network, ok := a.(*net.IPNet)
-		return ok && network.IP.Equal(net.ParseIP(host))
-	})
+	return f.local == "true" || f.local == "" && s.token != "" && config.IsOnThisHost(f.upstream)
 }
 
 // joinResult is the JSON of setup --join.

@@ -7,51 +7,57 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"slices"
 	"strings"
 
 	"github.com/curfew-proxy/curfew/agent/config"
 	"github.com/curfew-proxy/curfew/cmd/text"
 )
 
-// noProcesses is the answer that leaves the setting "processes" out.
+// noProcesses is another way to answer config.ProcessesNever.
 const noProcesses = "no"
 
-const aboutProcesses = `Curfew can also end what people start through %s on this host, such as tmux or a job under nohup.
-  end-on-kill       kills, locks and deactivations end it (recommended)
+const aboutProcesses = `A kill also ends what users start through %s on this host, such as tmux or a job under nohup.
+  end-on-kill       kills, locks and deactivations end it (the default)
   end-with-session  so do timeouts and sign-outs
-  no                it goes on after a kill
-If people share a Unix account and its tmux server, the kill of one can end the panes of the others.
+  never             it keeps running after a kill
+If users share a Unix account and its tmux server, the kill of one can end the panes of the others.
 `
 
 const aboutSharing = `A kill also ends the containers and FUSE mounts that the person has started or restarted with sudo.
 Curfew can spare those, and warn of them. The price: a thief with sudo can use that to stay on the host.
 `
 
-// offerProcesses asks for the settings "processes" and "spare_shared" of an sshd on this host. If it may not ask, it
-// prints a note.
+// offerProcesses asks for the settings "processes" and "spare_shared" of an sshd on this host, if it may ask.
 func (a *app) offerProcesses(ctx context.Context, s *setup, f *firstService, in *bufio.Reader) error {
-	if f.processes != "" || f.protocol != config.ProtocolSSH || !isOnThisHost(f.upstream) {
+	if !s.asked || f.processes != "" || !f.isOwnSSH() {
 		return nil
 	}
 
-	name := text.Clean(f.name)
-	if !s.asked { // as a comment, because a script can write both streams of --dry-run into the file
-		fmt.Fprintf(a.Err, "# note: what people start through %s goes on after a kill; to end it, "+
-			"add processes=end-on-kill to its --service\n", name)
-		return nil
-	}
-
-	fmt.Fprintf(a.Err, aboutProcesses, name)
+	fmt.Fprintf(a.Err, aboutProcesses, text.Clean(f.name))
 	q := question{flag: "service", text: "End people's processes", answer: &f.processes, fallback: config.EndOnKill,
 		check: func(_ context.Context, answer string) error { return checkProcessesAnswer(answer) }}
 	if err := a.put(ctx, s, q, in, true); err != nil {
 		return err
 	}
+
+	// Written out, the setting would stop the agent on a host that can't track processes. The default doesn't.
+	if f.processes == config.EndOnKill {
+		f.processes = ""
+	}
 	return a.offerSparing(ctx, s, f, in)
 }
 
+func (f firstService) isOwnSSH() bool {
+	return f.protocol == config.ProtocolSSH && config.IsOnThisHost(f.upstream)
+}
+
+func (f firstService) declinesProcesses() bool {
+	return f.processes == config.ProcessesNever || f.processes == noProcesses
+}
+
 func (a *app) offerSparing(ctx context.Context, s *setup, f *firstService, in *bufio.Reader) error {
-	if f.processes == noProcesses || f.spareShared != "" {
+	if f.declinesProcesses() || f.spareShared != "" {
 		return nil
 	}
 
@@ -70,19 +76,27 @@ func (a *app) offerSparing(ctx context.Context, s *setup, f *firstService, in *b
 }
 
 func checkProcessesAnswer(answer string) error {
-	if answer != config.EndOnKill && answer != config.EndWithSession && answer != noProcesses {
-		return fmt.Errorf("%q: want %s, %s or %s", answer, config.EndOnKill, config.EndWithSession, noProcesses)
+	if !slices.Contains([]string{config.EndOnKill, config.EndWithSession, config.ProcessesNever, noProcesses}, answer) {
+		return fmt.Errorf("%q: want %s, %s or %s", answer, config.EndOnKill, config.EndWithSession, config.ProcessesNever)
 	}
 	return nil
 }
 
 // processesYAML writes the settings "processes" and "spare_shared" of a service, if it has them.
 func (f firstService) processesYAML(line func(format string, args ...any)) {
-	isTracked := f.processes != "" && f.processes != noProcesses
+	isTracked := !f.declinesProcesses() && (f.processes != "" || f.isOwnSSH())
 	if isTracked {
 		line("    # A kill also ends what the person has started on this host. On a shared account, that")
 		line("    # includes other people's panes in a tmux server that the person has started.")
+	}
+
+	switch {
+	case f.declinesProcesses():
+		line("    processes: %s", config.ProcessesNever)
+	case f.processes != "":
 		line("    processes: %s", f.processes)
+	case isTracked:
+		line("    # To turn that off, set processes: %s.", config.ProcessesNever)
 	}
 
 	if isTracked || f.spareShared == "true" { // the check of the file says what is missing
