@@ -14,6 +14,7 @@ import (
 	"github.com/curfew-proxy/curfew/agent/sandbox"
 	"github.com/curfew-proxy/curfew/agent/session"
 	"github.com/curfew-proxy/curfew/bpf"
+	"github.com/curfew-proxy/curfew/proxy"
 )
 
 // Finding is the result of a test of this host.
@@ -54,6 +55,9 @@ func (p *proxyProcess) newDoctor() *doctor.Doctor {
 		Hub:      p.hub, Connectors: func() []catalog.Connector { return *p.fleet.connectors.Load() },
 		DialUpstream: func(ctx context.Context, service string) (net.Conn, error) {
 			return p.proxy.DialUpstream(ctx, service)
+		},
+		TryTLS: func(ctx context.Context, service string) (*proxy.TLSTrial, error) {
+			return p.proxy.TryTLS(ctx, service)
 		},
 		TryAccount: func(ctx context.Context, service, account string, user *session.Session) (string, error) {
 			return p.proxy.TryAccount(ctx, service, account, user)

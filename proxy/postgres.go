@@ -81,7 +81,7 @@ func (c *conn) serveCancelRequest(err error, admitted bool) error {
 func (c *conn) sendCancel(key string) error {
 	ctx, cancel := context.WithTimeout(context.Background(), c.service.Upstream.Timeout)
 	defer cancel()
-	err := (&postgres.CancelRequest{Key: key}).Send(ctx, c.dialSameServer, c.service.Upstream.TLS != nil)
+	err := (&postgres.CancelRequest{Key: key}).Send(ctx, c.dialSameServer, c.service.tlsForCancels())
 	if err == nil {
 		c.proxy.log.Debug("cancel request forwarded", "connection", c.id)
 	}

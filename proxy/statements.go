@@ -120,6 +120,8 @@ func (u formerUpstream) Dial(ctx context.Context) (wire.Conn, error) {
 	return u.conn.dialSameServer(ctx)
 }
 
+func (u formerUpstream) TLS() wire.TLSPolicy { return u.conn.service.tlsForCancels() }
+
 func (u formerUpstream) Account(ctx context.Context) (*wire.Account, error) {
 	if !slices.Contains(u.conn.service.accountNames, u.conn.account) {
 		return nil, fmt.Errorf("the service no longer has the account %s", u.conn.account)

@@ -10,6 +10,7 @@ package databases
 
 import (
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 
@@ -40,6 +41,10 @@ var checks = []struct {
 	{"Interrupt", "", inEachCell(testInterrupt)},
 	{"JDBCQueryTimeout", "postgres mysql", testJDBCQueryTimeout},
 	{"Kill", "", inEachCell(testKill)},
+	{"TLSByDefault", "postgres mysql", testTLSByDefault},
+	{"FailedHandshake", "postgres mysql", testFailedHandshake},
+	{"TLSBehindAConnector", "postgres mysql", testTLSBehindAConnector},
+	{"AddedUpstreamTLS", "postgres mysql", testAddedUpstreamTLS},
 	{"KillWithoutCancelAs", "mysql", testKillWithoutCancelAs},
 	{"KillBehindABalancer", "mysql", testKillBehindABalancer},
 	{"KillBehindAPooler", "mysql", testKillBehindAPooler},
@@ -78,7 +83,7 @@ func TestDatabases(t *testing.T) {
 			f.java = java
 			for _, c := range checks {
 				applies := c.protocols == "" || strings.Contains(c.protocols, s.protocol)
-				isLong := c.name != "SameAnswers" && c.name != "Kill"
+				isLong := !slices.Contains([]string{"SameAnswers", "Kill", "TLSByDefault"}, c.name)
 				if applies && kit.Selects(isLong) {
 					t.Run(c.name, func(t *testing.T) { c.run(t, f) })
 				}

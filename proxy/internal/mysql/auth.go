@@ -48,6 +48,7 @@ const maxAuthSteps = 64
 // between the two forms of keyRequests.
 type auth struct {
 	clientTLS, serverTLS bool
+	unrequestedTLS       bool // neither the client nor upstream_tls asked for serverTLS, so it permits no clearTextPlugins
 	multiFactor          bool
 	foreignSalt          bool // the client was greeted with a salt that the server does not know
 
@@ -88,7 +89,7 @@ func (a *auth) fromServer(body []byte) (toClient []byte, done bool, err error) {
 		if a.password = a.plugin == sha256Password; len(f.rest) >= saltSize {
 			a.salt = bytes.Clone(f.rest[:saltSize])
 		}
-		if !a.serverTLS && slices.Contains(clearTextPlugins, a.plugin) {
+		if (!a.serverTLS || a.unrequestedTLS) && slices.Contains(clearTextPlugins, a.plugin) {
 			return nil, false, deny(a.plugin + " would send your password in clear text. Ask for upstream_tls.")
 		}
 	case a.plugin == cachingSHA2 && bytes.Equal(body, fastAuthOK):

@@ -51,7 +51,11 @@ func logInToCancel(t *testing.T) error {
 
 	k := &killer{}
 	defer k.close()
-	c := NewService(Config{}).killConfig(k, &wire.Account{Name: "killer", Password: "secret"}, nil, wire.Backend{})
+	c := NewService(Config{}).killConfig(k, &wire.Account{Name: "killer", Password: "secret"}, serverWithoutTLS{}, wire.Backend{})
 	c.DialFunc = func(context.Context, string, string) (net.Conn, error) { return near, nil }
 	return k.logIn(t.Context(), c, "")
 }
+
+type serverWithoutTLS struct{ wire.Server }
+
+func (serverWithoutTLS) TLS() wire.TLSPolicy { return wire.TLSPolicy{} }

@@ -261,6 +261,14 @@ func (s *Service) releaseKiller(key killerKey, k *killer) {
 func (s *Service) logInKiller(ctx context.Context, k *killer, a *wire.Account, at wire.Server, v wire.Backend) (err error) {
 	c := s.killConfig(k, a, at, v)
 	if a.Certificate == nil {
+		err := k.logIn(ctx, c, v.Server)
+		mayHaveRefusedTLS := err != nil && k.conn == nil && errorNumber(err) == 0 && ctx.Err() == nil
+		if !c.AllowFallbackToPlaintext || !mayHaveRefusedTLS {
+			return err
+		}
+
+		k.close()
+		c.TLS = nil
 		return k.logIn(ctx, c, v.Server)
 	}
 	done, err := s.trust.begin()
@@ -281,10 +289,12 @@ func (s *Service) logInKiller(ctx context.Context, k *killer, a *wire.Account, a
 func (s *Service) killConfig(k *killer, a *wire.Account, at wire.Server, v wire.Backend) *driver.Config {
 	c := driver.NewConfig()
 	c.User, c.Passwd = a.Name, a.Password
-	c.TLS, c.Logger = s.cfg.TLS, &driver.NopLogger{}
-	c.AllowCleartextPasswords = c.TLS != nil // the tokens of clouds need that
-	if c.TLS == nil && v.TLS {               // the server may insist on TLS; only upstream_tls says how to check it
+	policy := at.TLS()
+	c.TLS, c.Logger = policy.Checked, &driver.NopLogger{}
+	c.AllowCleartextPasswords = c.TLS != nil      // the tokens of clouds need that
+	if c.TLS == nil && (v.TLS || policy.Prefer) { // only upstream_tls says how to check the certificate
 		c.TLS = &tls.Config{InsecureSkipVerify: true}
+		c.AllowFallbackToPlaintext = !v.TLS // a server that gave the connection TLS has no reason to refuse it now
 	}
 	c.AllowNativePasswords = !fips140.Enforced() || a.Password == "" // the driver would panic in SHA-1
 	c.DialFunc = func(ctx context.Context, _, _ string) (net.Conn, error) {

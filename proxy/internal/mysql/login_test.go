@@ -80,6 +80,20 @@ func TestNoPasswordInClearText(t *testing.T) {
 	}
 }
 
+func TestUnrequestedTLSPermitsNoPasswordInClearText(t *testing.T) {
+	for _, plugin := range clearTextPlugins {
+		toClient, toServer, _ := logIn(packets(1, responseWith(basic, plugin, password), password),
+			hello+packets(3, switchTo(plugin, ""), denied), func(s *wire.Setup) { s.PreferTLS = true })
+
+		if !strings.Contains(toServer, "<TLS>") || strings.Contains(toServer, password) {
+			t.Errorf("%s: the server gets %q", plugin, toServer)
+		}
+		if !strings.Contains(toClient, "upstream_tls") {
+			t.Errorf("%s: the client gets %q", plugin, toClient)
+		}
+	}
+}
+
 // The salt is that of the last plugin, which is not always that of the greeting.
 func TestPasswordIsEncryptedWithTheNewSalt(t *testing.T) {
 	_, public := ownKey()

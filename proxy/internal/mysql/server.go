@@ -96,6 +96,13 @@ var ownCredentials = credentials{
 	capabilities: clientMySQL | clientProtocol41 | clientSecureConnection, collation: utf8mb4,
 }
 
+// nobody returns credentials for a login that is meant to fail.
+func (s *server) nobody() credentials {
+	c := ownCredentials
+	c.user, c.plugin = abandonedUser, s.greeting.plugin
+	return c
+}
+
 // abandon takes a login to its end without the client, and closes the connection.
 //
 // A server counts interrupted and malformed logins by host, and after max_connect_errors it refuses the gateway and so
@@ -104,9 +111,7 @@ func (s *server) abandon(withTLS bool) {
 	defer s.Close()
 	_ = s.SetDeadline(time.Now().Add(abandonTimeout))
 	if s.phase == greeted {
-		nobody := ownCredentials
-		nobody.user, nobody.plugin = abandonedUser, s.greeting.plugin
-		_ = s.respond(nobody, withTLS && s.greeting.capabilities.has(clientSSL)) // errors show in s.phase, here and below
+		_ = s.respond(s.nobody(), withTLS && s.greeting.capabilities.has(clientSSL)) // errors show in s.phase, here and below
 	}
 	for steps := 0; s.phase == authenticating && steps < maxAuthSteps; steps++ {
 		if s.auth.steps = 0; s.auth.asked {

@@ -33,7 +33,7 @@ const (
 
 // Config of a Service.
 type Config struct {
-	// TLS is for the server; nil: it is reached without TLS, unless a client asks for that.
+	// TLS is for the server; nil: TLS is optional, and the certificate isn't checked.
 	TLS *tls.Config
 	// NamesUser says that each connection begins with a header that names its user. So no client can use a spare.
 	NamesUser bool
@@ -61,6 +61,8 @@ type Service struct {
 	changing int                   // COM_CHANGE_USER exchanges under way
 	broken   int                   // those that were interrupted or malformed, since the last login
 	killers  map[killerKey]*killer // by the identity of the server, and the user
+
+	failedHandshakes int // since the last login; see maxFailedHandshakes
 }
 
 // NewService returns a Service. It opens no connection.
@@ -219,4 +221,5 @@ func (s *Service) loginSucceeded() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.broken = 0
+	s.failedHandshakes = 0
 }

@@ -5,6 +5,7 @@ package postgres
 import (
 	"cmp"
 	"context"
+	"crypto/tls"
 	"errors"
 	"fmt"
 	"io"
@@ -83,12 +84,9 @@ func endBackendAs(ctx context.Context, account func(context.Context) (*wire.Acco
 
 	for range maxLogins {
 		w := &witness{backend: b, sessionOver: s.SessionOver()}
-		if w.server, err = s.Dial(ctx); err != nil {
-			return 0, err
-		}
 		defer w.close() // not sooner: a balancer that counts connections then chooses another server
 
-		if err := w.logIn(a); err != nil {
+		if err := w.open(ctx, s, a); err != nil {
 			return 0, err
 		}
 		if b.Pooled {
@@ -109,15 +107,39 @@ func endBackendAs(ctx context.Context, account func(context.Context) (*wire.Acco
 	return 0, wire.ErrOtherServer
 }
 
-func (w *witness) logIn(a *wire.Account) error {
-	if w.backend.UncheckedTLS { // the server may insist on TLS; logInAs still sends no password in clear text
-		if _, err := requireTLS(w.server); err != nil {
+// open connects and logs in. The policy is that of the present configuration, which can be stricter than the backend's.
+func (w *witness) open(ctx context.Context, s wire.Server, a *wire.Account) error {
+	dial := func() (wire.Conn, error) { return s.Dial(ctx) }
+	policy := policyFor(s, w.backend.TLS || w.backend.UncheckedTLS)
+
+	server, err := dial()
+	var unchecked *tls.ConnectionState
+	if err == nil && policy.Prefer {
+		server, unchecked, err = preferTLS(server, dial)
+	}
+	if err != nil {
+		return err
+	}
+	w.server = server
+
+	// logInAs knows nothing of unchecked TLS, so it sends no password in clear text there.
+	m := startupFields{pgproto3.ProtocolVersion30, map[string]string{"database": w.backend.Database}}
+	err = logInAs(a, m, server, policy.Checked != nil, io.Discard)
+
+	if unread, _ := server.Peek(0); unchecked != nil && len(unread) > 0 && rulesReject(server) {
+		plain, err := dial()
+		if err != nil {
 			return err
 		}
+		server.Close()
+		w.server = plain
+		return w.finishLogin(a, logInAs(a, m, plain, false, io.Discard))
 	}
+	return w.finishLogin(a, err)
+}
 
-	m := startupFields{pgproto3.ProtocolVersion30, map[string]string{"database": w.backend.Database}}
-	err := logInAs(a, m, w.server, w.backend.TLS, io.Discard)
+// finishLogin takes the result of logInAs, and waits until the server is ready for queries.
+func (w *witness) finishLogin(a *wire.Account, err error) error {
 	if refused, ok := errors.AsType[*wire.AccountError](err); ok {
 		// Without a fitting rule, no password was sent, and other databases may still take it.
 		lacksRule := strings.Contains(refused.Message, "pg_hba.conf") || strings.Contains(refused.Message, "it asks for")
@@ -138,6 +160,10 @@ func (w *witness) logIn(a *wire.Account) error {
 }
 
 func (w *witness) close() {
+	if w.server == nil {
+		return
+	}
+
 	_ = send(w.server, &pgproto3.Terminate{}) // only for the server's log
 	w.server.Close()
 }

@@ -28,8 +28,8 @@ type Backend struct {
 	Holder   string `json:"holder,omitzero"`
 	Started  int64  `json:"started,omitzero"`   // the start of the server, by its own clock
 	LoggedIn int64  `json:"logged_in,omitzero"` // by the same clock
-	// User is the backend's role, if cancel_as may look for it. UncheckedTLS says that the client has asked for TLS to
-	// the server, and that the service names no authority for it.
+	// User is the backend's role, if cancel_as may look for it. UncheckedTLS says that the connection has TLS to the
+	// server, although the service has no upstream_tls.
 	User         string `json:"user,omitzero"`
 	UncheckedTLS bool   `json:"unchecked_tls,omitzero"`
 	// Direct says that the backend has shown the certificate of the login. So it serves no other client.

@@ -64,6 +64,8 @@ type Cancel func(ctx context.Context, s Server) (cancelled int, err error)
 type Server interface {
 	// Dial opens another connection to the same address, without TLS. It has the deadline of ctx.
 	Dial(ctx context.Context) (Conn, error)
+	// TLS says how to encrypt the connections from Dial.
+	TLS() TLSPolicy
 	// Account returns the account of the connection, with a new proof.
 	Account(ctx context.Context) (*Account, error)
 	// Canceller returns the account session.CancelUser, or nil if the service has no authority.

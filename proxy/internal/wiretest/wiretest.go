@@ -164,6 +164,6 @@ func (*Conn) Close() error { return nil }
 func Setup(client, server *Conn, serverTLS bool) *wire.Setup {
 	return &wire.Setup{
 		Client: client, ServerTLS: serverTLS, Dial: func() (wire.Conn, error) { return server, nil },
-		Admit: func(wire.Conn) error { return nil }, Alive: func() error { return nil },
+		Admit: func(wire.Conn) error { return nil }, Alive: func() error { return nil }, FellBack: func() {},
 	}
 }

@@ -33,7 +33,7 @@ const longestTrials = 45 * time.Second
 // doctor is the user in the certificates of checks.
 var doctor = &session.Session{Identity: session.Identity{Subject: "doctor", Issuer: session.MethodControl}}
 
-// checkAccounts logs in as each account, and checks the servers of SSH and Kubernetes services.
+// checkAccounts logs in as each account, and checks the servers of databases, SSH and Kubernetes services.
 func (d *Doctor) checkAccounts(ctx context.Context) []api.Check {
 	ctx, cancel := context.WithTimeout(ctx, longestTrials)
 	defer cancel()
@@ -53,7 +53,7 @@ func (d *Doctor) checkAccounts(ctx context.Context) []api.Check {
 		all.Go(func() {
 			ctx, cancel := stall.WithTimeout(ctx, checkTimeout)
 			defer cancel()
-			checks[i] = check(ctx, &s)
+			checks[i] = append(d.checkTLS(ctx, &s), check(ctx, &s)...)
 		})
 	}
 	all.Wait()

@@ -16,6 +16,7 @@ import (
 	"github.com/curfew-proxy/curfew/agent/internal/tunnel/hub"
 	"github.com/curfew-proxy/curfew/agent/sandbox"
 	"github.com/curfew-proxy/curfew/agent/session"
+	"github.com/curfew-proxy/curfew/proxy"
 )
 
 // Config is what a Doctor needs.
@@ -32,6 +33,8 @@ type Config struct {
 
 	// DialUpstream is proxy.Proxy.DialUpstream.
 	DialUpstream func(ctx context.Context, service string) (net.Conn, error)
+	// TryTLS is proxy.Proxy.TryTLS.
+	TryTLS func(ctx context.Context, service string) (*proxy.TLSTrial, error)
 	// TryAccount is proxy.Proxy.TryAccount. TrySSH does the same for the accounts of SSH services.
 	TryAccount func(ctx context.Context, service, account string, user *session.Session) (remedy string, err error)
 	TrySSH     func(ctx context.Context, s *config.Service, account string, user *session.Session) (remedy string, err error)
