@@ -31,7 +31,7 @@ func TestLocalConnectionResetsIfTheProcessDies(t *testing.T) {
 
 			var serving sync.WaitGroup
 			t.Cleanup(serving.Wait)
-			serving.Go(func() { _ = tunnel.serveOne(t.Context(), socket, &delivery{}, notShared) })
+			serving.Go(func() { _ = tunnel.serveOne(t.Context(), socket, &delivery{}) })
 
 			_, _ = program.Write([]byte("x"))
 			if _, err := io.ReadFull(program, make([]byte, 1)); err != nil {

@@ -292,7 +292,7 @@ func TestAnswerToAClosedProgramDropsNothing(t *testing.T) {
 	}
 	tunnel, _ := openTunnel(t, a)
 	program := &closedProgram{data: strings.NewReader(strings.Repeat("x", size)), written: make(chan struct{})}
-	err := tunnel.serveOne(t.Context(), program, new(delivery), notShared)
+	err := tunnel.serveOne(t.Context(), program, new(delivery))
 	if n := <-received; n != size || err != nil {
 		t.Errorf("%d of %d bytes have arrived: %v", n, size, err)
 	}

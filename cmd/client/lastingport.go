@@ -36,14 +36,12 @@ func OpenLastingTunnel(ctx context.Context, agent *Agent, service string, log io
 
 // serveLasting is ServeAll for a tunnel from OpenLastingTunnel.
 func (t *Tunnel) serveLasting(ctx context.Context, listeners []net.Listener) error {
-	private := slices.ContainsFunc(listeners, t.Private)
 	told := newNotices(t.agent.Store, t.tell, t.tell)
 	port := newLocalPort(portConfig{
-		agent:          t.agent,
-		delivery:       &delivery{stopping: ctx},
-		signedIn:       t.agent.SignedIn,
-		keepsOthersOut: func(now api.Service) bool { return private || isPrivate(now, false, t.AllowOtherUsers) },
-		allowOthers:    t.AllowOtherUsers,
+		agent:       t.agent,
+		delivery:    &delivery{stopping: ctx},
+		signedIn:    t.agent.SignedIn,
+		allowOthers: t.AllowOtherUsers,
 		report: func(_ *Agent, err error) {
 			if ctx.Err() == nil { // otherwise the result is a loss
 				told.report(t.service, err)
@@ -66,7 +64,7 @@ func (t *Tunnel) serveLasting(ctx context.Context, listeners []net.Listener) err
 	return port.delivery.undelivered(t.service)
 }
 
-// followService keeps the description of the service up to date until ctx is done, because it can gain accounts.
+// followService keeps the description of the service up to date until ctx is done, because a reload can change it.
 // Without an answer, the last one stays.
 func (p *localPort) followService(ctx context.Context) {
 	for seen := p.agent.Store.observe(); seen.wait(ctx, servicesPoll); {

@@ -8,7 +8,6 @@ import (
 	"errors"
 	"fmt"
 	"net"
-	"slices"
 	"sync"
 	"sync/atomic"
 	"syscall"
@@ -31,10 +30,8 @@ type portConfig struct {
 	agent    *Agent
 	delivery *delivery
 	// signedIn returns the agent with the key for a new connection.
-	signedIn func() (*Agent, error)
-	// keepsOthersOut reports whether the port serves only this user while its service is as described.
-	keepsOthersOut func(api.Service) bool
-	allowOthers    bool // the user has asked to serve all users
+	signedIn    func() (*Agent, error)
+	allowOthers bool // the user asked to serve all users; otherwise the port is private
 	// report gets the result of each connection. The agent has the key of that connection, or is nil.
 	report func(*Agent, error)
 	tell   func(message string) // the user
@@ -45,12 +42,12 @@ type portConfig struct {
 func newLocalPort(cfg portConfig, service api.Service, ended <-chan struct{}, listeners []net.Listener) *localPort {
 	p := &localPort{portConfig: cfg}
 	p.service.Store(&service)
-	if !cfg.allowOthers && !slices.ContainsFunc(listeners, OnNetwork) {
+	if !cfg.allowOthers {
 		p.input = newInputReports(cfg.tell)
 	}
 
 	for _, l := range listeners {
-		if checksOwner && cfg.keepsOthersOut(service) {
+		if !checksByList && !cfg.allowOthers {
 			holdClosedSockets(l)
 		}
 		p.listeners = append(p.listeners, newDrainingListener(l, ended))
@@ -115,8 +112,7 @@ func (p *localPort) accept(ctx context.Context, l *drainingListener, working *sy
 // admit must run in the goroutine that has accepted the connection: see ownerCheck.
 func (p *localPort) admit(ctx context.Context, local net.Conn, working *sync.WaitGroup) {
 	service := *p.service.Load()
-	private := p.keepsOthersOut(service)
-	checkOwner := ownerCheck(ctx, local, service, private)
+	checkOwner := ownerCheck(ctx, local, service, !p.allowOthers)
 	accepted := time.Now()
 
 	working.Go(func() {
@@ -128,12 +124,12 @@ func (p *localPort) admit(ctx context.Context, local net.Conn, working *sync.Wai
 		}
 
 		p.delivery.connected(accepted)
-		p.connect(ctx, service, local, sharingOf(private, p.allowOthers))
+		p.connect(ctx, service, local)
 	})
 }
 
 // connect connects a program with the service, until one of the two ends. It closes local.
-func (p *localPort) connect(ctx context.Context, service api.Service, local net.Conn, shared sharing) {
+func (p *localPort) connect(ctx context.Context, service api.Service, local net.Conn) {
 	signedIn, err := p.signedIn()
 	if err != nil {
 		refused := newLocalConn(local)
@@ -147,5 +143,5 @@ func (p *localPort) connect(ctx context.Context, service api.Service, local net.
 	defer p.inUse.add(service.Name, -1)
 
 	tunnel := &Tunnel{agent: signedIn, settings: service, service: service.Name, input: p.input}
-	p.report(signedIn, tunnel.serveOne(ctx, local, p.delivery, shared))
+	p.report(signedIn, tunnel.serveOne(ctx, local, p.delivery))
 }

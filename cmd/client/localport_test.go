@@ -35,8 +35,7 @@ func (l *slowlyClosing) Close() error {
 // When two services swap their ports, each is opened again right after its close.
 func TestPortIsFreeWhenCloseReturns(t *testing.T) {
 	listener := &slowlyClosing{began: make(chan struct{})}
-	cfg := portConfig{keepsOthersOut: func(api.Service) bool { return false }}
-	port := newLocalPort(cfg, api.Service{}, nil, []net.Listener{listener})
+	port := newLocalPort(portConfig{}, api.Service{}, nil, []net.Listener{listener})
 
 	go port.close() // as accept does when the port's other listener is closed
 	<-listener.began

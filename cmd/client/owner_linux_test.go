@@ -6,6 +6,7 @@ import (
 	"context"
 	"encoding/binary"
 	"errors"
+	"fmt"
 	"io"
 	"net"
 	"net/netip"
@@ -20,6 +21,7 @@ import (
 	"golang.org/x/time/rate"
 
 	"github.com/curfew-proxy/curfew/test/kit"
+	"github.com/curfew-proxy/curfew/test/kit/peers"
 )
 
 // echoesForOthers is echoes with a socket of another user.
@@ -58,21 +60,21 @@ func TestUpServesOnlyItsUser(t *testing.T) {
 	a, _ := newFakeAgent(t, "127.0.0.1:0")
 	agent := signedIn(t, a)
 	for _, step := range []struct {
-		name                      string
-		old, others, onlyMe, open bool
+		name              string
+		old, others, open bool
 	}{
 		{name: "a new port"},
 		{name: "with the flag", others: true, open: true},
 		{name: "without the flag again"},
-		{name: "a port of an older version", old: true, open: true},
-		{name: "at its next start", open: true},
-		{name: "closed", onlyMe: true},
-		{name: "it stays closed"},
+		{name: "a port of an older version", old: true},
 	} {
 		if step.old {
-			_ = os.Remove(filepath.Join(agent.Store.home, privateFile))
+			stored := fmt.Sprintf(`{"%s/db": %d}`, agent.Address, peers.FreePort(t))
+			if err := os.WriteFile(filepath.Join(agent.Store.home, portsFile), []byte(stored), 0o600); err != nil {
+				t.Fatal(err)
+			}
 		}
-		u := startUpFor(t, agent, step.others, step.onlyMe)
+		u := startUpFor(t, agent, step.others)
 		others, own := echoesForOthers(t, u.Services["db"]), echoes(t, u.Services["db"])
 		if others != step.open || !own || (len(u.Private) == 0) != step.open {
 			t.Errorf("%s: serves others: %t, the user: %t; %+v", step.name, others, own, u.Up)

@@ -30,9 +30,6 @@ var firstPort = 20000 // a variable for tests
 // in portsFile.
 const (
 	portsFile = "ports.json"
-	// privateFile says which entries of portsFile serve only their user. The others are from a version without that
-	// check, and stay open to all, because a container may depend on them.
-	privateFile = "private-ports.json"
 	// goneFile says since when the services of some entries are no longer listed.
 	goneFile = "gone-ports.json"
 	// portsLock is locked during a change of the files, because the `curfew up` of each agent writes them.
@@ -50,11 +47,10 @@ const (
 
 // portTable maps AGENT/SERVICE to a local port. Entries stay, because programs are configured with the port.
 type portTable struct {
-	home    string
-	agent   Address
-	ports   map[string]int
-	private map[string]bool
-	gone    map[string]time.Time
+	home  string
+	agent Address
+	ports map[string]int
+	gone  map[string]time.Time
 }
 
 func loadPorts(home string, agent Address) (*portTable, error) {
@@ -68,9 +64,6 @@ func (t *portTable) read() error {
 	if err := t.readFile(portsFile, &now.ports); err != nil {
 		return err
 	}
-	if err := t.readFile(privateFile, &now.private); err != nil {
-		return err
-	}
 	if t.readFile(goneFile, &now.gone) != nil {
 		now.gone = nil // the times begin again
 	}
@@ -80,7 +73,6 @@ func (t *portTable) read() error {
 	}
 
 	t.ports = orEmpty(now.ports)
-	t.private = orEmpty(now.private)
 	t.gone = orEmpty(now.gone)
 	return nil
 }
@@ -98,7 +90,7 @@ func (t *portTable) readFile(name string, into any) error {
 
 	if err := json.Unmarshal(config.DecodeText(b), into); err != nil {
 		return &api.Error{Code: api.CodeBadRequest, Cause: err, Message: fmt.Sprintf("%s is damaged: %v", path, err),
-			Hint: "correct it, or delete both " + portsFile + " and " + privateFile + "; ports can change then"}
+			Hint: "correct it, or delete it; ports can change then"}
 	}
 	return nil
 }
@@ -141,14 +133,9 @@ func (t *portTable) change(edit func() error) error {
 		return err
 	}
 
-	before := portTable{home: t.home, agent: t.agent,
-		ports: maps.Clone(t.ports), private: maps.Clone(t.private), gone: maps.Clone(t.gone)}
+	before := portTable{home: t.home, agent: t.agent, ports: maps.Clone(t.ports), gone: maps.Clone(t.gone)}
 	err := edit()
 
-	// In this order, a crash leaves no new port open to others.
-	if err == nil && !maps.Equal(t.private, before.private) {
-		err = t.write(privateFile, t.private)
-	}
 	if err == nil && !maps.Equal(t.gone, before.gone) {
 		err = t.write(goneFile, t.gone)
 	}
@@ -162,24 +149,8 @@ func (t *portTable) change(edit func() error) error {
 	return err
 }
 
-// makePrivate closes all ports to other users, also for later runs.
-func (t *portTable) makePrivate() error {
-	return t.change(func() error {
-		for key := range t.ports {
-			t.private[key] = true
-		}
-		return nil
-	})
-}
-
-// set gives a service a port. A new entry serves only this user.
-func (t *portTable) set(service string, port int) {
-	key := t.key(service)
-	if _, known := t.ports[key]; !known {
-		t.private[key] = true
-	}
-	t.ports[key] = port
-}
+// set gives a service a port.
+func (t *portTable) set(service string, port int) { t.ports[t.key(service)] = port }
 
 // owners returns the entry that has each port.
 func (t *portTable) owners() map[int]string {
@@ -267,7 +238,6 @@ func (t *portTable) forgetGone(listed []string, now time.Time) {
 
 func (t *portTable) forget(key string) {
 	delete(t.ports, key)
-	delete(t.private, key)
 	delete(t.gone, key)
 }
 

@@ -142,7 +142,7 @@ func TestChosenPortAppliesAtOnceAndStays(t *testing.T) {
 	if _, err := agent.ChoosePorts(t.Context(), map[string]int{"db": free}); err != nil {
 		t.Fatal(err)
 	}
-	if up := u.now(t); portIn(up.Services["db"]) != free || ChecksOwner && len(up.Private) != 2 {
+	if up := u.now(t); portIn(up.Services["db"]) != free || len(up.Private) != 2 {
 		t.Errorf("after the choice: %+v", up)
 	}
 	connprobe.MustWork(t, held)
@@ -275,7 +275,7 @@ func TestUpForgetsALongGoneService(t *testing.T) {
 	}
 
 	u.now(t)
-	if err := table.read(); err != nil || len(table.ports)+len(table.private)+len(table.gone) != 2 {
+	if err := table.read(); err != nil || len(table.ports)+len(table.gone) != 1 {
 		t.Errorf("the table has %+v: %v", table, err)
 	}
 }

@@ -70,6 +70,15 @@ func (r *readAhead) save() error {
 	return r.end
 }
 
+// peekArrived returns a copy of the input that has arrived, and leaves it for Read.
+func (r *readAhead) peekArrived() []byte {
+	_ = r.save() // Read returns the end later
+
+	r.reading.Lock()
+	defer r.reading.Unlock()
+	return bytes.Clone(r.saved.Bytes())
+}
+
 // hasSaved reports whether a Read gets data that save has taken.
 func (r *readAhead) hasSaved() bool {
 	r.reading.Lock()

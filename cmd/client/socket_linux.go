@@ -15,9 +15,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// ChecksOwner says whether all local ports can keep other users out on this system. Those of databases with accounts
-// can on every system.
-const ChecksOwner = true
+// kernelNamesOwner says whether socketOwner works on this system.
+const kernelNamesOwner = true
 
 // listWildcards is wildcardGuard.list. Linux refuses a port beside a listener on all addresses.
 var listWildcards func() (map[int]bool, error)

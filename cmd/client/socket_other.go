@@ -11,9 +11,8 @@ import (
 	"github.com/curfew-proxy/curfew/cmd/internal/laptop/sameuser"
 )
 
-// ChecksOwner says whether all local ports can keep other users out on this system. Those of databases with accounts
-// can on every system.
-const ChecksOwner = false
+// kernelNamesOwner says whether socketOwner works on this system.
+const kernelNamesOwner = false
 
 // listWildcards is wildcardGuard.list.
 var listWildcards = sameuser.WildcardPorts

@@ -17,7 +17,7 @@ import (
 // Stdio connects in and out with the service. It returns nil when both have ended their streams, and an *EndedError if
 // the session has ended. ConnectStdio is faster than OpenTunnel and Stdio.
 func (t *Tunnel) Stdio(ctx context.Context, in io.Reader, out io.Writer) error {
-	conn, err := t.dialToCarry(ctx, notShared)
+	conn, err := t.dialToCarry(ctx)
 	if err != nil {
 		return err
 	}
@@ -127,14 +127,14 @@ func (p *pipes) open(ctx context.Context, cfg StdioConfig) (t *Tunnel, conn *tls
 	listed, early := known.find(cfg.Service, signedIn.Named())
 	early = early || known.Cluster == ""
 	if early {
-		conn, err = newTunnel(signedIn, api.Service{Name: cfg.Service}, nil).dialToCarry(ctx, notShared)
+		conn, err = newTunnel(signedIn, api.Service{Name: cfg.Service}, nil).dialToCarry(ctx)
 	}
 	if conn == nil {
 		<-asked
 		// With a connection, the agent would have seen the attempt itself.
 		signedIn.ReportRefusal(ctx, cfg.Service, refusal)
 		if refusal == nil && (!early || known != signedIn.Store.loadCluster()) { // it is new, or has moved
-			conn, err = t.dialToCarry(ctx, notShared)
+			conn, err = t.dialToCarry(ctx)
 		}
 		return t, conn, cmp.Or(refusal, err)
 	}

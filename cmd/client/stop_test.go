@@ -19,7 +19,7 @@ import (
 func forEachPort(t *testing.T, test func(t *testing.T, a *fakeAgent, addr string, stop func() error)) {
 	t.Run("down", func(t *testing.T) {
 		a, _ := newFakeAgent(t, "127.0.0.1:0")
-		u := startUpFor(t, signedIn(t, a), true, false)
+		u := startUpFor(t, signedIn(t, a), true)
 		test(t, a, u.Services["db"], func() error {
 			err := StopUp(t.Context(), u.home)
 			if failed := <-u.result; failed != nil {
@@ -114,7 +114,7 @@ func TestStopReportsWhatItCannotDeliver(t *testing.T) {
 
 // The service reads nothing, so these connections would wait until the limit, and be reported.
 func TestStopEndsHeldConnectionsAtOnce(t *testing.T) {
-	if !ChecksOwner {
+	if !kernelNamesOwner {
 		t.Skip("this system does not tell whether a program holds its socket")
 	}
 	forEachPort(t, func(t *testing.T, a *fakeAgent, addr string, stop func() error) {

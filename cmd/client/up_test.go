@@ -31,10 +31,10 @@ type runningUp struct {
 
 func startUp(t *testing.T, agent *Agent) *runningUp {
 	t.Helper()
-	return startUpFor(t, agent, false, false)
+	return startUpFor(t, agent, false)
 }
 
-func startUpFor(t *testing.T, agent *Agent, others, onlyMe bool) *runningUp {
+func startUpFor(t *testing.T, agent *Agent, others bool) *runningUp {
 	t.Helper()
 	u := &runningUp{home: agent.Store.home, log: &lines{}, saw: &lines{}, result: make(chan error, 1)}
 	ready := make(chan Up, 1)
@@ -43,9 +43,9 @@ func startUpFor(t *testing.T, agent *Agent, others, onlyMe bool) *runningUp {
 	go func() {
 		defer close(ended)
 		u.result <- RunUp(ctx, UpConfig{Home: u.home, Agent: agent, Ready: func(up Up) error { ready <- up; return nil },
-			AllowOtherUsers: others, OnlyMe: onlyMe,
-			Log:    func(text string) { fmt.Fprintln(u.log, text) },
-			Notify: func(text string) { fmt.Fprintln(u.saw, text) }})
+			AllowOtherUsers: others,
+			Log:             func(text string) { fmt.Fprintln(u.log, text) },
+			Notify:          func(text string) { fmt.Fprintln(u.saw, text) }})
 	}()
 	t.Cleanup(func() { cancel(); <-ended })
 	select {

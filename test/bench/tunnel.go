@@ -30,8 +30,7 @@ func startUp(ctx context.Context, s setup, gateway string, t *target) error {
 		return err
 	}
 	t.plain = true
-	// --only-me makes the port what a new one is by default.
-	cmd := exec.Command(s.program, "up", "--foreground", "--only-me", "--agent", gateway)
+	cmd := exec.Command(s.program, "up", "--foreground", "--agent", gateway)
 	cmd.Env = []string{"HOME=" + home, "XDG_CONFIG_HOME=" + home, "DBUS_SESSION_BUS_ADDRESS=unix:path=/none"}
 	return t.listen(ctx, s.dir, addr, cmd)
 }

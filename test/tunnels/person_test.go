@@ -174,7 +174,7 @@ func TestIdleCountsPersonWithOtherSettings(t *testing.T) {
 		d.mustStay()
 	})
 	atX11("a port for other users", func(d *desk) { pollsAtSharedPort(d, "127.0.0.1", "--allow-other-users") })
-	atX11("a port outside loopback", func(d *desk) { pollsAtSharedPort(d, "0.0.0.0") })
+	atX11("a port outside loopback", func(d *desk) { pollsAtSharedPort(d, "0.0.0.0", "--allow-other-users") })
 }
 
 func withEnv(variable string) func(*laptop) {

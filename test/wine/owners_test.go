@@ -29,9 +29,9 @@ func (u *user) checkPrivate(t *testing.T, address string) {
 	}
 }
 
-// owners checks who can use the port of a database with accounts.
+// owners checks who can use a port.
 func (u *user) owners(t *testing.T) {
-	out := u.expect(t, 0, "can use the ports of db, echo, raw, shell, site\n", program, "up")
+	out := u.expect(t, 0, "SERVICE", program, "up")
 	port := regexp.MustCompile(`vault +(\S+)`).FindStringSubmatch(out)
 	if port == nil {
 		t.Fatal("vault has no port")

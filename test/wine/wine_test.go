@@ -109,7 +109,7 @@ func (u *user) connect(t *testing.T) {
 }
 
 func (u *user) up(t *testing.T) {
-	ports := regexp.MustCompile(`db +(\S+)\necho +(\S+)`).FindStringSubmatch(u.expect(t, 0, "all users", program, "up"))
+	ports := regexp.MustCompile(`db +(\S+)\necho +(\S+)`).FindStringSubmatch(u.expect(t, 0, "SERVICE", program, "up"))
 	if ports == nil {
 		t.Fatal("curfew up shows no ports")
 	}

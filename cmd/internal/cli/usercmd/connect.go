@@ -44,9 +44,8 @@ not end curfew connect.
 
 For Kubernetes, the command also gets a KUBECONFIG that has only this cluster.
 
-On macOS and Windows, all users of the computer can use the port. A port outside loopback
-serves everybody who reaches it. But the ports of Kubernetes and of databases with
-accounts serve only you. See docs/guides/clients.md#who-can-use-a-local-port.
+The port serves only your own programs, even outside loopback, unless you give
+--allow-other-users. See docs/guides/clients.md#who-can-use-a-local-port.
 
 The connections end with your session. If the end cuts or refuses a connection, the exit
 code is 4. Otherwise, it is that of the command. But it is 1 if the command has succeeded,
@@ -160,9 +159,6 @@ func (a *app) runTunnel(ctx context.Context, agent *client.Agent, f connectFlags
 	}
 	tunnel.AllowOtherUsers = f.others
 	if len(command) > 0 {
-		if !tunnel.RunsPrivately() && !f.others {
-			fmt.Fprintln(a.Err, "note:", uncheckedNotice)
-		}
 		// The command gets the signals. This program ends with it.
 		run := client.Command{Args: command, Stdin: os.Stdin, Out: a.Out, Err: a.Err, KeepActive: f.keepActive}
 		return withExitCode(tunnel.Run(context.WithoutCancel(ctx), run))
@@ -208,9 +204,7 @@ func (a *app) serveTunnel(ctx context.Context, tunnel *client.Tunnel, service, l
 	if strings.HasPrefix(listen, "localhost:") && len(listeners) == 1 {
 		a.Warnf("::1 is missing, or another program has the port there; connect to %s, not to localhost", l.Addr())
 	}
-	if !tunnel.AllowOtherUsers {
-		a.noteSharedListener(l, tunnel)
-	}
+	a.noteListenerOnNetwork(l, tunnel.AllowOtherUsers)
 	if a.JSON() {
 		err = a.PrintJSON(struct {
 			Listen  string `json:"listen"`
