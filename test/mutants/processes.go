@@ -4,6 +4,9 @@ package main
 
 // processMutants has the promises that a kill ends a person's processes, and nobody else's.
 var processMutants = []mutant{
+	{"processes: the default refuses a login", "internal/ssh/logins/tracker.go",
+		"err != nil && policy.Optional {", "err != nil && policy.Optional && false {",
+		inPackage("./internal/ssh/logins", "DefaultAllows")},
 	{"processes: a late order ends nothing", "internal/ssh/logins/review.go",
 		"if kills.Later != nil {", "if false {", inPackage("./internal/ssh/logins", "LateOrders")},
 	{"processes: an old order ends a later login", "internal/ssh/logins/review.go",
