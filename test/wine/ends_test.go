@@ -30,7 +30,7 @@ func (u *user) ends(t *testing.T) {
 // connectRaw returns both ends of a connection through a local port.
 func (u *user) connectRaw(t *testing.T) (local, service *net.TCPConn) {
 	t.Helper()
-	p := u.start(t, program, "connect", "raw")
+	p := u.start(t, program, "connect", "raw", "--allow-other-users")
 	waitForText(t, "Ctrl-C", p.Output)
 	conn, err := net.Dial("tcp", regexp.MustCompile(`127\.0\.0\.1:\d+`).FindString(p.Output()))
 	if err != nil {

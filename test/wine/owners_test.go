@@ -31,6 +31,7 @@ func (u *user) checkPrivate(t *testing.T, address string) {
 
 // owners checks who can use a port.
 func (u *user) owners(t *testing.T) {
+	u.down(t)
 	out := u.expect(t, 0, "SERVICE", program, "up")
 	port := regexp.MustCompile(`vault +(\S+)`).FindStringSubmatch(out)
 	if port == nil {
@@ -38,6 +39,8 @@ func (u *user) owners(t *testing.T) {
 	}
 	u.checkPrivate(t, port[1])
 	waitForText(t, "--allow-other-users", u.upLog)
+	u.down(t)
+	u.upForAll(t)
 
 	out = u.expect(t, 0, "+PONG", program, "connect", "vault", "--", ping, "{host}:{port}")
 	if strings.Contains(out, "all users") {

@@ -108,8 +108,14 @@ func (u *user) connect(t *testing.T) {
 	u.expect(t, 0, "windows/", program, "connect", "echo", "--", program, "version")
 }
 
+// upForAll opens the ports to this test's own connections, which come from outside Wine, as those of another user would.
+func (u *user) upForAll(t *testing.T) string {
+	t.Helper()
+	return u.expect(t, 0, "all users", program, "up", "--allow-other-users")
+}
+
 func (u *user) up(t *testing.T) {
-	ports := regexp.MustCompile(`db +(\S+)\necho +(\S+)`).FindStringSubmatch(u.expect(t, 0, "SERVICE", program, "up"))
+	ports := regexp.MustCompile(`db +(\S+)\necho +(\S+)`).FindStringSubmatch(u.upForAll(t))
 	if ports == nil {
 		t.Fatal("curfew up shows no ports")
 	}
@@ -203,7 +209,7 @@ func (u *user) upAfterCrash(t *testing.T) {
 	waitForText(t, u.echo, p.Output)
 	harness.Signal(t, p.Process.Process.Pid, syscall.SIGKILL)
 	<-p.Exited()
-	u.expect(t, 0, u.echo, program, "up")
+	u.expect(t, 0, u.echo, program, "up", "--allow-other-users")
 }
 
 func (u *user) logout(t *testing.T) {
