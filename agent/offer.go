@@ -100,11 +100,12 @@ func (r *runtimeConfig) sharedSettings() map[string]string {
 
 // ruleHash covers the settings that say who may use a service, and for how long.
 func ruleHash(s *config.Service) string {
-	rule := config.Service{Protocol: s.Protocol, Allow: s.Allow, Require: s.Require, Partition: s.Partition,
+	rule := config.Service{Protocol: s.Protocol, Allow: s.Allow, Require: s.Require,
 		AbsoluteTimeout: s.AbsoluteTimeout, IdleTimeout: s.IdleTimeout, TrustedOrigins: s.TrustedOrigins, Accounts: s.Accounts}
 	if s.ProtocolByDefault { // the hash covers what the file says; catalog.Drift compares the protocols in effect
 		rule.Protocol = config.ProtocolTCP
 	}
+	rule.Partition = cmp.Or(s.Partition, config.PartitionAvailable) // the hash of a file must not change with the release
 	rule.Connectors = s.Connectors
 	rule.Kubernetes = s.Kubernetes
 	if s.IdleCounts == config.IdleCountsPerson { // with the other values, the hash must equal that of older releases

@@ -14,7 +14,8 @@ import (
 )
 
 func TestReplicasThatDifferInPersonAreADrift(t *testing.T) {
-	older := catalog.Hash(config.Service{Protocol: config.ProtocolTCP, Allow: "true"}) // it ignores idle_counts
+	// An older release ignores idle_counts, and fills in the partition.
+	older := catalog.Hash(config.Service{Protocol: config.ProtocolTCP, Allow: "true", Partition: config.PartitionAvailable})
 	for counts, wantDrift := range map[string]bool{
 		config.IdleCountsClient: false, config.IdleCountsBoth: false, config.IdleCountsPerson: true,
 	} {

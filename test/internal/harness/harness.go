@@ -97,7 +97,7 @@ func Start(t testing.TB, c Config) *Agent {
 	a.Control = control.NewClient(a.Socket)
 	t.Cleanup(func() { a.removeLeftovers(t) })
 	a.Configure(t, c)
-	a.Run(t)
+	a.runFirstTime(t, c)
 	return a
 }
 
