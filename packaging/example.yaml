@@ -43,7 +43,7 @@ services:
 #    allow: '"ops" in identity.groups'
 #    # A kill also ends what the person has started on this host. On a shared account, that
 #    # includes other people's panes in a tmux server that the person has started.
-#    processes: end-on-kill # or end-with-session: timeouts and sign-outs end it, too
+#    # To turn that off, set processes: never. With end-with-session, timeouts and sign-outs end it, too.
 
 # Who may end sessions and see connections from another machine. On this host, root may.
 #admins:

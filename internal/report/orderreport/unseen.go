@@ -17,7 +17,7 @@ const (
 
 func (k Kill) unseen() string {
 	if k.Local { // it reads no configuration
-		return unseenLead + `work behind tcp services; processes on SSH hosts without the setting "processes"; ` +
+		return unseenLead + "work behind tcp services; processes on untracked SSH hosts; " +
 			"pods and tokens in Kubernetes" + unseenPage
 	}
 	return Unseen(k.Result)
