@@ -27,7 +27,8 @@ func TestTCPPortRefusesOnlyForeignPages(t *testing.T) {
 	u := startUp(t, signedIn(t, a))
 
 	post := func(host, origin string) string {
-		return "POST /" + strings.Repeat("a", 4*smallBuffer) + " HTTP/1.1\r\nHost: " + host + "\r\nOrigin: " + origin + "\r\n\r\n"
+		path := strings.Repeat("a", 4*smallBuffer)
+		return "POST /" + path + " HTTP/1.1\r\nHost: " + host + "\r\nOrigin: " + origin + "\r\n\r\n"
 	}
 	for _, tc := range []struct {
 		sent    string

@@ -29,7 +29,8 @@ func (d *Doctor) checkTLS(ctx context.Context, s *config.Service) []api.Check {
 		c.Detail = fmt.Sprintf("unencrypted: %v", trial.Refusal)
 		c.Hint = "turn on TLS 1.2 or newer at the server, and add upstream_tls"
 	case trial.Fallbacks > 0:
-		c.Detail = "partly unencrypted: the server took " + listing.Count(int(trial.Fallbacks), "login") + " only without TLS"
+		c.Detail = fmt.Sprintf("partly unencrypted: the server took %s only without TLS",
+			listing.Count(int(trial.Fallbacks), "login"))
 		c.Hint = "let the server's rules admit these users with TLS, and add upstream_tls"
 	default:
 		c.Detail = "TLS, but the server's certificate isn't checked"
