@@ -99,12 +99,10 @@ func (a *app) forgetSession(agent *client.Agent, ended api.Session, atProvider b
 	return err
 }
 
-const logoutDoubt = "The sign-out is incomplete"
-
 // concludeLogout shows the verdict on the sign-out at one agent. It begins with the given words.
 func (a *app) concludeLogout(out api.LoggedOut, signed string, agent *client.Agent) error {
 	done := fmt.Sprintf("%s out of %s", signed, agent.Address)
-	words := orderreport.Words{Done: done, Doubt: logoutDoubt, Partial: done}
+	words := orderreport.Words{Done: done, Doubt: orderreport.SignOutDoubt, Partial: done}
 	return a.ShowVerdict(orderreport.Of(out.Judged(), words))
 }
 
@@ -114,7 +112,7 @@ func (a *app) logoutOfMembers(ctx context.Context, agent *client.Agent) (failed 
 	for _, member := range unsure {
 		a.Warnf("you may still have a session at %s; end it with `curfew logout --agent %s`",
 			member.Address, shell.Quote(member.Address.String()))
-		failed = a.FailedVerdict(orderreport.OfError(logoutDoubt, "a node with a separate session has not answered",
+		failed = a.FailedVerdict(orderreport.OfError(orderreport.SignOutDoubt, "a node with a separate session has not answered",
 			"sign out there when it is back, or ask an operator to kill your sessions"))
 	}
 	for _, member := range members {
