@@ -19,6 +19,9 @@ import (
 // editableNames are the fields of identity that users can change at many providers.
 var editableNames = []string{"name", "user_name", "upn"}
 
+// freeMail are domains at which anybody gets an address.
+var freeMail = []string{"gmail.com", "outlook.com", "hotmail.com", "icloud.com"}
+
 // FindLoophole returns how users of some providers can get past valid rules that must all hold. It judges only people
 // who sign in, so a condition for machines or created sessions has no loophole.
 func FindLoophole(rules []string, providers []loophole.Provider) loophole.Kind {
@@ -112,21 +115,64 @@ func (j judge) trustsNames(issuer string) bool {
 func (j judge) admitsStranger(issuer string) bool {
 	test := func(e ast.NavigableExpr) outcome {
 		if readsClaim(e, "groups", "subject", "email") || len(variable(e, "source"))+len(variable(e, varGrants)) > 0 {
-			return fixed(j.holds(e, stranger(issuer), session.MethodBrowser))
+			var result outcome
+			for _, user := range strangersFor(e, issuer) {
+				result = result.either(fixed(j.holds(e, user, session.MethodBrowser)))
+			}
+			return result
 		}
 		return j.bySignIn(e, issuer)
 	}
 	return trick{test: test}.ofAll(j.rules).canBeTrue
 }
 
-// mixesIssuers reports whether a group or a name helps a user to pass where the rules don't tell issuers apart.
+// strangersFor returns users whom anybody can register: one with a group of their own, those with a free mailbox, and
+// those whose address at a domain of their own contains a text from the test.
+func strangersFor(test ast.NavigableExpr, issuer string) []session.Identity {
+	plain, inGroup := stranger(issuer), stranger(issuer)
+	inGroup.Groups = []string{plain.Subject}
+	list := []session.Identity{plain, inGroup}
+	if !readsClaim(test, "email") || looksUpField(test) { // a list of addresses can be long
+		return list
+	}
+
+	var addresses []string
+	for _, domain := range freeMail {
+		addresses = append(addresses, "~stranger~@"+domain)
+	}
+	for _, literal := range ast.MatchDescendants(test, ast.KindMatcher(ast.LiteralKind)) {
+		switch text, _ := literal.AsLiteral().Value().(string); {
+		case strings.HasPrefix(text, "@"):
+			addresses = append(addresses, "~stranger~"+text+".~elsewhere~")
+		case strings.Contains(text, "@"):
+			addresses = append(addresses, text+".~elsewhere~")
+		case !strings.HasPrefix(text, "."): // else it would be a subdomain
+			addresses = append(addresses, text+"@~elsewhere~", "~stranger~@~"+text)
+		}
+	}
+
+	for _, address := range addresses {
+		plain.Email = address
+		list = append(list, plain)
+	}
+	return list
+}
+
+// looksUpField reports whether a test looks for a whole field in a list.
+func looksUpField(test ast.NavigableExpr) bool {
+	call := test.AsCall()
+	return call.FunctionName() == operators.In && call.Args()[0].Kind() == ast.SelectKind
+}
+
+// mixesIssuers reports whether a group or a subject helps a user to pass where the rules don't tell issuers apart. A
+// verified address means the same person at every issuer.
 func (j judge) mixesIssuers(providers []loophole.Provider) bool {
 	if !slices.ContainsFunc(providers, func(p loophole.Provider) bool { return p.Issuer != providers[0].Issuer }) {
 		return false
 	}
 
 	test := func(e ast.NavigableExpr) outcome {
-		namesUser := readsClaim(e, "groups", "subject", "email")
+		namesUser := readsClaim(e, "groups", "subject")
 		switch readsIssuer := readsClaim(e, "issuer"); {
 		case readsIssuer && namesUser:
 			return outcome{} // neither true nor false: what depends on this test is tied to an issuer

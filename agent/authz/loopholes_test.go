@@ -89,10 +89,16 @@ func TestLoopholesAtAPublicProvider(t *testing.T) {
 			`identity.subject in ["17", "18"]`, `identity.email.endsWith("@example.com")`,
 			`identity.email.startsWith(node.name)`, `sets.intersects(GROUPS, [service.name])`,
 			`session.method == "token"`, `ISSUER != "world"`,
+			`identity.email in ["a@example.com", "b@gmail.com"]`, `identity.email == "b@gmail.com"`,
+			`identity.email.endsWith(".example.com")`, `identity.email.matches("@example[.]com$")`,
+			`identity.email.startsWith("adm-") && identity.email.endsWith("@example.com")`,
+			`GROUPS.exists(g, g.startsWith("acme/"))`,
 		},
 		loophole.Anybody: {
 			`true`, `(true)`, `true AND true`, `"acme" in GROUPS || true`, `ISSUER == "world"`, `now.getHours() < 18`,
 			`request.method == "GET"`, `identity.subject != "17"`, `identity.email != ""`, `"otp" in identity.amr`, `!OFFICE`,
+			`identity.email.endsWith("@gmail.com")`, `identity.email.endsWith("example.com")`,
+			`identity.email.contains("@example.com")`, `identity.email.startsWith("alice")`, `size(GROUPS) > 0`,
 		},
 	})
 }
@@ -104,7 +110,8 @@ func TestLoopholesWithSeveralIssuers(t *testing.T) {
 			`true`, `OFFICE`, `"prod" in grants`, `"hwk" in identity.amr`,
 			`ISSUER == "corp" && "dba" in GROUPS`, `ISSUER == "corp" AND "dba" in GROUPS`,
 			`ISSUER in ["corp", "partner", "control"] && "dba" in GROUPS`,
-			`ISSUER != "partner" && identity.email == "a@example.com"`,
+			`ISSUER != "partner" && identity.subject == "00u1"`,
+			`identity.email == "a@example.com"`, `ISSUER == "corp" || identity.email.endsWith("@example.com")`,
 			`ISSUER == "corp" && "dba" in GROUPS || ISSUER == "partner" && "ops" in GROUPS`,
 			`ISSUER == "corp" ? "dba" in GROUPS : "ops" in GROUPS`,
 			`{"corp": "dba", "partner": "ops"}[ISSUER] in GROUPS`,
@@ -112,7 +119,7 @@ func TestLoopholesWithSeveralIssuers(t *testing.T) {
 			`ISSUER == "control" && "dba" in GROUPS`,
 		},
 		loophole.AnyIssuer: {
-			`"dba" in GROUPS`, `identity.subject == "00u1"`, `identity.email == "a@example.com"`,
+			`"dba" in GROUPS`, `identity.subject == "00u1"`,
 			`ISSUER == "corp" && "dba" in GROUPS || "ops" in GROUPS`, `ISSUER == "corp" || "ops" in GROUPS`,
 			`ISSUER != "control" && "dba" in GROUPS`, `service.name != "identity.issuer" && "dba" in GROUPS`,
 			`"dba" in GROUPS ? request.method != "DELETE" : request.method == "GET"`,

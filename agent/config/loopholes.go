@@ -4,21 +4,12 @@ package config
 
 import (
 	"fmt"
+	"regexp"
 	"slices"
 	"strings"
 
 	"github.com/curfew-proxy/curfew/internal/service/loophole"
 )
-
-// publicIssuers are the providers at which anybody can register, without a trailing slash.
-var publicIssuers = []string{
-	"https://accounts.google.com",
-	"https://appleid.apple.com",
-	"https://codeberg.org",
-	"https://gitea.com",
-	"https://gitlab.com",
-	"https://login.microsoftonline.com/9188040d-6c67-4c5b-b112-36a304b66dad/v2.0", // personal Microsoft accounts
-}
 
 // judgedRule is a rule about users, with the service's rule if it belongs to an account.
 type judgedRule struct {
@@ -85,10 +76,6 @@ func signInsOf(c *Config) (list []loophole.Provider) {
 	return list
 }
 
-func isPublic(p Provider) bool {
-	return slices.Contains(publicIssuers, strings.TrimSuffix(p.Issuer, "/"))
-}
-
 // judgedRules leaves out the services with a policy engine, which may check whatever their rules don't.
 func judgedRules(c *Config) (list []judgedRule) {
 	add := func(key, text string, outer *judgedRule, part Config) {
@@ -124,6 +111,12 @@ func judgedRules(c *Config) (list []judgedRule) {
 	return list
 }
 
+// These only shape a hint, so they needn't parse the rule.
+var (
+	editableName   = regexp.MustCompile(`identity\.(name|user_name|upn)\b`)
+	nameComparison = regexp.MustCompile(editableName.String() + ` == ("[^"]*"|'[^']*')`)
+)
+
 // describeLoophole returns a hint that ends with a rule to copy.
 func describeLoophole(kind loophole.Kind, rule string, c *Config) (message, hint string) {
 	// Created sessions and machines often have no groups, and must keep their access.
@@ -153,25 +146,34 @@ func describeLoophole(kind loophole.Kind, rule string, c *Config) (message, hint
 				orOthers(ofUsers(first, `"staff" in identity.groups`)) + " && (" + rule + ")"
 
 	case loophole.EditableName:
+		bySubject := ofUsers(first, `identity.subject == "SUBJECT"`)
+		safe := nameComparison.ReplaceAllLiteralString(rule, bySubject)
+		if editableName.MatchString(safe) {
+			safe = bySubject
+		}
 		return "the rule relies on a name that users can change at many providers",
 			"use a group, the verified identity.email, or the subject from `curfew sessions show ID`, as in: " +
-				ofUsers(first, `identity.subject == "SUBJECT"`)
+				safe + " || " + others + " && (" + rule + ")"
 
 	case loophole.Anybody:
-		public := c.Providers[slices.IndexFunc(c.Providers, isPublic)]
-		group := `"my-group" in identity.groups`
-		if strings.Contains(public.Issuer, "google") {
-			group = `"example.com" in identity.groups` // the Workspace domain
+		var ways []string
+		for _, p := range c.Providers {
+			if isPublic(p) {
+				ways = append(ways, ofUsers(p, fmt.Sprintf("%q in identity.groups", sampleGroup(p))))
+			} else {
+				ways = append(ways, fmt.Sprintf("identity.issuer == %q", p.Issuer))
+			}
 		}
 
-		safe := orOthers(ofUsers(public, group))
+		safe := orOthers(strings.Join(slices.Compact(ways), " || "))
 		if rule != "true" {
 			safe += " && (" + rule + ")"
 		}
+		public := c.Providers[slices.IndexFunc(c.Providers, isPublic)]
 		return "the rule lets in anybody who registers at " + public.Issuer, "require your own group, as in: " + safe
 	}
 
-	return "the rule reads groups or names without the issuer, so each provider's users can have them",
+	return "the rule reads groups or subjects without the issuer, so each provider's users can have them",
 		"name the issuer that you mean, as in: " + orOthers(fmt.Sprintf("identity.issuer == %q", first.Issuer)) +
 			" && (" + rule + ")"
 }

@@ -14,8 +14,8 @@ import (
 // shortHash matches a word like a commit's short hash. After a dot, it belongs to a version, which has its date.
 var shortHash = regexp.MustCompile(`(?:^|[^\w.#])([0-9a-f]{7,8})\b`)
 
-// notHashes are a kind of key, and the manual's example of a node's ID.
-var notHashes = []string{"ed25519", "1a2b3c4d"}
+// notHashes are a kind of key, the manual's example of a node's ID, and the start of a public issuer's UUID.
+var notHashes = []string{"ed25519", "1a2b3c4d", "9188040d"}
 
 // Nobody can put hashes in order. So messages and the manual name a release by the date that curfew version shows.
 func TestReleasesAreNamedByDate(t *testing.T) {

@@ -20,6 +20,7 @@ func TestOnlyTheTableNamesProviders(t *testing.T) {
 			if err != nil || !strings.HasSuffix(path, ".go") || strings.HasSuffix(path, "_test.go") ||
 				strings.HasSuffix(path, "profile/table.go") ||
 				strings.Contains(path, "/demoprovider/") || // it is a provider, and imports a vendor's library
+				strings.HasSuffix(path, "config/publicissuers.go") || // it lists sites, not the behavior of products
 				strings.HasSuffix(path, "web/foreign.go") { // it names the headers of other proxies, not providers
 				return err
 			}

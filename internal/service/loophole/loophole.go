@@ -16,7 +16,7 @@ const (
 	EditableName
 	// Anybody means that a stranger can pass by registering at the provider.
 	Anybody
-	// AnyIssuer means that one provider's users can pass with the groups or names meant for another's.
+	// AnyIssuer means that one provider's users can pass with the groups or subjects meant for another's.
 	AnyIssuer
 )
 

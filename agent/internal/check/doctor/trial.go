@@ -191,7 +191,7 @@ func (r *trialReport) names() api.Check {
 		c.Hint = "policy and headers do not get this address; if users cannot choose theirs, set trust_unverified_email"
 	case u.EmailDoubted:
 		c.Detail += " (not vouched for)"
-		c.Hint = "rules, headers, Kubernetes and grants don't get this address; see docs/guides/providers.md#microsoft-entra-id"
+		c.Hint = "rules, headers, Kubernetes and grants don't get this address; see docs/guides/providers.md"
 	case u.UserName == "" && u.Email == "":
 		c.OK = false
 		c.Hint = "a kill finds this user only by the subject; have the provider send an address or a user name"

@@ -138,23 +138,43 @@ func TestRulesThatUsersCanPassAreRefused(t *testing.T) {
 			if problems, _ := checkText(t, with("'"+safe+"'")); problems != nil {
 				t.Errorf("the hint for %s doesn't load: %v", tc.rule, problems)
 			}
-			if !strings.Contains(tc.rule, "name") && !admitsCreatedSession(t, safe) {
+			created := session.Identity{Issuer: session.MethodControl, Name: "Alice", Groups: []string{"dba"}}
+			if !admits(t, safe, created, session.MethodControl) {
 				t.Errorf("the hint for %s shuts out created sessions: %s", tc.rule, safe)
 			}
 		}
 	}
 }
 
-func admitsCreatedSession(t *testing.T, rule string) bool {
+func admits(t *testing.T, rule string, user session.Identity, method string) bool {
 	program, err := authz.Compile(rule)
 	if err != nil {
 		t.Fatal(err)
 	}
 
-	created := session.Session{Identity: session.Identity{Issuer: session.MethodControl, Groups: []string{"dba"}}}
-	created.Method = session.MethodControl
-	allowed, _ := program.Allow(authz.Input{Session: &created})
+	allowed, _ := program.Allow(authz.Input{Session: &session.Session{Identity: user, Facts: session.Facts{Method: method}}})
 	return allowed
+}
+
+func TestHintsKeepTheUsersWhoWereNoProblem(t *testing.T) {
+	const corp = "providers:\n- {name: corp, issuer: 'https://id.example.com', client_id: c}\n"
+	employee := session.Identity{Issuer: "https://id.example.com", Subject: "e", Groups: []string{"dba"}}
+
+	for rule, providers := range map[string]string{
+		`true`: corp + "- {name: lab, issuer: 'https://gitlab.com', client_id: c}\n",
+		`"dba" in identity.groups || identity.name == "backup"`: corp,
+	} {
+		with := func(rule string) string { return providers + oneService + "  allow: '" + rule + "'" }
+		problems, _ := checkText(t, with(rule))
+		if len(problems) != 1 {
+			t.Fatalf("%s: %v", rule, problems)
+		}
+
+		_, safe, _ := strings.Cut(problems[0].Hint, "as in: ")
+		if problems, _ := checkText(t, with(safe)); problems != nil || !admits(t, safe, employee, session.MethodBrowser) {
+			t.Errorf("the hint for %s is %s: %v", rule, safe, problems)
+		}
+	}
 }
 
 func TestAnotherConditionMakesARuleSafe(t *testing.T) {
