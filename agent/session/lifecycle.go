@@ -119,6 +119,7 @@ func (t *Table) Run(ctx context.Context) error {
 	ctx, cancel := context.WithCancel(ctx)
 	var working sync.WaitGroup
 	working.Go(func() { t.workOffBacklog(ctx) })
+	working.Go(t.noteMembersOfStoredLocks)
 	defer working.Wait()
 	defer cancel()
 	for {

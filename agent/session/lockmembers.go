@@ -2,7 +2,10 @@
 
 package session
 
-import "runtime"
+import (
+	"runtime"
+	"slices"
+)
 
 // A user can remove the request for groups from the sign-in link. So a lock on a group also holds the people who are
 // known to be its members, whenever they come without any group. A list of groups that lacks it releases them.
@@ -64,7 +67,7 @@ func (t *Table) noteMemberLocked(lock *storedCutoff, user *Identity, left bool, 
 	t.keepLocked(meaning{memberRule{lockRule{id: lock.lock().id}, left}, userTarget(user), true}.with(note))
 }
 
-// noteMembers notes the people whose newest session with groups has the group of a new lock, even if it has ended.
+// noteMembers notes the people whose newest session with groups has the group of a lock, even if it has ended.
 // All nodes make the same notes.
 func (t *Table) noteMembers(lock *storedCutoff) {
 	t.mu.Lock()
@@ -90,5 +93,18 @@ func (t *Table) noteMembers(lock *storedCutoff) {
 				t.mu.Lock()
 			}
 		}
+	}
+}
+
+// noteMembersOfStoredLocks covers the locks that were stored without their notes.
+func (t *Table) noteMembersOfStoredLocks() {
+	t.mu.Lock()
+	locks := slices.DeleteFunc(slices.Clone(t.cutoffs.byScope[cutoffScope{}]), func(w *storedCutoff) bool {
+		return w.to.group == "" || !t.inForceLocked(w)
+	})
+	t.mu.Unlock()
+
+	for _, lock := range locks {
+		t.noteMembers(lock)
 	}
 }

@@ -3,6 +3,7 @@
 package session
 
 import (
+	"context"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -62,6 +63,30 @@ func TestAGroupLockHoldsMembersWhoComeWithoutGroups(t *testing.T) {
 		h.mustRaise(t, l.Unlock(h.Origin(), h.cfg.Clock.Boot(), End{Reason: "unlocked", At: time.Now()}))
 		if err := h.CheckLocks(inGroups(member)); err != nil {
 			t.Errorf("after the unlock: %v", err)
+		}
+	})
+}
+
+func TestAGroupLockThatWasStoredAloneHoldsItsMembers(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		before := newHarness(t)
+		member := inGroups(erin(), "dba")
+		s := before.mustSignIn(t, 1, member)
+		stored := before.lock(Lock{ID: "a", Group: "dba"})
+
+		table, err := NewTable(before.cfg)
+		if err != nil {
+			t.Fatal(err)
+		}
+		table.RestoreCutoff(stored[0])
+		if err := table.Restore(s); err != nil {
+			t.Fatal(err)
+		}
+
+		stopped, stop := context.WithCancel(t.Context())
+		stop()
+		if err := table.Run(stopped); err != nil || table.CheckLocks(inGroups(member)) == nil {
+			t.Errorf("the member can sign in without groups (%v)", err)
 		}
 	})
 }
