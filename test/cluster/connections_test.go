@@ -22,9 +22,6 @@ func TestConnectionsOfAllNodes(t *testing.T) {
 	if _, err := there.open(t, credentials, 0); err != nil {
 		t.Fatal(err)
 	}
-	if out := here.MustCurfew(t, "connections", "-o", "json").Stdout; strings.Contains(out, "alice") {
-		t.Errorf("without the flag: %s", out)
-	}
 	harness.Eventually(t, "the connection of the other node", func() error {
 		res := here.Curfew(t, "connections", "--all-nodes", "--subject", "alice")
 		if res.Code != 0 || !strings.Contains(res.Stdout, "alice") || !strings.Contains(res.Stdout, there.Name) {

@@ -97,6 +97,7 @@ func TestHintsWhenOneOfTwoNodesIsLost(t *testing.T) {
 	survivor.MustCurfew(t, strings.Fields(command)...)
 	survivor.WaitReady(t) // without another restart
 	_ = survivor.mustOpen(t, creds, 0).conn.Close()
+	survivor.confirmStopped(t, "alice", lost)
 	survivor.kills(t, "alice", survivor)
 }
 
@@ -119,7 +120,16 @@ func TestHintsWhenTheOnlyAuthorityIsLost(t *testing.T) {
 	_, fresh := heir.CreateSession(t, "carol", time.Hour)
 	creds.CA = fresh.CA // the root is new
 	_ = other.mustOpen(t, creds, 0).conn.Close()
-	other.kills(t, "bob", heir, other)
+	heir.confirmStopped(t, "bob", lost)
+	heir.kills(t, "bob", heir, other)
+}
+
+// confirmStopped follows the hint of a kill that fails because a removed node may still be serving.
+func (n *node) confirmStopped(t *testing.T, subject string, removed *node) {
+	t.Helper()
+	res := n.Curfew(t, "kill", "--subject", subject, patiently)
+	command := hinted(t, res.Stderr, `curfew (cluster confirm-stopped) NODE`)
+	n.MustCurfew(t, append(strings.Fields(command), removed.Name)...)
 }
 
 // Files of another owner, as after a restore, cost neither the identity of the node nor its sessions.

@@ -42,13 +42,8 @@ func TestViewsShowTheConnectionsOfOtherNodes(t *testing.T) {
 		t.Errorf("%+v, %v", found, err)
 	}
 
-	// The released JSON is about this node.
-	for command, want := range map[string]string{"connections": "[]\n", "sessions": `"connections": 0`} {
-		out := gateway.MustCurfew(t, command, "--subject", "bob", "-o", "json")
-		if !strings.Contains(out.Stdout, want) || !strings.Contains(out.Stderr, "leaves out the connections of other nodes") {
-			t.Errorf("%s: %+v", command, out)
-		}
-	}
+	gateway.shows(t, "connections --subject bob -o json", busy.Name, other.Name)
+	gateway.shows(t, "sessions --subject bob -o json", `"connections": 3`)
 
 	gateway.shows(t, "connections --service ECHO", busy.Name)
 	out := gateway.MustCurfew(t, "connections", "--service", "ecko", "--subject", "bobb")
