@@ -140,9 +140,8 @@ func (v *revalidationReport) uncheckedProviders() (list []api.Problem) {
 	for _, provider := range v.providers() {
 		if unchecked, _ := v.table.Unchecked(provider.Issuer(), nil); unchecked {
 			list = append(list, api.Problem{About: "provider " + provider.Name(),
-				Text: "it has not said when it authenticates users (auth_time), so they can come back without a password",
-				Hint: "have it add the claim auth_time to ID tokens, if it can; " +
-					"else keep users out with: curfew lock --subject NAME --reason TEXT"})
+				Text: "it has not said when it authenticates users (auth_time), so by default a kill also locks the user",
+				Hint: "have it add the claim auth_time to ID tokens, if it can"})
 		}
 	}
 	return list

@@ -70,7 +70,7 @@ func compareNames(typed, known string) (mistakes int, resembles bool) {
 	case knownName == "":
 		return 0, false
 	case typedName == knownName:
-		return spelling.Distance(typedDomain, knownDomain), true
+		return spelling.Distance(typedDomain, knownDomain), mayBeOneOrganization(typedDomain, knownDomain)
 	case len(typedName) < minTypo:
 		return 0, false
 	case typedDomain != "" && knownDomain != "" && typedDomain != knownDomain:
@@ -90,6 +90,13 @@ func compareNames(typed, known string) (mistakes int, resembles bool) {
 	}
 	mistakes = spelling.Distance(typedName, knownName)
 	return mistakes, mistakes <= allowed
+}
+
+// mayBeOneOrganization is true for a misspelled or missing domain, a subdomain, and another top-level domain.
+func mayBeOneOrganization(a, b string) bool {
+	labelA, _, _ := strings.Cut(a, ".")
+	labelB, _, _ := strings.Cut(b, ".")
+	return strings.HasSuffix(a, b) || strings.HasSuffix(b, a) || labelA == labelB || spelling.Distance(a, b) <= 2
 }
 
 func isSeparator(r rune) bool { return !unicode.IsLetter(r) && !unicode.IsDigit(r) }

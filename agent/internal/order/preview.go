@@ -46,6 +46,7 @@ func (r *run) preview(ctx context.Context) Result {
 	}
 
 	r.Request = req
+	result.WouldLock = !req.Lock && len(r.usersToLock()) > 0
 	r.result = result
 	if s, _, err := r.Table.Get(req.Session); err == nil && req.Session != "" {
 		r.byID = append(r.byID, s.ID)

@@ -40,13 +40,16 @@ func (k Kill) waysBack() (warnings []string) {
 	}
 	warnings = append(warnings, GrantsLeft(res.Grants, k.hasSignedOut)...)
 
+	if res.WouldLock {
+		warn("the kill would also lock the user, because the provider doesn't report when it authenticates users (auth_time)")
+	}
 	if l := res.Lock; l != nil && !k.Request.Lock {
 		warn("the kill also locked %s, because the provider doesn't report when it authenticates users (auth_time) and "+
 			"its cookie would be enough to sign in again; end the user's sessions at the provider, then run: "+
 			"curfew unlock %s", l.Target(), l.ID)
 	}
 	if l := res.Lock; l != nil && l.Subject != "" && len(l.Users) == 0 {
-		advice := "it holds for whoever comes with it, but not after a rename before that"
+		advice := "it holds for whoever signs in with that name, but not for a user who was renamed or withholds it"
 		if len(res.Near) > 0 {
 			advice += "; did you mean: " + strings.Join(res.Near, ", ")
 		}
