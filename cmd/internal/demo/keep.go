@@ -15,7 +15,7 @@ import (
 func (p *player) endAll(ctx context.Context) error {
 	_, err := p.control.Kill(ctx, api.KillRequest{All: true, Reason: "end of the round"})
 	p.upstream.take()
-	return err
+	return api.ExceptVerdict(err) // without the kernel, no kill is proven
 }
 
 // keep leaves everything running and prints commands to try.
