@@ -111,11 +111,24 @@ func judgedRules(c *Config) (list []judgedRule) {
 	return list
 }
 
+const (
+	editableName = `identity\.(name|user_name|upn)\b`
+	quoted       = `("[^"]*"|'[^']*')`
+)
+
 // These only shape a hint, so they needn't parse the rule.
 var (
-	editableName   = regexp.MustCompile(`identity\.(name|user_name|upn)\b`)
-	nameComparison = regexp.MustCompile(editableName.String() + ` == ("[^"]*"|'[^']*')`)
+	hasName   = regexp.MustCompile(editableName + `( == ` + quoted + `| in \[[^]]*]|\.\w+\(` + quoted + `\))`)
+	lacksName = regexp.MustCompile(editableName + ` != ` + quoted + `|!` + editableName + `\.\w+\(` + quoted + `\)`)
+	anyName   = regexp.MustCompile(editableName)
 )
+
+// withSubjects returns a rule that tests subjects in place of names, and keeps its other conditions.
+func withSubjects(rule string) string {
+	rule = lacksName.ReplaceAllLiteralString(rule, `identity.subject != "SUBJECT"`)
+	rule = hasName.ReplaceAllLiteralString(rule, `identity.subject == "SUBJECT"`)
+	return anyName.ReplaceAllLiteralString(rule, "identity.subject")
+}
 
 // describeLoophole returns a hint that ends with a rule to copy.
 func describeLoophole(kind loophole.Kind, rule string, c *Config) (message, hint string) {
@@ -146,14 +159,9 @@ func describeLoophole(kind loophole.Kind, rule string, c *Config) (message, hint
 				orOthers(ofUsers(first, `"staff" in identity.groups`)) + " && (" + rule + ")"
 
 	case loophole.EditableName:
-		bySubject := ofUsers(first, `identity.subject == "SUBJECT"`)
-		safe := nameComparison.ReplaceAllLiteralString(rule, bySubject)
-		if editableName.MatchString(safe) {
-			safe = bySubject
-		}
 		return "the rule relies on a name that users can change at many providers",
 			"use a group, the verified identity.email, or the subject from `curfew sessions show ID`, as in: " +
-				safe + " || " + others + " && (" + rule + ")"
+				ofUsers(first, "("+withSubjects(rule)+")") + " || " + others + " && (" + rule + ")"
 
 	case loophole.Anybody:
 		var ways []string

@@ -160,9 +160,15 @@ func TestHintsKeepTheUsersWhoWereNoProblem(t *testing.T) {
 	const corp = "providers:\n- {name: corp, issuer: 'https://id.example.com', client_id: c}\n"
 	employee := session.Identity{Issuer: "https://id.example.com", Subject: "e", Groups: []string{"dba"}}
 
+	const partner = "- {name: partner, issuer: 'https://id.example.net', client_id: c}\n"
 	for rule, providers := range map[string]string{
 		`true`: corp + "- {name: lab, issuer: 'https://gitlab.com', client_id: c}\n",
-		`"dba" in identity.groups || identity.name == "backup"`: corp,
+
+		`"dba" in identity.groups || identity.name == "backup"`:               corp,
+		`identity.user_name in ["al", "bo"] || "dba" in identity.groups`:      corp + partner,
+		`"dba" in identity.groups && identity.user_name != "bob"`:             corp + partner,
+		`"dba" in identity.groups && !identity.name.startsWith("ext-")`:       corp,
+		`"dba" in identity.groups || identity.name.lowerAscii() == "charlie"`: corp,
 	} {
 		with := func(rule string) string { return providers + oneService + "  allow: '" + rule + "'" }
 		problems, _ := checkText(t, with(rule))
