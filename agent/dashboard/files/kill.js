@@ -35,7 +35,9 @@ async function preview() {
     if (number !== latest) return;
     const services = [...new Set((found.connections || []).map((c) => c.service))].join(", ");
     const to = services ? ` to ${services}` : "";
-    const then = byID("kill-lock").checked ? "The user is locked out." : "The user can authenticate again.";
+    const then = byID("kill-lock").checked ? "The user is locked out."
+      : found.would_lock ? "The user is also locked out, because the provider's cookie would be enough to sign in again."
+      : "The user can authenticate again.";
     text.textContent = `This ends ${plural((found.sessions || []).length, "session")} and destroys ${plural((found.connections || []).length, "connection")}${to} on this node, and all on other nodes. ${then}`;
     showProcesses(found);
     confirm.disabled = false;

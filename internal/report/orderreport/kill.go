@@ -95,6 +95,7 @@ func doubtOf(req api.KillRequest) string {
 func (k Kill) words(verdict api.Verdict) Words {
 	req := k.Request
 	res := k.Result
+	req.Lock = req.Lock || res.Lock != nil // also if it wasn't asked for
 	if k.Local {
 		res.People = peopleOfConnections(res)
 		res.PeopleCount = len(res.People)
