@@ -129,7 +129,8 @@ func (j judge) admitsStranger(issuer string) bool {
 // strangersFor returns users whom anybody can register: one with a group of their own, those with a free mailbox, and
 // those whose address at a domain of their own contains a text from the test.
 func strangersFor(test ast.NavigableExpr, issuer string) []session.Identity {
-	plain, inGroup := stranger(issuer), stranger(issuer)
+	plain := stranger(issuer)
+	inGroup := plain
 	inGroup.Groups = []string{plain.Subject}
 	list := []session.Identity{plain, inGroup}
 	if !readsClaim(test, "email") || looksUpField(test) { // a list of addresses can be long

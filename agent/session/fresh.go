@@ -9,9 +9,9 @@ func FreshFrom(t time.Time) int64 {
 	return t.Add(time.Second - 1).Unix()
 }
 
-// stale reports whether the cutoff requires a more recent authentication than the user has (claim auth_time). It also returns true
-// if the time is missing, and timed says that the provider reports it. It has no tolerance for clocks, because an attacker may have authenticated only seconds
-// before the user changed the password.
+// stale reports whether the cutoff requires a more recent authentication than the user has (claim auth_time). It also
+// returns true if the time is missing, and timed says that the provider reports it. It has no tolerance for clocks,
+// because an attacker may have authenticated only seconds before the user changed the password.
 //
 // Tokens of machines mostly have no auth_time. For them the caller compares the time of issue with Before.
 func (s *Session) stale(w *Cutoff, timed bool) bool {

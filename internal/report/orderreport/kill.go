@@ -38,7 +38,8 @@ func (k Kill) Report() Report {
 	r.Warnings = slices.Concat(k.namesakes(), finishedStatements(res), k.waysBack(), processes.Notes(maxListed))
 
 	verdict := adviseClearing(res.Judged(k.Request), res)
-	if verdict.Failed() && len(res.Near) > 0 && res.Lock == nil && !k.Missed() { // otherwise the error, or the lock's warning, says it
+	// The error of a miss and the warning of a lock already list similar names.
+	if verdict.Failed() && len(res.Near) > 0 && res.Lock == nil && !k.Missed() {
 		r.Warnings = append(r.Warnings, "no known user has this name; did you mean: "+strings.Join(res.Near, ", "))
 	}
 	r.conclude(verdict, k.words(verdict))

@@ -290,7 +290,8 @@ func (s *Service) killConfig(k *killer, a *wire.Account, at wire.Server, v wire.
 	c := driver.NewConfig()
 	c.User, c.Passwd = a.Name, a.Password
 	policy := at.TLS()
-	c.TLS, c.Logger = policy.Checked, &driver.NopLogger{}
+	c.TLS = policy.Checked
+	c.Logger = &driver.NopLogger{}
 	c.AllowCleartextPasswords = c.TLS != nil      // the tokens of clouds need that
 	if c.TLS == nil && (v.TLS || policy.Prefer) { // only upstream_tls says how to check the certificate
 		c.TLS = &tls.Config{InsecureSkipVerify: true}
