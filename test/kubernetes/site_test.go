@@ -9,6 +9,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"regexp"
+	"strconv"
 	"strings"
 	"syscall"
 	"testing"
@@ -45,6 +46,7 @@ func newSite(t testing.TB, services, extra string) *harness.Agent {
 func newSiteOf(t testing.TB, program, services, extra string) *harness.Agent {
 	gateway := harness.SiteAddress(t)
 	extra += "\n" + harness.SlowHandshakes + "providers:\n"
+	var issuers []string
 	for name, user := range providers {
 		p, err := demoprovider.Listen(demoprovider.Config{ClientID: "curfew", ClientSecret: "demo",
 			RedirectURL: "https://" + gateway + "/callback/" + name, Users: []demoprovider.User{user}})
@@ -53,7 +55,13 @@ func newSiteOf(t testing.TB, program, services, extra string) *harness.Agent {
 
 		extra += fmt.Sprintf("  - {name: %s, issuer: %q, client_id: curfew, client_secret_file: %q}\n",
 			name, p.Issuer(), sso.SecretFile(t, "demo"))
+		issuers = append(issuers, strconv.Quote(p.Issuer()))
 	}
+
+	// The guide's rule is for one provider.
+	const rule = `"ops" in identity.groups`
+	named := `(identity.issuer in [` + strings.Join(issuers, ", ") + `] || session.method == "token") && `
+	services = strings.ReplaceAll(services, rule, named+rule)
 	return harness.Start(t, harness.Config{Program: program, Gateway: gateway, Services: services, Extra: extra})
 }
 

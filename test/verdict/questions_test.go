@@ -99,7 +99,7 @@ func askByDeactivation(t *testing.T, u *user) (found finding, _ any) {
 		return got.status == http.StatusServiceUnavailable && strings.Contains(got.text, text)
 	}
 	found.shown = says("1 statement may still run on " + u.back.Name)
-	found.missing = says("no answer from "+u.back.Name) || says("too old to know locks: "+u.back.Name)
+	found.missing = says("no answer from "+u.back.Name) || says("silent nodes: "+u.back.Name) // after its lease
 	return found, got
 }
 
