@@ -118,16 +118,20 @@ const (
 
 // These only shape a hint, so they needn't parse the rule.
 var (
-	hasName   = regexp.MustCompile(editableName + `( == ` + quoted + `| in \[[^]]*]|\.\w+\(` + quoted + `\))`)
-	lacksName = regexp.MustCompile(editableName + ` != ` + quoted + `|!` + editableName + `\.\w+\(` + quoted + `\)`)
+	hasName   = regexp.MustCompile(editableName + `( ?== ?` + quoted + `| in ?\[[^]]*])`)
+	lacksName = regexp.MustCompile(editableName + ` ?!= ?` + quoted)
 	anyName   = regexp.MustCompile(editableName)
 )
 
-// withSubjects returns a rule that tests subjects in place of names, and keeps its other conditions.
-func withSubjects(rule string) string {
+// withoutNames returns a rule that compares subjects in place of names, and keeps its other conditions. A subject can't
+// stand in for any other use of a name, such as a prefix, so the result is then a group.
+func withoutNames(rule string) string {
 	rule = lacksName.ReplaceAllLiteralString(rule, `identity.subject != "SUBJECT"`)
 	rule = hasName.ReplaceAllLiteralString(rule, `identity.subject == "SUBJECT"`)
-	return anyName.ReplaceAllLiteralString(rule, "identity.subject")
+	if anyName.MatchString(rule) {
+		return `"GROUP" in identity.groups`
+	}
+	return "(" + rule + ")"
 }
 
 // describeLoophole returns a hint that ends with a rule to copy.
@@ -159,9 +163,13 @@ func describeLoophole(kind loophole.Kind, rule string, c *Config) (message, hint
 				orOthers(ofUsers(first, `"staff" in identity.groups`)) + " && (" + rule + ")"
 
 	case loophole.EditableName:
+		safe := withoutNames(rule)
+		if !strings.Contains(safe, "identity.issuer") {
+			safe = ofUsers(first, safe)
+		}
 		return "the rule relies on a name that users can change at many providers",
 			"use a group, the verified identity.email, or the subject from `curfew sessions show ID`, as in: " +
-				ofUsers(first, "("+withSubjects(rule)+")") + " || " + others + " && (" + rule + ")"
+				safe + " || " + others + " && (" + rule + ")"
 
 	case loophole.Anybody:
 		var ways []string

@@ -164,11 +164,12 @@ func TestHintsKeepTheUsersWhoWereNoProblem(t *testing.T) {
 	for rule, providers := range map[string]string{
 		`true`: corp + "- {name: lab, issuer: 'https://gitlab.com', client_id: c}\n",
 
-		`"dba" in identity.groups || identity.name == "backup"`:               corp,
-		`identity.user_name in ["al", "bo"] || "dba" in identity.groups`:      corp + partner,
-		`"dba" in identity.groups && identity.user_name != "bob"`:             corp + partner,
-		`"dba" in identity.groups && !identity.name.startsWith("ext-")`:       corp,
-		`"dba" in identity.groups || identity.name.lowerAscii() == "charlie"`: corp,
+		`"dba" in identity.groups || identity.name=="backup"`:            corp,
+		`identity.user_name in ["al", "bo"] || "dba" in identity.groups`: corp + partner,
+		`"dba" in identity.groups && identity.user_name != "bob"`:        corp + partner,
+
+		`identity.issuer == "https://id.example.com" && ("dba" in identity.groups || identity.name == "al")`: "providers:\n" +
+			partner + strings.TrimPrefix(corp, "providers:\n"),
 	} {
 		with := func(rule string) string { return providers + oneService + "  allow: '" + rule + "'" }
 		problems, _ := checkText(t, with(rule))
@@ -178,6 +179,29 @@ func TestHintsKeepTheUsersWhoWereNoProblem(t *testing.T) {
 
 		_, safe, _ := strings.Cut(problems[0].Hint, "as in: ")
 		if problems, _ := checkText(t, with(safe)); problems != nil || !admits(t, safe, employee, session.MethodBrowser) {
+			t.Errorf("the hint for %s is %s: %v", rule, safe, problems)
+		}
+	}
+}
+
+func TestHintsAdmitNobodyWhomANameExcluded(t *testing.T) {
+	const corp = "providers:\n- {name: corp, issuer: 'https://id.example.com', client_id: c}\n"
+	excluded := session.Identity{Issuer: "https://id.example.com", Subject: "7", Name: "ext-bob", Groups: []string{"dba"}}
+
+	for _, rule := range []string{
+		`"dba" in identity.groups && identity.name.lowerAscii() != "ext-bob"`,
+		`"dba" in identity.groups && !identity.name.startsWith("ext-")`,
+		`"dba" in identity.groups && "ext-bob" != identity.name`,
+		`identity.name.split("-")[0] == "staff"`,
+	} {
+		with := func(rule string) string { return corp + oneService + "  allow: '" + rule + "'" }
+		problems, _ := checkText(t, with(rule))
+		if len(problems) != 1 {
+			t.Fatalf("%s: %v", rule, problems)
+		}
+
+		_, safe, _ := strings.Cut(problems[0].Hint, "as in: ")
+		if problems, _ := checkText(t, with(safe)); problems != nil || admits(t, safe, excluded, session.MethodBrowser) {
 			t.Errorf("the hint for %s is %s: %v", rule, safe, problems)
 		}
 	}
