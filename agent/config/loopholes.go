@@ -4,11 +4,11 @@ package config
 
 import (
 	"fmt"
-	"regexp"
 	"slices"
 	"strings"
 
 	"github.com/curfew-proxy/curfew/internal/service/loophole"
+	"github.com/curfew-proxy/curfew/internal/util/lazy"
 )
 
 // judgedRule is a rule about users, with the service's rule if it belongs to an account.
@@ -118,17 +118,17 @@ const (
 
 // These only shape a hint, so they needn't parse the rule.
 var (
-	hasName   = regexp.MustCompile(editableName + `( ?== ?` + quoted + `| in ?\[[^]]*])`)
-	lacksName = regexp.MustCompile(editableName + ` ?!= ?` + quoted)
-	anyName   = regexp.MustCompile(editableName)
+	hasName   = lazy.Regexp(editableName + `( ?== ?` + quoted + `| in ?\[[^]]*])`)
+	lacksName = lazy.Regexp(editableName + ` ?!= ?` + quoted)
+	anyName   = lazy.Regexp(editableName)
 )
 
 // withoutNames returns a rule that compares subjects in place of names, and keeps its other conditions. A subject can't
 // stand in for any other use of a name, such as a prefix, so the result is then a group.
 func withoutNames(rule string) string {
-	rule = lacksName.ReplaceAllLiteralString(rule, `identity.subject != "SUBJECT"`)
-	rule = hasName.ReplaceAllLiteralString(rule, `identity.subject == "SUBJECT"`)
-	if anyName.MatchString(rule) {
+	rule = lacksName().ReplaceAllLiteralString(rule, `identity.subject != "SUBJECT"`)
+	rule = hasName().ReplaceAllLiteralString(rule, `identity.subject == "SUBJECT"`)
+	if anyName().MatchString(rule) {
 		return `"GROUP" in identity.groups`
 	}
 	return "(" + rule + ")"
