@@ -141,6 +141,6 @@ func TestReset(t *testing.T) {
 	if s := r.nodes[1].sees(t, r.nodes[0].Name); s.Role != api.RoleAuthority {
 		t.Errorf("%+v", s)
 	}
-	r.nodes[0].confirmStopped(t, "alice", stolen) // its former self
+	r.nodes[0].confirmStopped(t, "bob", stolen) // its former self
 	r.nodes[0].kills(t, "alice", r.nodes...)
 }

@@ -97,7 +97,8 @@ func TestHintsWhenOneOfTwoNodesIsLost(t *testing.T) {
 	survivor.MustCurfew(t, strings.Fields(command)...)
 	survivor.WaitReady(t) // without another restart
 	_ = survivor.mustOpen(t, creds, 0).conn.Close()
-	survivor.confirmStopped(t, "alice", lost)
+	survivor.CreateSession(t, "bob", time.Hour)
+	survivor.confirmStopped(t, "bob", lost)
 	survivor.kills(t, "alice", survivor)
 }
 
@@ -120,8 +121,8 @@ func TestHintsWhenTheOnlyAuthorityIsLost(t *testing.T) {
 	_, fresh := heir.CreateSession(t, "carol", time.Hour)
 	creds.CA = fresh.CA // the root is new
 	_ = other.mustOpen(t, creds, 0).conn.Close()
-	heir.confirmStopped(t, "bob", lost)
-	heir.kills(t, "bob", heir, other)
+	heir.confirmStopped(t, "carol", lost)
+	other.kills(t, "bob", heir, other)
 }
 
 // confirmStopped follows the hint of a kill that fails because a removed node may still be serving.

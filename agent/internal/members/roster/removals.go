@@ -37,6 +37,12 @@ func (r *Roster) IsRemoved(id ID) bool {
 	return removed
 }
 
+// IsFormer is like IsRemoved, but includes the nodes that a reset has left behind, for which no removal is signed.
+func (r *Roster) IsFormer(id string) bool {
+	_, forgotten := r.forgotten.Load(ID(id))
+	return forgotten || r.IsRemoved(ID(id))
+}
+
 // OwnRemoval returns a *pki.RemovedError if this node was removed from its cluster.
 func (r *Roster) OwnRemoval() error {
 	if removal, removed := r.removalOf(r.cfg.Self); removed {

@@ -34,8 +34,9 @@ type Config struct {
 // Roster is the list of members. It has only this node until Attach is called, which an agent without a cluster never
 // does. It is safe for concurrent use.
 type Roster struct {
-	cfg    Config
-	gossip atomic.Pointer[Gossip]
+	cfg       Config
+	gossip    atomic.Pointer[Gossip]
+	forgotten sync.Map // keyed by ID; not under mu, because gossip reads it under its own lock
 
 	mu    sync.Mutex
 	names map[ID]string
@@ -104,8 +105,9 @@ func (r *Roster) Introduce(e Entry) {
 	(*r.gossip.Load()).Introduce(mesh.Peer{Name: string(e.ID), Addr: e.Addr}, e.Stopped)
 }
 
-// Forget takes a node off the list. Call it after Attach.
+// Forget takes a node off the list for good. Call it after Attach.
 func (r *Roster) Forget(id ID) {
+	r.forgotten.Store(id, true)
 	(*r.gossip.Load()).Forget(string(id))
 
 	r.mu.Lock()
