@@ -3,6 +3,7 @@
 package standing
 
 import (
+	"sync"
 	"testing"
 	"time"
 
@@ -34,4 +35,37 @@ func TestPauseUsesUpALease(t *testing.T) {
 	if age := l.clock.Boot().Sub(l.times()["b"]); age != paused {
 		t.Errorf("an upgrade takes the grant for %v old", age)
 	}
+}
+
+// forgettingEngine calls a function each time a node is forgotten.
+type forgettingEngine struct {
+	readyEngine
+	onForget func()
+}
+
+func (e forgettingEngine) Forget(string) { e.onForget() }
+
+func TestResetKeepsTheLeaseWhileAMemberIsSilent(t *testing.T) {
+	k, _, _ := newMembers(t, "a")
+	terms := quorum.Terms{Members: k.memberIDs(), Length: time.Minute}
+	k.lease.bind([]quorum.Terms{terms})
+	k.lease.granted(k.members.Others()[0].ID, quorum.Grant{At: k.lease.now(), Terms: terms}) // forgotten first
+
+	var renewals sync.WaitGroup
+	defer renewals.Wait()
+	k.engine = forgettingEngine{onForget: func() {
+		done := make(chan struct{})
+		renewals.Go(func() {
+			defer close(done)
+			k.updateLeaseMembers()
+			if k.LeaseOver(2) {
+				t.Error("the lease ran out during the reset")
+			}
+		})
+		select {
+		case <-done:
+		case <-time.After(50 * time.Millisecond): // it waits for the reset
+		}
+	}}
+	must(t, k.Reset(nil))
 }

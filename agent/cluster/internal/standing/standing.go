@@ -76,7 +76,7 @@ type Keeper struct {
 	recordsCompared atomic.Int64  // the session.Instant of the last comparison
 	fetched         atomic.Bool   // another node has said which record of this one it has
 	publishing      chan struct{} // has room for one: the record of this node may have changed
-	resetting       sync.RWMutex  // keeps the members of the old cluster out of the new one
+	resetting       sync.RWMutex  // held by Reset, so that nothing acts on a part of the old members
 	stopping        atomic.Bool   // AnnounceStop was called
 
 	signing   sync.Mutex // held while the record of this node is made
