@@ -129,7 +129,7 @@ func (n *Node) noteDuplicate(by string) {
 // restart, or until the member is removed: a stolen node could lie.
 func (n *Node) duplicate() error {
 	by := n.duplicateBy.Load()
-	if by == nil || n.members.IsRemoved(roster.ID(*by)) {
+	if by == nil || n.members.IsFormer(*by) {
 		return nil
 	}
 	return fmt.Errorf("%s knows another running node with the key of this one: one is a copy of the other",

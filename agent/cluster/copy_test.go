@@ -26,5 +26,12 @@ func TestRemovalUndoesAnAccusation(t *testing.T) {
 		if err := victim.Admit("db"); err != nil {
 			t.Error(err)
 		}
+
+		if _, err := victim.reset(t.Context()); err != nil { // which drops all removals
+			t.Fatal(err)
+		}
+		if err := victim.duplicate(); err != nil {
+			t.Error(err)
+		}
 	})
 }

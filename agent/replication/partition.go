@@ -82,11 +82,12 @@ func (q *quorum) count(now session.Instant, within time.Duration, answered func(
 			reachable++
 		}
 	}
+	resized := q.now.Known != len(q.known)+1
 	q.now.Known, q.now.Reachable = len(q.known)+1, reachable
 	switch have := 2*reachable > q.now.Known; {
 	case have == q.now.Have:
-	case have:
-		q.now.Have, q.now.Since = true, now
+	case have, resized: // after a join or a removal, old answers don't say when the majority was lost
+		q.now.Have, q.now.Since = have, now
 	default:
 		slices.Sort(times)
 		last := times[len(times)-q.now.Known/2] // a majority needs Known/2 others

@@ -27,7 +27,7 @@ func TestQuorum(t *testing.T) {
 		{"alone at first", 100, nil, nil, Majority{false, 1, 5, 1}},
 		{"one answers", 101, map[string]session.Instant{"b": 100}, nil, Majority{false, 1, 5, 2}},
 		{"two answer", 102, map[string]session.Instant{"b": 100, "c": 101}, nil, Majority{true, 102, 5, 3}},
-		{"half of them, as a sixth is new", 103, map[string]session.Instant{"b": 102, "c": 102}, map[string]MemberState{"f": Alive}, Majority{false, 102, 6, 3}},
+		{"half of them, as a sixth is new", 103, map[string]session.Instant{"b": 102, "c": 102}, map[string]MemberState{"f": Alive}, Majority{false, 103, 6, 3}},
 		{"one left for good", 104, map[string]session.Instant{"b": 103, "c": 103}, map[string]MemberState{"f": Left}, Majority{true, 104, 5, 3}},
 		{"one is silent for a while", 113, map[string]session.Instant{"b": 112, "c": 103}, nil, Majority{true, 104, 5, 3}},
 		{"and for too long", 120, map[string]session.Instant{"b": 119, "c": 109}, nil, Majority{false, 109, 5, 2}},
@@ -45,6 +45,18 @@ func TestQuorum(t *testing.T) {
 	}
 	if m := newQuorum("a", nil, 5).get(); !m.Have {
 		t.Errorf("a single node has no majority of itself: %+v", m)
+	}
+}
+
+// Strict services close their connections some time after Since. A new member must get that time to answer.
+func TestMajorityLostByAJoinIsNotBackdated(t *testing.T) {
+	never := func(string) session.Instant { return 0 }
+	q := newQuorum("a", nil, 1)
+	q.count(1000, 10, never)
+
+	q.update(map[string]MemberState{"b": Alive})
+	if m := q.count(1001, 10, never); m.Have || m.Since != 1001 {
+		t.Errorf("got %+v, want a loss at 1001", m)
 	}
 }
 
