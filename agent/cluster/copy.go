@@ -101,9 +101,12 @@ func (e Enrolment) replaceCopiedKey(ctx context.Context, why, homePath string) e
 	return nil
 }
 
-// NoteBehind notes in Config.Dir that this node may lack ends and locks whose commands have exited with 0, because it joins
-// or was restored from a backup. It then serves nobody before it has compared its sessions, also with start_alone.
+// NoteBehind notes in Config.Dir that this node may lack ends and locks whose commands have exited with 0, because it
+// was restored from a backup. It then serves nobody before it has compared its sessions, also with start_alone.
 func NoteBehind(dir string) error { return standing.NoteBehind(dir) }
+
+// StartAfresh is NoteBehind for a node that joins with a new key.
+func StartAfresh(dir string) error { return standing.StartAfresh(dir) }
 
 // becameReady is replication.Config.OnReady.
 func (n *Node) becameReady() {

@@ -14,13 +14,16 @@ import (
 // behindFile exists while this node may lack ends and locks whose commands have exited with 0.
 const behindFile = "behind"
 
-// NoteBehind notes in Config.Dir that a node joins, or was restored from a backup. It then serves nobody before it has
+// joined is the content of behindFile if the only reason for it is a new key.
+const joined = "joined\n"
+
+// NoteBehind notes in Config.Dir that a node may have lost state, as after a restore. It then serves nobody before it has
 // compared its sessions, also with start_alone.
 func NoteBehind(dir string) error { return atomicfile.Write(filepath.Join(dir, behindFile), nil) }
 
 // StartAfresh is NoteBehind for a node that gets a new key. It also deletes the records and the lease of the old one.
 func StartAfresh(dir string) error {
-	if err := NoteBehind(dir); err != nil {
+	if err := atomicfile.Write(filepath.Join(dir, behindFile), []byte(joined)); err != nil {
 		return err
 	}
 
@@ -36,6 +39,12 @@ func StartAfresh(dir string) error {
 func (k *Keeper) IsBehind() bool {
 	_, err := os.Stat(filepath.Join(k.cfg.Dir, behindFile))
 	return !errors.Is(err, fs.ErrNotExist)
+}
+
+// hasJustJoined reports whether this node is behind, but has lost nothing that it stored under its key.
+func (k *Keeper) hasJustJoined() bool {
+	why, err := os.ReadFile(filepath.Join(k.cfg.Dir, behindFile))
+	return err == nil && string(why) == joined
 }
 
 // ClearBehind undoes NoteBehind.

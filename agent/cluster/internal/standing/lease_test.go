@@ -69,3 +69,23 @@ func TestResetKeepsTheLeaseWhileAMemberIsSilent(t *testing.T) {
 	}}
 	must(t, k.Reset(nil))
 }
+
+// With a member down, the others need the grants of new members, which in turn need them to catch up.
+func TestNewMemberGrantsBeforeItHasCaughtUp(t *testing.T) {
+	asker, k, _ := newMembers(t, "a")
+	k.catchUp.done.Store(false)
+	grants := func() bool {
+		request := renewal{Terms: quorum.Terms{Members: k.memberIDs(), Length: time.Minute}, Yours: k.ownRecord().stamp}
+		_, err := k.answerGrant(t.Context(), asker.self, request)
+		return err == nil
+	}
+
+	must(t, StartAfresh(k.cfg.Dir))
+	if !grants() || k.isWitness() {
+		t.Errorf("a new member grants: %t, and counts as caught up: %t", grants(), k.isWitness())
+	}
+	must(t, NoteBehind(k.cfg.Dir))
+	if grants() {
+		t.Error("a restored member grants, although it may have lost a kill")
+	}
+}

@@ -38,8 +38,7 @@ type witness struct {
 
 func (k *Keeper) answerGrant(_ context.Context, from roster.ID, r renewal) (none fanout.Nothing, _ error) {
 	r.heard = k.cfg.Clock.Boot()
-	newcomer := r.Terms.Members != nil && !slices.Contains(r.Terms.Members, string(k.self)) // it waits for new terms
-	if r.Yours != k.records.get(k.self).stamp || !k.isWitness() && !newcomer {
+	if r.Yours != k.records.get(k.self).stamp || !k.mayGrant(r.Terms) {
 		return none, errors.New("this node grants nothing before the records and sessions are compared")
 	}
 	k.witness.mu.Lock()
@@ -48,6 +47,13 @@ func (k *Keeper) answerGrant(_ context.Context, from roster.ID, r renewal) (none
 		k.witness.last[from] = r
 	}
 	return none, nil
+}
+
+// mayGrant reports whether this node can't have lost an order for which it testified under these terms. A new member
+// must grant before it has caught up, because it can only catch up with a node that holds its lease.
+func (k *Keeper) mayGrant(t quorum.Terms) bool {
+	unnamed := t.Members != nil && !slices.Contains(t.Members, string(k.self))
+	return k.isWitness() || unnamed || k.hasJustJoined()
 }
 
 // ForgetLease is for a member that is gone, or is back: it may be an earlier release or a backup now.
