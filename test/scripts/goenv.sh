@@ -4,6 +4,7 @@
 # Gives the go command the settings of "make build". Programs, tests, tools and packages then share what they compile,
 # also between checkouts. Read it with: . test/scripts/goenv.sh
 PATH=$("${GO:-go}" env GOROOT)/bin:$PATH # tests and tools run "go"
+PATH=/opt/curfew-test-node/bin:$PATH     # see setup.sh
 GOFLAGS=$(go env GOFLAGS)
 [[ " $GOFLAGS " == *" -trimpath "* ]] || GOFLAGS="${GOFLAGS:+$GOFLAGS }-trimpath"
 

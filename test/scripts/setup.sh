@@ -13,6 +13,7 @@
 #	long        also the rest for make test-long
 #	soak        also JupyterLab
 #	record      long, and the programs whose traffic proxy/testdata/traffic has
+#	node        Node.js 26, unless it is in PATH
 #	race        a C compiler, for the race detector
 #	generate    linters, and compilers for the BPF programs and the cluster's messages (the committed files are from Debian 12)
 #	bench       main, nginx for comparison, Kubernetes, and the load generators of PostgreSQL and Redis
@@ -31,11 +32,12 @@ declare -A environments=() # file below /opt/curfew-test- -> packages of conda-f
 want() { # GROUP
 	case $1 in
 	unit)
+		want node
 		packages+=(
 			[psql]=postgresql-client [/usr/lib/postgresql/*/bin/postgres]=postgresql
 			[redis-server]=redis-server [redis-cli]=redis-tools
 			[ssh]=openssh-client [setpriv]=util-linux [git]=git [lsof]=lsof
-			[dbus-daemon]=dbus [openssl]=openssl [npm]=npm [node]=nodejs
+			[dbus-daemon]=dbus [openssl]=openssl
 			[Xvfb]=xvfb [xauth]=xauth [xdotool]=xdotool
 			[php]=php-cli [/usr/lib/php/*/dom.so]=php-xml [/usr/share/simplesamlphp/www/index.php]=simplesamlphp
 			[/usr/sbin/rsyslogd]=rsyslog [/usr/lib/*/rsyslog/lmnsd_ossl.so]=rsyslog-openssl
@@ -108,12 +110,14 @@ want() { # GROUP
 			[/usr/lib/python3/dist-packages/paho/mqtt/client.py]=python3-paho-mqtt
 		)
 		;;
+	node) [[ $(node --version 2>/dev/null) =~ ^v([0-9]+) ]] && ((BASH_REMATCH[1] >= 26)) || environments+=([node/bin/node]="nodejs=26") ;;
 	race) packages+=([gcc]=gcc [/usr/include/stdio.h]=libc6-dev) ;;
 	generate)
 		want race # for the system's headers
+		want node
 		packages+=(
 			[clang]=clang [llvm-strip]=llvm [/usr/include/bpf/bpf_helpers.h]=libbpf-dev [protoc]=protobuf-compiler
-			[promtool]=prometheus [pyflakes3]=pyflakes3 [shellcheck]=shellcheck [javac]=default-jdk-headless [npm]=npm
+			[promtool]=prometheus [pyflakes3]=pyflakes3 [shellcheck]=shellcheck [javac]=default-jdk-headless
 			[ansible-lint]=ansible-lint
 		)
 		environments+=([helm/bin/helm]="kubernetes-helm=4" [actionlint/bin/actionlint]="actionlint=1")
@@ -189,8 +193,8 @@ if [ ${#missing[@]} -gt 0 ]; then
 	installable=$(test/scripts/installable.sh "${missing[@]}")
 	read -ra missing <<<"${installable//$'\n'/ }"
 fi
-# Debian lacks MySQL, MongoDB, and a Redis or Valkey that takes its user from a certificate. conda-forge has them, for
-# machines with micromamba. Elsewhere, their tests are skipped, or fail in CI.
+# Debian lacks Node.js 26, MySQL, MongoDB, and a Redis or Valkey that takes its user from a certificate. conda-forge has
+# them, for machines with micromamba. Elsewhere, their tests are skipped, or fail in CI.
 declare -A conda=() # directory -> packages
 if command -v micromamba >/dev/null && [ "$(id -u)" = 0 ]; then
 	for file in "${!environments[@]}"; do

@@ -69,6 +69,7 @@ server.listen(config.port, '127.0.0.1', () => {
     },
     cookies: { keys: ['a key for tests'] },
     ttl: config.ttl ?? {},
+    fetch: (url, options) => fetch(url, { ...options, dispatcher: undefined }), // the clients of tests are on loopback
   });
   provider.use(async (ctx, next) => {
     await next();

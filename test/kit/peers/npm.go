@@ -7,18 +7,29 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"strings"
+	"sync"
 	"syscall"
 	"testing"
 
+	"golang.org/x/mod/semver"
 	"golang.org/x/sys/unix"
 
 	"github.com/curfew-proxy/curfew/test/kit"
 )
 
+var nodeVersion = sync.OnceValue(func() string {
+	out, _ := exec.Command("node", "--version").Output() // no version sorts first
+	return strings.TrimSpace(string(out))
+})
+
 // InstallNPM runs npm ci and the build script in a directory if its package files have changed.
 func InstallNPM(t testing.TB, dir string) {
 	t.Helper()
 	Need(t, "node", "npm")
+	if version := nodeVersion(); semver.Compare(version, "v26") < 0 {
+		kit.Unavailable(t, "Node.js 26 is missing, and PATH has "+version+": install it, or micromamba for make setup")
+	}
 	lock, err := os.OpenFile(filepath.Join(dir, "package-lock.json"), os.O_RDONLY, 0)
 	if err != nil {
 		t.Fatalf("find the lockfile: %v", err)
