@@ -72,11 +72,8 @@ test-race: ## the unit tests under the race detector; "make test RACE=1" runs th
 
 # The seed of the bad week; 0 is a random one. The logs of its agents stay in dist/_artifacts.
 SEED ?= 0
-# The newest Go, which the go command downloads. go.mod has the oldest one that builds Curfew.
-NEWEST_GO ?= go1.27.3
-soak: build ## long partitions and oracles, 1,000 nodes, a bad week, and the newest Go (hours)
+soak: build ## long partitions and oracles, 1,000 nodes, and a bad week (hours)
 	test/scripts/setup.sh soak
-	GOTOOLCHAIN=$(NEWEST_GO) $(MAKE) test
 	$(GO) test ./test/web -run TestMorningWithJupyterLab -jupyter -v -count=1 -timeout 20m
 	$(GO) test ./test/cluster -run TestPartition -cut 5m -v -count=1
 	$(GO) test ./test/databases ./test/tunnels -run 'TestAccounts|SSHLogsIn' -outlive -parallel 6 -v -count=1 -timeout 20m

@@ -13,7 +13,7 @@ jobs:
   # The committed BPF objects come from the compiler of Debian 12.
   check:
     runs-on: ubuntu-24.04
-    container: golang:1.26-bookworm
+    container: golang:1.27-bookworm
     timeout-minutes: 45
     steps:
       - uses: actions/checkout@v5
@@ -29,17 +29,13 @@ jobs:
       fail-fast: false
       matrix:
         targets: [demo test RACE=1, test-long]
-        go: ["1.26"] # the oldest that builds Curfew
-        include:
-          - {targets: test, go: stable}
     steps:
       - uses: actions/checkout@v5
         with:
           fetch-depth: 0 # tests build the earlier releases
       - uses: actions/setup-go@v6
         with:
-          go-version: ${{ matrix.go }}
-          check-latest: true
+          go-version-file: go.mod
           cache: false # root has its own
       - uses: mamba-org/setup-micromamba@v2
       - run: sudo env "PATH=$PATH" CI=true make ${{ matrix.targets }}
@@ -60,5 +56,5 @@ jobs:
       - uses: actions/checkout@v5
       - uses: actions/setup-go@v6
         with:
-          go-version: "1.26"
+          go-version-file: go.mod
       - run: test/scripts/laptop.sh -v

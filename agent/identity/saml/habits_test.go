@@ -12,7 +12,7 @@ import (
 	"github.com/curfew-proxy/curfew/test/kit/fakesaml"
 )
 
-// Released versions accept the messages in this file, so providers that send them must keep working. Version 0.6.5 of
+// Released versions accept the messages in this file, so providers that send them must keep working. From 0.6.4 on,
 // crewjam/saml refuses all of them.
 
 const unspecifiedFormat = "urn:oasis:names:tc:SAML:1.1:nameid-format:unspecified"

@@ -41,8 +41,8 @@ func Body(ctx context.Context, answer io.ReadCloser) io.ReadCloser {
 type body struct {
 	io.ReadCloser
 	watch *watch
-	// err ends all further reads. Package http names a timeout only once, and from Go 1.27 on, package json ignores an
-	// error that comes with data.
+	// err ends all further reads. Package http names a timeout only once, and package json ignores an error that
+	// comes with data.
 	err error
 }
 
