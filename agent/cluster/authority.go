@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"github.com/curfew-proxy/curfew/agent/api"
+	"github.com/curfew-proxy/curfew/agent/cluster/internal/standing"
 	"github.com/curfew-proxy/curfew/agent/internal/members/fanout"
 	"github.com/curfew-proxy/curfew/agent/internal/members/roster"
 	"github.com/curfew-proxy/curfew/gossip/mesh"
@@ -59,7 +60,7 @@ func join(ctx context.Context, with joinFunc, token pki.Token, dir string) error
 	ctx, cancel := context.WithTimeout(ctx, joinTimeout)
 	defer cancel()
 	err := with(ctx, token, dialJoin, func(authority, addr string) error {
-		if err := StartAfresh(dir); err != nil {
+		if err := standing.StartAfresh(dir); err != nil {
 			return err
 		}
 		return writePeers(dir, []roster.Entry{{ID: roster.ID(authority), Addr: addr}}) // it leads to the others

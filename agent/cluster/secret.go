@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/curfew-proxy/curfew/agent/api"
+	"github.com/curfew-proxy/curfew/agent/cluster/internal/standing"
 	"github.com/curfew-proxy/curfew/agent/internal/members/fanout"
 	"github.com/curfew-proxy/curfew/agent/internal/members/roster"
 	"github.com/curfew-proxy/curfew/internal/util/wait"
@@ -38,7 +39,7 @@ func (e Enrolment) joinBySecret(copied bool) error {
 
 	return e.Identity.JoinBySecretWithout(leftBehind(members), e.Secret, copied, func() error {
 		e.Log.Info("joining by the cluster's secret, with a new key", "moved", copied)
-		if err := StartAfresh(e.Dir); err != nil {
+		if err := standing.StartAfresh(e.Dir); err != nil {
 			return err
 		}
 		return os.RemoveAll(filepath.Join(e.Dir, peersFile)) // the seeds lead to the others

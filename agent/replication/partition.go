@@ -4,6 +4,7 @@ package replication
 
 import (
 	"context"
+	"maps"
 	"slices"
 	"sync"
 	"time"
@@ -34,6 +35,8 @@ type quorum struct {
 	known map[string]bool // without this node
 	first bool            // Have at the start, which is not reported to OnMajority
 	now   Majority
+
+	counted map[string]bool // known at the last count
 }
 
 // newQuorum begins without a majority, unless this is the only node.
@@ -44,7 +47,7 @@ func newQuorum(self string, peers []string, now session.Instant) *quorum {
 			q.known[p] = true
 		}
 	}
-	q.first = len(q.known) == 0
+	q.first, q.counted = len(q.known) == 0, maps.Clone(q.known)
 	q.now = Majority{Have: q.first, Since: now, Known: len(q.known) + 1, Reachable: 1}
 	return q
 }
@@ -82,11 +85,14 @@ func (q *quorum) count(now session.Instant, within time.Duration, answered func(
 			reachable++
 		}
 	}
-	resized := q.now.Known != len(q.known)+1
+	changed := !maps.Equal(q.known, q.counted)
+	if changed {
+		q.counted = maps.Clone(q.known)
+	}
 	q.now.Known, q.now.Reachable = len(q.known)+1, reachable
 	switch have := 2*reachable > q.now.Known; {
 	case have == q.now.Have:
-	case have, resized: // after a join or a removal, old answers don't say when the majority was lost
+	case have, changed: // after a join or a removal, old answers don't say when the majority was lost
 		q.now.Have, q.now.Since = have, now
 	default:
 		slices.Sort(times)

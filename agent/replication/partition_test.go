@@ -60,6 +60,17 @@ func TestMajorityLostByAJoinIsNotBackdated(t *testing.T) {
 	}
 }
 
+func TestMajorityLostByAReplacementIsNotBackdated(t *testing.T) {
+	onlyB := func(node string) session.Instant { return map[string]session.Instant{"b": 999}[node] }
+	q := newQuorum("a", []string{"b", "c"}, 1)
+	q.count(1000, 10, onlyB)
+
+	q.update(map[string]MemberState{"b": Left, "d": Alive})
+	if m := q.count(1001, 10, onlyB); m.Have || m.Since != 1001 {
+		t.Errorf("got %+v, want a loss at 1001", m)
+	}
+}
+
 func TestMinorityIsReported(t *testing.T) {
 	simulate(t, func(t *testing.T) {
 		var mu sync.Mutex
