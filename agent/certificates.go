@@ -29,6 +29,7 @@ type certificates struct {
 	kept    *tls.Certificate // the gateway's certificate from the first release, or nil
 	gateway servercert.Source
 	newRoot bool // the node had no certificate at its start, and has joined no cluster
+	newKey  bool // the node has joined a cluster at its start
 }
 
 // openNode opens this node's key and certificates. A node that has none joins a cluster by its token. Without a
@@ -51,9 +52,11 @@ func (c *certificates) openNode(ctx context.Context, running bool) error {
 			return err
 		}
 	}
+	oldID := c.node.ID()
 	if err := c.enrol(ctx, dir); err != nil {
 		return err
 	}
+	c.newKey = c.node.ID() != oldID
 
 	c.initial.useName(c.chooseName(running)) // after enrol, which can change the ID
 	if identity.Name != c.initial.Name {

@@ -105,8 +105,9 @@ func (e Enrolment) replaceCopiedKey(ctx context.Context, why, homePath string) e
 // was restored from a backup. It then serves nobody before it has compared its sessions, also with start_alone.
 func NoteBehind(dir string) error { return standing.NoteBehind(dir) }
 
-// StartAfresh is NoteBehind for a node that joins with a new key.
-func StartAfresh(dir string) error { return standing.StartAfresh(dir) }
+// NoteJoined is NoteBehind for a node that Enrol has just given a new key. It has made no promise under that key, so it
+// may grant leases before it has caught up.
+func NoteJoined(dir string) error { return standing.NoteJoined(dir) }
 
 // becameReady is replication.Config.OnReady.
 func (n *Node) becameReady() {

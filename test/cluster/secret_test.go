@@ -25,9 +25,9 @@ type secretRig struct {
 }
 
 // newSecretRig returns stopped nodes. They have been a cluster with tokens.
-func newSecretRig(t *testing.T) secretRig {
+func newSecretRig(t *testing.T, service string) secretRig {
 	t.Helper()
-	r := secretRig{newRig(t, harness.ClusterConfig{Nodes: 3}), filepath.Join(t.TempDir(), "secret")}
+	r := secretRig{newRig(t, harness.ClusterConfig{Nodes: 3, Service: service}), filepath.Join(t.TempDir(), "secret")}
 	r.newSecret(t)
 	keys := fmt.Sprintf("cluster: {secret_file: %s, size: 3, seeds: ['%s:7946', '%s:7946', '%s:7946'], ",
 		r.file, r.nodes[0].Addr, r.nodes[1].Addr, r.nodes[2].Addr)
@@ -120,7 +120,7 @@ func (n *node) waitsAfter(t *testing.T, others int) {
 func TestSecretFormsOnlyOneCluster(t *testing.T) {
 	kit.Long(t)
 	t.Parallel()
-	r := newSecretRig(t)
+	r := newSecretRig(t, ", partition: available") // a lease would have to wait for the lost members
 	for _, n := range r.nodes {
 		n.emptyVolume(t)
 	}
@@ -146,7 +146,7 @@ func TestSecretFormsOnlyOneCluster(t *testing.T) {
 // The only node with its volume was passed over by a kill. Its session must not come back by itself.
 func TestSecretLeavesLostWitnessesToTheOperator(t *testing.T) {
 	t.Parallel()
-	r := newSecretRig(t)
+	r := newSecretRig(t, "")
 	r.form(t, r.nodes...)
 	lost, passed := r.nodes[:2], r.nodes[2]
 	passed.CreateSession(t, "bob", time.Hour)
@@ -188,7 +188,7 @@ func TestSecretLeavesLostWitnessesToTheOperator(t *testing.T) {
 func TestSecretReplacesEachNode(t *testing.T) {
 	kit.Long(t)
 	t.Parallel()
-	r := newSecretRig(t)
+	r := newSecretRig(t, "")
 	r.form(t, r.nodes...)
 	lost, moved, removed := r.nodes[0], r.nodes[1], r.nodes[2]
 	_, alice := removed.CreateSession(t, "alice", time.Hour)
@@ -226,7 +226,7 @@ func TestSecretReplacesEachNode(t *testing.T) {
 
 func TestNewSecretServesWhenAllHaveIt(t *testing.T) {
 	t.Parallel()
-	r := newSecretRig(t)
+	r := newSecretRig(t, "")
 	old := r.form(t, r.nodes...)
 	r.nodes[0].MustCurfew(t, "lock", "--subject", "mallory", "--reason", "has left", patiently)
 	r.newSecret(t)
@@ -244,5 +244,22 @@ func TestNewSecretServesWhenAllHaveIt(t *testing.T) {
 	r.nodes[0].warnsOfRemoved(t, false)
 	if res := r.nodes[0].MustCurfew(t, "locks"); !strings.Contains(res.Stdout, "mallory") {
 		t.Errorf("the lock is lost: %+v", res)
+	}
+}
+
+// The note "joined" lets a node grant leases before it has caught up. A reused host needs it as much as a new one.
+func TestRestoreDropsTheNoteOfAJoinOnlyForAnOldKey(t *testing.T) {
+	t.Parallel()
+	n := newSecretRig(t, "").nodes[0]
+
+	for _, want := range []string{"joined\n", ""} {
+		putFile(t, filepath.Join(n.State(), "restored"), "")
+		n.Launch(t)
+		n.waitsAfter(t, 0)
+		n.Stop(t)
+
+		if got, err := os.ReadFile(filepath.Join(n.State(), "cluster", "behind")); err != nil || string(got) != want {
+			t.Errorf("got %q, %v; want %q", got, err, want)
+		}
 	}
 }

@@ -21,9 +21,14 @@ const joined = "joined\n"
 // compared its sessions, also with start_alone.
 func NoteBehind(dir string) error { return atomicfile.Write(filepath.Join(dir, behindFile), nil) }
 
+// NoteJoined is NoteBehind for a node that has stored a new key, and has not run with it yet.
+func NoteJoined(dir string) error {
+	return atomicfile.Write(filepath.Join(dir, behindFile), []byte(joined))
+}
+
 // StartAfresh is NoteBehind for a node that gets a new key. It also deletes the records and the lease of the old one.
 func StartAfresh(dir string) error {
-	if err := atomicfile.Write(filepath.Join(dir, behindFile), []byte(joined)); err != nil {
+	if err := NoteBehind(dir); err != nil {
 		return err
 	}
 

@@ -81,6 +81,10 @@ func TestNewMemberGrantsBeforeItHasCaughtUp(t *testing.T) {
 	}
 
 	must(t, StartAfresh(k.cfg.Dir))
+	if grants() {
+		t.Error("a member grants after a join that failed, although it still has its old key")
+	}
+	must(t, NoteJoined(k.cfg.Dir))
 	if !grants() || k.isWitness() {
 		t.Errorf("a new member grants: %t, and counts as caught up: %t", grants(), k.isWitness())
 	}
