@@ -118,8 +118,8 @@ func (p *localPort) admit(ctx context.Context, local net.Conn, working *sync.Wai
 	working.Go(func() {
 		if err := cmp.Or(checkOwner(), p.agent.checkRedirect(local, service.Name)); err != nil {
 			p.delivery.notServed(newLocalConn(local), err)
-			resetNow(local)
 			p.report(nil, err)
+			resetNow(local)
 			return
 		}
 
