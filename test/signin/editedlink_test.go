@@ -34,7 +34,10 @@ func editLinks(u *sso.User, edit func(query url.Values)) {
 }
 
 func withoutScope(scope string) func(url.Values) {
-	return func(query url.Values) { query.Set("scope", strings.ReplaceAll(query.Get("scope"), scope, "")) }
+	return func(query url.Values) {
+		rest := strings.Fields(strings.ReplaceAll(query.Get("scope"), scope, ""))
+		query.Set("scope", strings.Join(rest, " "))
+	}
 }
 
 func TestASessionWithoutItsRefreshTokenEnds(t *testing.T) {
