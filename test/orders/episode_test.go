@@ -108,7 +108,7 @@ func (s *site) play(steps []step) *episode {
 		e.people, e.users[p] = append(e.people, p), e.provision(e.Nodes[0], "subjects", p)
 		e.tellProvider(p)
 	}
-	e.people = append(e.people, &person{subject: fmt.Sprint("job-", s.episodes), machine: true})
+	e.people = append(e.people, &person{subject: fmt.Sprint("machine-", s.episodes), machine: true})
 	for _, next := range steps {
 		e.spreading = false
 		err := actions[next.action].run(e, next)

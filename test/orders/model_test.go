@@ -104,6 +104,11 @@ func (m *model) live() []*login {
 	return slices.DeleteFunc(slices.Clone(m.logins), func(l *login) bool { return l.ended })
 }
 
+// knows reports whether a selection names somebody who has had a session.
+func (m *model) knows(s selection) bool {
+	return slices.ContainsFunc(m.logins, func(l *login) bool { return slices.Contains(s.people, l.person) })
+}
+
 // end ends the selected logins, and returns them.
 func (m *model) end(s selection) (ended []*login) {
 	for _, l := range m.live() {

@@ -60,7 +60,7 @@ func (e *episode) command(s step, who selection, args ...string) (api.KillResult
 	code := 0
 	if e.cut {
 		code = 3
-	} else if len(ended) == 0 && report.Lock == nil && !report.Noted {
+	} else if len(ended) == 0 && !e.knows(who) && report.Lock == nil && !report.Noted {
 		code = 1
 	}
 	if result.Code != code {

@@ -100,7 +100,7 @@ func (e *episode) signOut(s step) error {
 }
 
 func (e *episode) newAddress() string {
-	address := fmt.Sprintf("address-%d-%d@corp.test", e.episodes, len(e.addresses))
+	address := fmt.Sprintf("address-%d%03d@corp.test", e.episodes, len(e.addresses)) // one number, so none is a typo
 	e.addresses = append(e.addresses, address)
 	return address
 }
