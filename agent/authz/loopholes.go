@@ -226,7 +226,7 @@ func (j judge) holds(test ast.NavigableExpr, user session.Identity, method strin
 	}
 
 	const someName = "~some~" // an empty name would be a prefix of everything
-	in := Input{Session: &session.Session{Facts: session.Facts{Method: method}}, Service: someName, Node: someName,
+	in := Input{Session: &session.Session{Method: method}, Service: someName, Node: someName,
 		Connector: &Connector{Name: someName}, Source: netip.AddrFrom4([4]byte{240, 0, 0, 1})} // a reserved address
 	holds, _ := eval(program, in.variables(user))
 	return holds

@@ -153,7 +153,7 @@ func TestAnAddressCountsOnlyIfItIsVerified(t *testing.T) {
 			t.Fatal(err)
 		}
 
-		got, err := program.Allow(Input{Session: &session.Session{Identity: tc.user, Facts: session.Facts{Method: tc.method}}})
+		got, err := program.Allow(Input{Session: &session.Session{Identity: tc.user, Method: tc.method}})
 		if got != tc.want || err != nil {
 			t.Errorf("%s for %+v (%s): %t, %v", tc.rule, tc.user, tc.method, got, err)
 		}
