@@ -9,6 +9,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -120,13 +121,25 @@ func (n *node) waitsAfter(t *testing.T, others int) {
 func TestSecretFormsOnlyOneCluster(t *testing.T) {
 	kit.Long(t)
 	t.Parallel()
-	r := newSecretRig(t, ", partition: available") // a lease would have to wait for the lost members
+	t.Run("available", func(t *testing.T) { testOnlyOneCluster(t, ", partition: available") })
+	t.Run("by default", func(t *testing.T) { testOnlyOneCluster(t, "") })
+}
+
+func testOnlyOneCluster(t *testing.T, partition string) {
+	t.Parallel()
+	r := newSecretRig(t, partition)
 	for _, n := range r.nodes {
 		n.emptyVolume(t)
 	}
 	id := r.form(t, r.nodes...)
 	r.nodes[0].MustCurfew(t, "lock", "--subject", "mallory", "--reason", "has left", patiently)
-	r.nodes[2].Kill(t) // so no order can pass it over
+	kit.Eventually(t, "the third node has the lease that it needs", func() bool {
+		info, _ := r.nodes[0].Control.Nodes(t.Context())
+		return partition != "" || slices.ContainsFunc(info.Nodes, func(m api.NodeInfo) bool {
+			return m.Name == r.nodes[2].Name && m.Leased
+		})
+	})
+	r.nodes[2].Kill(t) // so an order can pass it over only if it has a lease
 	for _, n := range r.nodes[:2] {
 		n.Stop(t)
 		n.emptyVolume(t)
@@ -135,7 +148,13 @@ func TestSecretFormsOnlyOneCluster(t *testing.T) {
 		n.Launch(t)
 		n.waitsAfter(t, i)
 	}
-	if now := r.form(t, r.nodes[2]); now != id {
+	r.nodes[2].Launch(t)
+	if partition == "" {
+		r.nodes[2].removeLostMembers(t, func() bool {
+			return strings.Contains(r.nodes[2].Curfew(t, "status").Stdout, " is ready: ")
+		})
+	}
+	if now := r.form(t); now != id {
 		t.Errorf("the cluster is %s, and was %s", now, id)
 	}
 	if res := r.nodes[0].MustCurfew(t, "locks"); !strings.Contains(res.Stdout, "mallory") {
@@ -159,11 +178,21 @@ func TestSecretLeavesLostWitnessesToTheOperator(t *testing.T) {
 	for _, n := range r.nodes {
 		n.Launch(t)
 	}
+	passed.removeLostMembers(t, func() bool {
+		info, _ := passed.Control.Nodes(t.Context())
+		return info.Ready
+	})
+	r.form(t)
+}
+
+// removeLostMembers checks that the node waits for two lost members, and removes them.
+func (n *node) removeLostMembers(t *testing.T, serves func() bool) {
+	t.Helper()
 	var dead []string
 	harness.Eventually(t, "two members that have been dead for a while, beside their successors", func() error {
-		info, err := passed.Control.Nodes(t.Context())
-		if info.Ready {
-			t.Fatalf("the node serves without the kill: %+v", info)
+		info, err := n.Control.Nodes(t.Context())
+		if serves() {
+			t.Fatalf("the node serves, although it may lack a kill: %+v", info)
 		}
 		dead = nil
 		for _, m := range info.Nodes {
@@ -178,11 +207,10 @@ func TestSecretLeavesLostWitnessesToTheOperator(t *testing.T) {
 		}
 		return nil
 	})
-	if res := passed.Curfew(t, "cluster", "remove", dead[0]); res.Code != 3 {
+	if res := n.Curfew(t, "cluster", "remove", dead[0]); res.Code != 3 {
 		t.Errorf("the other lost member cannot have confirmed: %+v", res)
 	}
-	passed.MustCurfew(t, "cluster", "remove", dead[1])
-	r.form(t)
+	n.MustCurfew(t, "cluster", "remove", dead[1])
 }
 
 func TestSecretReplacesEachNode(t *testing.T) {
