@@ -16,8 +16,8 @@ import (
 )
 
 func needList(t *testing.T) {
-	if _, err := exec.LookPath("lsof"); err != nil && !kit.InCI() {
-		t.Skip("lsof is not installed")
+	if _, err := exec.LookPath("lsof"); err != nil {
+		kit.Unavailable(t, err)
 	}
 }
 
