@@ -11,7 +11,7 @@ import (
 	"github.com/godbus/dbus/v5"
 )
 
-// connectBus connects to the user's session bus. The connection closes when ctx is done.
+// connectBus connects to the user's session bus. The context limits only that; the caller closes the connection.
 //
 // It goes by the environment alone: a job of cron or a system service has no desktop, even if its user has one. Units
 // of the user's systemd always have XDG_RUNTIME_DIR.
@@ -25,12 +25,23 @@ func connectBus(ctx context.Context) (*dbus.Conn, error) {
 	if !strings.HasPrefix(address, "unix:") {
 		return nil, errNoDesktop
 	}
-	return dbus.Connect(address, dbus.WithContext(ctx))
+
+	// The library can interrupt its handshake only through the context of the whole connection.
+	lifetime, hangUp := context.WithCancel(context.Background())
+	stop := context.AfterFunc(ctx, hangUp)
+	defer stop()
+	return dbus.Connect(address, dbus.WithContext(lifetime))
 }
 
 // systemdEnvironment returns the variables that the user's systemd would give to a unit that starts now, or none.
 // Desktops add theirs when they start.
-func systemdEnvironment(ctx context.Context, bus *dbus.Conn) map[string]string {
+func systemdEnvironment(ctx context.Context) map[string]string {
+	bus, err := connectBus(ctx)
+	if err != nil {
+		return nil
+	}
+	defer bus.Close()
+
 	var assignments []string
 	systemd := bus.Object("org.freedesktop.systemd1", "/org/freedesktop/systemd1")
 	call := systemd.CallWithContext(ctx, "org.freedesktop.DBus.Properties.Get", dbus.FlagNoAutoStart,

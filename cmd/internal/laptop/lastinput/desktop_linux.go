@@ -21,13 +21,7 @@ func askDesktop(ctx context.Context) (Reading, error) {
 		return Reading{}, errWSL
 	}
 
-	bus, err := connectBus(ctx)
-	if err != nil {
-		return askDisplay(ctx, os.Getenv)
-	}
-	defer bus.Close()
-
-	if reading, err := askGNOME(ctx, bus); err == nil {
+	if reading, err := askGNOME(ctx); err == nil {
 		return reading, nil
 	}
 	reading, err := askDisplay(ctx, os.Getenv)
@@ -37,7 +31,7 @@ func askDesktop(ctx context.Context) (Reading, error) {
 
 	// The unit of "curfew up --at-login" starts before the desktop, and so never gets its variables. A process that has
 	// outlived a desktop has those of the old one.
-	variables := systemdEnvironment(ctx, bus)
+	variables := systemdEnvironment(ctx)
 	if variables["DISPLAY"] == "" && variables["WAYLAND_DISPLAY"] == "" {
 		return reading, err
 	}

@@ -29,8 +29,11 @@ var (
 	errNoAnswer    = errors.New("the desktop does not answer")
 )
 
-// AtDesktop asks the user's desktop for its last input. It connects anew at each call and remembers nothing, so it
-// finds a desktop that starts later. It returns when ctx is done, and is safe for concurrent use.
+// AtDesktop asks the user's desktop for its last input. It also finds a desktop that starts later, or restarts. It
+// returns when ctx is done, and is safe for concurrent use.
+//
+// On GNOME, the first call opens a connection that stays, and watches for input from then on. For the time before that
+// call, a sound cannot be told from input.
 //
 // The error's text is a short clause for users that fits after "because ".
 func AtDesktop(ctx context.Context) (Reading, error) {
