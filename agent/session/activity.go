@@ -30,6 +30,9 @@ type Activity struct {
 	used     atomic.Int64 // the Instant of the last activity
 	renew    atomic.Bool  // the next activity must call Wake: see Table.activityDueLocked
 
+	traffic        atomic.Int64 // the Instant of the last NoteTraffic
+	waitingTraffic atomic.Int32 // see AddWaitingTraffic
+
 	// BytesFromClient and BytesFromUpstream count payload relayed.
 	BytesFromClient, BytesFromUpstream atomic.Uint64
 }
@@ -98,6 +101,25 @@ func (a *Activity) Pending() bool { return a.pending.Load() }
 // timeout at most, also if the relay follows the protocol.
 func (a *Activity) AddWaiting(n int32) { a.waiting.Add(n) }
 
+// NoteTraffic records use that keeps the connection open, but not its session: that of a page which reports input.
+func (a *Activity) NoteTraffic() {
+	if a.Now != nil {
+		a.traffic.Store(int64(a.Now()))
+	}
+}
+
+// AddWaitingTraffic is AddWaiting for the requests of NoteTraffic.
+func (a *Activity) AddWaitingTraffic(n int32) { a.waitingTraffic.Add(n) }
+
+// LatestTraffic is Latest for the idle timeout of a service. NoteTraffic counts, too.
+func (a *Activity) LatestTraffic(now Instant, patience time.Duration) Instant {
+	last := Instant(a.traffic.Load())
+	if a.waitingTraffic.Load() > 0 {
+		last = last.Add(patience)
+	}
+	return max(min(last, now), a.Latest(now, patience))
+}
+
 // last returns the latest activity of the connection that counts for its session.
 func (a *Activity) last(now Instant) Instant {
 	switch {
@@ -136,12 +158,15 @@ type ActivityState struct {
 	Used                     Instant
 	FromClient, FromUpstream uint64       // bytes
 	Watched                  WatchedState // zero unless the connection is watched
+	Traffic                  Instant
+	WaitingTraffic           int32
 }
 
 // State returns what another process needs for Mirror.
 func (a *Activity) State() ActivityState {
 	return ActivityState{a.followed.Load(), a.pending.Load(), a.waiting.Load(), a.LastUse(),
-		a.BytesFromClient.Load(), a.BytesFromUpstream.Load(), a.watched.state()}
+		a.BytesFromClient.Load(), a.BytesFromUpstream.Load(), a.watched.state(),
+		Instant(a.traffic.Load()), a.waitingTraffic.Load()}
 }
 
 // Mirror records the state of a connection that another process relays.
@@ -149,6 +174,8 @@ func (a *Activity) Mirror(s ActivityState) {
 	a.followed.Store(s.Followed)
 	a.pending.Store(s.Pending)
 	a.waiting.Store(s.Waiting)
+	a.traffic.Store(int64(s.Traffic))
+	a.waitingTraffic.Store(s.WaitingTraffic)
 	a.BytesFromClient.Store(s.FromClient)
 	a.BytesFromUpstream.Store(s.FromUpstream)
 

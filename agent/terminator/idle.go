@@ -33,7 +33,7 @@ func (t *Terminator) cutWhenIdle(c *session.Connection, age time.Duration) (stop
 	first := min(timeout, max(timeout-age, firstReport))
 	return recheck.After(first, func() time.Duration {
 		now := t.Clock.Boot()
-		last := max(c.Activity.Latest(now, timeout), c.Since)
+		last := max(c.Activity.LatestTraffic(now, timeout), c.Since)
 		left := timeout - now.Sub(last) - t.Table.Missed(last)
 		if left <= 0 {
 			t.StartCut(c, session.Refuse(session.ReasonServiceIdle, nil))
