@@ -24,7 +24,7 @@ func application(s config.Service) web.Application {
 		s.UpstreamHost = s.KubernetesHost()
 	}
 	return web.Application{
-		Port: port,
+		Name: s.Name, Port: port,
 		Host: s.Host, Token: s.IdentityToken, TrustedOrigins: s.TrustedOrigins, IdleIgnore: s.IdleIgnore,
 		WarningBar: s.WarningBar, UpstreamHost: s.UpstreamHost, Headers: s.Headers, PassGroups: s.PassGroups,
 		PercentEncode: s.HeaderEncoding == config.HeaderEncodingPercent, MaxHeaderSize: s.MaxHeaderSize,

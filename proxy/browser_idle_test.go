@@ -19,19 +19,34 @@ import (
 type countingGate struct {
 	*fakes
 	both bool
-	uses atomic.Int64
+	uses useCount
+}
+
+// useCount is the time of the last activity, on a clock that ticks whenever it is read.
+type useCount struct {
+	ticks atomic.Int64
+	last  atomic.Pointer[session.Activity]
+	opens atomic.Int64 // connections whose opening is activity
+}
+
+func (u *useCount) Load() int64 {
+	if a := u.last.Load(); a != nil {
+		return u.opens.Load() + int64(a.LastUse())
+	}
+	return 0
 }
 
 func (g *countingGate) Register(c *session.Connection, client, up *net.TCPConn) (func(session.Reason, error), error) {
 	if !c.Passive {
-		g.uses.Add(1)
+		g.uses.opens.Add(1)
 	}
-	c.Activity.Both, c.Activity.Now = g.both, func() session.Instant { return session.Instant(g.uses.Add(1)) }
+	g.uses.last.Store(&c.Activity)
+	c.Activity.Both, c.Activity.Now = g.both, func() session.Instant { return session.Instant(g.uses.ticks.Add(1)) }
 	return g.fakes.Register(c, client, up)
 }
 
 // idleRig serves an application that ignores /poll and all below /api/. Setting is "both", "keepalives" or empty.
-func idleRig(t *testing.T, setting string, app http.HandlerFunc) (*rig, *http.Client, *atomic.Int64) {
+func idleRig(t *testing.T, setting string, app http.HandlerFunc) (*rig, *http.Client, *useCount) {
 	gate := &countingGate{both: setting == "both"}
 	r, client := webRig(t, app, func(c *Config) {
 		gate.fakes, c.Gate = c.Gate.(*rig).fakes, gate
@@ -54,6 +69,7 @@ func TestWhichBrowserRequestsAreActivity(t *testing.T) {
 		{"", "/own", "", false},
 		{"", "/", watched, false},
 		{"", "/", watched + "Sec-Fetch-User: ?1\r\n", true},
+		{"", "/", watched + "Cookie: __Host-curfew-unseen-policy=1\r\n", true},
 		{"", "/", "Accept: text/event-stream\r\n", false},
 		{"both", "/", "Accept: text/event-stream\r\n", true},
 		{"both", "/poll", "", false},

@@ -16,56 +16,32 @@ import (
 	"github.com/curfew-proxy/curfew/proxy/internal/heartbeat"
 )
 
-// watchedCookie says that a script on the page reports keys and pointer. Of the page's own requests, only
-// transfers of files then count.
-const watchedCookie = "__Host-curfew-watched"
-
-// use says how a request counts for the idle timeout.
-type use uint8
-
-const (
-	byUser       use = iota // the request is activity
-	subscription            // it opens an event stream, which browsers repeat by themselves
-	byScript                // a watched page has made it; only a large upload or a long download is activity
-	background              // neither the request nor its response is activity
-)
+// use says how a request counts for the idle timeouts.
+type use struct {
+	ignored bool // neither the request nor its response is activity
+	feed    bool // it opens an event stream, which browsers repeat by themselves
+	watched bool // a page with the script has made it, so only a large upload or a long download counts for the session
+}
 
 type useKey struct{}
 
 // withUse notes the use of a request while it still has our cookies.
-func withUse(r *http.Request, app *Application) *http.Request {
-	if u := useOf(r, app); u != byUser {
+func (s *Server) withUse(r *http.Request, app *Application) *http.Request {
+	if u := s.useOf(r, app); u != (use{}) {
 		return r.WithContext(context.WithValue(r.Context(), useKey{}, u))
 	}
 	return r
 }
 
-func useOf(r *http.Request, app *Application) use {
-	ignores := func(path string) bool {
-		return r.URL.Path == path || strings.HasSuffix(path, "/") && strings.HasPrefix(r.URL.Path, path)
+func (s *Server) useOf(r *http.Request, app *Application) use {
+	return use{
+		ignored: slices.ContainsFunc(app.IdleIgnore, func(path string) bool {
+			return r.URL.Path == path || strings.HasSuffix(path, "/") && strings.HasPrefix(r.URL.Path, path)
+		}),
+		feed: r.Method == http.MethodGet && r.Header.Get("Accept") == "text/event-stream" ||
+			app.Kubernetes != nil && isWatch(r),
+		watched: s.isWatched(r, app) && r.Header.Get("Sec-Fetch-User") != "?1",
 	}
-	switch {
-	case slices.ContainsFunc(app.IdleIgnore, ignores):
-		return background
-	case watched(r) && r.Header.Get("Sec-Fetch-User") != "?1":
-		return byScript
-	case r.Method == http.MethodGet && r.Header.Get("Accept") == "text/event-stream",
-		app.Kubernetes != nil && isWatch(r):
-		return subscription
-	}
-	return byUser
-}
-
-// watched reports whether a request has watchedCookie, with any value. Request.Cookie would skip some values.
-func watched(r *http.Request) bool {
-	for _, line := range r.Header["Cookie"] {
-		for cookie := range strings.SplitSeq(line, ";") {
-			if strings.HasPrefix(strings.TrimSpace(cookie), watchedCookie+"=") {
-				return true
-			}
-		}
-	}
-	return false
 }
 
 func (c *conn) activity() (_ *session.Activity, keepAlives bool) {
@@ -80,24 +56,33 @@ type meter struct {
 	activity *session.Activity // nil only if nothing counts
 	client   bool              // the request counts, and so does what answers it
 	upstream bool              // all that the application sends counts
-	uploads  *transfer         // of the browser's connection; nil unless only transfers count
+	uploads  *transfer         // of the browser's connection; nil unless only transfers count for the session
 }
 
 // meter returns the meter for a request that has an upstream connection.
 func (c *conn) meter(r *http.Request) *meter {
 	a, keepAlives := c.activity()
 	u, _ := r.Context().Value(useKey{}).(use)
-	if a == nil || u == background && !keepAlives {
+	if keepAlives {
+		u = use{}
+	}
+	if a == nil || u.ignored {
 		return &meter{activity: a}
 	}
-	if u == byScript && !keepAlives {
-		return &meter{activity: a, uploads: &c.uploads}
+
+	m := &meter{activity: a, client: !u.feed, upstream: a.Both}
+	if u.watched {
+		m.uploads = &c.uploads
 	}
-	return &meter{activity: a, client: u == byUser || keepAlives, upstream: a.Both}
+	return m
 }
 
 func (m *meter) note(counts bool) {
-	if counts {
+	switch {
+	case !counts:
+	case m.uploads != nil:
+		m.activity.NoteTraffic()
+	default:
 		m.activity.NoteUse()
 	}
 }
@@ -115,19 +100,25 @@ func (m *meter) await() (done func(answered bool)) {
 	if !m.client {
 		return func(bool) {}
 	}
-	m.activity.NoteUse()
-	m.activity.AddWaiting(1)
+	addWaiting := m.activity.AddWaiting
+	if m.uploads != nil {
+		addWaiting = m.activity.AddWaitingTraffic
+	}
+
+	m.note(true)
+	addWaiting(1)
 	return func(answered bool) {
 		m.note(answered)
-		m.activity.AddWaiting(-1)
+		addWaiting(-1)
 	}
 }
 
 // upload notes a part of a body that is sent while it arrives. Short bodies never get here, so the queries of a
 // dashboard do not add up to a transfer.
 func (m *meter) upload(n int) {
-	if n > 0 {
-		m.note(m.client || m.uploads != nil && m.uploads.add(n))
+	m.note(m.client && n > 0)
+	if m.uploads != nil && n > 0 && m.uploads.add(n) {
+		m.activity.NoteUse()
 	}
 }
 
@@ -158,7 +149,12 @@ func (m *meter) download(r *http.Response) func(n int) {
 func (m *meter) downloadByScript() func(n int) {
 	began := time.Now()
 	var file transfer
-	return func(n int) { m.note(file.add(n) && time.Since(began) >= bulk.Period) }
+	return func(n int) {
+		m.note(true)
+		if file.add(n) && time.Since(began) >= bulk.Period {
+			m.activity.NoteUse()
+		}
+	}
 }
 
 // transfer tells the transfer of a file from the other traffic of a watched page. The zero value is ready. It is safe

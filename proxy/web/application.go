@@ -13,6 +13,7 @@ import (
 
 // Application is a web application.
 type Application struct {
+	Name           string   // of its service
 	Host           string   // the host name in its URLs, in lower case
 	Token          bool     // it gets signed tokens about its users
 	TrustedOrigins []string // whose pages may use it in a user's name: https://HOST

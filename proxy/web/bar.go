@@ -3,7 +3,8 @@
 package web
 
 import (
-	"mime"
+	"compress/gzip"
+	"errors"
 	"net/http"
 	"slices"
 	"strings"
@@ -20,81 +21,110 @@ const (
 	onlyMark = `W/"` + barMark + `"`
 )
 
-// barRequest is what prepareForBar has learnt of a request.
-type barRequest struct {
-	navigation bool // a browser will show the response in a tab
-	cached     bool // the browser has the page with the script, and asks whether it has changed
-}
-
-// prepareForBar makes the application answer a navigation with a page that can be edited.
-func prepareForBar(r *http.Request) barRequest {
-	h := r.Header
-	if h.Get("Sec-Fetch-Dest") != "document" || r.Method == http.MethodHead {
-		return barRequest{}
-	}
-	encoding := "identity"
-	if acceptsGzip(h.Values("Accept-Encoding")) && h.Get("Range") == "" {
-		encoding = "gzip"
-	}
-	h.Set("Accept-Encoding", encoding)
-	if r.Method != http.MethodGet {
-		return barRequest{navigation: true}
-	}
-	tag := h.Get("If-None-Match")
-	cached := strings.HasSuffix(strings.TrimSuffix(tag, `"`), barMark)
-	h.Del("If-None-Match")
-	if !cached {
-		h.Del("If-Modified-Since") // the browser's copy has no script
-	} else if tag != onlyMark {
-		at := strings.LastIndex(tag, barMark)
-		h.Set("If-None-Match", tag[:at]+tag[at+len(barMark):])
-	}
-	return barRequest{navigation: true, cached: cached}
-}
-
-// gzipAccepted matches gzip in Accept-Encoding, unless its weight is zero.
-var gzipAccepted = lazy.Regexp(`(?i)(^|,)\s*gzip\s*($|,|;\s*q=(1|0\.0*[1-9]))`)
-
-func acceptsGzip(lines []string) bool { return slices.ContainsFunc(lines, gzipAccepted().MatchString) }
-
-// editResponse adds the script to a page. It does not wait for the body.
-func (b barRequest) editResponse(r *http.Response) {
+// editResponse adds the script to a page, and waits for the page's head to do so. If the page must go without the
+// script, and can have scripts of its own, editResponse returns why.
+func (b barRequest) editResponse(r *http.Response) obstacle {
 	h := r.Header
 	if r.StatusCode == http.StatusNotModified && b.cached {
 		markEdited(h)
 		varyByDestination(h)
-		return
+		return ""
 	}
-	kind, parameters, _ := mime.ParseMediaType(h.Get("Content-Type")) // a wrong parameter still gives the type
-	xml := kind == "application/xhtml+xml"
-	if kind != "text/html" && !xml {
-		return
+
+	p, isPage := pageOf(h)
+	if isPage {
+		varyByDestination(h)
 	}
-	varyByDestination(h)
-	encoding := strings.ToLower(strings.Join(h.Values("Content-Encoding"), ","))
-	if !b.navigation || !isWholePage(r) || !slices.Contains([]string{"", "identity", "gzip"}, encoding) {
-		return
+	if !b.navigation || !isWhole(r) {
+		return ""
 	}
-	p := page{xml: xml, charset: strings.ToLower(parameters["charset"]), tag: scriptTag(h)}
-	r.Body, r.ContentLength = p.edit(r.Body, encoding == "gzip"), -1
-	markEdited(h)
+
+	needsScript := isPage && isInline(h) && !slices.ContainsFunc(policiesIn(h, enforcedPolicy), policy.silences)
+	otherFiles.set(b.target, !needsScript)
+	if !needsScript {
+		return ""
+	}
+	return b.addScript(r, p)
 }
 
-// isWholePage reports whether the browser shows the body of a response, and a proxy may change it.
-func isWholePage(r *http.Response) bool {
+// addScript leaves the bytes and the headers of a response as they are, unless it returns no obstacle.
+func (b barRequest) addScript(r *http.Response, p page) obstacle {
+	h := r.Header
+	encoding := strings.ToLower(strings.Join(h.Values("Content-Encoding"), ","))
+	if !slices.Contains([]string{"", "identity", "gzip", "x-gzip"}, encoding) {
+		return byEncoding
+	}
+	body := openPage(r.Body, strings.HasSuffix(encoding, "gzip"), p.charset)
+
+	var allowed bool
+	p.tag, allowed = policiesIn(h, enforcedPolicy, enforcedPolicy+"-Report-Only").scriptTag(b.host)
+
+	var why obstacle
+	switch {
+	case !allowed || h.Get("Integrity-Policy") != "":
+		why = byPolicy
+	case strings.Contains(strings.ToLower(strings.Join(h.Values("Cache-Control"), ",")), "no-transform"):
+		why = byNoTransform
+	case errors.Is(body.err, gzip.ErrHeader):
+		why = byEncoding
+	case p.guessed:
+		why = byType
+	default:
+		if at, found := p.place(&body.lookahead); found {
+			r.Body, r.ContentLength = body.edited(at, p.tag), -1
+			markEdited(h)
+			return ""
+		}
+		why = byMarkup
+	}
+
+	if p.guessed && body.textFollows(0) || includesScript(&body.lookahead) || body.hasNoMarkup() {
+		why = ""
+	}
+	r.Body = body.untouched()
+	return why
+}
+
+var charsetParameter = lazy.Regexp(`;\s*charset=["']?([^"';,\s]+)`)
+
+// pageOf reads Content-Type as leniently as browsers do. It returns false unless they may take the body for a page.
+func pageOf(h http.Header) (p page, isPage bool) {
+	value := strings.ToLower(strings.Join(h.Values("Content-Type"), ","))
+	if m := charsetParameter().FindAllStringSubmatch(value, -1); m != nil {
+		p.charset = m[len(m)-1][1]
+	}
+
+	last, _, _ := strings.Cut(value[strings.LastIndex(value, ",")+1:], ";")
+	switch kind := strings.TrimSpace(last); {
+	case kind == "text/html", kind == "application/xhtml+xml":
+		p.xml = kind != "text/html"
+		return p, true
+	case strings.Contains(kind, "/"):
+		return p, false
+	}
+
+	p.guessed = true
+	return p, value == "" || strings.Contains(value, "html")
+}
+
+// isWhole reports whether a response has a complete document.
+func isWhole(r *http.Response) bool {
 	switch r.StatusCode {
 	case http.StatusNoContent, http.StatusResetContent, http.StatusPartialContent:
 		return false
 	}
-	disposition, _, _ := strings.Cut(strings.ToLower(r.Header.Get("Content-Disposition")), ";")
+	return r.StatusCode >= 200 && r.StatusCode/100 != 3 && r.ContentLength != 0
+}
+
+// isInline reports whether browsers show a body, and don't save it. A parameter in place of the type means inline.
+func isInline(h http.Header) bool {
+	disposition, _, _ := strings.Cut(strings.ToLower(h.Get("Content-Disposition")), ";")
 	disposition = strings.TrimSpace(disposition)
-	return r.StatusCode >= 200 && r.StatusCode/100 != 3 && r.ContentLength != 0 &&
-		(disposition == "" || disposition == "inline") &&
-		!strings.Contains(strings.ToLower(strings.Join(r.Header.Values("Cache-Control"), ",")), "no-transform")
+	return disposition == "" || disposition == "inline" || strings.HasPrefix(disposition, "filename=")
 }
 
 // varyByDestination keeps caches from giving a script the page for a tab, or the reverse.
-func varyByDestination(h http.Header) { h.Add("Vary", "Sec-Fetch-Dest") }
+func varyByDestination(h http.Header) { h.Add("Vary", "Sec-Fetch-Dest, Sec-Fetch-Mode") }
 
 // markEdited changes the headers that describe the application's bytes.
 func markEdited(h http.Header) {
@@ -110,29 +140,4 @@ func markEdited(h http.Header) {
 	case h.Get("Last-Modified") != "":
 		h.Set("Etag", onlyMark)
 	}
-}
-
-// scriptTag returns the element that loads the script. It has the page's nonce, if there is one.
-func scriptTag(h http.Header) string {
-	policies := slices.Concat(h.Values("Content-Security-Policy"), h.Values("Content-Security-Policy-Report-Only"))
-	for policy := range strings.SplitSeq(strings.Join(policies, ","), ",") {
-		if m := nonceSource().FindStringSubmatch(scriptSources(policy)); m != nil {
-			return `<script src="` + barPath + `" nonce="` + m[1] + `"></script>`
-		}
-	}
-	return `<script src="` + barPath + `"></script>`
-}
-
-var nonceSource = lazy.Regexp(`'(?i:nonce)-([A-Za-z0-9+/_-]+={0,2})'`)
-
-// scriptSources returns the directive of a Content-Security-Policy that applies to script elements.
-func scriptSources(policy string) string {
-	for _, name := range []string{"script-src-elem", "script-src", "default-src"} {
-		for directive := range strings.SplitSeq(policy, ";") {
-			if words := strings.Fields(directive); len(words) > 0 && strings.EqualFold(words[0], name) {
-				return directive
-			}
-		}
-	}
-	return ""
 }

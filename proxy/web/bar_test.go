@@ -16,7 +16,16 @@ import (
 	"golang.org/x/text/encoding/unicode"
 )
 
-const plainTag = `<script src="/.curfew/bar.js"></script>`
+const plainTag = `<script src="/.curfew/bar.js" data-added=""></script>`
+
+// insert returns a page with the script, if it has a place for that.
+func (p page) insert(body io.Reader) io.Reader {
+	b := openPage(io.NopCloser(body), false, p.charset)
+	if at, found := p.place(&b.lookahead); found {
+		return b.edited(at, p.tag)
+	}
+	return b.untouched()
+}
 
 // checkPlace edits a page in which ^ marks the place of the script. The page arrives at once, and byte by byte.
 func checkPlace(t *testing.T, p page, marked string, encode func(string) string) {
@@ -33,7 +42,8 @@ func checkPlace(t *testing.T, p page, marked string, encode func(string) string)
 func TestPlaceOfTheScript(t *testing.T) {
 	same, filler := func(text string) string { return text }, strings.Repeat("x", 950)
 	for _, marked := range []string{
-		"", "^hello", "^<p>a", "<!doctype html>^", "<!DOCTYPE html>^\n<title>a</title>", "<html>^<header>a</header>",
+		"", "^hello", "^<p>a", "<!doctype html>^", "<!DOCTYPE html>\n<!-- a -->\n^<title>a</title>",
+		" \n^hello", "<\x00p\x00>\x00", "<!--\x1b$B--><head>", "<html>^<header>a</header>",
 		"\ufeff<!-- <head> -->\n<!doctype html>\n<html a='>'>\n<HEAD b=\"<head>\">^<script>1</script>",
 		`<?xml version="1.0"?><!doctype html><head>^<meta charset=utf-8>`,
 		"<!doctype html><head><title>" + filler + "</title><meta charset=utf-8>^<title>",
@@ -61,19 +71,30 @@ func TestPlaceOfTheScript(t *testing.T) {
 func headersOf(lines string) http.Header {
 	h := http.Header{}
 	for line := range strings.Lines(lines) {
-		name, value, _ := strings.Cut(strings.TrimSpace(line), ": ")
-		h.Add(name, value)
+		if name, value, found := strings.Cut(strings.TrimSpace(line), ": "); found {
+			h.Add(name, value)
+		}
 	}
 	return h
 }
 
 // exchange edits a request and its response. Headers are given as lines.
 func exchange(method, asked string, status int, answered string, body io.Reader) (http.Header, *http.Response) {
-	req := httptest.NewRequest(method, "/", nil)
-	req.Header = headersOf(asked)
+	h, resp, _ := exchangeAt("/", method, asked, status, answered, body)
+	return h, resp
+}
+
+func exchangeAt(target, method, asked string, status int, answered string, body io.Reader) (
+	http.Header, *http.Response, obstacle) {
+	req := httptest.NewRequest(method, target, nil)
+	req.Host, req.Header = "app.test:8443", headersOf(asked)
+	if body == nil {
+		body = strings.NewReader("<head>")
+	}
+
 	resp := &http.Response{StatusCode: status, Header: headersOf(answered), ContentLength: -1, Body: io.NopCloser(body)}
-	prepareForBar(req).editResponse(resp)
-	return req.Header, resp
+	why := prepareForBar(req, req.Header).editResponse(resp)
+	return req.Header, resp, why
 }
 
 const (
@@ -81,7 +102,8 @@ const (
 	isHTML = "Content-Type: text/html\n"
 )
 
-func TestOnlyPagesInTabsGetTheScript(t *testing.T) {
+func TestOnlyPagesThatAreShownGetTheScript(t *testing.T) {
+	const forwarded = "Sec-Fetch-Dest: empty\nAccept: text/html,*/*\n" // by a service worker
 	for _, c := range []struct {
 		method, asked string
 		status        int
@@ -91,7 +113,13 @@ func TestOnlyPagesInTabsGetTheScript(t *testing.T) {
 		{"GET", inTab, 200, isHTML + "Content-Length: 6", true}, {"POST", inTab, 500, isHTML, true},
 		{"GET", inTab, 200, "Content-Type: application/xhtml+xml; charset=utf-8", true},
 		{"GET", "", 200, isHTML, false}, {"GET", "Sec-Fetch-Dest: empty", 200, isHTML, false},
-		{"GET", "Sec-Fetch-Dest: iframe", 200, isHTML, false}, {"HEAD", inTab, 200, isHTML, false},
+		{"GET", "Sec-Fetch-Dest: iframe", 200, isHTML, true}, {"HEAD", inTab, 200, isHTML, false},
+		{"GET", forwarded + "Sec-Fetch-Mode: navigate", 200, isHTML, true},
+		{"GET", forwarded + "Sec-Fetch-Mode: same-origin\nUpgrade-Insecure-Requests: 1", 200, isHTML, true},
+		{"GET", forwarded + "Sec-Fetch-Mode: cors", 200, isHTML, false},
+		{"GET", "Sec-Fetch-Dest: empty\nSec-Fetch-Mode: navigate", 200, isHTML, false}, // a download in Chromium
+		{"GET", inTab + "Cookie: __Host-curfew-download=%2F", 200, isHTML, false},
+		{"GET", inTab + "Cookie: __Host-curfew-download=%2Fother", 200, isHTML, true},
 		{"GET", inTab, 206, isHTML, false}, {"GET", inTab, 304, isHTML, false},
 		{"GET", inTab, 200, "Content-Type: text/plain", false},
 		{"GET", inTab, 200, isHTML + "Content-Disposition: attachment; filename=a.html", false},
@@ -113,7 +141,7 @@ func TestCachesTellThePagesApart(t *testing.T) {
 	} {
 		_, first := exchange("GET", inTab, 200, isHTML+validator, nil)
 		tag := first.Header.Get("ETag")
-		if tag == want || first.Header.Get("Vary") != "Sec-Fetch-Dest" {
+		if tag == want || first.Header.Get("Vary") != "Sec-Fetch-Dest, Sec-Fetch-Mode" {
 			t.Errorf("%s: %v", validator, first.Header)
 		}
 		asked, again := exchange("GET", inTab+"If-Modified-Since: "+date+"\nIf-None-Match: "+tag, 304, validator, nil)
@@ -128,16 +156,76 @@ func TestCachesTellThePagesApart(t *testing.T) {
 	}
 }
 
-func TestScriptHasTheNonce(t *testing.T) {
-	for policy, want := range map[string]string{
-		"default-src 'nonce-YQ=='": "YQ==", "style-src 'nonce-a'": "", `script-src 'nonce-a"b'`: "",
-		"default-src 'nonce-a'; Script-Src 'self'": "", "img-src *, script-src 'nonce-a'; script-src-elem 'nonce-b'": "b",
+func TestOtherFilesAreRevalidated(t *testing.T) {
+	for _, step := range []struct{ kind, want string }{
+		{"text/plain", ""}, {"text/plain", `"a"`}, {"text/html", `"a"`}, {"text/html", ""},
 	} {
-		_, resp := exchange("GET", inTab, 200, isHTML+"Content-Security-Policy: "+policy, strings.NewReader("<head>"))
-		got, _ := io.ReadAll(resp.Body)
-		_, nonce, _ := strings.Cut(strings.TrimSuffix(string(got), `"></script>`), `nonce="`)
-		if nonce != want || resp.Header.Get("Content-Security-Policy") != policy {
-			t.Errorf("%s: %s", policy, got)
+		asked, _, _ := exchangeAt("/"+t.Name(), "GET", inTab+`If-None-Match: "a"`, 200, "Content-Type: "+step.kind, nil)
+		if got := asked.Get("If-None-Match"); got != step.want {
+			t.Errorf("%+v: the application gets %q", step, got)
+		}
+	}
+}
+
+func TestScriptViolatesNoPolicy(t *testing.T) {
+	const csp, out = "Content-Security-Policy: ", "no script"
+	for _, c := range []struct {
+		headers, want string // want is what follows data-added
+		why           obstacle
+	}{
+		{csp + "default-src 'self' 'nonce-YQ=='", `"" nonce="YQ=="`, ""},
+		{csp + "style-src 'nonce-a'", `""`, ""},
+		{csp + "default-src 'nonce-a'; Script-Src 'SELF'; connect-src *", `""`, ""},
+		{csp + "img-src *, script-src 'nonce-a'; script-src-elem 'nonce-b' 'strict-dynamic'", `"" nonce="b"`, ""},
+		{csp + "script-src https://app.test:8443; connect-src *.test:*", `""`, ""},
+		{csp + "require-trusted-types-for 'script'", `"trusted-types"`, ""},
+		{csp + "sandbox allow-scripts allow-same-origin", `""`, ""},
+
+		{csp + `script-src 'nonce-a"b'`, out, byPolicy},
+		{csp + "script-src 'self' 'sha256-YQ==' 'strict-dynamic'", out, byPolicy},
+		{csp + "script-src 'nonce-a', script-src 'nonce-b'", out, byPolicy},
+		{csp + "script-src https://app.test:8443/js/", out, byPolicy},
+		{csp + "script-src app.test", out, byPolicy},
+		{csp + "connect-src https://api.test", out, byPolicy},
+		{"Content-Security-Policy-Report-Only: script-src 'sha256-YQ=='", out, byPolicy},
+		{"Integrity-Policy: blocked-destinations=(script)", out, byPolicy},
+
+		// These pages can't poll.
+		{csp + "default-src 'none'", out, ""}, {csp + "sandbox", out, ""}, {csp + "sandbox allow-scripts", out, ""},
+		{csp + "script-src 'self'; connect-src 'none'", out, ""},
+	} {
+		_, resp, why := exchangeAt("/", "GET", inTab, 200, isHTML+c.headers, nil)
+		body, _ := io.ReadAll(resp.Body)
+		_, got, added := strings.Cut(strings.TrimSuffix(string(body), "></script>"), "data-added=")
+		if !added {
+			got = out
+		}
+		if got != c.want || why != c.why {
+			t.Errorf("%s: %s, obstacle %q", c.headers, body, why)
+		}
+	}
+}
+
+func TestPagesWithoutTheScriptHaveACause(t *testing.T) {
+	const fixed = isHTML + "Cache-Control: no-transform"
+	for _, c := range []struct {
+		headers, body string
+		want          obstacle
+	}{
+		{fixed, "<head><script src=/app.js></script>", byNoTransform},
+		{fixed, "<head><title>a</title><script src='/.curfew/bar.js'></script>", ""},
+		{isHTML + "Content-Encoding: br", "x", byEncoding},
+		{isHTML + "Content-Encoding: gzip", "<!doctype html><head>", byEncoding},
+		{"", "<!doctype html><head>", byType},
+		{"", "just text", ""},
+		{"Content-Type: application/xhtml+xml", "<html><body/></html>", byMarkup},
+		{isHTML, "\n", ""},
+		{"Content-Type: image/png\nCache-Control: no-transform", "x", ""},
+	} {
+		_, resp, why := exchangeAt("/", "GET", inTab, 200, c.headers+"\nETag: a", strings.NewReader(c.body))
+		got, err := io.ReadAll(resp.Body)
+		if why != c.want || err != nil || string(got) != c.body || resp.Header.Get("ETag") != "a" {
+			t.Errorf("%+v: obstacle %q, %q, %v, %v", c, why, got, resp.Header, err)
 		}
 	}
 }

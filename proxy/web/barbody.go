@@ -5,54 +5,118 @@ package web
 import (
 	"bytes"
 	"compress/gzip"
+	"errors"
 	"io"
 	"sync"
 )
 
-// page is an HTML document that gets a script.
-type page struct {
-	xml     bool   // it is XHTML
-	charset string // from Content-Type, in lower case; or empty
-	tag     string // the element to insert, in ASCII
+// pageBody is the body of a page, whose beginning can be read before anything is sent.
+type pageBody struct {
+	lookahead  // of the plain text
+	source     *recorder
+	compressed bool
 }
 
-// edit returns the body with the script. It reads nothing before its own first Read.
-func (p page) edit(body io.ReadCloser, compressed bool) io.ReadCloser {
-	open := func() (io.Reader, error) { return p.insert(body), nil }
+// openPage reads the first bytes of a page.
+func openPage(body io.ReadCloser, compressed bool, charset string) *pageBody {
+	b := &pageBody{source: &recorder{ReadCloser: body}, compressed: compressed}
+	b.body = b.source
 	if compressed {
-		open = func() (io.Reader, error) {
-			plain, err := gzip.NewReader(body)
-			if err != nil {
-				return nil, err
-			}
-			return &compressor{plain: p.insert(plain)}, nil
-		}
+		b.body = newInflater(b.source)
 	}
-	return &lazyBody{Closer: body, open: sync.OnceValues(open)}
+	b.detectEncoding(charset)
+	return b
 }
 
-// insert reads the beginning of a document, and returns the whole document with the script.
-func (p page) insert(body io.Reader) io.Reader {
-	ahead := &lookahead{body: body}
-	ahead.detectEncoding(p.charset)
-	if at, found := p.place(ahead); found {
-		ahead.insert(at, p.tag)
-	}
-	return io.MultiReader(bytes.NewReader(ahead.raw), ahead.rest())
+// hasNoMarkup reports whether the page has ended, or was cut, before any tag.
+func (b *pageBody) hasNoMarkup() bool {
+	return b.err != nil && !errors.Is(b.err, gzip.ErrHeader) && !bytes.ContainsRune(b.raw, '<')
 }
 
-// lazyBody is a body that is opened by its first Read.
-type lazyBody struct {
+// untouched returns the bytes of the application.
+func (b *pageBody) untouched() io.ReadCloser {
+	return readCloser{io.MultiReader(bytes.NewReader(b.source.stop()), b.source), b.source}
+}
+
+// edited returns the page with an element at an index of its text.
+func (b *pageBody) edited(at int, element string) io.ReadCloser {
+	b.source.stop()
+	b.insert(at, element)
+
+	text := io.MultiReader(bytes.NewReader(b.raw), b.rest())
+	if b.compressed {
+		text = &compressor{plain: text}
+	}
+	return readCloser{text, b.source}
+}
+
+type readCloser struct {
+	io.Reader
 	io.Closer
-	open func() (io.Reader, error)
 }
 
-func (b *lazyBody) Read(p []byte) (int, error) {
-	r, err := b.open()
+// maxRecorded limits what a recorder keeps: gzip can have any number of bytes without text.
+const maxRecorded = 4 * maxLookahead
+
+var errNoText = errors.New("the page does not begin")
+
+// recorder keeps what it reads, until stop is called. Its errors are final.
+type recorder struct {
+	io.ReadCloser
+	recorded []byte
+	stopped  bool
+	err      error
+}
+
+func (r *recorder) Read(p []byte) (n int, _ error) {
+	if r.err != nil {
+		return 0, r.err
+	}
+	if len(r.recorded) > maxRecorded {
+		return 0, errNoText
+	}
+
+	n, r.err = r.ReadCloser.Read(p)
+	if !r.stopped {
+		r.recorded = append(r.recorded, p[:n]...)
+	}
+	return n, r.err
+}
+
+func (r *recorder) stop() (recorded []byte) {
+	recorded, r.recorded, r.stopped = r.recorded, nil, true
+	return recorded
+}
+
+// inflater reads gzip as browsers do: it ignores a wrong checksum, a missing end, and all that follows the first
+// member. A response that is cut still fails.
+type inflater struct {
+	source *recorder
+	plain  *gzip.Reader
+}
+
+func newInflater(source *recorder) io.Reader {
+	plain, err := gzip.NewReader(source)
 	if err != nil {
+		return failedReader{err}
+	}
+	plain.Multistream(false)
+	return &inflater{source, plain}
+}
+
+func (f *inflater) Read(p []byte) (int, error) {
+	n, err := f.plain.Read(p)
+	if err != io.EOF && err != gzip.ErrChecksum && err != io.ErrUnexpectedEOF {
+		return n, err
+	}
+	if n > 0 { // the next read gets the error again
+		return n, nil
+	}
+
+	if _, err := io.Copy(io.Discard, f.source); err != nil {
 		return 0, err
 	}
-	return r.Read(p)
+	return 0, io.EOF
 }
 
 // gzipWriters has unused writers, because each has about a megabyte.

@@ -18,20 +18,45 @@ const (
 	charsetWindow = 1024
 )
 
+// page is an HTML document that gets a script.
+type page struct {
+	xml     bool   // it is XHTML
+	guessed bool   // it has no usable Content-Type, so it may be something else
+	charset string // from Content-Type, in lower case; or empty
+	tag     string // the element to insert, in ASCII
+}
+
 // place returns where in the text of a page the script belongs: at the start of the head, or after a declaration of the
 // encoding that it would push too far. It returns false if it finds no safe place.
 func (p page) place(ahead *lookahead) (at int, found bool) {
-	t := &tokens{Tokenizer: html.NewTokenizer(ahead), ahead: ahead}
+	t := newTokens(ahead)
 	if p.xml {
 		return t.xmlHead()
 	}
-	if at, found = t.htmlHead(); !found || p.charset != "" || ahead.marked {
-		return at, found
+	at, found = t.htmlHead()
+	if !found || !ahead.looksLikeText(at) {
+		return 0, false
+	}
+	if p.charset != "" || ahead.marked {
+		return at, true
 	}
 	if end := t.endOfCharset(); end+len(p.tag) > charsetWindow && end > at && end <= charsetWindow {
 		return end, true
 	}
 	return at, true
+}
+
+// includesScript reports whether the first script in the head of a page is ours.
+func includesScript(ahead *lookahead) bool {
+	t := newTokens(ahead)
+	for t.nextInHead() {
+		if t.opens("script") {
+			return slices.ContainsFunc(t.token.Attr, func(a html.Attribute) bool {
+				return a.Key == "src" && strings.HasSuffix(a.Val, barPath)
+			})
+		}
+	}
+	return false
 }
 
 // tokens reads the tokens at the start of a page.
@@ -40,6 +65,20 @@ type tokens struct {
 	ahead *lookahead
 	token html.Token // the last one
 	end   int        // of token, in the text
+}
+
+func newTokens(ahead *lookahead) *tokens {
+	ahead.read = 0
+	return &tokens{Tokenizer: html.NewTokenizer(ahead), ahead: ahead}
+}
+
+// nextInHead is next, but returns false where the body begins. It never waits for the end of a text in the body.
+func (t *tokens) nextInHead() bool {
+	inText := slices.ContainsFunc([]string{"title", "script", "style", "noscript"}, t.opens)
+	if !inText && t.ahead.textFollows(t.end) || !t.next() {
+		return false
+	}
+	return !t.opens("body") && !(t.token.Type == html.EndTagToken && t.token.Data == "head")
 }
 
 // next reads a token. It returns false at the end of the page or the look-ahead.
@@ -64,9 +103,11 @@ func (t *tokens) xmlHead() (at int, found bool) {
 	return 0, false
 }
 
-// htmlHead returns the end of the head's start tag, or the place where browsers imply one.
+// htmlHead returns the end of the head's start tag, or the place where browsers imply one. An earlier script would move
+// comments and spaces into the head.
 func (t *tokens) htmlHead() (at int, found bool) {
 	for !t.ahead.textFollows(t.end) { // the tokenizer would wait for the end of the text
+		start := t.end
 		switch {
 		case !t.next():
 			return at, at > 0
@@ -75,22 +116,21 @@ func (t *tokens) htmlHead() (at int, found bool) {
 		case t.token.Type == html.DoctypeToken || t.opens("html"):
 			at = t.end
 		case t.token.Type != html.CommentToken && strings.Trim(t.token.Data, whitespace) != "":
-			return at, true
+			return t.ahead.skipSpaces(start), true
 		}
 	}
-	return at, true
+	return t.ahead.skipSpaces(t.end), true
 }
 
 // endOfCharset returns the end of the element that declares the encoding, beginning with the last token. It returns 0
 // if the head has none, or if a base element before it would change the script's URL.
 func (t *tokens) endOfCharset() int {
 	t.ahead.limit = charsetWindow
-	for !t.opens("body") && !t.opens("base") && !(t.token.Type == html.EndTagToken && t.token.Data == "head") {
+	for !t.opens("body") && !t.opens("base") {
 		if t.opens("meta") && slices.ContainsFunc(t.token.Attr, declaresCharset) {
 			return t.end
 		}
-		inText := slices.ContainsFunc([]string{"title", "script", "style", "noscript"}, t.opens)
-		if t.end >= charsetWindow || !inText && t.ahead.textFollows(t.end) || !t.next() {
+		if t.end >= charsetWindow || !t.nextInHead() {
 			break
 		}
 	}
@@ -176,13 +216,25 @@ func (l *lookahead) Read(p []byte) (n int, err error) {
 	return n, nil
 }
 
-// textFollows reports whether the first character from an index on that is not a space begins no tag.
-func (l *lookahead) textFollows(i int) bool {
+// skipSpaces returns the first index from i on that has no space.
+func (l *lookahead) skipSpaces(i int) int {
 	for ; ; i++ {
 		if c, ok := l.unit(i); !ok || strings.IndexByte(whitespace, c) < 0 {
-			return ok && c != '<'
+			return i
 		}
 	}
+}
+
+// textFollows reports whether the first character from an index on that is not a space begins no tag.
+func (l *lookahead) textFollows(i int) bool {
+	c, ok := l.unit(l.skipSpaces(i))
+	return ok && c != '<'
+}
+
+// looksLikeText reports whether ASCII can go to an index. It can't in UTF-16 without a label, or after a shift of
+// ISO-2022-JP.
+func (l *lookahead) looksLikeText(at int) bool {
+	return l.width == 2 || !bytes.ContainsAny(l.raw[:min(len(l.raw), max(3, l.start+at))], "\x00\x1b")
 }
 
 // insert puts ASCII at an index of the text, in the page's encoding.

@@ -47,7 +47,7 @@ func setHeaders(r *httputil.ProxyRequest) {
 	user.app.addIdentity(out.Header, user.session, user.token)
 	out.Header.Set(endsIn, seconds(user.left))
 	if user.app.WarningBar {
-		user.bar = prepareForBar(out)
+		user.bar = prepareForBar(r.In, out.Header)
 	}
 }
 

@@ -36,13 +36,14 @@ func TestNamesInACluster(t *testing.T) {
 }
 
 func TestWatchesAreNoActivity(t *testing.T) {
-	for query, want := range map[string]use{
-		"": byUser, "watch=true": subscription, "watch=1": subscription, "follow=true": subscription,
-		"watch=false": byUser, "watch=0&follow=False": byUser,
+	for query, want := range map[string]bool{
+		"": false, "watch=true": true, "watch=1": true, "follow=true": true,
+		"watch=false": false, "watch=0&follow=False": false,
 	} {
 		r := httptest.NewRequest(http.MethodGet, "/api/v1/pods?"+query, nil)
-		if got := useOf(r, &Application{Kubernetes: &Kubernetes{}}); got != want || useOf(r, &Application{}) != byUser {
-			t.Errorf("%q has the use %d, want %d", query, got, want)
+		got := new(Server).useOf(r, &Application{Kubernetes: &Kubernetes{}})
+		if got != (use{feed: want}) || new(Server).useOf(r, &Application{}) != (use{}) {
+			t.Errorf("%q has the use %+v", query, got)
 		}
 	}
 }

@@ -49,7 +49,7 @@ func (s *Server) serveUser(c *conn, w http.ResponseWriter, r *http.Request, user
 			c.Abort()
 		}
 	}()
-	s.forward(w, withUse(r, user.app), user)
+	s.forward(w, s.withUse(r, user.app), user)
 	complete = true
 }
 

@@ -50,7 +50,8 @@ type Server struct {
 	next    atomic.Pointer[Server] // takes new connections after WindDown; or nil
 	retired atomic.Bool            // see CloseAfterRequests
 	budgets budgets
-	uploads budgets // see reserveBuffer
+	uploads budgets  // see reserveBuffer
+	warned  sync.Map // see warnOnce
 }
 
 const (
@@ -80,7 +81,7 @@ func New(c Config) *Server {
 				connOf(r.Request).upgraded(r.Header.Get("Upgrade"))
 			}
 			connOf(r.Request).closeIfUploading(r)
-			if err := editResponse(r); err != nil {
+			if err := s.editResponse(r); err != nil {
 				return err
 			}
 			userOf(r.Request).upload.noteResponse(r)

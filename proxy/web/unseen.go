@@ -1,0 +1,87 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package web
+
+import (
+	"net/http"
+	"strings"
+	"time"
+)
+
+// A cookie covers all pages of a host, and a request doesn't say which page has made it. So one page with the script
+// makes the requests of all stop counting, and one page in which the script can't see the user makes them count again.
+const (
+	watchedCookie = cookiePrefix + "watched"
+	// unseenCookie begins the names of the second kind of cookie. An obstacle follows. The script sets some, too.
+	unseenCookie = cookiePrefix + "unseen-"
+	// unseenFor is how long a page without the script is assumed to be open, unless its session lasts longer.
+	unseenFor = 24 * time.Hour
+)
+
+// obstacle says why the script can't see the user of a page.
+type obstacle string
+
+const (
+	byPolicy      obstacle = "policy"
+	byNoTransform obstacle = "no-transform"
+	byEncoding    obstacle = "encoding"
+	byType        obstacle = "type"
+	byMarkup      obstacle = "markup"
+	byMeta        obstacle = "meta"  // only the script knows this one
+	byCache       obstacle = "cache" // and this one
+)
+
+const includeScript = `put <script src="` + barPath + `"></script> before the page's other scripts`
+
+// advice has the obstacles that an administrator can remove.
+var advice = map[obstacle]struct{ cause, remedy string }{
+	byPolicy: {"its Content-Security-Policy or Integrity-Policy blocks the script",
+		"allow 'self' in connect-src; in script-src, use a nonce, or allow 'self' without 'strict-dynamic'"},
+	byNoTransform: {"it has Cache-Control: no-transform", "remove that directive, or " + includeScript},
+	byEncoding:    {"its Content-Encoding isn't gzip", "make the application obey Accept-Encoding"},
+	byType:        {"it has no valid Content-Type", "make the application send one"},
+	byMarkup:      {"its first 32 KiB have no safe place for the script", includeScript},
+	byMeta:        {"a Content-Security-Policy in a meta element blocks the script's reports", "allow 'self' in connect-src"},
+	byCache:       {"the application's service worker has cached it without the script", includeScript},
+}
+
+// isWatched reports whether the script sees the user in all pages of a request's host. Any value of a cookie counts,
+// and Request.Cookie would skip some.
+func (s *Server) isWatched(r *http.Request, app *Application) bool {
+	var watched, unseen bool
+	for _, line := range r.Header["Cookie"] {
+		for cookie := range strings.SplitSeq(line, ";") {
+			name, _, _ := strings.Cut(strings.TrimSpace(cookie), "=")
+			watched = watched || name == watchedCookie
+			if why, found := strings.CutPrefix(name, unseenCookie); found {
+				unseen = true
+				if obstacle(why) == byMeta || obstacle(why) == byCache {
+					s.warnOnce(app, obstacle(why))
+				}
+			}
+		}
+	}
+	return watched && !unseen
+}
+
+// noteUnseenPage makes the browser's requests count again if a page goes without the script.
+func (s *Server) noteUnseenPage(r *http.Response, why obstacle) {
+	if why == "" {
+		return
+	}
+
+	user := userOf(r.Request)
+	cookie := http.Cookie{Name: unseenCookie + string(why), Value: "1", Path: "/", Secure: true, HttpOnly: true,
+		SameSite: http.SameSiteLaxMode, MaxAge: int(max(unseenFor, user.left).Seconds())}
+	r.Header.Add("Set-Cookie", cookie.String())
+	s.warnOnce(user.app, why, "path", rawPath(r.Request.URL))
+}
+
+// warnOnce tells the administrator about an obstacle, once for each service.
+func (s *Server) warnOnce(app *Application, why obstacle, details ...any) {
+	if _, again := s.warned.LoadOrStore([2]string{app.Name, string(why)}, true); again {
+		return
+	}
+	s.Log.With(details...).Warn("the warning bar can't run in a page, so forgotten tabs can keep their sessions alive",
+		"service", app.Name, "cause", advice[why].cause, "hint", advice[why].remedy)
+}
