@@ -2,7 +2,7 @@
 
 package api
 
-// BrowserStatus is the answer of /.curfew/session, for the scripts of pages. It does not say who the user is.
+// BrowserStatus is the answer of /.curfew/session, for the scripts of pages.
 type BrowserStatus struct {
 	State string `json:"state"` // StateLive, StateEnded or StateNone
 	// Left is the time until the end that Warning names. Without a warning it equals DeadlineLeft.
@@ -17,6 +17,19 @@ type BrowserStatus struct {
 	Access *AccessEnd `json:"access,omitempty"`
 	// Grant is set if a grant ends within ten minutes, and the rule may then refuse some paths or methods.
 	Grant *AccessEnd `json:"grant,omitempty"`
+	// User names the user of a live session, for people.
+	User string `json:"user,omitempty"`
+	// Person is opaque, and changes only if somebody else signs in.
+	Person string `json:"person,omitempty"`
+	// Notice is set after an administrator has ended a connection to this application, or revoked a grant for it.
+	Notice *Notice `json:"notice,omitempty"`
+}
+
+// Notice tells a user why something was taken from a session that goes on.
+type Notice struct {
+	Text  string  `json:"text"` // a clause with the administrator's reason
+	Age   Seconds `json:"age_seconds"`
+	Grant string  `json:"grant,omitempty"` // the name of the grant, if one was revoked
 }
 
 // Further values of BrowserStatus.State, and those of its Warning.

@@ -60,6 +60,15 @@ func (h *Handler) endOfGrant(r *http.Request, v *cookieSession) *api.AccessEnd {
 	return h.cfg.GrantEnd(v.Session, sourceOf(r).Addr(), site.Service, h.cfg.Clock.Wall().Add(session.WarnBefore))
 }
 
+// noticeOf returns the value of api.BrowserStatus.Notice.
+func (h *Handler) noticeOf(r *http.Request, v *cookieSession) *api.Notice {
+	site := h.siteAt(r.Host)
+	if site == nil || !v.live() || h.cfg.Notice == nil {
+		return nil
+	}
+	return h.cfg.Notice(v.Session, site.Service)
+}
+
 func (h *Handler) endsWithin(span time.Duration, r *http.Request, s session.Session, service string) (
 	_ []api.AccessEnd, allowed bool) {
 	if h.cfg.AccessEnds == nil {

@@ -128,6 +128,9 @@ func (a *Applications) Refuse(w http.ResponseWriter, r *http.Request, why error)
 			message = text.Message
 			hint = text.Hint
 		}
+		if n := a.handler.noticeOf(r, a.handler.applicationSessionOf(r)); n != nil && n.Grant != "" {
+			message += "; " + n.Text
+		}
 	case session.ReasonGrantRevoked:
 		message = endtext.Of("this application", session.ReasonGrantRevoked, why).Message
 	case session.ReasonUpstreamRefused, session.ReasonUpstreamTimeout, session.ReasonUpstreamTLS,

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/curfew-proxy/curfew/agent/api"
+	"github.com/curfew-proxy/curfew/agent/identity/internal/cookie"
 	"github.com/curfew-proxy/curfew/agent/page"
 	"github.com/curfew-proxy/curfew/agent/session"
 )
@@ -27,6 +28,7 @@ func (h *Handler) status(w http.ResponseWriter, r *http.Request, v *cookieSessio
 	status := h.statusOf(v)
 	status.Access = h.endOfSite(r, v)
 	status.Grant = h.endOfGrant(r, v)
+	status.Notice = h.noticeOf(r, v)
 	writeJSON(w, http.StatusOK, status)
 }
 
@@ -45,6 +47,7 @@ func (h *Handler) statusOf(v *cookieSession) api.BrowserStatus {
 		left = min(left, d.ConfirmedLeft.Duration())
 	}
 	s.State, s.Left, s.DeadlineLeft = api.StateLive, api.Seconds(left), api.Seconds(left)
+	s.User, s.Person = v.Identity.Label(), cookie.Hash(v.Identity.Issuer+"\n"+v.Identity.Subject)
 	s.Extendable = !d.DailyEnd || v.outdated || d.Unconfirmed
 	before := min(session.WarnBefore, v.Deadline.Sub(v.Created)/2)
 	if left <= before {
@@ -69,7 +72,8 @@ func (h *Handler) done(w http.ResponseWriter, _ *http.Request, v *cookieSession)
 			[]page.Link{{Text: "Sign in", URL: EnterPath(pathDone)}})
 		return
 	}
-	page.Write(w, http.StatusOK, "You are signed in", "your session ends in "+span(v.until.Sub(h.cfg.Clock.Boot())),
+	page.Write(w, http.StatusOK, "You are signed in as "+v.Identity.Label(),
+		"your session ends in "+span(v.until.Sub(h.cfg.Clock.Boot())),
 		"close this tab, and go on where you were")
 }
 

@@ -15,21 +15,43 @@
    * @property {string} [reason]
    * @property {{left_seconds: number, extendable?: boolean}} [access]
    * @property {{left_seconds: number, grant: string}} [grant]
+   * @property {string} [user]
+   * @property {string} [person]
+   * @property {{text: string, age_seconds: number}} [notice]
    */
+
+  /** @typedef {{stage: string, text: string, action: string, severe?: boolean}} Content what the bar says */
+  /** @typedef {Window & typeof globalThis} Page */
+
+  // Frameworks compare the document with their own idea of it.
+  const limits = document.currentScript?.dataset.added; // undefined if the page includes the script itself
+  if (limits !== undefined) document.currentScript?.remove();
 
   const loaded = Symbol.for("curfew bar");
   if (Reflect.has(window, loaded)) return; // the page includes it, and the service adds it
-  Reflect.set(window, loaded, true);
+  if (origin === "null") return; // a sandboxed frame has no session
+  const above = window === parent || !isOwn(parent) ? undefined : Reflect.get(parent, loaded);
+  Reflect.set(window, loaded, above ?? adopt);
+  if (above) return above(window); // one script reports for all frames
+
   const request = fetch.bind(window); // some applications replace it
 
   /** @type {Status | undefined} */
   let status;
+  /** @type {Status | undefined} */
+  let first; // with the user who opened the page
   let received = 0; // when, by Date.now
   let used = false; // since the last request
   let asking = false;
-  let canReport = false; // input on this page has reached Curfew, and does so again after an outage
-  let watchedAt = 0; // when the cookie was last set, by Date.now
+  let reported = false; // input on this page has reached Curfew, and does so again after an outage
+  let failures = 0; // of reports in a row, outages aside
+  let obstacle = ""; // why the script can't see the user, or can't tell Curfew
+  let cacheChecked = false;
+  let renewedAt = 0; // when the cookie was last set, by Date.now
+  /** @type {Set<Window>} */
+  const others = new Set(); // frames with the script, and windows that a script has opened
   let dismissed = ""; // the stage whose bar the user has closed
+  let announced = ""; // the stage that screen readers have read
   let timer = 0;
   /** @type {ReturnType<typeof makeBar> | undefined} */
   let bar;
@@ -41,39 +63,46 @@
   let nextFit = 0; // by performance.now
   const spacer = element("div", "all:initial;position:absolute;width:1px"); // lets the page scroll past the bar
 
-  // With this cookie, the proxy does not take the page's own requests for activity. Its life is short, because it also
-  // covers the host's pages without this script, and no event tells reliably that the last page with it has gone.
-  /** @param {number} seconds */
-  function watch(seconds) {
-    watchedAt = Date.now();
-    try {
-      document.cookie = `__Host-curfew-watched=1; Path=/; Secure; SameSite=Lax; Max-Age=${seconds}`;
-    } catch {
-      // A sandboxed frame has no cookies.
-    }
+  /**
+   * @param {string} name
+   * @param {number} seconds
+   */
+  function setCookie(name, seconds, value = "1") {
+    document.cookie = `__Host-curfew-${name}=${value}; Path=/; Secure; SameSite=Lax; Max-Age=${seconds}`;
   }
 
+  // With "watched", the proxy doesn't take the requests of this host's pages for activity, unless one says "unseen".
+  // Both soon expire, because no event tells reliably that a page has gone.
   function renewCookie() {
-    if (canReport) watch(300);
+    renewedAt = Date.now();
+    if (!obstacle && !metaAllowsReports()) obstacle = "meta";
+    setCookie(obstacle ? `unseen-${obstacle}` : "watched", 300);
   }
 
-  // The cookie must be there whenever this page runs, so its renewal waits for no answer from Curfew.
-  function keepCookie() {
-    // The wall clock goes on while the computer sleeps, so the first tick after a sleep renews it.
-    setInterval(() => Math.abs(Date.now() - watchedAt) >= 5000 && renewCookie(), 500);
-    document.addEventListener("resume", renewCookie); // in a frozen tab, this comes before the page's timers
+  /** @param {string} why */
+  function noteObstacle(why) {
+    if (why === obstacle || (obstacle && obstacle !== "reports")) return; // only that one can pass
+    if (obstacle) setCookie(`unseen-${obstacle}`, 0);
+    obstacle = why;
+    renewCookie();
+  }
 
-    // The proxy judges a websocket once, by its handshake. After a sleep, that can come before any timer.
-    window.WebSocket = new Proxy(WebSocket, {
-      construct(target, parameters, newTarget) {
-        renewCookie();
-        return Reflect.construct(target, parameters, newTarget);
-      },
+  /** Returns the directives of each policy in a meta element. The proxy has checked those in headers. */
+  function metaPolicies() {
+    return [...document.querySelectorAll('meta[http-equiv="content-security-policy" i]')].map((meta) =>
+      (meta.getAttribute("content") ?? "").toLowerCase().split(";").map((directive) => directive.trim().split(/\s+/)));
+  }
+
+  function metaAllowsReports() {
+    const own = ["'self'", "*", "https:", location.host, location.origin];
+    return metaPolicies().every((policy) => {
+      const sources = policy.find(([name]) => name === "connect-src") ?? policy.find(([name]) => name === "default-src");
+      return sources?.some((source) => own.includes(source)) ?? true;
     });
-    WebSocket.prototype.constructor = WebSocket; // some libraries compare them
   }
 
   async function ask() {
+    if (!metaAllowsReports()) return noteObstacle("meta");
     if (asking) return;
     asking = true;
     clearTimeout(timer);
@@ -86,14 +115,17 @@
       if (answer.status >= 500) throw new Error(answer.statusText);
       const body = await answer.text();
 
-      canReport = false; // a wrong answer is no outage: the application's service worker may take the reports
+      reported = false; // a wrong answer is no outage: the application's service worker may take the reports
       if (!answer.ok) throw new Error(answer.statusText);
       status = JSON.parse(body);
+      if (status?.person) first ??= status;
       received = Date.now();
-      canReport = true;
+      reported = true;
     } catch {
       used ||= active; // the end of a session also ends the connection: the next request opens another
     }
+    failures = reported ? 0 : failures + 1;
+    noteObstacle(failures > 1 ? "reports" : ""); // a page that leaves at once loses its only request
     asking = false;
     timer = setTimeout(ask, 1000 * (status?.poll_seconds ?? 5));
     show();
@@ -104,11 +136,81 @@
     if (status?.warning === "idle") ask();
   }
 
-  // The events of a frame do not reach this page. But its keys and clicks activate the page for some seconds.
-  function watchFrames() {
-    let focused = document.activeElement;
-    while (focused?.shadowRoot?.activeElement) focused = focused.shadowRoot.activeElement;
-    if (focused?.matches("iframe, frame, embed, object") && navigator.userActivation?.isActive) noteUse();
+  /** @param {Event} e */
+  function onInput(e) {
+    if (e.isTrusted) noteUse();
+  }
+
+  /**
+   * Reports whether this script can read a window.
+   * @param {Window} w
+   */
+  function isOwn(w) {
+    return Object.getPrototypeOf(w) !== null; // unlike an exception, this logs nothing in Safari
+  }
+
+  /**
+   * Listens to a window and its frames. That must be repeated, because document.open removes all listeners.
+   * @param {Window} w
+   */
+  function listen(w) {
+    if (!isOwn(w)) return;
+    for (const type of ["keydown", "beforeinput", "pointerdown", "pointermove", "wheel"]) {
+      w.addEventListener(type, onInput, { capture: true, passive: true });
+    }
+    if (w.navigator.userActivation?.isActive) noteUse(); // after keys and clicks, also in a foreign frame
+    Reflect.get(w, "navigation")?.addEventListener("navigate", markDownload);
+
+    for (const frame of w.document.querySelectorAll("iframe, frame, object")) {
+      const inner = /** @type {HTMLIFrameElement} */ (frame).contentWindow;
+      if (inner && isOwn(inner)) {
+        listen(inner);
+      } else if (inner && !w.document.hidden && frame.matches(":hover")) {
+        setCookie("unseen-frame", 5); // she may be scrolling there
+      }
+    }
+  }
+
+  function listenEverywhere() {
+    document.addEventListener("visibilitychange", ask);
+    document.addEventListener("resume", renewCookie); // in a frozen tab, this comes before the page's timers
+    for (const w of others) if (w.closed) others.delete(w);
+    for (const w of [window, ...others]) listen(w);
+  }
+
+  /**
+   * Firefox asks for a download as it does for a page, which would get this script.
+   * @param {{downloadRequest: string | null, destination: {url: string}}} e
+   */
+  function markDownload(e) {
+    const url = new URL(e.destination.url);
+    if (e.downloadRequest === null || url.protocol !== "https:" || url.origin !== location.origin) return;
+    setCookie("download", 2, encodeURIComponent(url.pathname));
+  }
+
+  /**
+   * Takes charge of a window that has the script, before its own scripts run.
+   * @param {Page} w
+   */
+  function adopt(w) {
+    // The proxy judges a websocket once, by its handshake. After a sleep, that can come before any timer.
+    w.WebSocket = new Proxy(w.WebSocket, {
+      construct(target, parameters, newTarget) {
+        renewCookie();
+        return Reflect.construct(target, parameters, newTarget);
+      },
+    });
+    w.WebSocket.prototype.constructor = w.WebSocket; // some libraries compare them
+
+    w.open = new Proxy(w.open, {
+      apply(target, self, parameters) {
+        const opened = Reflect.apply(target, self, parameters);
+        if (opened) others.add(opened); // a script can fill it without any request
+        return opened;
+      },
+    });
+    if (w !== window) others.add(w); // it may be in a shadow tree
+    listen(w);
   }
 
   /** @param {number} seconds at the time of the last answer */
@@ -121,28 +223,62 @@
   /**
    * Returns what the bar says. A closed bar comes back when the stage changes.
    * @param {Status} s
-   * @returns {{stage: string, text: string, action: string}}
+   * @returns {Content}
    */
   function content(s) {
     const whole = sessionContent(s);
-    if (!s.grant || whole.stage === "ended") return whole;
+    const grant = whole.severe ? undefined : grantContent(s, whole);
+    const parts = [userContent(s), noticeContent(s), grant, whole].flatMap((part) => (part?.stage ? [part] : []));
+    return {
+      stage: parts.map((part) => part.stage).join(", "),
+      text: parts.map((part) => part.text).join(" "),
+      action: whole.stage ? whole.action : "",
+      severe: parts.some((part) => part.severe),
+    };
+  }
 
-    const stage = s.grant.left_seconds > 60 ? "grant ends soon" : "last minute of grant";
-    const text = `Your grant ${s.grant.grant} ends in ${span(s.grant.left_seconds)}. ` +
-      "Parts of this application may close then.";
-    if (!whole.stage) return { stage, text: `${text} Save your work.`, action: "" };
-    return { stage: `${whole.stage}, ${stage}`, text: `${text} ${whole.text}`, action: whole.action };
+  /**
+   * @param {Status} s
+   * @returns {Content | undefined}
+   */
+  function userContent(s) {
+    if (!first || !s.person || s.person === first.person) return;
+    const text = `You are now signed in as ${s.user}, but ${first.user} opened this page. ` +
+      `Anything you save here is saved as ${s.user}.`;
+    return { stage: `user ${s.person}`, text, action: "", severe: true };
+  }
+
+  /**
+   * @param {Status} s
+   * @returns {Content | undefined}
+   */
+  function noticeContent({ notice }) {
+    if (!notice || received - 1000 * notice.age_seconds < performance.timeOrigin) return; // it is older than the page
+    const text = notice.text[0].toUpperCase() + notice.text.slice(1);
+    return { stage: text, text: /[.!?]$/.test(text) ? text : `${text}.`, action: "" };
+  }
+
+  /**
+   * @param {Status} s
+   * @param {Content} whole
+   * @returns {Content | undefined}
+   */
+  function grantContent({ grant }, whole) {
+    if (!grant) return;
+    const stage = grant.left_seconds > 60 ? "grant ends soon" : "last minute of grant";
+    const text = `Your grant ${grant.grant} ends in ${span(grant.left_seconds)}. Parts of this application may close then.`;
+    return { stage, text: whole.stage ? text : `${text} Save your work.`, action: "" };
   }
 
   /**
    * Returns what the bar says about the session, and about the application as a whole.
    * @param {Status} s
-   * @returns {{stage: string, text: string, action: string}}
+   * @returns {Content}
    */
   function sessionContent(s) {
     if (s.state !== "live") {
       const text = s.reason ? `Your session has ended: ${s.reason}.` : "Your session has ended.";
-      return { stage: "ended", text, action: "Sign in again" };
+      return { stage: "ended", text, action: "Sign in again", severe: true };
     }
     if (s.access && s.access.left_seconds <= s.left_seconds) return accessContent(s.access);
 
@@ -158,14 +294,14 @@
   /**
    * Returns what the bar says if policy ends the use of this application before the session ends.
    * @param {NonNullable<Status["access"]>} access
-   * @returns {{stage: string, text: string, action: string}}
+   * @returns {Content}
    */
   function accessContent(access) {
     if (access.left_seconds <= 0 && access.extendable) {
-      return { stage: "ended", text: "Your sign-in is too old for this application.", action: "Extend" };
+      return { stage: "ended", text: "Your sign-in is too old for this application.", action: "Extend", severe: true };
     }
     if (access.left_seconds <= 0) {
-      return { stage: "ended", text: "Policy no longer allows you to use this application.", action: "" };
+      return { stage: "ended", text: "Policy no longer allows you to use this application.", action: "", severe: true };
     }
 
     const stage = access.left_seconds > 60 ? "access ends soon" : "last minute of access";
@@ -197,8 +333,8 @@
     host.id = "curfew-bar";
     host.popover = "manual";
     sign.ariaHidden = "true";
-    row.setAttribute("role", "status");
-    row.setAttribute("aria-live", "off"); // it would be read each second
+    const alert = element("span", "position:absolute;width:1px;height:1px;overflow:hidden;clip-path:inset(50%)");
+    alert.role = "alert"; // the visible text would be read each second
     link.target = "_blank"; // this page and its websockets stay
     link.rel = "noopener";
     close.textContent = "Close";
@@ -207,9 +343,9 @@
       show();
     });
     controls.append(link, close);
-    row.append(sign, text, controls);
+    row.append(sign, text, controls, alert);
     host.attachShadow({ mode: "open" }).append(row);
-    return { host, row, sign, text, controls, link };
+    return { host, row, sign, text, controls, link, alert };
   }
 
   // The two looks differ in sign, weight and brightness, not only in hue.
@@ -330,17 +466,17 @@
     for (const e of document.querySelectorAll("[data-curfew-left]")) {
       e.textContent = span(status.deadline_left_seconds);
     }
-    const { stage, text, action } = content(status);
-    if (!stage) dismissed = "";
+    const { stage, text, action, severe } = content(status);
+    if (!stage) dismissed = announced = "";
     if (stage === dismissed || window !== window.top) {
       bar?.host.remove();
       return makeRoom();
     }
     bar ??= makeBar();
-    const look = stage === "ended" ? looks.ended : looks.soon;
+    const look = severe ? looks.ended : looks.soon;
     Object.assign(bar.row.style, look.row);
     Object.assign(bar.sign.style, look.sign);
-    bar.controls.style.flexWrap = stage === "ended" ? "wrap" : "nowrap"; // a reason needs the width of a phone
+    bar.controls.style.flexWrap = severe ? "wrap" : "nowrap"; // a reason needs the width of a phone
     bar.sign.textContent = look.symbol;
     bar.text.textContent = text;
     bar.link.textContent = action;
@@ -350,12 +486,42 @@
     const parent = [...document.querySelectorAll("dialog:modal")].pop() ?? document.documentElement;
     if (bar.host.parentNode !== parent) parent.append(bar.host);
     if (parent !== document.documentElement) bar.host.togglePopover?.(true); // or a dialog's transform would move it
-    if (!document.hidden) makeRoom();
+    if (document.hidden) return;
+
+    makeRoom();
+    if (stage !== announced) announce(bar.alert, text);
+    announced = stage;
+  }
+
+  /**
+   * Makes screen readers say a text once. A text that stayed would be read again whenever the bar moves to a dialog.
+   * @param {Element} alert
+   * @param {string} text
+   */
+  function announce(alert, text) {
+    const words = new Text(text);
+    alert.replaceChildren(words);
+    setTimeout(() => words.remove(), 5000);
   }
 
   // The application's service worker must not answer the pages of a sign-in. The one with the longer scope wins.
   function protectSignIn() {
+    const needsTypes = metaPolicies().flat().some(([name]) => name === "require-trusted-types-for");
+    if (needsTypes || limits === "trusted-types") return; // only the application may name a script
     navigator.serviceWorker.register(`${location.origin}/.curfew/worker.js`).catch(() => {});
+  }
+
+  /**
+   * A worker can answer with pages that it has fetched itself, which have no script.
+   * @param {ServiceWorkerRegistration} worker
+   */
+  async function checkCache({ scope }) {
+    for (const url of [location.href, scope, `${scope}index.html`]) {
+      const page = await caches.match(url, { ignoreSearch: true, ignoreVary: true });
+      const isHTML = page?.headers.get("Content-Type")?.includes("html");
+      if (isHTML && !(await page?.text())?.includes("/.curfew/bar.js")) noteObstacle("cache");
+    }
+    cacheChecked = true;
   }
 
   // Browsers ask for a manifest without cookies.
@@ -366,24 +532,25 @@
     }
   }
 
-  watch(300);
-  keepCookie();
-  document.addEventListener("securitypolicyviolation", (e) => {
-    if (e.disposition !== "enforce" || !e.blockedURI.includes("/.curfew/session")) return;
-    canReport = false;
-    watch(0);
-  });
-  for (const type of ["keydown", "pointerdown", "pointermove", "wheel"]) {
-    addEventListener(type, (e) => e.isTrusted && noteUse(), { capture: true, passive: true });
+  function tick() {
+    listenEverywhere();
+
+    // The cookie must be there whenever this page runs, so its renewal waits for no answer from Curfew. The wall clock
+    // goes on while the computer sleeps, so the first tick after a sleep renews it.
+    if (Math.abs(Date.now() - renewedAt) >= 5000) renewCookie();
   }
-  document.addEventListener("visibilitychange", ask);
-  document.addEventListener("DOMContentLoaded", protectManifest);
+
+  adopt(window);
+  tick();
+  setInterval(tick, 500);
   setInterval(show, 1000);
-  setInterval(watchFrames, 500);
+  document.addEventListener("DOMContentLoaded", protectManifest);
   ask();
-  try {
-    navigator.serviceWorker.ready.then(protectSignIn);
-  } catch {
-    // Some browsers and frames have no service workers.
-  }
+
+  // Some browsers and frames have no service workers.
+  navigator.serviceWorker?.ready.then((worker) => {
+    protectSignIn();
+    addEventListener("pagehide", () => cacheChecked || setCookie("watched", 0)); // a new worker can reload the page
+    checkCache(worker).catch(() => {});
+  });
 })();
