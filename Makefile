@@ -74,7 +74,7 @@ test-race: ## the unit tests under the race detector; "make test RACE=1" runs th
 SEED ?= 0
 soak: build ## long partitions and oracles, 1,000 nodes, and a bad week (hours)
 	test/scripts/setup.sh soak
-	$(GO) test ./test/web -run TestMorningWithJupyterLab -jupyter -v -count=1 -timeout 20m
+	$(GO) test ./test/web -run JupyterLab -jupyter -v -count=1 -timeout 20m
 	$(GO) test ./test/cluster -run TestPartition -cut 5m -v -count=1
 	$(GO) test ./test/databases ./test/tunnels -run 'TestAccounts|SSHLogsIn' -outlive -parallel 6 -v -count=1 -timeout 20m
 	$(GO) test ./test/orders -seed $$(date +%s) -duration 30m -v -count=1 -timeout 50m

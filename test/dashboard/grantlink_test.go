@@ -33,7 +33,7 @@ func TestGrantFromALinkInARefusal(t *testing.T) {
 	defer wiki.Close()
 
 	d := sso.Deploy(t, fmt.Sprintf(`
-  - {name: wiki, protocol: http, host: wiki.curfew.test, upstream: %[1]q, warning_bar: true,
+  - {name: wiki, protocol: http, host: wiki.curfew.test, upstream: %[1]q,
      allow: '!request.path.startsWith("/admin/") || "prod" in grants'}
   - {name: vault, protocol: http, host: vault.curfew.test, upstream: %[1]q, allow: '"backup" in grants'}
 `, wiki.Listener.Addr()), "", `grants:
@@ -91,6 +91,13 @@ func TestGrantFromALinkInARefusal(t *testing.T) {
 
 	d.Agent.MustCurfew(t, "grant", holder, "prod", "--reason", "longer")
 	alice.Holds(t, "fetch('/.curfew/session').then((r) => r.json()).then((s) => s.state === 'live' && !s.grant)")
+
+	d.Agent.MustCurfew(t, "revoke", holder, "prod", "--reason", "<b>ticket closed</b>")
+	alice.Await(t, barText, "Your grant prod was revoked: <b>ticket closed</b>.")
+	alice.Screenshot(t, "phone-grant-revoked", "light")
+	alice.Do(t, chromedp.Reload())
+	alice.Shows(t, "main", "your grant prod was revoked: <b>ticket closed</b>")
+	alice.Screenshot(t, "phone-refusal-revoked", "light")
 
 	alice.Visit(t, d.Site("vault", "/"))
 	alice.Shows(t, "a.address", "name=backup")

@@ -13,19 +13,19 @@ var (
 
 // barMutants has the promises about activity on pages with the warning bar, and about the keys that turn it on.
 var barMutants = []mutant{
-	{"bar: the cookie lapses in an outage", barScript, ">= 5000 && renewCookie()", ">= 5000", inBarCookie},
+	{"bar: the cookie lapses in an outage", barScript, ">= 5000) renewCookie()", ">= 5000) void 0", inBarCookie},
 	{"bar: a websocket that returns first is activity", barScript,
 		"renewCookie();\n        return Reflect", "return Reflect", inBarCookie},
 	{"bar: a frozen tab wakes without the cookie", barScript, `"resume", renewCookie`, `"resume", null`, inBarCookie},
-	{"bar: the cookie stays despite a policy", barScript, "canReport = false;\n    watch(0);", "watch(0);", inBarCookie},
-	{"bar: the cookie stays despite wrong answers", barScript, "canReport = false; // a wrong", "// a wrong", inBarCookie},
-	{"bar: the cookie stays without any report", barScript, "let canReport = false", "let canReport = true", inBarCookie},
+	{"bar: the cookie stays despite a policy", barScript, `Reports()) obstacle = "meta"`, "Reports()) void 0", inBarCookie},
+	{"bar: the cookie stays despite wrong answers", barScript, "reported = false; // a wrong", "// a wrong", inBarCookie},
+	{"bar: the cookie stays without any report", barScript, "let reported = false", "let reported = true", inBarCookie},
 	{"bar: the cookie lapses behind a balancer", barScript, "answer.status >= 500", "false", inBarCookie},
 
 	{"bar: an upload of a script is no activity", "proxy/web/activity.go",
-		" || m.uploads != nil && m.uploads.add(n)", "", inWatchedUploads},
+		"n > 0 && m.uploads.add(n)", "false", inWatchedUploads},
 	{"bar: the chunks of an upload do not add up", "proxy/web/activity.go",
-		"uploads: &c.uploads}", "uploads: new(transfer)}", inWatchedUploads},
+		"m.uploads = &c.uploads", "m.uploads = new(transfer)", inWatchedUploads},
 	{"bar: a download of a script is no activity", "proxy/web/activity.go",
 		"return m.downloadByScript()", "return func(int) {}", inScriptMeter},
 	{"bar: a poll with a large answer is activity", "proxy/web/activity.go",

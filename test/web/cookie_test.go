@@ -100,7 +100,7 @@ func TestCookieOfTheBar(t *testing.T) {
 	t.Parallel()
 	app := httptest.NewServer(http.HandlerFunc(serveChat))
 	t.Cleanup(app.Close)
-	d := sso.Deploy(t, sso.WebService("chat", app.Listener.Addr().String(), ""), "", "")
+	d := sso.Deploy(t, sso.WebService("chat", app.Listener.Addr().String(), ", warning_bar: false"), "", "")
 	b := d.Browser(t)
 	b.Visit(t, d.Site("chat", "/"))
 	b.PassProvider(t, d, "alice")
@@ -109,6 +109,7 @@ func TestCookieOfTheBar(t *testing.T) {
 	run := func(name string, test func(t *testing.T)) {
 		t.Run(name, func(t *testing.T) {
 			b.Do(t, chromedp.Reload())
+			b.Eval(t, "cookieStore.getAll().then(all => Promise.all(all.map(c => cookieStore.delete(c.name))))")
 			b.Eval(t, "report()")
 			test(t)
 		})
@@ -154,19 +155,16 @@ func TestCookieOfTheBar(t *testing.T) {
 	// A person who works on such a page must not be cut.
 	for name, obstacle := range map[string]string{
 		"stays away if the reports get wrong answers": `wrongAnswer = new Response("the application's page")`,
-		"stays away if a policy blocks the reports": `new Promise(resolve => {
-			document.addEventListener("securitypolicyviolation", resolve);
-			document.head.append(Object.assign(document.createElement("meta"),
-				{httpEquiv: "Content-Security-Policy", content: "connect-src wss://" + location.host + "/chat"}));
-			report();
-		})`,
+		"stays away if a policy blocks the reports": `report = () => {}, document.head.append(Object.assign(
+			document.createElement("meta"),
+			{httpEquiv: "Content-Security-Policy", content: "connect-src wss://" + location.host + "/chat"}))`,
 	} {
 		run(name, func(t *testing.T) {
 			b.Eval(t, obstacle)
 			b.Eval(t, "report()")
 
 			before := time.Now()
-			b.Eval(t, "expireCookie(), chat()")
+			b.Eval(t, "document.cookie = cookie + '=1; Path=/; Secure', chat()") // from another tab
 			if last := lastActivity(t, d); last.Before(before) {
 				t.Errorf("the websocket was no activity; the last was at %v", last)
 			}

@@ -22,7 +22,7 @@ func TestFirefox(t *testing.T) {
 		socketEnd = "document.querySelector('#end').textContent"
 	)
 	app := sso.StartNotes(t)
-	services := sso.WebService("notes", app.Addr, ", warning_bar: true") + sso.WebService("other", app.Addr, "")
+	services := sso.WebService("notes", app.Addr, "") + sso.WebService("other", app.Addr, "")
 	d := sso.Deploy(t, services, "", "sessions: {"+limit+"}\n")
 	b := d.Firefox(t)
 

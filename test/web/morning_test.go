@@ -75,8 +75,7 @@ type morning struct {
 }
 
 func testMorning(t *testing.T, app liveApplication) {
-	const service = "  - {name: %s, protocol: http, host: %[1]s.curfew.test, upstream: %q, allow: 'true', " +
-		"warning_bar: true}\n"
+	const service = "  - {name: %s, protocol: http, host: %[1]s.curfew.test, upstream: %q, allow: 'true'}\n"
 	limits := fmt.Sprintf("absolute_timeout: %s", app.lifetime)
 	m := &morning{app: app, Deployment: sso.Deploy(t,
 		fmt.Sprintf(service, "live", app.addr)+fmt.Sprintf(service, "git", peers.StartGitweb(t)), "",

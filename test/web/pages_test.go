@@ -166,7 +166,7 @@ func TestKeysInAFrameAreActivity(t *testing.T) {
 			srcdoc="<textarea style='width: 100%; height: 90vh'></textarea>"></iframe>`)
 	}))
 	t.Cleanup(app.Close)
-	d := sso.Deploy(t, sso.WebService("editor", app.Listener.Addr().String(), ", warning_bar: true"), "",
+	d := sso.Deploy(t, sso.WebService("editor", app.Listener.Addr().String(), ""), "",
 		"sessions: {idle_timeout: 15s}\n")
 	b := d.Browser(t)
 	b.Visit(t, d.Site("editor", "/"))

@@ -61,7 +61,7 @@ func TestWebSettings(t *testing.T) {
 	t.Cleanup(app.Close)
 	service := func(allow string) string {
 		return fmt.Sprintf("  - {name: wiki, protocol: http, host: wiki.curfew.test, upstream: %q, allow: '%s',\n"+
-			"     warning_bar: true, upstream_host: inside, headers: {Remote-User: name}}\n", app.Listener.Addr(), allow)
+			"     upstream_host: inside, headers: {Remote-User: name}}\n", app.Listener.Addr(), allow)
 	}
 	d := sso.Deploy(t, service("true"), "", "")
 	u := sso.NewUser(t, d.Agent, "bob")

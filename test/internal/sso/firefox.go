@@ -28,12 +28,16 @@ import (
 const firefoxSettings = `user_pref("network.dns.forceResolve", "127.0.0.1");
 user_pref("network.proxy.type", 0);
 user_pref("network.manage-offline-status", false);
+user_pref("browser.download.folderList", 2);
+user_pref("browser.download.dir", %q);
 `
 
 // firefox is a connection to a browser in WebDriver BiDi. It runs one command at a time.
 type firefox struct {
 	socket *websocket.Conn
 	lastID int
+
+	downloads string // a directory
 }
 
 type object = map[string]any
@@ -52,8 +56,8 @@ func (d *Deployment) Firefox(t *testing.T) *FirefoxTab {
 	program := peers.Find(t, "firefox-esr")
 	laptop := harness.NewLaptop(t)
 	laptop.Env = []string{"TMPDIR=" + laptop.Home}
-	profile := t.TempDir()
-	if err := os.WriteFile(filepath.Join(profile, "user.js"), []byte(firefoxSettings), 0o600); err != nil {
+	profile, downloads := t.TempDir(), t.TempDir()
+	if err := os.WriteFile(filepath.Join(profile, "user.js"), fmt.Appendf(nil, firefoxSettings, downloads), 0o600); err != nil {
 		t.Fatal(err)
 	}
 
@@ -64,7 +68,7 @@ func (d *Deployment) Firefox(t *testing.T) *FirefoxTab {
 	cmd.Cancel = func() error { return syscall.Kill(-cmd.Process.Pid, syscall.SIGKILL) }
 	process := peers.Start(t, cmd)
 
-	f := &firefox{}
+	f := &firefox{downloads: downloads}
 	harness.Eventually(t, "Firefox to take commands", func() (err error) {
 		if !strings.Contains(process.Output(), "WebDriver BiDi listening") {
 			return fmt.Errorf("it has printed %q", process.Output())
@@ -191,3 +195,6 @@ func (b *FirefoxTab) FollowLink(t *testing.T, element string) (opened *FirefoxTa
 	})
 	return opened
 }
+
+// Downloads returns the directory in which the browser saves files.
+func (b *FirefoxTab) Downloads() string { return b.browser.downloads }

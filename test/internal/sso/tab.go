@@ -22,7 +22,9 @@ import (
 
 	"github.com/chromedp/cdproto/cdp"
 	"github.com/chromedp/cdproto/emulation"
+	"github.com/chromedp/cdproto/log"
 	"github.com/chromedp/cdproto/page"
+	"github.com/chromedp/cdproto/runtime"
 	"github.com/chromedp/cdproto/target"
 	"github.com/chromedp/chromedp"
 
@@ -94,6 +96,25 @@ func (b *Tab) Recorded() []any {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	return slices.Clone(b.events)
+}
+
+// Errors returns the errors that the console has shown so far, without those about a page's missing icon.
+func (b *Tab) Errors() (list []string) {
+	for _, event := range b.Recorded() {
+		switch e := event.(type) {
+		case *log.EventEntryAdded:
+			if e.Entry.Level == log.EntryLevelError && !strings.HasSuffix(e.Entry.URL, "/favicon.ico") {
+				list = append(list, e.Entry.Text+" at "+e.Entry.URL)
+			}
+		case *runtime.EventExceptionThrown:
+			list = append(list, fmt.Sprintf("%s %+v", e.ExceptionDetails.Text, e.ExceptionDetails.Exception))
+		case *runtime.EventConsoleAPICalled:
+			if e.Type == "error" && len(e.Args) > 0 {
+				list = append(list, cmp.Or(e.Args[0].Description, string(e.Args[0].Value)))
+			}
+		}
+	}
+	return list
 }
 
 // Run runs an action in the tab, with a time limit.

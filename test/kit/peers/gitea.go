@@ -16,6 +16,7 @@ const giteaSettings = `WORK_PATH = %s
 HTTP_ADDR = 127.0.0.1
 HTTP_PORT = %d
 ROOT_URL = %s/
+PUBLIC_URL_DETECTION = auto
 DISABLE_SSH = true
 OFFLINE_MODE = true
 [database]

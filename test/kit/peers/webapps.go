@@ -3,6 +3,7 @@
 package peers
 
 import (
+	"io"
 	"net/http"
 	"net/http/cgi"
 	"net/http/httptest"
@@ -90,6 +91,36 @@ func StartVite(t testing.TB) *Vite {
 func (v *Vite) SetText(t testing.TB, text string) {
 	t.Helper()
 	writeFile(t, v.root, "text.js", "export default "+strconv.Quote(text)+";")
+}
+
+const reactPage = `<!doctype html><html><head><meta charset="utf-8"/><title>React</title></head><body><input/>` +
+	`<script src="/react/umd/react.development.js"></script>` +
+	`<script src="/react-dom/umd/react-dom.development.js"></script><script src="/view.js"></script></body></html>`
+
+const reactView = `const e = React.createElement;
+function View() {
+	React.useEffect(() => { window.hydrated = true; });
+	return e("html", null, e("head", null, e("meta", {charSet: "utf-8"}), e("title", null, "React")),
+		e("body", null, e("input"), ...sources.map(src => e("script", {src}))));
+}
+const sources = [...document.body.querySelectorAll("script")].map(script => script.getAttribute("src"));
+document.querySelector("input").value = "typed early";
+ReactDOM.hydrateRoot(document, e(View));`
+
+// StartReact serves a page that React 18 hydrates as a whole document, as in Remix, and returns its address. The page
+// types into its field before that, and sets window.hydrated afterwards.
+func StartReact(t testing.TB) string {
+	t.Helper()
+	dir := kit.Source(t, "test/kit/peers/react")
+	InstallNPM(t, dir)
+
+	mux := http.NewServeMux()
+	mux.Handle("/", http.FileServer(http.Dir(filepath.Join(dir, "node_modules"))))
+	mux.HandleFunc("/{$}", func(w http.ResponseWriter, _ *http.Request) { io.WriteString(w, reactPage) })
+	mux.HandleFunc("/view.js", func(w http.ResponseWriter, _ *http.Request) { io.WriteString(w, reactView) })
+	server := httptest.NewServer(mux)
+	t.Cleanup(server.Close)
+	return server.Listener.Addr().String()
 }
 
 // StartJupyter starts JupyterLab without a sign-in of its own, and returns its address. Its pages have the application
