@@ -17,9 +17,10 @@ import (
 
 // offer translates the configuration for package catalog. The addresses are those of the initial configuration.
 func (r *runtimeConfig) offer(initial *runtimeConfig) *catalog.Offer {
-	o := &catalog.Offer{Address: initial.gateway(), Direct: initial.directAddress(), Settings: r.sharedSettings()}
+	o := &catalog.Offer{Address: initial.gateway(), Direct: initial.directAddress()}
+	o.Settings = previousSettings(r.Config)
+	o.SettingsInEffect = sharedSettings(r.Config)
 	o.Groups, o.AnyGroup = r.policy().Groups()
-	o.ChoosesProtocols = true
 	o.ForbidKeepActive = r.Sessions.ForbidKeepActive
 	for _, p := range r.Providers {
 		o.Providers = append(o.Providers, catalog.Provider{Name: p.Name, Issuer: p.Issuer,
@@ -40,8 +41,14 @@ func (r *runtimeConfig) offer(initial *runtimeConfig) *catalog.Offer {
 		if s.Connectors != nil {
 			list = &o.ForConnectors
 		}
+
+		rule, inEffect := previousRule(*s), ruleHash(*s)
+		if inEffect == rule {
+			inEffect = ""
+		}
 		*list = append(*list, catalog.Service{Service: userService(s), Local: s.Local, Connectors: s.Connectors,
-			Listen: s.Listen, PlainListen: s.PlainListen, Upstream: s.Upstream, Allow: s.Allow, Rule: ruleHash(s),
+			Listen: s.Listen, PlainListen: s.PlainListen, Upstream: s.Upstream, Allow: s.Allow,
+			Rule: rule, RuleInEffect: inEffect,
 			Ports: initial.portsOf(s), TrustedOrigins: s.TrustedOrigins, ReplicaGroup: s.ReplicaGroup,
 			AccountRules: accountRules(s), Authority: r.authorityOf(s), Processes: s.Processes != ""})
 	}
@@ -71,48 +78,4 @@ func (r *runtimeConfig) directAddress() string {
 		}
 	}
 	return r.Listen[0].String()
-}
-
-// sharedSettings returns catalog.Offer.Settings.
-func (r *runtimeConfig) sharedSettings() map[string]string {
-	sections := func(c *config.Config) map[string]any {
-		return map[string]any{"providers": c.Providers, "machines": c.Machines, "admins": c.Admins,
-			"sessions": c.Sessions, "limits": c.Limits, "grants": c.Grants}
-	}
-	hashes, defaults := map[string]string{}, sections(config.Default())
-	for name, section := range sections(r.Config) {
-		hashes[name] = catalog.Hash(section)
-		if hashes[name] == catalog.Hash(defaults[name]) {
-			hashes[name] = ""
-		}
-	}
-
-	// A host without sign-ins is compared only in the sections that it sets. "curfew setup --join" sets this key for
-	// the host's own services, which says nothing about the limits of sessions. ruleHash covers its effect.
-	fromSetup := config.Default().Sessions
-	fromSetup.IdleCounts = config.IdleCountsPerson
-	signsIn := len(r.Providers)+len(r.Machines) > 0
-	if !signsIn && hashes["sessions"] == catalog.Hash(fromSetup) {
-		hashes["sessions"] = ""
-	}
-	return hashes
-}
-
-// ruleHash covers the settings that say who may use a service, and for how long.
-func ruleHash(s *config.Service) string {
-	rule := config.Service{Protocol: s.Protocol, Allow: s.Allow, Require: s.Require,
-		AbsoluteTimeout: s.AbsoluteTimeout, IdleTimeout: s.IdleTimeout, TrustedOrigins: s.TrustedOrigins, Accounts: s.Accounts}
-	if s.ProtocolByDefault { // the hash covers what the file says; catalog.Drift compares the protocols in effect
-		rule.Protocol = config.ProtocolTCP
-	}
-	rule.Partition = cmp.Or(s.Partition, config.PartitionAvailable) // the hash of a file must not change with the release
-	rule.Connectors = s.Connectors
-	rule.Kubernetes = s.Kubernetes
-	if s.IdleCounts == config.IdleCountsPerson { // with the other values, the hash must equal that of older releases
-		rule.IdleCounts = s.IdleCounts
-	}
-	if s.OPA != nil { // each node may have an engine of its own
-		rule.OPA = &config.OPA{PerRequest: s.OPA.PerRequest}
-	}
-	return catalog.Hash(rule)
 }

@@ -56,7 +56,7 @@ func TestREADMEExampleLoads(t *testing.T) {
 		t.Error("the example has no certificate")
 	}
 	if c.Sessions.IdleCounts != IdleCountsPerson || !c.Services[1].WarningBar {
-		t.Error("the example lacks idle_counts: person, or the warning bar")
+		t.Error("the example opts out of idle_counts: person, or of the warning bar")
 	}
 }
 
@@ -165,6 +165,9 @@ func TestReferenceIsComplete(t *testing.T) {
 	defaults.Admins = make([]Admin, 1)
 	defaults.Grants = make([]Grant, 1)
 	compareShown(t, d, "", reflect.ValueOf(*shown), reflect.ValueOf(*defaults))
+	if !shown.Services[1].WarningBar {
+		t.Error("docs/reference/configuration.md doesn't show the default of warning_bar")
+	}
 }
 
 func compareShown(t *testing.T, d *document, key string, shown, def reflect.Value) {

@@ -56,25 +56,6 @@ func (d *document) checkWebSettings(key string, s *Service) {
 	}
 }
 
-// adviseWarningBar warns of a web application whose forgotten tabs would keep a session alive, although the file asks
-// that only the person counts.
-func (d *document) adviseWarningBar(key string, s *Service, sessions *Sessions) {
-	hasPages := s.Protocol == ProtocolHTTP && s.Kubernetes == nil
-	if !hasPages || s.IdleCounts != IdleCountsPerson || sessions.IdleTimeout == 0 {
-		return
-	}
-
-	// With any of these keys, the operator has decided which of the application's traffic counts.
-	_, namesBar := d.keys[key+".warning_bar"]
-	if namesBar || len(s.IdleIgnore) > 0 || s.IgnoreActivity || s.CountKeepAlives {
-		return
-	}
-
-	d.warnOf(key+".protocol",
-		"idle_counts: person needs the warning bar in browsers, or a forgotten tab that polls keeps its session alive",
-		"add warning_bar: true; or warning_bar: false if the pages include the script themselves, or must not have it")
-}
-
 // refuseWebSettings reports the keys that have no effect on a service of another protocol.
 func (d *document) refuseWebSettings(key string, s *Service) {
 	for name, set := range map[string]bool{

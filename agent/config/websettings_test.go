@@ -66,42 +66,52 @@ func TestOnlyWebApplicationsSeeRequests(t *testing.T) {
 	}
 }
 
-func TestWarningBarIsAdvisedWhereThePersonCounts(t *testing.T) {
-	const (
-		person = "idle_counts: person"
-		web    = "protocol: http, host: app.test, "
-	)
+func TestWarningBarIsOnForApplicationsWithPages(t *testing.T) {
+	const web = "protocol: http, host: app.test"
+	for service, want := range map[string]bool{
+		web:                                  true,
+		web + ", idle_counts: client":        true,
+		web + ", <<: {identity_token: true}": true,
+
+		web + ", warning_bar: false":            false,
+		web + ", <<: *plain":                    false,
+		web + ", <<: *plain, warning_bar: true": true,
+
+		"protocol: tcp":      false,
+		"protocol: postgres": false,
+		"protocol: http, upstream_tls: {}, kubernetes: {token_file: token}": false,
+	} {
+		c, err := parseText("x-plain: &plain {warning_bar: false}\n" +
+			"services: [{name: app, upstream: 'a:1', allow: 'true', " + service + "}]\n")
+		if err != nil {
+			t.Errorf("%s: %v", service, err)
+		} else if c.Services[0].WarningBar != want {
+			t.Errorf("%s: the bar is on: %t", service, !want)
+		}
+	}
+}
+
+func TestIdleCountsDefaultsToPerson(t *testing.T) {
 	for _, tc := range []struct {
 		sessions, service string
-		want              bool
+		want              string
+		byDefault         bool
 	}{
-		{person, web, true},
-		{"", web + person, true},
-		{person, web + "<<: {identity_token: true}", true},
-
-		{"", web, false},
-		{person, web + "idle_counts: client", false},
-		{person, "protocol: tcp", false},
-		{person, web + "upstream_tls: {}, kubernetes: {token_file: token}", false},
-		{person + ", idle_timeout: 0s", web, false},
-		{person, web + "warning_bar: true", false},
-		{person, web + "warning_bar: false", false},
-		{person, web + "<<: {warning_bar: false}", false},
-		{person, web + "idle_ignore: [/poll]", false},
-		{person, web + "ignore_activity: true", false},
-		{person, web + "count_keepalives: true", false},
+		{"", "", IdleCountsPerson, true},
+		{"idle_timeout: 5m", "", IdleCountsPerson, true},
+		{"idle_counts: person", "", IdleCountsPerson, false},
+		{"", ", idle_counts: person", IdleCountsPerson, false},
+		{"idle_counts: client", "", IdleCountsClient, false},
+		{"<<: *traffic", "", IdleCountsClient, false},
+		{"", ", <<: *traffic", IdleCountsClient, false},
+		{"<<: *traffic", ", idle_counts: both", IdleCountsBoth, false},
 	} {
-		var warnings string
-		hooks := Hooks{Compile: compile, CompileClaims: compile, SkipFiles: true}
-		hooks.Warn = func(p *Problem) { warnings += p.Error() }
-
-		text := fmt.Sprintf("sessions: {%s}\nservices: [{name: app, upstream: 'a:1', allow: 'true', %s}]\n",
-			tc.sessions, strings.TrimSuffix(tc.service, ", "))
-		if _, err := parse("f.yaml", "/", []byte(text), hooks); err != nil {
+		c, err := parseText(fmt.Sprintf("x-traffic: &traffic {idle_counts: client}\nsessions: {%s}\n"+
+			"services: [{name: app, upstream: 'a:1', allow: 'true'%s}]\n", tc.sessions, tc.service))
+		if err != nil {
 			t.Errorf("%+v: %v", tc, err)
-		}
-		if strings.Contains(warnings, "add warning_bar: true") != tc.want {
-			t.Errorf("%+v: the warnings are %q", tc, warnings)
+		} else if s := c.Services[0]; s.IdleCounts != tc.want || s.IdleCountsByDefault != tc.byDefault {
+			t.Errorf("%+v: got %s; by default: %t", tc, s.IdleCounts, s.IdleCountsByDefault)
 		}
 	}
 }

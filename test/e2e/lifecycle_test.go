@@ -125,8 +125,8 @@ func TestIdleDeadline(t *testing.T) {
 	mustAbort(t, quiet)
 }
 
-// idle_counts selects the traffic that keeps a session alive. With "both" the upstream's data is enough. With "client", the default,
-// it is not.
+// idle_counts selects the traffic that keeps a session alive. With "both" the upstream's data is enough. With
+// "client", it is not.
 func TestIdleCounts(t *testing.T) {
 	t.Parallel()
 	for _, counts := range []string{"client", "both"} {

@@ -17,7 +17,7 @@ import (
 	"github.com/curfew-proxy/curfew/test/kit/peers"
 )
 
-// Only the second of three hosts has idle_counts: person. It is upgraded while a program polls there.
+// Two of three hosts opt out with idle_counts: client. The second doesn't, and is upgraded while a program polls there.
 func TestInputAtOneNodeCountsAtAll(t *testing.T) {
 	kit.Long(t)
 	t.Parallel()
@@ -25,9 +25,9 @@ func TestInputAtOneNodeCountsAtAll(t *testing.T) {
 
 	f := newFleet(t, 3)
 	echo := func() string { return local("echo", "tcp", serve(t, peers.Echo)) }
-	gateway := f.add(t, fmt.Sprintf("sessions: {idle_timeout: %v}", idleTimeout), echo)
-	watching := f.add(t, "sessions: {idle_counts: person}", echo)
-	third := f.add(t, "", echo)
+	gateway := f.add(t, fmt.Sprintf("sessions: {idle_timeout: %v, idle_counts: client}", idleTimeout), echo)
+	watching := f.add(t, "", echo)
+	third := f.add(t, "sessions: {idle_counts: client}", echo)
 	f.settle(t)
 
 	desktop := peers.StartX11(t)

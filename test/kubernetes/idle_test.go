@@ -23,7 +23,7 @@ const (
 
 // The scenarios mostly wait, so all run at once. Each has a session of its own.
 func testIdle(t *testing.T, c *cluster) {
-	site := newSite(t, c.service(t), fmt.Sprintf("sessions: {idle_timeout: %v}", idleTimeout))
+	site := newSite(t, c.service(t), fmt.Sprintf("sessions: {idle_timeout: %v, idle_counts: client}", idleTimeout))
 
 	scenarios := map[string]func(l *laptop){}
 	for name, open := range streamKinds {
@@ -38,7 +38,7 @@ func testIdle(t *testing.T, c *cluster) {
 		scenarios["slow cp"+name] = func(l *laptop) { copySlowly(l, prefix) }
 	}
 
-	personSite := newSite(t, c.service(t), fmt.Sprintf("sessions: {idle_timeout: %v, idle_counts: person}", idleTimeout))
+	personSite := newSite(t, c.service(t), fmt.Sprintf("sessions: {idle_timeout: %v}", idleTimeout))
 	atDesktop := map[string]func(l *laptop, desktop *peers.X11){"forgotten k9s": forgetK9s, "present": watchAtDesktop}
 	for name, play := range atDesktop {
 		scenarios[name] = func(l *laptop) {

@@ -31,7 +31,9 @@ var barMutants = []mutant{
 	{"bar: a poll with a large answer is activity", "proxy/web/activity.go",
 		"time.Since(began) >= bulk.Period", "time.Since(began) >= 0", inScriptMeter},
 
-	{"bar: replicas that differ in person are no drift", "agent/offer.go",
-		"rule.IdleCounts = s.IdleCounts", "", inDrift},
-	{"bar: the file of a host that joins is a drift", "agent/offer.go", "if !signsIn &&", "if !signsIn && false &&", inDrift},
+	{"bar: replicas that differ in idle_counts are no drift", "agent/offerhashes.go",
+		"if s.IdleCounts != config.IdleCountsPerson {", "if false {", inDrift},
+	{"bar: a host that opts out is a drift", "agent/offerhashes.go", "if !signsIn(c) &&", "if false &&", inDrift},
+	{"bar: the default is a drift from the previous release", "agent/offerhashes.go",
+		" && !s.IdleCountsByDefault", "", inDrift},
 }

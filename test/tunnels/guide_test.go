@@ -22,8 +22,7 @@ var varyingInGuide = regexp.MustCompile(
 func TestUsersGuideShowsTheRealOutput(t *testing.T) {
 	t.Parallel()
 	unused := harness.SiteAddress(t)
-	site := newSite(t, service("db", unused, "protocol: postgres")+service("cache", unused, "protocol: redis"),
-		"sessions: {idle_counts: person}")
+	site := newSite(t, service("db", unused, "protocol: postgres")+service("cache", unused, "protocol: redis"), "")
 	l := newLaptop(t, site, netfault.NewLine(t, 0)) // a network of its own, where the guide's ports are free
 	l.Env = append(l.Env, peers.StartX11(t).Env()...)
 	t.Cleanup(func() { l.run(l.curfew("down")) })

@@ -23,7 +23,7 @@ func TestWhichReportsOfInputCount(t *testing.T) {
 	echo := peers.StartEcho(t)
 	denied := fmt.Sprintf("  - {name: denied, upstream: %q, allow: 'false'}\n", echo)
 	site := newSite(t, service("echo", echo)+service("ignored", echo, "ignore_activity: true")+denied,
-		"sessions: {idle_counts: person, forbid_keep_active: true}")
+		"sessions: {forbid_keep_active: true}")
 	l := newLaptop(t, site, nil)
 
 	client := &http.Client{Transport: &http.Transport{TLSClientConfig: l.tlsConfig(harness.SiteIP(t))}}

@@ -69,7 +69,7 @@ var jobs = []program{
 func TestIdleFollowsThePerson(t *testing.T) {
 	t.Parallel()
 	o := newOffice(t)
-	site := o.site(t, personTimeout, "idle_counts: person")
+	site := o.site(t, personTimeout, "")
 	o.notify(t)
 
 	var all together
@@ -108,7 +108,7 @@ func TestIdleCountsPersonWithOtherSettings(t *testing.T) {
 	kit.Long(t)
 	t.Parallel()
 	o := newOffice(t)
-	site := o.site(t, personTimeout, "idle_counts: person, forbid_keep_active: true")
+	site := o.site(t, personTimeout, "forbid_keep_active: true")
 	lastRelease := filepath.Join(released.Source(t, "a223c20aeca51b09ff3d6c5d2e459c7d18b3b69a"), "curfew")
 
 	var all together
@@ -128,7 +128,7 @@ func TestIdleCountsPersonWithOtherSettings(t *testing.T) {
 		typesIntoPsql(o.newDesk(t, site, unused), "because nobody has used this computer's desktop")
 	})
 	all.run(t, "a pool", func(t *testing.T, signedIn func()) {
-		d := o.newDesk(t, o.site(t, 40*time.Second, "idle_counts: person"), peers.StartX11(t))
+		d := o.newDesk(t, o.site(t, 40*time.Second, ""), peers.StartX11(t))
 		d.begin(poolCommand(t))
 		signedIn()
 		d.mustEnd()

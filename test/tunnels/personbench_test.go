@@ -59,7 +59,7 @@ func BenchmarkIdleRules(b *testing.B) {
 // BenchmarkWatchedConnection compares the time until the first answer of a new connection at a desktop with that at a
 // laptop without one. Each connection has a process of its own, so none finds an earlier look at the desktop.
 func BenchmarkWatchedConnection(b *testing.B) {
-	site := newSite(b, service("echo", peers.StartEcho(b)), "sessions: {idle_counts: person}")
+	site := newSite(b, service("echo", peers.StartEcho(b)), "")
 	firstAnswer := func(l *laptop) time.Duration {
 		began := time.Now()
 		c, err := l.startChild("connect", "--stdio", "echo")
@@ -114,7 +114,7 @@ func BenchmarkUpAtRest(b *testing.B) {
 
 	echo := peers.StartEcho(b)
 	site := newSite(b, service("a", echo)+service("b", echo)+service("c", echo),
-		"sessions: {idle_counts: person, idle_timeout: 5m}")
+		"sessions: {idle_timeout: 5m}")
 	o := new(office)
 	desks := map[string]*desk{
 		"unwatched": o.newDesk(b, site, nil),

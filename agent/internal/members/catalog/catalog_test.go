@@ -61,15 +61,40 @@ func TestHostWithoutSignInDiffersOnlyInWhatItSets(t *testing.T) {
 	}
 }
 
-func TestChosenProtocolDiffersFromTCPOnlyAmongNodesThatChoose(t *testing.T) {
-	for _, chooses := range []bool{false, true} {
-		a := member("a", offered("db", "postgres", "db:5432", "true", false))
-		b := member("b", offered("db", "tcp", "db:5432", "true", false))
-		b.Services[0].Rule = a.Services[0].Rule
-		a.ChoosesProtocols, b.ChoosesProtocols = true, chooses
+func TestFilesAreComparedOnlyWithOlderNodes(t *testing.T) {
+	type hashes struct{ asWritten, inEffect string } // an older node has none in effect
+	for _, tc := range []struct {
+		nodes []hashes
+		want  string
+	}{
+		{[]hashes{{"1", "x"}, {"2", "x"}}, ""},
+		{[]hashes{{"1", "x"}, {"1", "y"}}, "(a) and (b)"},
+		{[]hashes{{"1", "x"}, {"1", ""}}, ""},
+		{[]hashes{{"1", "x"}, {"2", ""}}, "(a) and (b)"},
+		{[]hashes{{"1", "x"}, {"1", "y"}, {"1", ""}}, "(a) and (b)"},
+	} {
+		var members []Member
+		for i, h := range tc.nodes {
+			m := member(string(rune('a'+i)), offered("db", "postgres", "db:5432", "true", false))
+			m.Services[0].Rule, m.Services[0].RuleInEffect = h.asWritten, h.inEffect
+			m.Settings = map[string]string{"sessions": h.asWritten}
+			if h.inEffect != "" {
+				m.SettingsInEffect = map[string]string{"sessions": h.inEffect}
+			}
+			members = append(members, m)
+		}
 
-		if drift := newCatalog([]Member{a, b}, nil).Drift(); (len(drift) > 0) != chooses {
-			t.Errorf("both nodes choose: %t; the problems are %v", chooses, drift)
+		var got, want []string
+		c := newCatalog(members, nil)
+		for _, problem := range c.Drift() {
+			got = append(got, problem.Text)
+		}
+		if tc.want != "" {
+			want = []string{`the section "sessions" differs between ` + tc.want,
+				"the rule of the service db differs between " + tc.want}
+		}
+		if !slices.Equal(got, want) || c.Services()[0].RulesDiffer != (tc.want != "") {
+			t.Errorf("%v: the problems are %q, and the service is %+v", tc.nodes, got, c.Services()[0])
 		}
 	}
 }

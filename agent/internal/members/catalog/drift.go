@@ -3,6 +3,7 @@
 package catalog
 
 import (
+	"cmp"
 	"crypto/sha256"
 	"fmt"
 	"maps"
@@ -46,21 +47,13 @@ func (c *Catalog) Drift() (list []api.Problem) {
 	return append(list, c.contestedAddresses()...)
 }
 
-// variants compares the replicas of a service. Their hashes can't tell an omitted protocol from tcp, so the protocols
-// are compared as well, among the nodes for which that makes a difference.
+// variants compares the replicas of a service.
 func (e entry) variants() variants {
-	rules, protocols := variants{}, variants{}
+	var rules comparison
 	for _, r := range e.replicas {
-		rules[r.Rule] = append(rules[r.Rule], r.member.Name)
-		if r.member.ChoosesProtocols {
-			protocols[r.Protocol] = append(protocols[r.Protocol], r.member.Name)
-		}
+		rules.add(r.member, r.Rule, cmp.Or(r.RuleInEffect, r.Rule))
 	}
-
-	if len(rules) > 1 {
-		return rules
-	}
-	return protocols
+	return rules.result()
 }
 
 // configured returns the entries, with only one for each service of connectors.
@@ -80,14 +73,46 @@ func (c *Catalog) configured() []entry {
 
 // variantsOf compares a section. A host that leaves the sign-in to others takes part only if it sets the section.
 func (c *Catalog) variantsOf(section string) variants {
-	v := variants{}
 	hasGateway := slices.ContainsFunc(c.members, func(m *Member) bool { return m.signsIn() })
+
+	var sections comparison
 	for _, m := range c.members {
-		if hash, known := m.Settings[section]; known && (hash != "" || m.signsIn() || !hasGateway) {
-			v[hash] = append(v[hash], m.Name)
+		hash, known := m.Settings[section]
+		inEffect, hasOwnDefaults := m.SettingsInEffect[section]
+		isSet := inEffect != "" || !hasOwnDefaults && hash != ""
+		if known && (isSet || m.signsIn() || !hasGateway) {
+			sections.add(m, hash, inEffect)
 		}
 	}
-	return v
+	return sections.result()
+}
+
+// comparison groups members by one of their settings. Defaults change between releases, so members of this release
+// are compared by the values in effect, and with those of release 324844d4 by what their files say.
+type comparison struct {
+	asWritten, inEffect variants
+	hasOlder            bool
+}
+
+func (c *comparison) add(m *Member, asWritten, inEffect string) {
+	if c.asWritten == nil {
+		c.asWritten, c.inEffect = variants{}, variants{}
+	}
+
+	c.asWritten[asWritten] = append(c.asWritten[asWritten], m.Name)
+	if m.SettingsInEffect == nil {
+		c.hasOlder = true
+	} else {
+		c.inEffect[inEffect] = append(c.inEffect[inEffect], m.Name)
+	}
+}
+
+// result has more than one variant if the members differ.
+func (c *comparison) result() variants {
+	if c.hasOlder && len(c.asWritten) > 1 {
+		return c.asWritten
+	}
+	return c.inEffect
 }
 
 // variants has the names of nodes, by the hash of their setting.
