@@ -16,7 +16,6 @@ listen: [0.0.0.0:8443]
 sessions:
   absolute_timeout: 12h # every session ends after this time
   idle_timeout: 1h # or after this time without activity
-  idle_counts: person # keys and pointer are activity, and polling is not; client: the traffic counts
 
 providers:
   - name: sso
@@ -35,7 +34,6 @@ services:
     upstream: 10.0.0.7:80
     protocol: http # for browsers, which need a certificate that they trust
     host: wiki.example.com # a name that leads to this host
-    warning_bar: true # warns before the end, and reports keys and pointer
     allow: '"staff" in identity.groups' # 'true' would admit everybody who can sign in
 #  - name: ssh
 #    upstream: 127.0.0.1:22

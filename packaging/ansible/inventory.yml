@@ -18,7 +18,7 @@ curfew_members:
       cluster:
         listen: 0.0.0.0:7946
         advertise: "{{ ansible_host }}:7946"
-      sessions: {absolute_timeout: 12h, idle_timeout: 1h, idle_counts: person}
+      sessions: {absolute_timeout: 12h, idle_timeout: 1h}
       providers:
         - name: sso
           issuer: https://login.example.com

@@ -26,9 +26,6 @@ data:
     # The addresses of a load balancer that sends the PROXY protocol; see docs/guides/production.md.
     #trusted_proxies: [10.0.0.0/28]
 
-    sessions:
-      idle_counts: person # keys and pointer keep a session alive, and polling does not
-
     providers:
       - name: sso
         issuer: https://login.example.com

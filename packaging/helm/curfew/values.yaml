@@ -13,7 +13,6 @@ gateway:
   replicas: 3 # at least 2; each needs a node of its own
   # The agents' configuration, with at least url: docs/reference/configuration.md. The chart sets name, listen, metrics,
   # the directories, and how the cluster forms. Put IDs in quotes, or Helm takes 0123 and 1.10 for numbers.
-  # A new site should have sessions: {idle_counts: person}, and warning_bar: true for each web application.
   # With three or more replicas, a gateway without a majority stops all services that lack partition: available.
   config: {}
   # false: a change of config restarts no pod. Run curfew reload in each, once the kubelet has updated the file.

@@ -73,8 +73,8 @@ func TestPackagedExamples(t *testing.T) {
 		c, err := config.Load(path, hooks)
 		if err != nil {
 			t.Error(err)
-		} else if c.Sessions.IdleCounts != config.IdleCountsPerson {
-			t.Errorf("%s lacks idle_counts: person", path)
+		} else if !c.IdleCountsByDefault {
+			t.Errorf("%s doesn't rely on the default for idle_counts", path)
 		}
 	}
 }
@@ -171,7 +171,7 @@ func TestSetupLetsThePersonCount(t *testing.T) {
 		if !strings.HasPrefix(s.yaml(), config.SchemaComment+"\n") {
 			t.Errorf("%s: the file does not name the schema", name)
 		}
-		if c.Sessions.IdleCounts != config.IdleCountsPerson || !c.Services[1].WarningBar {
+		if !c.IdleCountsByDefault || !c.Services[1].WarningBar || strings.Contains(s.yaml(), "warning_bar") {
 			t.Errorf("%s:\n%s", name, s.yaml())
 		}
 	}

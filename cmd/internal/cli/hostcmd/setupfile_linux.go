@@ -37,11 +37,6 @@ func (s *setup) yaml() string {
 	if s.name != "" {
 		line("name: %s", quote(s.name))
 	}
-
-	// A host that joins needs the key, too: the value of the node that serves a connection applies.
-	line("sessions:\n  idle_counts: %s # keys and pointer keep a session alive, and polling does not",
-		config.IdleCountsPerson)
-
 	if s.token == "" {
 		s.providerYAML(line)
 	} else {
@@ -59,9 +54,6 @@ func (s *setup) yaml() string {
 		}
 		if f.host != "" {
 			line("    host: %s", quote(f.host))
-		}
-		if f.protocol == config.ProtocolHTTP {
-			line("    warning_bar: true # warns before the end, and reports keys and pointer")
 		}
 		if s.isLocal(f) {
 			line("    local: true")
