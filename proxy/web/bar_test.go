@@ -213,7 +213,7 @@ func TestPagesWithoutTheScriptHaveACause(t *testing.T) {
 		want          obstacle
 	}{
 		{fixed, "<head><script src=/app.js></script>", byNoTransform},
-		{fixed, "<head><title>a</title><script src='/.curfew/bar.js'></script>", ""},
+		{fixed, "<head><script>1</script><script src='/.curfew/bar.js'></script>", ""},
 		{isHTML + "Content-Encoding: br", "x", byEncoding},
 		{isHTML + "Content-Encoding: gzip", "<!doctype html><head>", byEncoding},
 		{"", "<!doctype html><head>", byType},

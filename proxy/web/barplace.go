@@ -46,14 +46,12 @@ func (p page) place(ahead *lookahead) (at int, found bool) {
 	return at, true
 }
 
-// includesScript reports whether the first script in the head of a page is ours.
+// includesScript reports whether the head of a page has our script.
 func includesScript(ahead *lookahead) bool {
-	t := newTokens(ahead)
-	for t.nextInHead() {
-		if t.opens("script") {
-			return slices.ContainsFunc(t.token.Attr, func(a html.Attribute) bool {
-				return a.Key == "src" && strings.HasSuffix(a.Val, barPath)
-			})
+	isOurs := func(a html.Attribute) bool { return a.Key == "src" && strings.HasSuffix(a.Val, barPath) }
+	for t := newTokens(ahead); t.nextInHead(); {
+		if t.opens("script") && slices.ContainsFunc(t.token.Attr, isOurs) {
+			return true
 		}
 	}
 	return false

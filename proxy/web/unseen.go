@@ -31,7 +31,7 @@ const (
 	byCache       obstacle = "cache" // and this one
 )
 
-const includeScript = `put <script src="` + barPath + `"></script> before the page's other scripts`
+const includeScript = `put <script src="` + barPath + `"></script> into the page's head`
 
 // advice has the obstacles that an administrator can remove.
 var advice = map[obstacle]struct{ cause, remedy string }{

@@ -201,7 +201,8 @@ func TestSloppyPagesLookAsWithoutCurfew(t *testing.T) {
 }
 
 // compareErrors loads pages directly and through Curfew. Ready is an expression that becomes true when one has started.
-func compareErrors(t *testing.T, upstream, ready string, paths ...string) {
+// Obstacle is the cause that keeps the script out, or empty.
+func compareErrors(t *testing.T, upstream, obstacle, ready string, paths ...string) {
 	t.Helper()
 	d, b := signIn(t, upstream, "", "", "")
 
@@ -209,7 +210,7 @@ func compareErrors(t *testing.T, upstream, ready string, paths ...string) {
 		before := len(b.Errors())
 		b.Do(t, chromedp.Navigate(link))
 		b.Holds(t, ready)
-		if strings.HasPrefix(link, "https") {
+		if strings.HasPrefix(link, "https") && obstacle == "" {
 			b.Holds(t, "performance.getEntriesByName(origin + '/.curfew/session').length > 0")
 		}
 		return b.Errors()[before:]
@@ -222,22 +223,24 @@ func compareErrors(t *testing.T, upstream, ready string, paths ...string) {
 			}
 		}
 	}
-	if log := d.Agent.Log(); strings.Contains(log, "warning bar") {
-		t.Errorf("the agent warns of the bar:\n%s", log)
+	if log := d.Agent.Log(); strings.Count(log, "warning bar") != min(1, len(obstacle)) ||
+		!strings.Contains(log, obstacle) {
+		t.Errorf("want the obstacle %q in the log:\n%s", obstacle, log)
 	}
 }
 
 func TestReactLogsNoError(t *testing.T) {
 	kit.Long(t)
 	t.Parallel()
-	compareErrors(t, peers.StartReact(t), "!!window.hydrated && document.querySelector('input').value == 'typed early'", "/")
+	compareErrors(t, peers.StartReact(t), "",
+		"!!window.hydrated && document.querySelector('input').value == 'typed early'", "/")
 }
 
 func TestGiteaLogsNoError(t *testing.T) {
 	kit.Long(t)
 	t.Parallel()
 	gitea := peers.StartGitea(t, "https://unused.curfew.test/")
-	compareErrors(t, strings.TrimPrefix(gitea.Issuer, "http://"), "!!window.$",
+	compareErrors(t, strings.TrimPrefix(gitea.Issuer, "http://"), "no-transform", "!!window.$",
 		"/", "/explore/users", "/alice", "/user/login")
 }
 
@@ -246,7 +249,7 @@ func TestJupyterLabLogsNoError(t *testing.T) {
 	if !*jupyter {
 		t.Skip("make soak runs it")
 	}
-	compareErrors(t, peers.StartJupyter(t), "window.jupyterapp?.restored.then(() => true) ?? false", "/lab")
+	compareErrors(t, peers.StartJupyter(t), "", "window.jupyterapp?.restored.then(() => true) ?? false", "/lab")
 }
 
 func TestTrustedTypesLogNoError(t *testing.T) {
@@ -267,5 +270,5 @@ func TestTrustedTypesLogNoError(t *testing.T) {
 		fmt.Fprint(w, "<!doctype html>"+meta+`<script>navigator.serviceWorker.register(
 			trustedTypes.createPolicy("app", {createScriptURL: url => url}).createScriptURL("/worker.js"))</script>`)
 	})
-	compareErrors(t, app, "navigator.serviceWorker.ready.then(Boolean)", "/", "/meta")
+	compareErrors(t, app, "", "navigator.serviceWorker.ready.then(Boolean)", "/", "/meta")
 }

@@ -68,7 +68,7 @@ func serveOffice(w http.ResponseWriter, r *http.Request) {
 func scroll(t *testing.T, b *sso.Tab) {
 	for _, event := range []input.DispatchMouseEventParams{
 		{Type: "mouseMoved", X: 100 + float64(time.Now().UnixMilli()%50), Y: 100},
-		{Type: "mouseWheel", X: 100, Y: 100, DeltaY: 50},
+		{Type: "mouseWheel", X: 100, Y: 100, DeltaX: 1, DeltaY: 50},
 	} {
 		call(t, b, input.DispatchMouseEvent, event)
 	}
