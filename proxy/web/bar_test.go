@@ -6,7 +6,9 @@ import (
 	"bytes"
 	"compress/gzip"
 	"errors"
+	"fmt"
 	"io"
+	"math/rand/v2"
 	"net/http"
 	"net/http/httptest"
 	"strings"
@@ -274,4 +276,28 @@ func FuzzInsertScript(f *testing.F) {
 			t.Errorf("%q becomes %q, %v", in, got, err)
 		}
 	})
+}
+
+func BenchmarkAddScript(b *testing.B) {
+	for _, size := range []int{10 << 10, 1 << 20} {
+		random := rand.New(rand.NewPCG(1, 1))
+		text := []byte("<!doctype html><html><head><title>Table</title></head><body><table>")
+		for len(text) < size {
+			text = fmt.Appendf(text, "<tr><td><a href=\"/orders/%d\">%x</a></td></tr>\n", random.IntN(1e6), random.Uint32())
+		}
+		var packed bytes.Buffer
+		w := gzip.NewWriter(&packed)
+		_, _ = w.Write(text) // to a buffer
+		_ = w.Close()
+
+		for encoding, body := range map[string][]byte{"identity": text, "gzip": packed.Bytes()} {
+			b.Run(fmt.Sprintf("%d KiB/%s", size>>10, encoding), func(b *testing.B) {
+				buffer := make([]byte, 32<<10) // as the reverse proxy has
+				for b.Loop() {
+					_, resp := exchange("GET", inTab, 200, isHTML+"Content-Encoding: "+encoding, bytes.NewReader(body))
+					_, _ = io.CopyBuffer(struct{ io.Writer }{io.Discard}, resp.Body, buffer) // from memory
+				}
+			})
+		}
+	}
 }

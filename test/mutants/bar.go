@@ -14,8 +14,8 @@ var (
 // barMutants has the promises about activity on pages with the warning bar, and about the keys that turn it on.
 var barMutants = []mutant{
 	{"bar: the cookie lapses in an outage", barScript, ">= 5000) renewCookie()", ">= 5000) void 0", inBarCookie},
-	{"bar: a websocket that returns first is activity", barScript,
-		"renewCookie();\n        return Reflect", "return Reflect", inBarCookie},
+	{"bar: a websocket that returns first is activity", "agent/identity/internal/bar/input.js",
+		"beforeWebSocket();\n        return Reflect", "return Reflect", inBarCookie},
 	{"bar: a frozen tab wakes without the cookie", barScript, `"resume", renewCookie`, `"resume", null`, inBarCookie},
 	{"bar: the cookie stays despite a policy", barScript, `Reports()) obstacle = "meta"`, "Reports()) void 0", inBarCookie},
 	{"bar: the cookie stays despite wrong answers", barScript, "reported = false; // a wrong", "// a wrong", inBarCookie},

@@ -103,7 +103,8 @@ func (p *sloppyPage) encode(r *rand.Rand, text []byte) {
 			w.Name = strings.Repeat("n", 600)
 		}
 		w.Write(text)
-		if w.Flush(); flaw != "only flushed" {
+		w.Flush()
+		if flaw != "only flushed" {
 			w.Close()
 		}
 

@@ -101,7 +101,8 @@ func TestScriptSeesEachWayOfWorking(t *testing.T) {
 		t.Helper()
 		b.Holds(t, "performance.getEntriesByName(origin + '/.curfew/session').length > 0")
 		harness.Eventually(t, "a report of input", func() error {
-			if work(); b.Eval(t, reported) != "true" {
+			work()
+			if b.Eval(t, reported) != "true" {
 				return errors.New("there is none")
 			}
 			return nil
@@ -118,7 +119,8 @@ func TestScriptSeesEachWayOfWorking(t *testing.T) {
 	t.Run("scrolling in a foreign frame", func(t *testing.T) {
 		b.Do(t, chromedp.Navigate(d.Site("app", "/sandbox")))
 		harness.Eventually(t, "the traffic to count", func() error {
-			if scroll(t, b); !trafficCounts(t, d, b) {
+			scroll(t, b)
+			if !trafficCounts(t, d, b) {
 				return errors.New("it doesn't")
 			}
 			return nil

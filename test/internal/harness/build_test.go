@@ -54,7 +54,7 @@ func TestBuildNPMPackagesOfLongTests(t *testing.T) {
 	kit.SkipIfShort(t, "downloads npm packages")
 	kit.Need(t, kit.Kernel) // only tests with agents use them
 
-	for _, dir := range []string{"test/kit/oidc", "test/kit/peers/vite", "test/clients/programs"} {
+	for _, dir := range []string{"test/kit/oidc", "test/kit/peers/vite", "test/kit/peers/react", "test/clients/programs"} {
 		peers.InstallNPM(t, kit.Source(t, dir))
 	}
 }

@@ -7,11 +7,20 @@ import (
 	_ "embed"
 	"io"
 	"net/http"
+	"strings"
 )
 
 var (
+	//go:embed text.js
+	text string
+	//go:embed room.js
+	room string
+	//go:embed view.js
+	view string
+	//go:embed input.js
+	input string
 	//go:embed bar.js
-	script string
+	start string
 	//go:embed worker.js
 	worker string
 )
@@ -19,7 +28,7 @@ var (
 // ServeScript serves the script that warns before the end of a session, and reports keys and pointer.
 func ServeScript(w http.ResponseWriter, _ *http.Request) {
 	w.Header().Set("Cache-Control", "max-age=600")
-	write(w, script)
+	write(w, "(() => {\n", text, room, view, input, start, "})();\n") // a page sees none of their names
 }
 
 // ServeWorker serves a service worker that lets all requests go to the network.
@@ -29,8 +38,8 @@ func ServeWorker(w http.ResponseWriter, _ *http.Request) {
 	write(w, worker)
 }
 
-func write(w http.ResponseWriter, text string) {
+func write(w http.ResponseWriter, parts ...string) {
 	w.Header().Set("Content-Type", "text/javascript; charset=utf-8")
 	w.Header().Set("X-Content-Type-Options", "nosniff")
-	_, _ = io.WriteString(w, text) // the browser may be gone
+	_, _ = io.WriteString(w, strings.Join(parts, "")) // the browser may be gone
 }
