@@ -20,6 +20,7 @@ const downloadCookie = cookiePrefix + "download"
 type barRequest struct {
 	navigation bool // a browser will show the response in a tab or a frame
 	cached     bool // the browser has the page with the script, and asks whether it has changed
+	known      bool // it has knownCookie
 
 	host   string // as the browser sent it
 	target string // with the host
@@ -31,7 +32,7 @@ func prepareForBar(in *http.Request, h http.Header) barRequest {
 	if !isNavigation(in) {
 		return barRequest{}
 	}
-	b := barRequest{navigation: true, host: in.Host, target: in.Host + in.RequestURI}
+	b := barRequest{navigation: true, known: isKnown(in), host: in.Host, target: in.Host + in.RequestURI}
 
 	encoding := "identity"
 	if acceptsGzip(h.Values("Accept-Encoding")) && h.Get("Range") == "" {

@@ -72,6 +72,9 @@ func (s *Server) route(c *conn, w http.ResponseWriter, r *http.Request) (*signed
 		return nil, answer
 	}
 	if s.Pages.Owns(r.URL.Path) {
+		if _, signedIn := s.Pages.KeyOf(r); !signedIn { // a sign-in can begin at another host
+			noteNewcomer(w, r, app)
+		}
 		return nil, s.Pages.ServeHTTP
 	}
 	if app.answerPreflight(w, r) {
@@ -79,6 +82,7 @@ func (s *Server) route(c *conn, w http.ResponseWriter, r *http.Request) (*signed
 	}
 	key, signIn := s.credential(c, r)
 	if key == nil {
+		noteNewcomer(w, r, app)
 		return nil, signIn(nil)
 	}
 	if err := app.checkOrigin(r); err != nil && !c.tunnel() {
@@ -88,6 +92,7 @@ func (s *Server) route(c *conn, w http.ResponseWriter, r *http.Request) (*signed
 	for range 2 {
 		user, err := s.Sessions(*key)
 		if err != nil {
+			noteNewcomer(w, r, app)
 			return nil, closing(signIn(err)) // the connection may belong to the session that has ended
 		}
 		if err = c.authorize(user); err == nil {

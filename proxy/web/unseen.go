@@ -16,6 +16,10 @@ const (
 	unseenCookie = cookiePrefix + "unseen-"
 	// unseenFor is how long a page without the script is assumed to be open, unless its session lasts longer.
 	unseenFor = 24 * time.Hour
+
+	// knownCookie says that the browser has come to a host since the bar was turned on there.
+	knownCookie = cookiePrefix + "bar"
+	knownFor    = 400 * 24 * time.Hour // browsers allow no more
 )
 
 // obstacle says why the script can't see the user of a page.
@@ -29,6 +33,7 @@ const (
 	byMarkup      obstacle = "markup"
 	byMeta        obstacle = "meta"  // only the script knows this one
 	byCache       obstacle = "cache" // and this one
+	byAge         obstacle = "age"   // the page may be older than the bar
 )
 
 const includeScript = `put <script src="` + barPath + `"></script> into the page's head`
@@ -64,17 +69,34 @@ func (s *Server) isWatched(r *http.Request, app *Application) bool {
 	return watched && !unseen
 }
 
-// noteUnseenPage makes the browser's requests count again if a page goes without the script.
-func (s *Server) noteUnseenPage(r *http.Response, why obstacle) {
-	if why == "" {
-		return
+// noteNewcomer marks a browser that has no session, and thus no working page from before the bar.
+func noteNewcomer(w http.ResponseWriter, r *http.Request, app *Application) {
+	if app.WarningBar && !isKnown(r) && !connOf(r).tunnel() {
+		setCookie(w.Header(), knownCookie, knownFor)
 	}
+}
 
+func isKnown(r *http.Request) bool { return len(r.CookiesNamed(knownCookie)) > 0 }
+
+// addBar edits a response. If the browser then may have a page without the script, its requests count again.
+func (s *Server) addBar(r *http.Response) {
 	user := userOf(r.Request)
-	cookie := http.Cookie{Name: unseenCookie + string(why), Value: "1", Path: "/", Secure: true, HttpOnly: true,
-		SameSite: http.SameSiteLaxMode, MaxAge: int(max(unseenFor, user.left).Seconds())}
-	r.Header.Add("Set-Cookie", cookie.String())
-	s.warnOnce(user.app, why, "path", rawPath(r.Request.URL))
+	countAgain := func(why obstacle) { setCookie(r.Header, unseenCookie+string(why), max(unseenFor, user.left)) }
+
+	if why := user.bar.editResponse(r); why != "" {
+		countAgain(why)
+		s.warnOnce(user.app, why, "path", rawPath(r.Request.URL))
+	}
+	if user.bar.navigation && !user.bar.known {
+		countAgain(byAge)
+		setCookie(r.Header, knownCookie, knownFor)
+	}
+}
+
+func setCookie(h http.Header, name string, life time.Duration) {
+	cookie := http.Cookie{Name: name, Value: "1", Path: "/", Secure: true, HttpOnly: true,
+		SameSite: http.SameSiteLaxMode, MaxAge: int(life.Seconds())}
+	h.Add("Set-Cookie", cookie.String())
 }
 
 // warnOnce tells the administrator about an obstacle, once for each service.

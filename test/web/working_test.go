@@ -194,6 +194,20 @@ func TestTrafficCountsWhereTheScriptCannotRun(t *testing.T) {
 	}
 }
 
+func TestTrafficCountsInATabFromBeforeTheBar(t *testing.T) {
+	t.Parallel()
+	d, old := signIn(t, startApplication(t, serveOffice), ", warning_bar: false", "", "Editor")
+	d.Config.Services = strings.Replace(d.Config.Services, ", warning_bar: false", "", 1)
+	d.Reconfigure(t, "", "")
+
+	other := old.NewTab(t)
+	other.Do(t, chromedp.Navigate(d.Site("app", "/")))
+	other.Holds(t, hasScript)
+	if !trafficCounts(t, d, old) || strings.Contains(d.Agent.Log(), "warning bar") {
+		t.Errorf("the traffic doesn't count, or the agent warns:\n%s", d.Agent.Log())
+	}
+}
+
 func TestIdleTimeoutOfAServiceSparesAWebsocketInUse(t *testing.T) {
 	kit.Long(t)
 	t.Parallel()
