@@ -16,8 +16,11 @@ import (
 )
 
 const (
-	// desktopPatience is how long a new connection waits for the desktop.
+	// desktopPatience is how long a new connection waits for the desktop if it can fall back on a recent look.
 	desktopPatience = 100 * time.Millisecond
+	// firstPatience is how long it waits otherwise. A busy computer needs several tenths of a second, and a connection
+	// that gives up counts its traffic for its whole life.
+	firstPatience = time.Second
 	// desktopTimeout ends a look at a desktop that hangs.
 	desktopTimeout = 2 * time.Second
 	// freshLook is how long a look serves new connections, so that a burst of them costs one.
@@ -83,6 +86,18 @@ func (c *computer) lastUse(ctx context.Context, patience time.Duration) (lastUse
 	return c.known, errSlowDesktop
 }
 
+// patience returns how long a new connection waits for a look. A recent one that has failed shortens the wait, too, so
+// that a hung desktop doesn't hold up each connection.
+func (c *computer) patience() time.Duration {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+
+	if time.Since(c.looked) > staleLook {
+		return firstPatience
+	}
+	return desktopPatience
+}
+
 // beginLook returns a channel that is closed at the end of a look, or nil if the last one is fresh. The look can
 // outlast its caller by desktopTimeout, so that a slow desktop still serves the next connection.
 func (c *computer) beginLook() <-chan struct{} {
@@ -124,7 +139,7 @@ func (c *computer) look() {
 // lastUseFor returns the last input, if this computer can speak for the person of the stored session. Otherwise the
 // error says why the traffic must count.
 func (c *computer) lastUseFor(ctx context.Context, store *Store) (lastUse, error) {
-	use, err := c.lastUse(ctx, desktopPatience)
+	use, err := c.lastUse(ctx, c.patience())
 	if err != nil {
 		return use, err
 	}

@@ -121,7 +121,7 @@ func TestDesktopThatComesAndGoes(t *testing.T) {
 // A mark from an old look would hide her input since then, and a short connection sends no report.
 func TestSlowDesktopServesOnlyTheConnectionsSoonAfter(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		desk := fakeDesk{desktop: time.Now(), delay: time.Second}
+		desk := fakeDesk{desktop: time.Now(), delay: desktopTimeout}
 		c := desk.computer()
 		store := storeWithSignIn(t, session.MethodBrowser)
 
@@ -129,10 +129,46 @@ func TestSlowDesktopServesOnlyTheConnectionsSoonAfter(t *testing.T) {
 		for i, want := range []error{errSlowDesktop, nil, errSlowDesktop} {
 			time.Sleep(pauses[i])
 			began := time.Now()
-			if _, err := c.lastUseFor(t.Context(), store); err != want || time.Since(began) > desktopPatience {
+			if _, err := c.lastUseFor(t.Context(), store); err != want || time.Since(began) > time.Second {
 				t.Errorf("after %v: %v, want %v", time.Since(began), err, want)
 			}
 		}
 		time.Sleep(desktopTimeout) // the last look ends
+	})
+}
+
+// Without a mark, the traffic of a connection would count for its whole life.
+func TestConnectionWaitsForABusyDesktop(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		desk := fakeDesk{delay: 900 * time.Millisecond}
+		c := desk.computer()
+		store := storeWithSignIn(t, session.MethodBrowser)
+
+		for _, when := range []string{"at first", "after a pause"} {
+			input := time.Now()
+			desk.desktop = input
+			if use, err := c.lastUseFor(t.Context(), store); err != nil || !use.anywhere.Equal(input) {
+				t.Errorf("%s: %+v, %v", when, use, err)
+			}
+			time.Sleep(time.Hour)
+		}
+	})
+}
+
+func TestHungDesktopDelaysOnlyTheFirstConnection(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		desk := fakeDesk{delay: desktopTimeout}
+		c := desk.computer()
+		store := storeWithSignIn(t, session.MethodBrowser)
+
+		limit := time.Second
+		for i := range 10 {
+			began := time.Now()
+			if _, err := c.lastUseFor(t.Context(), store); err == nil || time.Since(began) > limit {
+				t.Errorf("connection %d after %v: %v", i, time.Since(began), err)
+			}
+			limit = desktopPatience
+			time.Sleep(10 * time.Second)
+		}
 	})
 }
