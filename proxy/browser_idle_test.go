@@ -70,6 +70,8 @@ func TestWhichBrowserRequestsAreActivity(t *testing.T) {
 		{"", "/", watched, false},
 		{"", "/", watched + "Sec-Fetch-User: ?1\r\n", true},
 		{"", "/", watched + "Cookie: __Host-curfew-unseen-policy=1\r\n", true},
+		{"", "/", watched + "Cookie: __Host-curfew-unseen-frame=1\r\n", true},
+		{"", "/", watched + "Cookie: __Host-curfew-unseen-frame=1\r\nUpgrade: websocket\r\n", false},
 		{"", "/", "Accept: text/event-stream\r\n", false},
 		{"both", "/", "Accept: text/event-stream\r\n", true},
 		{"both", "/poll", "", false},

@@ -19,7 +19,7 @@ type BrowserStatus struct {
 	Grant *AccessEnd `json:"grant,omitempty"`
 	// User names the user of a live session, for people.
 	User string `json:"user,omitempty"`
-	// Person is opaque, and changes only if somebody else signs in.
+	// Person changes only if somebody else signs in.
 	Person string `json:"person,omitempty"`
 	// Notice is set after an administrator has ended a connection to this application, or revoked a grant for it.
 	Notice *Notice `json:"notice,omitempty"`

@@ -78,7 +78,8 @@ func (b barRequest) addScript(r *http.Response, p page) obstacle {
 		why = byMarkup
 	}
 
-	if p.guessed && body.textFollows(0) || includesScript(&body.lookahead) || body.hasNoMarkup() {
+	runsAnyway := why != byPolicy && includesScript(&body.lookahead)
+	if runsAnyway || body.hasNoMarkup() || p.guessed && !strings.HasPrefix(http.DetectContentType(body.raw), "text/html") {
 		why = ""
 	}
 	r.Body = body.untouched()

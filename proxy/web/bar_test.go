@@ -14,6 +14,8 @@ import (
 	"strings"
 	"testing"
 	"testing/iotest"
+	"testing/synctest"
+	"time"
 
 	"golang.org/x/text/encoding/unicode"
 )
@@ -219,7 +221,8 @@ func TestPagesWithoutTheScriptHaveACause(t *testing.T) {
 		{isHTML + "Content-Encoding: br", "x", byEncoding},
 		{isHTML + "Content-Encoding: gzip", "<!doctype html><head>", byEncoding},
 		{"", "<!doctype html><head>", byType},
-		{"", "just text", ""},
+		{"", "just text", ""}, {"", "<svg xmlns='http://www.w3.org/2000/svg'/>", ""},
+		{isHTML + "Content-Security-Policy: script-src 'sha256-YQ=='", "<script src=/.curfew/bar.js></script>", byPolicy},
 		{"Content-Type: application/xhtml+xml", "<html><body/></html>", byMarkup},
 		{isHTML, "\n", ""},
 		{"Content-Type: image/png\nCache-Control: no-transform", "x", ""},
@@ -255,6 +258,36 @@ func TestPagesAreStreamed(t *testing.T) {
 		if _, err := io.ReadAll(plain); !errors.Is(err, cut) {
 			t.Errorf("the end: %v", err)
 		}
+	}
+}
+
+// A page that pauses in its head arrives, although more of the head could change the script's place, or have the script.
+func TestPausedPagesAreNotHeld(t *testing.T) {
+	for _, c := range []struct{ headers, marked string }{
+		{"", "^<script>progress(1)</script>"}, {"", "<!doctype html><head>^<link rel=preload href=/a.css>"},
+		{"Cache-Control: no-transform", "<head><script>progress(1)</script>"},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			const rest = "<p>done"
+			body, application := io.Pipe()
+			go func() {
+				_, _ = io.WriteString(application, strings.Replace(c.marked, "^", "", 1)) // the test reads it
+				time.Sleep(time.Minute)
+				_, _ = io.WriteString(application, rest)
+				application.Close()
+			}()
+
+			start := time.Now()
+			_, resp := exchange("GET", inTab, 200, isHTML+c.headers, body)
+			want := strings.Replace(c.marked, "^", plainTag, 1)
+			got := make([]byte, len(want))
+			if _, err := io.ReadFull(resp.Body, got); err != nil || string(got) != want || time.Since(start) > headPatience {
+				t.Errorf("%q after %v, %v", got, time.Since(start), err)
+			}
+			if got, err := io.ReadAll(resp.Body); err != nil || string(got) != rest {
+				t.Errorf("the rest is %q, %v", got, err)
+			}
+		})
 	}
 }
 

@@ -19,35 +19,41 @@ type pageBody struct {
 
 // openPage reads the first bytes of a page.
 func openPage(body io.ReadCloser, compressed bool, charset string) *pageBody {
-	b := &pageBody{source: &recorder{ReadCloser: body}, compressed: compressed}
-	b.body = b.source
-	if compressed {
-		b.body = newInflater(b.source)
-	}
+	b := &pageBody{source: &recorder{body: body}, compressed: compressed}
+	b.body, b.hurry = b.decode(b.source), b.source.hurry
 	b.detectEncoding(charset)
 	return b
 }
 
+func (b *pageBody) decode(r io.Reader) io.Reader {
+	if b.compressed {
+		return &inflater{source: r}
+	}
+	return r
+}
+
 // hasNoMarkup reports whether the page has ended, or was cut, before any tag.
 func (b *pageBody) hasNoMarkup() bool {
-	return b.err != nil && !errors.Is(b.err, gzip.ErrHeader) && !bytes.ContainsRune(b.raw, '<')
+	return b.source.err != nil && b.err != nil && !errors.Is(b.err, gzip.ErrHeader) && !bytes.ContainsRune(b.raw, '<')
 }
 
 // untouched returns the bytes of the application.
 func (b *pageBody) untouched() io.ReadCloser {
-	return readCloser{io.MultiReader(bytes.NewReader(b.source.stop()), b.source), b.source}
+	b.source.rewind()
+	return readCloser{b.source, b.source.body}
 }
 
 // edited returns the page with an element at an index of its text.
 func (b *pageBody) edited(at int, element string) io.ReadCloser {
-	b.source.stop()
-	b.insert(at, element)
+	b.source.rewind()
+	plain := b.decode(b.source)
 
-	text := io.MultiReader(bytes.NewReader(b.raw), b.rest())
+	offset, encoded := b.encode(at, element)
+	text := io.MultiReader(io.LimitReader(plain, int64(offset)), bytes.NewReader(encoded), plain)
 	if b.compressed {
 		text = &compressor{plain: text}
 	}
-	return readCloser{text, b.source}
+	return readCloser{text, b.source.body}
 }
 
 type readCloser struct {
@@ -55,57 +61,22 @@ type readCloser struct {
 	io.Closer
 }
 
-// maxRecorded limits what a recorder keeps: gzip can have any number of bytes without text.
-const maxRecorded = 4 * maxLookahead
-
-var errNoText = errors.New("the page does not begin")
-
-// recorder keeps what it reads, until stop is called. Its errors are final.
-type recorder struct {
-	io.ReadCloser
-	recorded []byte
-	stopped  bool
-	err      error
-}
-
-func (r *recorder) Read(p []byte) (n int, _ error) {
-	if r.err != nil {
-		return 0, r.err
-	}
-	if len(r.recorded) > maxRecorded {
-		return 0, errNoText
-	}
-
-	n, r.err = r.ReadCloser.Read(p)
-	if !r.stopped {
-		r.recorded = append(r.recorded, p[:n]...)
-	}
-	return n, r.err
-}
-
-func (r *recorder) stop() (recorded []byte) {
-	recorded, r.recorded, r.stopped = r.recorded, nil, true
-	return recorded
-}
-
 // inflater reads gzip as browsers do: it ignores a wrong checksum, a missing end, and all that follows the first
 // member. A response that is cut still fails.
 type inflater struct {
-	source *recorder
+	source io.Reader // its errors are final
 	plain  *gzip.Reader
 }
 
-func newInflater(source *recorder) io.Reader {
-	plain, err := gzip.NewReader(source)
-	if err != nil {
-		return failedReader{err}
+func (f *inflater) Read(p []byte) (n int, err error) {
+	if f.plain == nil {
+		if f.plain, err = gzip.NewReader(f.source); err != nil {
+			return 0, err
+		}
+		f.plain.Multistream(false)
 	}
-	plain.Multistream(false)
-	return &inflater{source, plain}
-}
 
-func (f *inflater) Read(p []byte) (int, error) {
-	n, err := f.plain.Read(p)
+	n, err = f.plain.Read(p)
 	if err != io.EOF && err != gzip.ErrChecksum && err != io.ErrUnexpectedEOF {
 		return n, err
 	}

@@ -49,6 +49,8 @@ func (p page) place(ahead *lookahead) (at int, found bool) {
 // includesScript reports whether the head of a page has our script.
 func includesScript(ahead *lookahead) bool {
 	isOurs := func(a html.Attribute) bool { return a.Key == "src" && strings.HasSuffix(a.Val, barPath) }
+
+	ahead.hurry()
 	for t := newTokens(ahead); t.nextInHead(); {
 		if t.opens("script") && slices.ContainsFunc(t.token.Attr, isOurs) {
 			return true
@@ -124,6 +126,7 @@ func (t *tokens) htmlHead() (at int, found bool) {
 // if the head has none, or if a base element before it would change the script's URL.
 func (t *tokens) endOfCharset() int {
 	t.ahead.limit = charsetWindow
+	t.ahead.hurry()
 	for !t.opens("body") && !t.opens("base") {
 		if t.opens("meta") && slices.ContainsFunc(t.token.Attr, declaresCharset) {
 			return t.end
@@ -144,8 +147,9 @@ const whitespace = " \t\n\f\r"
 // lookahead keeps the start of a page. Its Read gives the text: one byte for each code unit, without a byte order mark.
 type lookahead struct {
 	body  io.Reader
-	err   error // of body
-	limit int   // no more is read when raw has this length
+	err   error  // of body
+	hurry func() // limits the wait for more of body, because the page may be streamed
+	limit int    // no more is read when raw has this length
 	raw   []byte
 
 	marked bool // the page has a byte order mark
@@ -235,23 +239,11 @@ func (l *lookahead) looksLikeText(at int) bool {
 	return l.width == 2 || !bytes.ContainsAny(l.raw[:min(len(l.raw), max(3, l.start+at))], "\x00\x1b")
 }
 
-// insert puts ASCII at an index of the text, in the page's encoding.
-func (l *lookahead) insert(at int, ascii string) {
-	encoded := make([]byte, len(ascii)*l.width)
+// encode returns the offset of an index of the text, and some ASCII in the page's encoding.
+func (l *lookahead) encode(at int, ascii string) (offset int, encoded []byte) {
+	encoded = make([]byte, len(ascii)*l.width)
 	for i := range len(ascii) {
 		encoded[i*l.width+l.low] = ascii[i]
 	}
-	l.raw = slices.Insert(l.raw, l.start+at*l.width, encoded...)
+	return l.start + at*l.width, encoded
 }
-
-// rest returns what follows raw.
-func (l *lookahead) rest() io.Reader {
-	if l.err != nil {
-		return failedReader{l.err}
-	}
-	return l.body
-}
-
-type failedReader struct{ err error }
-
-func (r failedReader) Read([]byte) (int, error) { return 0, r.err }

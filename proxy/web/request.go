@@ -92,7 +92,6 @@ func (s *Server) route(c *conn, w http.ResponseWriter, r *http.Request) (*signed
 	for range 2 {
 		user, err := s.Sessions(*key)
 		if err != nil {
-			noteNewcomer(w, r, app)
 			return nil, closing(signIn(err)) // the connection may belong to the session that has ended
 		}
 		if err = c.authorize(user); err == nil {

@@ -31,9 +31,12 @@ const (
 	byEncoding    obstacle = "encoding"
 	byType        obstacle = "type"
 	byMarkup      obstacle = "markup"
-	byMeta        obstacle = "meta"  // only the script knows this one
-	byCache       obstacle = "cache" // and this one
-	byAge         obstacle = "age"   // the page may be older than the bar
+	byAge         obstacle = "age" // the page may be older than the bar
+
+	// Only the script knows these.
+	byMeta  obstacle = "meta"
+	byCache obstacle = "cache"
+	byFrame obstacle = "frame" // the pointer is on a frame of another origin
 )
 
 const includeScript = `put <script src="` + barPath + `"></script> into the page's head`
@@ -47,7 +50,7 @@ var advice = map[obstacle]struct{ cause, remedy string }{
 	byType:        {"it has no valid Content-Type", "make the application send one"},
 	byMarkup:      {"its first 32 KiB have no safe place for the script", includeScript},
 	byMeta:        {"a Content-Security-Policy in a meta element blocks the script's reports", "allow 'self' in connect-src"},
-	byCache:       {"the application's service worker has cached it without the script", includeScript},
+	byCache:       {"the application's service worker has cached it without the script, and may serve that copy", includeScript},
 }
 
 // isWatched reports whether the script sees the user in all pages of a request's host. Any value of a cookie counts,
@@ -58,18 +61,22 @@ func (s *Server) isWatched(r *http.Request, app *Application) bool {
 		for cookie := range strings.SplitSeq(line, ";") {
 			name, _, _ := strings.Cut(strings.TrimSpace(cookie), "=")
 			watched = watched || name == watchedCookie
-			if why, found := strings.CutPrefix(name, unseenCookie); found {
-				unseen = true
-				if obstacle(why) == byMeta || obstacle(why) == byCache {
-					s.warnOnce(app, obstacle(why))
-				}
+			why, found := strings.CutPrefix(name, unseenCookie)
+			if !found || obstacle(why) == byFrame && r.Header.Get("Upgrade") != "" { // a websocket is judged for good
+				continue
+			}
+
+			unseen = true
+			if obstacle(why) == byMeta || obstacle(why) == byCache {
+				s.warnOnce(app, obstacle(why))
 			}
 		}
 	}
 	return watched && !unseen
 }
 
-// noteNewcomer marks a browser that has no session, and thus no working page from before the bar.
+// noteNewcomer marks a browser that comes without a session cookie. It has no page from before the bar, unless that is
+// long dead.
 func noteNewcomer(w http.ResponseWriter, r *http.Request, app *Application) {
 	if app.WarningBar && !isKnown(r) && !connOf(r).tunnel() {
 		setCookie(w.Header(), knownCookie, knownFor)

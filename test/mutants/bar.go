@@ -17,7 +17,7 @@ var barMutants = []mutant{
 	{"bar: a websocket that returns first is activity", "agent/identity/internal/bar/input.js",
 		"beforeWebSocket();\n        return Reflect", "return Reflect", inBarCookie},
 	{"bar: a frozen tab wakes without the cookie", barScript, `"resume", renewCookie`, `"resume", null`, inBarCookie},
-	{"bar: the cookie stays despite a policy", barScript, `Reports()) obstacle = "meta"`, "Reports()) void 0", inBarCookie},
+	{"bar: the cookie stays despite a policy", barScript, "obstacle ||= metaObstacle();", "", inBarCookie},
 	{"bar: the cookie stays despite wrong answers", barScript, "reported = false; // a wrong", "// a wrong", inBarCookie},
 	{"bar: the cookie stays without any report", barScript, "let reported = false", "let reported = true", inBarCookie},
 	{"bar: the cookie lapses behind a balancer", barScript, "answer.status >= 500", "false", inBarCookie},

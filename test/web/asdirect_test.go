@@ -13,6 +13,8 @@ import (
 	"math/rand/v2"
 	"net/http"
 	"net/http/httptest"
+	"net/http/httputil"
+	"net/url"
 	"slices"
 	"strconv"
 	"strings"
@@ -241,8 +243,20 @@ func TestGiteaLogsNoError(t *testing.T) {
 	kit.Long(t)
 	t.Parallel()
 	gitea := peers.StartGitea(t, "https://unused.curfew.test/")
-	compareErrors(t, strings.TrimPrefix(gitea.Issuer, "http://"), "no-transform", "!!window.$",
-		"/", "/explore/users", "/alice", "/user/login")
+	paths := []string{"/", "/explore/users", "/alice", "/user/login"}
+	t.Run("as it is", func(t *testing.T) {
+		compareErrors(t, strings.TrimPrefix(gitea.Issuer, "http://"), "no-transform", "!!window.$", paths...)
+	})
+
+	t.Run("after the remedy", func(t *testing.T) {
+		target, _ := url.Parse(gitea.Issuer)
+		front := httputil.NewSingleHostReverseProxy(target)
+		front.ModifyResponse = func(r *http.Response) error {
+			r.Header.Set("Cache-Control", strings.ReplaceAll(r.Header.Get("Cache-Control"), ", no-transform", ""))
+			return nil
+		}
+		compareErrors(t, startApplication(t, front.ServeHTTP), "", "!!window.$", paths...)
+	})
 }
 
 func TestJupyterLabLogsNoError(t *testing.T) {

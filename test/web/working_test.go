@@ -120,7 +120,9 @@ func TestScriptSeesEachWayOfWorking(t *testing.T) {
 		b.Do(t, chromedp.Navigate(d.Site("app", "/sandbox")))
 		harness.Eventually(t, "the traffic to count", func() error {
 			scroll(t, b)
-			if !trafficCounts(t, d, b) {
+			before := time.Now()
+			b.Eval(t, "fetch('/list').then(r => r.text())")
+			if !lastActivity(t, d).After(before) {
 				return errors.New("it doesn't")
 			}
 			return nil
@@ -200,8 +202,12 @@ func TestTrafficCountsInATabFromBeforeTheBar(t *testing.T) {
 	d.Config.Services = strings.Replace(d.Config.Services, ", warning_bar: false", "", 1)
 	d.Reconfigure(t, "", "")
 
+	// The tab outlasts her session, and she signs in from another one.
+	d.Agent.MustCurfew(t, "kill", "--subject", "alice")
 	other := old.NewTab(t)
-	other.Do(t, chromedp.Navigate(d.Site("app", "/")))
+	other.Visit(t, d.Site("app", "/"))
+	other.Do(t, chromedp.Click(chromedp.CSS("main a")))
+	other.PassProvider(t, d, "alice")
 	other.Holds(t, hasScript)
 	if !trafficCounts(t, d, old) || strings.Contains(d.Agent.Log(), "warning bar") {
 		t.Errorf("the traffic doesn't count, or the agent warns:\n%s", d.Agent.Log())

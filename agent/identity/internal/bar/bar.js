@@ -18,12 +18,14 @@ function metaPolicies() {
     (meta.getAttribute("content") ?? "").toLowerCase().split(";").map((directive) => directive.trim().split(/\s+/)));
 }
 
-function metaAllowsReports() {
+/** Returns "meta" if a policy in the page blocks the reports, and "silent" if it blocks the page's own requests, too. */
+function metaObstacle() {
   const own = ["'self'", "*", "https:", location.host, location.origin];
-  return metaPolicies().every((policy) => {
-    const sources = policy.find(([name]) => name === "connect-src") ?? policy.find(([name]) => name === "default-src");
-    return sources?.some((source) => own.includes(source)) ?? true;
-  });
+  const directives = metaPolicies().map((policy) =>
+    policy.find(([name]) => name === "connect-src") ?? policy.find(([name]) => name === "default-src") ?? ["", "*"]);
+
+  if (directives.some(([, ...sources]) => sources.every((source) => source === "'none'"))) return "silent";
+  return directives.every((sources) => sources.some((source) => own.includes(source))) ? "" : "meta";
 }
 
 (() => {
@@ -40,6 +42,7 @@ function metaAllowsReports() {
   if (above) return above(window); // one script reports for all frames
 
   const request = fetch.bind(window); // some applications replace it
+  const cameThroughWorker = !!navigator.serviceWorker?.controller;
 
   /** @type {Status | undefined} */
   let status;
@@ -61,8 +64,8 @@ function metaAllowsReports() {
   // Both soon expire, because no event tells reliably that a page has gone.
   function renewCookie() {
     renewedAt = Date.now();
-    if (!obstacle && !metaAllowsReports()) obstacle = "meta";
-    setBarCookie(obstacle ? `unseen-${obstacle}` : "watched", 300);
+    obstacle ||= metaObstacle();
+    if (obstacle !== "silent") setBarCookie(obstacle ? `unseen-${obstacle}` : "watched", 300);
   }
 
   /** @param {string} why */
@@ -74,7 +77,7 @@ function metaAllowsReports() {
   }
 
   async function ask() {
-    if (!metaAllowsReports()) return noteObstacle("meta");
+    if (metaObstacle()) return noteObstacle(metaObstacle());
     if (asking) return;
     asking = true;
     clearTimeout(timer);
@@ -131,7 +134,9 @@ function metaAllowsReports() {
    * @param {ServiceWorkerRegistration} worker
    */
   async function checkCache({ scope }) {
-    for (const url of [location.href, scope, `${scope}index.html`]) {
+    // A page with the script that has come through the worker shows that its address isn't answered from the cache.
+    const shell = location.origin + location.pathname === scope ? [] : [scope, `${scope}index.html`];
+    for (const url of cameThroughWorker ? shell : [location.href, scope, `${scope}index.html`]) {
       const page = await caches.match(url, { ignoreSearch: true, ignoreVary: true });
       const isHTML = page?.headers.get("Content-Type")?.includes("html");
       if (isHTML && !(await page?.text())?.includes("/.curfew/bar.js")) noteObstacle("cache");
