@@ -32,7 +32,7 @@ func prepareForBar(in *http.Request, h http.Header) barRequest {
 	if !isNavigation(in) {
 		return barRequest{}
 	}
-	b := barRequest{navigation: true, known: isKnown(in), host: in.Host, target: in.Host + in.RequestURI}
+	b := barRequest{navigation: true, known: hasCookie(in, knownCookie), host: in.Host, target: in.Host + in.RequestURI}
 
 	encoding := "identity"
 	if acceptsGzip(h.Values("Accept-Encoding")) && h.Get("Range") == "" {

@@ -71,10 +71,8 @@ func (s *Server) route(c *conn, w http.ResponseWriter, r *http.Request) (*signed
 	if answer := checkTarget(c, app, r); answer != nil {
 		return nil, answer
 	}
+	noteNewcomer(w, r, app)
 	if s.Pages.Owns(r.URL.Path) {
-		if _, signedIn := s.Pages.KeyOf(r); !signedIn { // a sign-in can begin at another host
-			noteNewcomer(w, r, app)
-		}
 		return nil, s.Pages.ServeHTTP
 	}
 	if app.answerPreflight(w, r) {
@@ -82,7 +80,6 @@ func (s *Server) route(c *conn, w http.ResponseWriter, r *http.Request) (*signed
 	}
 	key, signIn := s.credential(c, r)
 	if key == nil {
-		noteNewcomer(w, r, app)
 		return nil, signIn(nil)
 	}
 	if err := app.checkOrigin(r); err != nil && !c.tunnel() {

@@ -75,15 +75,15 @@ func (s *Server) isWatched(r *http.Request, app *Application) bool {
 	return watched && !unseen
 }
 
-// noteNewcomer marks a browser that comes without a session cookie. It has no page from before the bar, unless that is
-// long dead.
+// noteNewcomer marks a browser that comes without a session cookie. That lasts as long as the tabs, even after its
+// session, so the browser has no page from before the bar.
 func noteNewcomer(w http.ResponseWriter, r *http.Request, app *Application) {
-	if app.WarningBar && !isKnown(r) && !connOf(r).tunnel() {
+	if app.WarningBar && !connOf(r).tunnel() && !hasCookie(r, cookiePrefix+"session") && !hasCookie(r, knownCookie) {
 		setCookie(w.Header(), knownCookie, knownFor)
 	}
 }
 
-func isKnown(r *http.Request) bool { return len(r.CookiesNamed(knownCookie)) > 0 }
+func hasCookie(r *http.Request, name string) bool { return len(r.CookiesNamed(name)) > 0 }
 
 // addBar edits a response. If the browser then may have a page without the script, its requests count again.
 func (s *Server) addBar(r *http.Response) {
