@@ -74,7 +74,7 @@ func (h *Handler) done(w http.ResponseWriter, _ *http.Request, v *cookieSession)
 	}
 	page.Write(w, http.StatusOK, "You are signed in as "+v.Identity.Label(),
 		"your session ends in "+span(v.until.Sub(h.cfg.Clock.Boot())),
-		"close this tab, and go on where you were")
+		"pages that are still open now act under this name; close this tab to return to them")
 }
 
 // span writes a duration as the script of the bar does.

@@ -30,6 +30,10 @@ func (s *Server) withUse(r *http.Request, app *Application) *http.Request {
 	if u := s.useOf(r, app); u != (use{}) {
 		return r.WithContext(context.WithValue(r.Context(), useKey{}, u))
 	}
+
+	if app.WarningBar && app.trusts(r) && r.Header.Get("Sec-Fetch-Mode") != "navigate" {
+		s.warnOnce(app, byOrigin, "origin", r.Header.Get("Origin"))
+	}
 	return r
 }
 

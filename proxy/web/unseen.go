@@ -31,6 +31,7 @@ const (
 	byEncoding    obstacle = "encoding"
 	byType        obstacle = "type"
 	byMarkup      obstacle = "markup"
+	byOrigin      obstacle = "origin"
 	byAge         obstacle = "age" // the page may be older than the bar
 
 	// Only the script knows these.
@@ -44,7 +45,10 @@ const includeScript = `put <script src="` + barPath + `"></script> into the page
 // advice has the obstacles that an administrator can remove.
 var advice = map[obstacle]struct{ cause, remedy string }{
 	byPolicy: {"its Content-Security-Policy or Integrity-Policy blocks the script",
-		"allow 'self' in connect-src; in script-src, use a nonce, or allow 'self' without 'strict-dynamic'"},
+		"allow 'self' in connect-src; in script-src, use a nonce, or allow 'self' without 'strict-dynamic'; " +
+			"send no Integrity-Policy"},
+	byOrigin: {"it belongs to another host, and calls this one through trusted_origins",
+		"if that host has the warning bar, give this service idle_ignore: [/]"},
 	byNoTransform: {"it has Cache-Control: no-transform", "remove that directive, or " + includeScript},
 	byEncoding:    {"its Content-Encoding isn't gzip", "make the application obey Accept-Encoding"},
 	byType:        {"it has no valid Content-Type", "make the application send one"},
@@ -111,6 +115,6 @@ func (s *Server) warnOnce(app *Application, why obstacle, details ...any) {
 	if _, again := s.warned.LoadOrStore([2]string{app.Name, string(why)}, true); again {
 		return
 	}
-	s.Log.With(details...).Warn("the warning bar can't run in a page, so forgotten tabs can keep their sessions alive",
+	s.Log.With(details...).Warn("the warning bar can't watch a page, so forgotten tabs can keep their sessions alive",
 		"service", app.Name, "cause", advice[why].cause, "hint", advice[why].remedy)
 }

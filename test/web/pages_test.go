@@ -63,6 +63,9 @@ func TestPageAndItsAPI(t *testing.T) {
 	b.Await(t, "location.href + ' is the address'", link+" is the address")
 	b.Await(t, fmt.Sprintf("fetch(%q, {method: 'PUT', credentials: 'include'}).then(r => r.text())",
 		d.Site("api", "/")), "PUT of alice")
+	kit.Eventually(t, "the log says that the page's calls count", func() bool {
+		return strings.Contains(d.Agent.Log(), "idle_ignore: [/]")
+	})
 	if r := d.Agent.MustCurfew(t, "kill", "--service", "api"); !strings.Contains(r.Stdout, "1 session") {
 		t.Errorf("kill: %+v", r)
 	}

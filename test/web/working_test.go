@@ -33,12 +33,19 @@ const (
 
 // office has pages that a user can work in, by path.
 var office = map[string]string{
-	"/":           editor,
-	"/list":       "<!doctype html>" + longList,
-	"/frame":      `<!doctype html><iframe src="/list" ` + fullSize + `></iframe>`,
-	"/own-frame":  `<!doctype html><iframe srcdoc="` + longList + `" ` + fullSize + `></iframe>`,
-	"/sandbox":    `<!doctype html><iframe sandbox srcdoc="` + longList + `" ` + fullSize + `></iframe>`,
-	"/rewritten":  `<!doctype html><script>onload = () => { document.write("` + longList + `"); document.close() }</script>`,
+	"/":          editor,
+	"/list":      "<!doctype html>" + longList,
+	"/frame":     `<!doctype html><iframe src="/list" ` + fullSize + `></iframe>`,
+	"/own-frame": `<!doctype html><iframe srcdoc="` + longList + `" ` + fullSize + `></iframe>`,
+	"/sandbox":   `<!doctype html><iframe sandbox srcdoc="` + longList + `" ` + fullSize + `></iframe>`,
+	"/rewritten": `<!doctype html><script>onload = () => { document.write("` + longList + `"); document.close() }</script>`,
+	"/shadow": `<!doctype html><div></div><script>document.querySelector("div").attachShadow({mode: "open"}).innerHTML =
+		` + "`" + `<iframe srcdoc="` + longList + `" ` + fullSize + "></iframe>`</script>",
+	"/globals": `<!doctype html><script>var navigation = [], URL = "/api", Date = 1, setTimeout = 2</script>
+		<iframe srcdoc="` + longList + `" ` + fullSize + `></iframe><script>history.pushState(0, "", "#a")</script>`,
+	"/pdf": `<!doctype html><embed src="/a.pdf" ` + fullSize + `>`,
+	"/a.pdf": "%PDF-1.1\n1 0 obj<</Type/Catalog/Pages 2 0 R>>endobj 2 0 obj<</Type/Pages/Kids[3 0 R]/Count 1>>endobj " +
+		"3 0 obj<</Type/Page/Parent 2 0 R/MediaBox[0 0 600 9000]>>endobj trailer<</Root 1 0 R>>",
 	"/meta":       `<!doctype html><meta http-equiv="Content-Security-Policy" content="connect-src 'sha256-YQ==' wss:">`,
 	"/forward.js": `onfetch = e => e.respondWith(fetch(e.request))`,
 	"/app/":       editor,
@@ -63,6 +70,12 @@ func serveOffice(w http.ResponseWriter, r *http.Request) {
 		page = editor
 	}
 	io.WriteString(w, page)
+}
+
+// enterFrame moves the pointer onto the border of a frame. The outer page sees a real pointer enter, but not a simulated
+// one that jumps inside.
+func enterFrame(t *testing.T, b *sso.Tab) {
+	call(t, b, input.DispatchMouseEvent, input.DispatchMouseEventParams{Type: "mouseMoved", X: 1, Y: 1})
 }
 
 func scroll(t *testing.T, b *sso.Tab) {
@@ -109,25 +122,33 @@ func TestScriptSeesEachWayOfWorking(t *testing.T) {
 		})
 	}
 
-	for _, path := range []string{"/frame", "/own-frame", "/rewritten"} {
+	for _, path := range []string{"/frame", "/own-frame", "/shadow", "/globals", "/rewritten"} {
 		t.Run("scrolling in "+path[1:], func(t *testing.T) {
+			before := len(b.Errors())
 			b.Do(t, chromedp.Navigate(d.Site("app", path)))
 			check(t, func() { scroll(t, b) })
+			if errors := b.Errors()[before:]; len(errors) > 0 {
+				t.Errorf("the page logs %q", errors)
+			}
 		})
 	}
 
-	t.Run("scrolling in a foreign frame", func(t *testing.T) {
-		b.Do(t, chromedp.Navigate(d.Site("app", "/sandbox")))
-		harness.Eventually(t, "the traffic to count", func() error {
-			scroll(t, b)
-			before := time.Now()
-			b.Eval(t, "fetch('/list').then(r => r.text())")
-			if !lastActivity(t, d).After(before) {
-				return errors.New("it doesn't")
-			}
-			return nil
+	for _, path := range []string{"/sandbox", "/pdf"} {
+		t.Run("scrolling out of sight in "+path[1:], func(t *testing.T) {
+			b.Do(t, chromedp.Navigate(d.Site("app", path)))
+			b.Eval(t, "cookieStore.delete('__Host-curfew-unseen-frame')")
+			harness.Eventually(t, "the traffic to count", func() error {
+				enterFrame(t, b)
+				scroll(t, b)
+				before := time.Now()
+				b.Eval(t, "fetch('/list').then(r => r.text())")
+				if !lastActivity(t, d).After(before) {
+					return errors.New("it doesn't")
+				}
+				return nil
+			})
 		})
-	})
+	}
 
 	t.Run("dictating", func(t *testing.T) {
 		b.Do(t, chromedp.Navigate(d.Site("app", "/")))

@@ -25,10 +25,14 @@ var (
 	worker string
 )
 
+// globals are the names that the scripts take before a page can redefine them. The page sees none of their own names.
+const globals = "Date, URL, Text, Event, Element, HTMLElement, Map, Set, WeakMap, Proxy, Reflect, JSON, AbortSignal, " +
+	"performance, caches, setTimeout, clearTimeout, getComputedStyle, addEventListener, dispatchEvent"
+
 // ServeScript serves the script that warns before the end of a session, and reports keys and pointer.
 func ServeScript(w http.ResponseWriter, _ *http.Request) {
 	w.Header().Set("Cache-Control", "max-age=600")
-	write(w, "(() => {\n", text, room, view, input, start, "})();\n") // a page sees none of their names
+	write(w, "(({", globals, "}) => {\n", text, room, view, input, start, "})(window);\n")
 }
 
 // ServeWorker serves a service worker that lets all requests go to the network.

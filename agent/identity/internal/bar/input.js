@@ -19,6 +19,9 @@ function isOwnWindow(w) {
 function watchInput(noteUse, beforeWebSocket) {
   /** @type {Set<Window>} */
   const others = new Set(); // frames with the script, and windows that a script has opened
+  const embedders = "iframe, frame, object, embed";
+  /** @type {Element | undefined} */
+  let pointedAt;
 
   /** @param {Event} e */
   function onInput(e) {
@@ -35,15 +38,22 @@ function watchInput(noteUse, beforeWebSocket) {
       w.addEventListener(type, onInput, { capture: true, passive: true });
     }
     if (w.navigator.userActivation?.isActive) noteUse(); // after keys and clicks, also in a foreign frame
-    Reflect.get(w, "navigation")?.addEventListener("navigate", markDownload);
+    w.addEventListener("pointerover", notePointer, { capture: true, passive: true });
+    w.document.querySelectorAll(embedders).forEach(listenInside);
+  }
 
-    for (const frame of w.document.querySelectorAll("iframe, frame, object")) {
-      const inner = /** @type {HTMLIFrameElement} */ (frame).contentWindow;
-      if (inner && isOwnWindow(inner)) {
-        listen(inner);
-      } else if (inner && !w.document.hidden && frame.matches(":hover")) {
-        setBarCookie("unseen-frame", 5); // she may be scrolling there
-      }
+  /** @param {Event} e */
+  function notePointer(e) {
+    pointedAt = /** @type {Element} */ (e.composedPath()[0]); // it may be in a shadow tree, where no query finds it
+  }
+
+  /** @param {Element} frame */
+  function listenInside(frame) {
+    const inner = /** @type {HTMLIFrameElement} */ (frame).contentWindow;
+    if (inner && isOwnWindow(inner) && inner.document.contentType !== "application/pdf") {
+      listen(inner);
+    } else if (!frame.ownerDocument.hidden && frame.matches(":hover")) {
+      setBarCookie("unseen-frame", 5); // she may be scrolling there
     }
   }
 
@@ -78,6 +88,7 @@ function watchInput(noteUse, beforeWebSocket) {
         return opened;
       },
     });
+    Reflect.get(w, "navigation")?.addEventListener?.("navigate", markDownload); // a page can take that name
     if (w !== window) others.add(w); // it may be in a shadow tree
     listen(w);
   }
@@ -85,6 +96,7 @@ function watchInput(noteUse, beforeWebSocket) {
   function listenAgain() {
     for (const w of others) if (w.closed) others.delete(w);
     for (const w of [window, ...others]) listen(w);
+    if (pointedAt?.matches?.(embedders)) listenInside(pointedAt);
   }
 
   return { adopt, listenAgain };
