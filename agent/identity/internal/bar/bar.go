@@ -31,7 +31,7 @@ const globals = "Date, URL, Text, Event, Element, HTMLElement, Map, Set, WeakMap
 
 // ServeScript serves the script that warns before the end of a session, and reports keys and pointer.
 func ServeScript(w http.ResponseWriter, _ *http.Request) {
-	w.Header().Set("Cache-Control", "max-age=600")
+	w.Header().Set("Cache-Control", "max-age=600, stale-while-revalidate=86400") // a page waits for the script
 	write(w, "(({", globals, "}) => {\n", text, room, view, input, start, "})(window);\n")
 }
 
