@@ -55,6 +55,9 @@ func (b barRequest) addScript(r *http.Response, p page) obstacle {
 		return byEncoding
 	}
 	body := openPage(r.Body, strings.HasSuffix(encoding, "gzip"), p.charset)
+	if len(r.Trailer) > 0 { // a read that goes on would fill that map while the reverse proxy lists it
+		body.hurry = func() {}
+	}
 
 	var allowed bool
 	p.tag, allowed = policiesIn(h, enforcedPolicy, enforcedPolicy+"-Report-Only").scriptTag(b.host)

@@ -56,9 +56,10 @@ func (r *recorder) Read(p []byte) (n int, _ error) {
 		}
 	}
 
-	if n = copy(p, r.recorded[r.at:]); n == 0 {
+	if r.at == len(r.recorded) {
 		return 0, r.err
 	}
+	n = copy(p, r.recorded[r.at:])
 	r.at += n
 	return n, nil
 }

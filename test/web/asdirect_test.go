@@ -287,3 +287,17 @@ func TestTrustedTypesLogNoError(t *testing.T) {
 	})
 	compareErrors(t, app, "", "navigator.serviceWorker.ready.then(Boolean)", "/", "/meta")
 }
+
+func TestSandboxedFrameLogsNoError(t *testing.T) {
+	kit.Long(t)
+	t.Parallel()
+	app := startApplication(t, func(w http.ResponseWriter, r *http.Request) {
+		if r.URL.Path == "/preview" {
+			fmt.Fprint(w, `<!doctype html><script>parent.postMessage(document.scripts.length, "*")</script>`)
+			return
+		}
+		fmt.Fprint(w, `<!doctype html><script>onmessage = e => window.scripts = e.data</script>
+			<iframe sandbox="allow-scripts" src="/preview"></iframe>`)
+	})
+	compareErrors(t, app, "", "window.scripts === 1", "/")
+}

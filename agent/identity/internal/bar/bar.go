@@ -27,7 +27,7 @@ var (
 
 // globals are the names that the scripts take before a page can redefine them. The page sees none of their own names.
 const globals = "Date, URL, Text, Event, Element, HTMLElement, Map, Set, WeakMap, Proxy, Reflect, JSON, AbortSignal, " +
-	"performance, caches, setTimeout, clearTimeout, getComputedStyle, addEventListener, dispatchEvent"
+	"performance, setTimeout, clearTimeout, getComputedStyle, addEventListener, dispatchEvent"
 
 // ServeScript serves the script that warns before the end of a session, and reports keys and pointer.
 func ServeScript(w http.ResponseWriter, _ *http.Request) {

@@ -18,7 +18,10 @@ function metaPolicies() {
     (meta.getAttribute("content") ?? "").toLowerCase().split(";").map((directive) => directive.trim().split(/\s+/)));
 }
 
-/** Returns "meta" if a policy in the page blocks the reports, and "silent" if it blocks the page's own requests, too. */
+/**
+ * Returns "meta" if a policy in the page blocks the reports. If it blocks the page's own requests, too, the result is
+ * "silent", of which the proxy doesn't warn.
+ */
 function metaObstacle() {
   const own = ["'self'", "*", "https:", location.host, location.origin];
   const directives = metaPolicies().map((policy) =>
@@ -65,7 +68,7 @@ function metaObstacle() {
   function renewCookie() {
     renewedAt = Date.now();
     obstacle ||= metaObstacle();
-    if (obstacle !== "silent") setBarCookie(obstacle ? `unseen-${obstacle}` : "watched", 300);
+    setBarCookie(obstacle ? `unseen-${obstacle}` : "watched", 300);
   }
 
   /** @param {string} why */
