@@ -81,6 +81,7 @@ func testCancelOfAnOldProcess(t *testing.T, missedFirst bool) {
 		config.Changed = func(_ statements.Entry, c statements.Change) { changes = append(changes, c) }
 		term := New(Config{Clock: clock, State: t.TempDir(), Ended: func(Outcome) {}, Statements: statements.New(config)})
 		go func() { _ = term.Run(t.Context()) }()
+		synctest.Wait() // its first look at the files must not come between the steps below
 
 		relay := &oldRelay{}
 		conn := &session.Connection{Relay: relay, Database: true}
