@@ -54,7 +54,10 @@ const showLayout = `(async (html) => {
 	document.querySelector("dialog")?.showModal();
 	delete window[Symbol.for("curfew bar")];
 	const fakeFetch = async () => ({ok: true, text: () => JSON.stringify(status)});
-	new Function("fetch", "setTimeout", "setInterval", source)(fakeFetch, () => answered(), () => {});
+	const realTimeout = setTimeout;
+	window.setTimeout = () => answered(); // the script keeps the one that it finds
+	new Function("fetch", "setInterval", source)(fakeFetch, () => {});
+	window.setTimeout = realTimeout;
 	await answer();
 
 	const scroll = top => document.querySelectorAll("*").forEach(e => e.scrollTop = top);

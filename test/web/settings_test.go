@@ -77,7 +77,7 @@ func TestWebSettings(t *testing.T) {
 		chromedp.Click(chromedp.CSS("form:not(:has(input[name=login])) button[type=submit]")), // of consent
 		chromedp.WaitVisible(chromedp.CSS("#wiki")), chromedp.Reload())
 	b.Shows(t, "#wiki", "Alice at inside")
-	b.Holds(t, `document.head.firstChild.src.endsWith("/.curfew/bar.js") && document.compatMode == "CSS1Compat"`)
+	b.Holds(t, hasScript+` && document.compatMode == "CSS1Compat"`)
 	if unchanged.Load() == 0 {
 		t.Error("the browser has not used its copy of the page")
 	}
