@@ -15,7 +15,6 @@ import (
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/agent/authz"
 	"github.com/curfew-proxy/curfew/agent/config"
-	"github.com/curfew-proxy/curfew/agent/identity"
 	"github.com/curfew-proxy/curfew/agent/internal/members/catalog"
 	"github.com/curfew-proxy/curfew/agent/session"
 )
@@ -85,11 +84,6 @@ func (p *proxyProcess) accessEnds(s session.Session, source netip.Addr, service 
 	return p.fleet.Get().Ends(catalog.EndsQuery{Session: s, Source: source, Service: service,
 		Grants: p.table.GrantsOf(&s.Identity),
 		Now:    p.clock.Wall(), Limit: limit, Engine: p.authorizer.EngineEnd, InUse: p.authorizer.SSHLedger().InUse})
-}
-
-// isSite reports whether a service is a web application for browsers.
-func (p *proxyProcess) isSite(service string) bool {
-	return slices.ContainsFunc(p.fleet.sites(), func(s identity.Site) bool { return s.Service == service })
 }
 
 // notice is identity.Config.Notice.

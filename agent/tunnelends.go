@@ -32,7 +32,7 @@ func (o tunnelObserver) Refused(r proxy.Refused) {
 // noteCut is terminator.Config.Cutting.
 func (p *proxyProcess) noteCut(c *session.Connection, why error) {
 	p.tunnelEnds.Note(c.Tunnel, c.Service, why)
-	if c.Tunnel == 0 && p.isSite(c.Service) {
+	if c.Tunnel == 0 {
 		p.notices.NoteCut(p.fanout, c, why)
 	}
 }

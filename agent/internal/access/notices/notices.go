@@ -49,7 +49,7 @@ type Board struct {
 	ends map[pages]end
 }
 
-// NoteCut takes the end of a browser's connection, and passes it on to the other nodes. It doesn't block.
+// NoteCut takes the end of a connection, and passes it on to the other nodes. It doesn't block.
 func (b *Board) NoteCut(f *fanout.Fanout, c *session.Connection, why error) {
 	if session.ReasonOf(why) != session.ReasonConnectionKilled {
 		return
