@@ -42,7 +42,8 @@ func (r *runtimeConfig) offer(initial *runtimeConfig) *catalog.Offer {
 			list = &o.ForConnectors
 		}
 
-		rule, inEffect := previousRule(*s), ruleHash(*s)
+		rule := previousRule(*s)
+		inEffect := ruleHash(*s)
 		if inEffect == rule {
 			inEffect = ""
 		}

@@ -17,7 +17,9 @@ func sharedSettings(c *config.Config) map[string]string {
 		return map[string]any{"providers": c.Providers, "machines": c.Machines, "admins": c.Admins,
 			"sessions": c.Sessions, "limits": c.Limits, "grants": c.Grants}
 	}
-	hashes, defaults := map[string]string{}, sections(config.Default())
+	defaults := sections(config.Default())
+
+	hashes := map[string]string{}
 	for name, section := range sections(c) {
 		hashes[name] = catalog.Hash(section)
 		if hashes[name] == catalog.Hash(defaults[name]) {

@@ -47,7 +47,8 @@ func (h *Handler) statusOf(v *cookieSession) api.BrowserStatus {
 		left = min(left, d.ConfirmedLeft.Duration())
 	}
 	s.State, s.Left, s.DeadlineLeft = api.StateLive, api.Seconds(left), api.Seconds(left)
-	s.User, s.Person = v.Identity.Label(), cookie.Hash(v.Identity.Issuer+"\n"+v.Identity.Subject)
+	s.User = v.Identity.Label()
+	s.Person = cookie.Hash(v.Identity.Issuer + "\n" + v.Identity.Subject)
 	s.Extendable = !d.DailyEnd || v.outdated || d.Unconfirmed
 	before := min(session.WarnBefore, v.Deadline.Sub(v.Created)/2)
 	if left <= before {

@@ -74,7 +74,8 @@ func (b barRequest) addScript(r *http.Response, p page) obstacle {
 		why = byType
 	default:
 		if at, found := p.place(&body.lookahead); found {
-			r.Body, r.ContentLength = body.edited(at, p.tag), -1
+			r.Body = body.edited(at, p.tag)
+			r.ContentLength = -1
 			markEdited(h)
 			return ""
 		}

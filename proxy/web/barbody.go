@@ -20,7 +20,9 @@ type pageBody struct {
 // openPage reads the first bytes of a page.
 func openPage(body io.ReadCloser, compressed bool, charset string) *pageBody {
 	b := &pageBody{source: &recorder{body: body}, compressed: compressed}
-	b.body, b.hurry = b.decode(b.source), b.source.hurry
+	b.body = b.decode(b.source)
+	b.hurry = b.source.hurry
+
 	b.detectEncoding(charset)
 	return b
 }

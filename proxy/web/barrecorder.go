@@ -42,7 +42,11 @@ func (r *recorder) hurry() {
 	}
 }
 
-func (r *recorder) rewind() { r.at, r.rewound, r.patience = 0, true, nil }
+func (r *recorder) rewind() {
+	r.at = 0
+	r.rewound = true
+	r.patience = nil
+}
 
 func (r *recorder) Read(p []byte) (n int, _ error) {
 	if r.at == len(r.recorded) && r.err == nil {
@@ -82,7 +86,9 @@ func (r *recorder) record() bool {
 
 	select {
 	case c := <-r.arrived:
-		r.recorded, r.err, r.arrived = append(r.recorded, c.data...), c.err, nil
+		r.recorded = append(r.recorded, c.data...)
+		r.err = c.err
+		r.arrived = nil
 		return true
 	case <-r.patience:
 		return false

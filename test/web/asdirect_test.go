@@ -48,7 +48,8 @@ func (p *sloppyPage) choose(r *rand.Rand, names ...string) string {
 }
 
 func newSloppyPage(seed uint64) *sloppyPage {
-	r, p := rand.New(rand.NewPCG(seed, 0)), &sloppyPage{header: http.Header{}}
+	r := rand.New(rand.NewPCG(seed, 0))
+	p := &sloppyPage{header: http.Header{}}
 
 	padding := "<!--" + strings.Repeat("x", 940) + "-->"
 	text := p.choose(r, "<!doctype html><html><head>", "", "<!DOCTYPE html>\n<!-- a -->\n", "\n \n<html lang=de>\n",
