@@ -7,6 +7,7 @@ import (
 	"slices"
 	"sync"
 	"sync/atomic"
+	"time"
 
 	"github.com/curfew-proxy/curfew/agent/session"
 	"github.com/curfew-proxy/curfew/internal/statements"
@@ -49,6 +50,7 @@ type conversation struct {
 	closedLate  bool            // see closeLocked
 	lastSender  int             // the end whose payload came last
 	lastSent    session.Instant // when it came; only if opaque
+	begun       time.Duration   // see transactionStart; since processStart
 }
 
 // newConversation begins with the bytes that the start-up has left unread.

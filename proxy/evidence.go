@@ -53,6 +53,23 @@ func (v *conversation) askTransactional(ask func(wire.Transactional)) bool {
 	return ok && !v.opaque
 }
 
+// processStart makes a precise time fit into a word.
+var processStart = time.Now()
+
+// transactionStart returns when the present transaction began, or the statement outside of one. If that is unknown, it
+// returns the same early time for all connections.
+func (v *conversation) transactionStart() time.Time {
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	return processStart.Add(v.begun)
+}
+
+// mayHoldLocks reports whether the end of the connection could free locks at the server.
+func (v *conversation) mayHoldLocks() bool {
+	_, transactional := v.tracker.(wire.Transactional)
+	return transactional || v.isPassthrough()
+}
+
 // answerTime returns for how long to wait for the server's answer after a cancel has failed. The cancel has taken
 // the time spent. ByAgent is false if the client has left.
 func (v *conversation) answerTime(spent time.Duration, byAgent bool) time.Duration {
@@ -96,6 +113,9 @@ func (v *conversation) closeLocked() {
 // closes during a statement, or if the statement goes on after a notice or a first result.
 func (v *conversation) notePayloadLocked(i int) {
 	v.lastSender = i
+	if t, ok := v.tracker.(wire.Transactional); ok && i == clientEnd && !t.InTransaction() && v.tracker.State() == wire.Idle {
+		v.begun = time.Since(processStart)
+	}
 	if v.opaque {
 		v.lastSent = v.conn.proxy.cfg.Clock.Coarse()
 	}

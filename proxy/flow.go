@@ -375,8 +375,8 @@ func (f *flow) fail(err error) {
 func (f *flow) shut(reset bool) {
 	cancelling := f.cancelAtEnd()
 	spared := cancelling || f.keepsLocks()
-	shared := spared || f.afterGoodbye != nil || f.delivery != nil
 	f.mu.Lock()
+	shared := f.loan.isOut() || f.afterGoodbye != nil || f.delivery != nil
 	f.closed = true
 	if !spared && (reset || f.afterGoodbye != nil) {
 		f.resetUpstream(f.ends[upstreamEnd].fd)
@@ -390,9 +390,10 @@ func (f *flow) shut(reset bool) {
 		if shared { // epoll reports a socket until its last descriptor is closed
 			_ = f.loop.control(unix.EPOLL_CTL_DEL, f, i) // fails if the flow has not begun
 		}
-		unix.Close(f.ends[i].fd)
 		f.ways[i].drop()
 	}
+	unix.Close(f.ends[clientEnd].fd)
+	f.loan.end(func() { unix.Close(f.ends[upstreamEnd].fd) })
 	f.mu.Unlock()
 	f.loop.remove(f)
 

@@ -32,6 +32,9 @@ func (c *conn) detach(f *flow) error {
 	if c.cause != nil {
 		return c.cause.err
 	}
+	if f.loan.isOut() { // the connection is being ended, and the descriptor must stay valid
+		return errAborted
+	}
 	for i, l := range []leg{f.clientLeg, f.upstreamLeg} {
 		e := &f.ends[i]
 		e.leg = l

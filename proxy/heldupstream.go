@@ -3,6 +3,7 @@
 package proxy
 
 import (
+	"context"
 	"errors"
 	"io"
 	"net"
@@ -16,11 +17,12 @@ import (
 	"github.com/curfew-proxy/curfew/internal/statements"
 )
 
-// heldUpstream keeps the upstream's socket open during a cancel, also when the relay closes its own descriptor. It reads
+// heldUpstream keeps the upstream's socket open during a cancel, also when the relay has ended. It reads
 // what the server still sends, none of which goes to the client. It implements wire.Server, and is safe for concurrent use.
 type heldUpstream struct {
 	formerUpstream
 	relay       *relay
+	turn        *statements.Turn
 	withSession atomic.Bool // the connection ends because its session does
 
 	// A socket that was reset reports that once, perhaps to the relay, and then reads like one that the server has closed.
@@ -48,7 +50,8 @@ const (
 func (r *relay) holdUpstream() *heldUpstream {
 	former := formerUpstream{conn: r.conn, key: statements.KeyOf(r.record), running: r.cancellation.running}
 	h := &heldUpstream{formerUpstream: former, relay: r, heard: make(chan struct{}), fd: -1}
-	if fd, err := r.dupUpstream(); err == nil {
+	h.turn = r.proxy.turns.Join(r.service.cancels, former.key, r.talk.transactionStart())
+	if fd, err := r.borrowUpstream(); err == nil {
 		h.fd = fd
 	}
 	if hold := r.record.HoldUpstream; hold != nil {
@@ -176,6 +179,12 @@ func setSocket(l leg, sock *socket) {
 // SessionOver implements wire.Server.
 func (h *heldUpstream) SessionOver() bool { return h.withSession.Load() }
 
+// AwaitTurn implements wire.Server.
+func (h *heldUpstream) AwaitTurn(ctx context.Context) { h.turn.Await(ctx) }
+
+// PassTurn implements wire.Server.
+func (h *heldUpstream) PassTurn() { h.turn.Pass() }
+
 // Ended implements wire.Server.
 func (h *heldUpstream) Ended(timeout time.Duration) bool {
 	select {
@@ -238,22 +247,7 @@ func (h *heldUpstream) Disconnect() {
 			h.reader.Close()
 		}
 		h.relay.resetUpstream(fd)
-		unix.Close(fd)
+		h.relay.loan.giveBack()
 		h.fd = -1
 	})
-}
-
-func (r *relay) dupUpstream() (int, error) {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	f := r.flow
-	if f == nil {
-		return dup(r.upstreamLeg)
-	}
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	if f.closed {
-		return 0, net.ErrClosed
-	}
-	return unix.FcntlInt(uintptr(f.ends[upstreamEnd].fd), unix.F_DUPFD_CLOEXEC, 0)
 }

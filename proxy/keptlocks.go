@@ -6,21 +6,58 @@ import (
 	"sync"
 	"time"
 
-	"golang.org/x/sys/unix"
-
-	"github.com/curfew-proxy/curfew/agent/session"
 	"github.com/curfew-proxy/curfew/internal/statements"
 	"github.com/curfew-proxy/curfew/proxy/internal/wire"
 )
 
 // A database frees the locks of a connection that ends. A statement that waits for them then commits faster than any
-// cancel arrives. So a second descriptor can keep the upstream's socket of an idle connection open, while the rest of
-// the connection ends as usual. The terminator decides for how long.
+// cancel arrives. So the upstream's socket of an idle connection can stay open, while the rest of the connection ends as
+// usual. The terminator decides for how long.
 
 // keptLocks is such a socket.
 type keptLocks struct {
-	free  func() // resets the socket; only the first call counts
+	relay *relay
+	fd    int
+	until time.Time
 	freed chan struct{}
+
+	mu    sync.Mutex
+	timer *time.Timer
+}
+
+// renew keeps the sweep from the socket. The kernel forgets that after a second, in case this process hangs.
+func (k *keptLocks) renew() {
+	if time.Now().After(k.until) {
+		k.free()
+		return
+	}
+
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	if isClosed(k.freed) {
+		return
+	}
+
+	if renew := k.relay.record.RenewHold; renew != nil {
+		_ = renew(k.fd) // if a sweep was faster, the locks are gone
+	}
+	k.timer = time.AfterFunc(min(watchInterval, time.Until(k.until)), k.renew)
+}
+
+// free resets the socket. Only the first call counts.
+func (k *keptLocks) free() {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	if isClosed(k.freed) {
+		return
+	}
+
+	if k.timer != nil {
+		k.timer.Stop()
+	}
+	k.relay.resetUpstream(k.fd)
+	k.relay.loan.giveBack()
+	close(k.freed)
 }
 
 var _ statements.LockHolder = (*conn)(nil)
@@ -40,26 +77,18 @@ func (c *conn) KeepLocks() (free func()) {
 		return nil
 	}
 
-	fd, err := r.dupUpstream()
+	fd, err := r.borrowUpstream()
 	if err != nil {
 		return nil
 	}
 
-	kept := &keptLocks{freed: make(chan struct{})}
-	kept.free = sync.OnceFunc(func() {
-		r.resetUpstream(fd)
-		unix.Close(fd)
-		close(kept.freed)
-	})
+	kept := &keptLocks{relay: r, fd: fd, until: time.Now().Add(statements.MaxHold), freed: make(chan struct{})}
 	if !r.kept.CompareAndSwap(nil, kept) { // the connection is ended for the second time
-		unix.Close(fd)
+		r.loan.giveBack()
 		return r.kept.Load().free
 	}
 
-	if hold := r.record.HoldUpstream; hold != nil {
-		_ = hold(fd) // if a sweep was faster, the locks are gone
-	}
-	time.AfterFunc(session.CancelTimeout, kept.free)
+	kept.renew()
 	return kept.free
 }
 
@@ -112,6 +141,7 @@ func keepLocksAtStop(conns []*conn) {
 	go func() {
 		for _, x := range cancels {
 			x.wait()
+			<-x.server.turn.Passed()
 		}
 		for _, free := range frees {
 			free()

@@ -6,9 +6,27 @@ import (
 	"io"
 	"testing"
 
+	"golang.org/x/sys/unix"
+
 	"github.com/curfew-proxy/curfew/agent/session"
 	"github.com/curfew-proxy/curfew/internal/statements"
 )
+
+// withoutDescriptors calls f while the process can open no file.
+func withoutDescriptors(t *testing.T, f func()) {
+	var old unix.Rlimit
+	if err := unix.Getrlimit(unix.RLIMIT_NOFILE, &old); err != nil {
+		t.Fatal(err)
+	}
+	if err := unix.Setrlimit(unix.RLIMIT_NOFILE, &unix.Rlimit{Cur: 3, Max: old.Max}); err != nil {
+		t.Fatal(err)
+	}
+
+	f()
+	if err := unix.Setrlimit(unix.RLIMIT_NOFILE, &old); err != nil {
+		t.Fatal(err)
+	}
+}
 
 func TestKeptLocksOutlastTheGoodbye(t *testing.T) {
 	for name, version := range tlsVersions {
@@ -18,7 +36,11 @@ func TestKeptLocksOutlastTheGoodbye(t *testing.T) {
 			pgLogIn(t, r.dialVersion("db", version))
 			_, relayed, _ := r.events()
 
-			free := relayed[0].Connection.Relay.(statements.LockHolder).KeepLocks()
+			var free func()
+			withoutDescriptors(t, func() { free = relayed[0].Connection.Relay.(statements.LockHolder).KeepLocks() })
+			if free == nil {
+				t.Fatal("the locks aren't kept")
+			}
 			if !r.told() {
 				t.Error("the client was not told")
 			}

@@ -82,6 +82,7 @@ func (x *cancelWork) outcome() (cancelled int, err error) {
 func (r *relay) findOutcome(listening, patient context.Context) {
 	x := &r.cancellation
 	x.awaitCancel()
+	r.awaitYoungerCancels()
 
 	if _, err := x.outcome(); mayRun(err) {
 		r.listOutcome(0, err)
@@ -115,6 +116,27 @@ func (r *relay) findOutcome(listening, patient context.Context) {
 		<-x.tried
 		r.listOutcome(x.outcome())
 	}
+}
+
+// awaitYoungerCancels leaves the connection as it is while its cancel is in a long queue.
+func (r *relay) awaitYoungerCancels() {
+	x := &r.cancellation
+	turn := x.server.turn
+	if !turn.IsBehind() {
+		return
+	}
+
+	if _, err := x.outcome(); mayRun(err) {
+		r.listOutcome(0, err)
+		x.report(0, err)
+	}
+	for turn.IsBehind() && r.proxy.cfg.Clock.Boot().Sub(x.began) < statements.MaxHold {
+		select {
+		case <-turn.Passed():
+		case <-time.After(watchInterval):
+		}
+	}
+	x.awaitCancel()
 }
 
 func (r *relay) isWorthListening() bool {
@@ -171,7 +193,7 @@ func (r *relay) watchHeld(listening, patient context.Context) {
 		}
 
 		x.server.use(func(fd int) {
-			if renew := r.record.RenewHold; renew != nil && x.listens && patient.Err() != nil {
+			if renew := r.record.RenewHold; renew != nil && patient.Err() != nil {
 				_ = renew(fd) // if a sweep was faster, listen notices that
 			}
 
@@ -208,7 +230,7 @@ func (r *relay) runningEntry(outcome error) statements.Entry {
 	e.Awaited = !x.listed.Load() || outcome == errSlowCancel
 	e.SetOutcome(outcome)
 	if outcome == errSlowCancel {
-		e.CancelUntil = time.Now().Add(2 * r.cancelTimeout()) // it may wait for a place first
+		e.CancelUntil = time.Now().Add(statements.MaxHold + r.cancelTimeout()) // it may wait in a queue first
 	}
 	return e
 }

@@ -18,11 +18,12 @@ import (
 type postgresKey string
 
 // postgresHandlers implements protocol.handlers.
-func postgresHandlers(*service) func(*conn) wire.Handler {
+func postgresHandlers(s *service) func(*conn) wire.Handler {
 	indirect := new(atomic.Bool)
 	return func(c *conn) wire.Handler {
 		h := newPostgres(c)
 		h.Indirect = indirect
+		h.Logins = &s.postgres
 		return h
 	}
 }

@@ -146,6 +146,7 @@ type Proxy struct {
 	log    *slog.Logger
 	slots  *quota.Slots[*conn] // for unauthenticated connections
 	live   registry
+	turns  *statements.Turns
 	loops  []*loop
 	web    *web.Server
 	lastID atomic.Uint64
@@ -181,6 +182,10 @@ func New(c Config) (*Proxy, error) {
 		headers:   c.Limits.headerSlots(),
 		listeners: make(map[string]*listener),
 		counts:    make(map[string]*atomic.Int64),
+	}
+	p.turns = new(statements.Turns)
+	if c.Statements != nil {
+		p.turns = &c.Statements.Turns
 	}
 	p.web = web.New(web.Config{Sessions: c.Sessions.ByKey, Pages: c.Pages, Log: c.Logger})
 	err := p.openLoops()

@@ -22,6 +22,7 @@ type relay struct {
 	talk                   *conversation         // nil if the payload is not followed
 	cancellation           cancellation
 	kept                   atomic.Pointer[keptLocks]
+	loan                   upstreamLoan
 	afterGoodbye           *afterGoodbye  // the client is told why the connection ends; or nil
 	delivery               *delivery      // of the rest, after both streams have ended; or nil
 	clientEnded            atomic.Bool    // the client's stream has ended or is broken; used by pumps only
@@ -184,7 +185,8 @@ func (r *relay) finish() {
 	if cancelling := r.cancelAtEnd(); destroyed && !cancelling && !r.keepsLocks() {
 		r.resetPumpedUpstream()
 	}
-	r.close()
+	r.client.Close()
+	r.loan.end(func() { r.upstream.Close() })
 	if r.delivery != nil {
 		r.freePlace()
 		r.delivery.await(r.service.PauseTimeout)

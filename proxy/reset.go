@@ -68,13 +68,13 @@ func (r *relay) resetWhenDelivered(end int) {
 
 // shutUpstream sends a FIN to the upstream, or else resets both legs.
 func (r *relay) shutUpstream() {
-	fd, err := r.dupUpstream()
+	fd, err := r.borrowUpstream()
 	if err != nil {
 		r.abort(r.end.Load())
 		return
 	}
 	_ = syscall.Shutdown(fd, syscall.SHUT_WR) // fails if the connection is over
-	syscall.Close(fd)
+	r.loan.giveBack()
 }
 
 // broke handles an error of the flow.

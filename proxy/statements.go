@@ -80,7 +80,16 @@ func (p *Proxy) StopStatement(ctx context.Context, e statements.Entry) (cancelle
 		server: t.Peer, route: t.Route, source: t.Source, local: t.Destination}
 	stop := func(ctx context.Context, at wire.Server) (int, error) { return s.protocol.stop(s)(ctx, at, t.Backend) }
 	upstream := formerUpstream{conn: c, sessionOver: e.Owner.Ended != nil, key: e.Key, running: e.Count}
-	cancelled, err = c.runCancel(ctx, s.retries, stop, upstream)
+
+	select {
+	case s.retries <- struct{}{}:
+		defer func() { <-s.retries }()
+	case <-time.After(c.cancelTimeout()):
+		return 0, errOtherCancels
+	case <-ctx.Done():
+		return 0, errOtherCancels
+	}
+	cancelled, err = c.runCancel(ctx, stop, upstream)
 	return cancelled, orNotVisible(err, t.Closed)
 }
 
@@ -164,9 +173,11 @@ func (s *service) killAccount() (user, password string) {
 	return s.CancelUser, s.CancelPassword
 }
 
-func (u formerUpstream) SessionOver() bool      { return u.sessionOver }
-func (formerUpstream) Ended(time.Duration) bool { return false }
-func (formerUpstream) Unsent() bool             { return false }
-func (formerUpstream) SpokeLast() bool          { return false }
-func (formerUpstream) CloseWrite()              {}
-func (formerUpstream) Disconnect()              {}
+func (u formerUpstream) SessionOver() bool       { return u.sessionOver }
+func (formerUpstream) AwaitTurn(context.Context) {}
+func (formerUpstream) PassTurn()                 {}
+func (formerUpstream) Ended(time.Duration) bool  { return false }
+func (formerUpstream) Unsent() bool              { return false }
+func (formerUpstream) SpokeLast() bool           { return false }
+func (formerUpstream) CloseWrite()               {}
+func (formerUpstream) Disconnect()               {}

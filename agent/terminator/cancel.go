@@ -53,6 +53,9 @@ func (t *Terminator) beginCancel(j *job, conn *session.Connection, of session.Re
 		c.over()
 		return nil
 	}
+	if waiter, ok := of.(statements.LockWaiter); ok {
+		waiter.AfterCancel(t.cancelling.extend(j.cause()))
+	}
 	return c
 }
 

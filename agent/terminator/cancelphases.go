@@ -4,7 +4,12 @@
 
 package terminator
 
-import "sync"
+import (
+	"sync"
+	"time"
+
+	"github.com/curfew-proxy/curfew/internal/statements"
+)
 
 // cause tells ends apart, so that a kill does not wait for the cancels of another one.
 type cause int64
@@ -21,7 +26,13 @@ const (
 type cancelPhases struct {
 	mu      sync.Mutex
 	reasons map[cause]int
-	waiting map[cause][]func()
+	waiting map[cause]*waiters
+}
+
+// waiters wait for the reasons of one cause.
+type waiters struct {
+	calls []func()
+	stall *time.Timer
 }
 
 // extend adds a reason, which lasts until the first call of done.
@@ -31,7 +42,6 @@ func (p *cancelPhases) extend(c cause) (done func()) {
 
 	if p.reasons == nil {
 		p.reasons = map[cause]int{}
-		p.waiting = map[cause][]func(){}
 	}
 	p.reasons[c]++
 	return sync.OnceFunc(func() { p.dropReason(c) })
@@ -41,24 +51,33 @@ func (p *cancelPhases) dropReason(c cause) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 
+	if w := p.waiting[c]; w != nil {
+		w.stall.Reset(statements.MaxStall)
+	}
+
 	p.reasons[c]--
 	if p.reasons[c] > 0 {
 		return
 	}
 	delete(p.reasons, c)
 
-	for waitsFor, waiting := range p.waiting {
-		if !p.isOverLocked(waitsFor) {
-			continue
+	for waitsFor := range p.waiting {
+		if p.isOverLocked(waitsFor) {
+			p.releaseLocked(waitsFor)
 		}
-
-		delete(p.waiting, waitsFor)
-		go func() { // the caller can be the table, which must not wait
-			for _, f := range waiting {
-				f()
-			}
-		}()
 	}
+}
+
+func (p *cancelPhases) releaseLocked(c cause) {
+	w := p.waiting[c]
+	delete(p.waiting, c)
+	w.stall.Stop()
+
+	go func() { // the caller can be the table, which must not wait
+		for _, f := range w.calls {
+			f()
+		}
+	}()
 }
 
 func (p *cancelPhases) isOver(c cause) bool {
@@ -69,11 +88,33 @@ func (p *cancelPhases) isOver(c cause) bool {
 
 func (p *cancelPhases) isOverLocked(c cause) bool { return p.reasons[c]+p.reasons[anyCause] == 0 }
 
-// after calls f on another goroutine, as soon as a cause has no reason left.
+// after calls f on another goroutine, as soon as a cause has no reason left, or none has ended for statements.MaxStall.
 func (p *cancelPhases) after(c cause, f func()) {
-	defer p.extend(c)()
-
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.waiting[c] = append(p.waiting[c], f)
+
+	if p.waiting[c] == nil {
+		p.beginWaitLocked(c)
+	}
+	p.waiting[c].calls = append(p.waiting[c].calls, f)
+	if p.isOverLocked(c) {
+		p.releaseLocked(c)
+	}
+}
+
+func (p *cancelPhases) beginWaitLocked(c cause) {
+	w := &waiters{}
+	w.stall = time.AfterFunc(statements.MaxStall, func() {
+		p.mu.Lock()
+		defer p.mu.Unlock()
+
+		if p.waiting[c] == w {
+			p.releaseLocked(c)
+		}
+	})
+
+	if p.waiting == nil {
+		p.waiting = map[cause]*waiters{}
+	}
+	p.waiting[c] = w
 }

@@ -87,7 +87,7 @@ func (t *Terminator) End(e session.Ending) {
 	t.expectCancels(j)
 	t.mu.Lock()
 	if len(e.Conns) > 0 {
-		t.queue = append(t.queue, j)
+		t.enqueueLocked(j)
 		t.pending[e.Number] = j
 		t.unfinished[j] = struct{}{}
 	} else {
@@ -95,6 +95,14 @@ func (t *Terminator) End(e session.Ending) {
 	}
 	t.mu.Unlock()
 	t.wakeWorker()
+}
+
+func (t *Terminator) enqueueLocked(j *job) {
+	if j.hasDatabase() {
+		t.databases = append(t.databases, j)
+	} else {
+		t.queue = append(t.queue, j)
+	}
 }
 
 // ShutAll stops the payload of all connections at once. No connection is admitted until the caller calls done. Before that, end
@@ -148,20 +156,21 @@ func (t *Terminator) work(ctx context.Context) error {
 func (t *Terminator) next() *job {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	from := &t.queue
-	if len(*from) == 0 {
-		from = &t.unused
+
+	for _, from := range []*[]*job{&t.databases, &t.queue, &t.unused} {
+		if len(*from) == 0 {
+			continue
+		}
+
+		j := (*from)[0]
+		(*from)[0] = nil
+		*from = (*from)[1:]
+		if len(t.databases)+len(t.queue)+len(t.unused) > 0 {
+			t.wakeWorker()
+		}
+		return j
 	}
-	if len(*from) == 0 {
-		return nil
-	}
-	j := (*from)[0]
-	(*from)[0] = nil
-	*from = (*from)[1:]
-	if len(t.queue)+len(t.unused) > 0 {
-		t.wakeWorker()
-	}
-	return j
+	return nil
 }
 
 // goodbyeTimeout is how long clients may take to receive the reason.
@@ -263,15 +272,18 @@ func (t *Terminator) countDown(j *job) {
 	}
 }
 
-// checkClients destroys the sockets of the clients that have not closed and of kept locks, and then finishes the job.
+// checkClients destroys the sockets of the clients that have not closed and of freed locks, and then finishes the job.
 func (t *Terminator) checkClients(ctx context.Context, j *job) {
 	owned := make([]ownedSocket, len(j.clients))
 	for i, c := range j.clients {
 		owned[i] = clientSocketOf(c.Connection)
 	}
 
-	j.locks.free()
-	owned = append(owned, j.locks.sockets...)
+	if j.locks.meet() {
+		owned = append(owned, j.locks.sockets...)
+	} else {
+		j.outcome.Listening += len(j.locks.sockets)
+	}
 
 	t.destroyThen(ctx, j, owned, func() {
 		for _, c := range j.clients {

@@ -5,7 +5,9 @@
 package terminator
 
 import (
+	"context"
 	"slices"
+	"sync/atomic"
 	"time"
 
 	"github.com/curfew-proxy/curfew/agent/session"
@@ -18,7 +20,8 @@ import (
 //   - while this node cancels statements of the same end, or has yet to begin with that: see cancelPhases;
 //   - and for a fixed time, if the same end can concern statements of which this node does not know yet.
 //
-// It stays for session.CancelTimeout at most, which is how long the kernel spares it.
+// It stays for statements.MaxHold at most, and only while the cancels make progress. The job is reported after a second
+// regardless, so that a slow server never makes this node look silent.
 
 const (
 	// transactionHold is the fixed time for an open transaction. It lets an order reach the other nodes, and lets
@@ -30,7 +33,26 @@ const (
 )
 
 // BeginSeries is session.TableConfig.OnSeries. Until done is called, no end frees the locks of a database connection.
-func (t *Terminator) BeginSeries() (done func()) { return t.cancelling.extend(anyCause) }
+func (t *Terminator) BeginSeries() (done func()) { return t.announceCancels(anyCause) }
+
+// announceCancels makes locks and other cancels wait for cancels that have yet to begin.
+func (t *Terminator) announceCancels(c cause) (begun func()) {
+	freeLocks := t.cancelling.extend(c)
+	startCancels := t.Statements.Turns.Expect()
+	return func() {
+		startCancels()
+		freeLocks()
+	}
+}
+
+func (j *job) hasDatabase() bool {
+	return slices.ContainsFunc(j.Conns, func(c *session.Connection) bool { return c.Database })
+}
+
+// endsNothingElse reports whether the job is the only one of its order.
+func (j *job) endsNothingElse() bool {
+	return j.cut && session.ReasonOf(j.why) == session.ReasonConnectionKilled
+}
 
 // cause returns what a job has in common with the other jobs of its end.
 func (j *job) cause() cause {
@@ -46,11 +68,16 @@ func (j *job) cause() cause {
 	}
 }
 
-// expectCancels makes the other jobs of an end keep their locks until this one has begun its cancels.
+// expectCancels makes the other jobs of an end wait until this one has begun its cancels.
 func (t *Terminator) expectCancels(j *job) {
 	j.cancelsBegun = func() {}
-	if slices.ContainsFunc(j.Conns, func(c *session.Connection) bool { return c.Database }) {
-		j.cancelsBegun = t.cancelling.extend(j.cause())
+	if !j.hasDatabase() {
+		return
+	}
+
+	j.cancelsBegun = t.announceCancels(j.cause())
+	if j.cut && !j.endsNothingElse() {
+		time.AfterFunc(cutHold, t.Statements.Turns.Expect())
 	}
 }
 
@@ -59,7 +86,11 @@ type keptLocks struct {
 	sockets []ownedSocket
 	frees   []func()
 	hold    time.Duration // the longest of their fixed times
+	met     atomic.Bool
 }
+
+// meet is called once when the locks are freed, and once when the job stops waiting. The second call returns true.
+func (k *keptLocks) meet() bool { return k.met.Swap(true) }
 
 func (k *keptLocks) free() {
 	for _, free := range k.frees {
@@ -70,10 +101,7 @@ func (k *keptLocks) free() {
 // keepLocks reports whether the upstream socket of an idle connection must stay open, and has told the relay so.
 func (t *Terminator) keepLocks(j *job, conn *session.Connection, relay session.Relay, upstream session.Socket) bool {
 	holder, ok := relay.(statements.LockHolder)
-	if !ok || !conn.Database {
-		return false
-	}
-	if j.cut && session.ReasonOf(j.why) == session.ReasonConnectionKilled { // that order ends nothing else
+	if !ok || !conn.Database || j.endsNothingElse() {
 		return false
 	}
 
@@ -103,7 +131,8 @@ func (t *Terminator) fixedHold(j *job, inTransaction bool) time.Duration {
 	return 0
 }
 
-// freeLocksLater frees the locks of a job when its fixed time and the cancels are over. The job waits for that.
+// freeLocksLater frees the locks of a job when its fixed time and the cancels are over. The job waits for that, but
+// not beyond its second.
 func (t *Terminator) freeLocksLater(j *job) {
 	if len(j.locks.sockets) == 0 {
 		return
@@ -113,7 +142,11 @@ func (t *Terminator) freeLocksLater(j *job) {
 	time.AfterFunc(j.locks.hold, func() {
 		t.cancelling.after(j.cause(), func() {
 			j.locks.free()
-			t.countDown(j)
+			if j.locks.meet() { // the job is reported, so the outcome goes to a stand-in
+				t.destroyThen(context.Background(), &job{cut: true}, j.locks.sockets, func() {})
+			} else {
+				t.countDown(j)
+			}
 		})
 	})
 }

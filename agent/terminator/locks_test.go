@@ -10,6 +10,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/curfew-proxy/curfew/agent/hostclock"
 	"github.com/curfew-proxy/curfew/agent/session"
 )
 
@@ -24,6 +25,23 @@ func (h *holder) InTransaction() bool { return h.inTransaction }
 func (h *holder) KeepLocks() func() {
 	h.record("keep")
 	return sync.OnceFunc(func() { h.record("free") })
+}
+
+// waiter is the relay of a statement whose cancel is slower than its report.
+type waiter struct {
+	databaseRelay
+	accepted time.Duration
+}
+
+func (w *waiter) AfterCancel(f func()) { time.AfterFunc(w.accepted, f) }
+
+// pool returns waiters whose cancels the server accepts at these seconds.
+func pool(seconds ...time.Duration) (conns []*session.Connection) {
+	for _, s := range seconds {
+		relay := &waiter{databaseRelay: databaseRelay{running: 1, takes: s * time.Second}, accepted: s * time.Second}
+		conns = append(conns, &session.Connection{Relay: relay, Database: true})
+	}
+	return conns
 }
 
 // lockRig has a holder, and a statement of another session. Only the sockets of the holder are recorded.
@@ -58,14 +76,16 @@ func TestLocksAreFreedAfterTheCancels(t *testing.T) {
 	denied := session.Refuse(session.ReasonDenied, nil)
 
 	for name, c := range map[string]struct {
-		inTransaction, inCluster, slowCancel bool
-		end                                  func(*lockRig)
-		want                                 string
+		inTransaction, inCluster bool
+		end                      func(*lockRig)
+		want                     string
 	}{
 		"no statement": {inTransaction: true, end: func(r *lockRig) { r.kill(1, r.idle) }, want: atOnce},
 		"one session":  {end: func(r *lockRig) { r.kill(1, r.idle, r.busy) }, want: after("20ms")},
-		"a slow cancel": {slowCancel: true, end: func(r *lockRig) { r.kill(1, r.idle, r.busy) },
-			want: after("1s")},
+		"cancels that make progress": {end: func(r *lockRig) { r.kill(1, append(pool(3, 6, 9), r.idle)...) },
+			want: "cancel keep goodbye client@1s free@9s upstream@9s"},
+		"cancels that stall": {end: func(r *lockRig) { r.kill(1, append(pool(3, 50), r.idle)...) },
+			want: "cancel keep goodbye client@1s free@7s upstream@7s"},
 		"a later session of the series": {want: after("25ms"), end: func(r *lockRig) {
 			defer r.BeginSeries()()
 			r.kill(1, r.idle)
@@ -106,11 +126,7 @@ func TestLocksAreFreedAfterTheCancels(t *testing.T) {
 			end: func(r *lockRig) { r.StartCut(r.idle, session.Refuse(session.ReasonConnectionKilled, nil)) }},
 	} {
 		synctest.Test(t, func(t *testing.T) {
-			takes := cancelTakes
-			if c.slowCancel {
-				takes = 5 * time.Second
-			}
-			r := newLockRig(t, c.inTransaction, takes)
+			r := newLockRig(t, c.inTransaction, cancelTakes)
 			r.HasPeers = func() bool { return c.inCluster }
 
 			c.end(r)
@@ -124,6 +140,31 @@ func TestLocksAreFreedAfterTheCancels(t *testing.T) {
 				t.Errorf("%s: later ends would keep their locks for no reason", name)
 			}
 		})
+	}
+}
+
+func TestAReportDoesNotWaitForSlowCancels(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := newLockRig(t, true, 0)
+		began := time.Now()
+		out := expire(t, r.Terminator, 0, r.idle, pool(3)[0])
+
+		if took := time.Since(began); took != time.Second || out.Listening != 1 || !out.Verified {
+			t.Errorf("after %v: %+v", took, out)
+		}
+		time.Sleep(time.Minute)
+	})
+}
+
+func TestDatabasesComeFirstInALargeKill(t *testing.T) {
+	term := New(Config{Clock: hostclock.Clock{}, State: t.TempDir()})
+	for number := range uint64(10) {
+		term.End(session.Ending{Number: number, Conns: []*session.Connection{{Database: number == 7}},
+			Session: session.Session{Ended: &session.End{Reason: session.ReasonKilled}}})
+	}
+
+	if first := term.next(); first.Number != 7 {
+		t.Errorf("session %d comes first", first.Number)
 	}
 }
 

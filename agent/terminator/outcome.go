@@ -36,7 +36,7 @@ type Outcome struct {
 	Swept       bool                           // the sweep destroyed all sockets, at an unknown time: Late and Took are zero
 	Layers      []string                       // the layers that took part
 	Err         error
-	Listening   int // upstream sockets that only wait for the end of a statement
+	Listening   int // upstream sockets that only wait for the end of a statement, or keep locks until then
 }
 
 // allGone reports whether there were connections and all of them were gone already.

@@ -112,10 +112,11 @@ type Terminator struct {
 
 	wake chan struct{} // has room for one: a job is queued
 
-	mu      sync.Mutex
-	queue   []*job          // sessions with connections
-	unused  []*job          // sessions without connections, which wait until queue is empty
-	pending map[uint64]*job // jobs of sessions with connections, by number, until a minute after they are done
+	mu        sync.Mutex
+	databases []*job          // sessions with database connections, whose cancels and holds can't wait
+	queue     []*job          // other sessions with connections, and all second steps
+	unused    []*job          // sessions without connections, which wait until queue is empty
+	pending   map[uint64]*job // jobs of sessions with connections, by number, until a minute after they are done
 
 	unfinished map[*job]struct{} // jobs with connections, also cuts
 }

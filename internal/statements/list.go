@@ -8,6 +8,7 @@
 //	slow.go   cancels that take longer than the report of their connection's end
 //	count.go  which statements count as cancelled, and which may have committed
 //	locks.go  relays that keep the locks for which statements may wait
+//	turns.go  the order of first cancels
 //	await.go  entries whose relays wait for the server's answer
 //	clear.go  entries that an administrator has checked
 //	files.go  a file for each entry, which other proxy processes read
@@ -135,6 +136,9 @@ type Config struct {
 
 // List is safe for concurrent use.
 type List struct {
+	// Turns orders the first cancels of this process.
+	Turns Turns
+
 	cfg   Config
 	slots slotFile
 

@@ -149,9 +149,9 @@ func (l *List) tryAgain(ctx context.Context, entries []Entry, since session.Inst
 	return attempts
 }
 
-// beginLocked begins an attempt, unless one is under way or none is possible.
+// beginLocked begins an attempt, unless one is under way, none is possible, or it would jump the queue of Turns.
 func (l *List) beginLocked(ctx context.Context, it *item) {
-	if it.attempt != nil || it.Target == nil || l.cfg.Stop == nil {
+	if it.attempt != nil || it.Target == nil || l.cfg.Stop == nil || l.Turns.isQueued(it.Key) {
 		return
 	}
 

@@ -29,15 +29,15 @@ func (r *round) setPlainScene() (send func() reply) {
 	return r.order.prepare(r, r.jobs[0])
 }
 
-// addOverseas adds a service with TLS and cancel_as whose server is in another region.
-func (s *databaseSite) addOverseas(name string, to *databaseService) {
+// addRemote adds a service with TLS and cancel_as whose server is a round trip away.
+func (s *databaseSite) addRemote(name string, to *databaseService, roundTrip time.Duration) {
 	if harness.RoundTrip() > 0 { // all servers are
 		return
 	}
 
 	upstream := to.upstream
-	upstream.Addr = peers.SlowLine(s.t, upstream.Addr, 250*time.Millisecond)
-	s.add(databaseService{name: name + "-overseas", slow: true, database: to.database, upstream: upstream,
+	upstream.Addr = peers.SlowLine(s.t, upstream.Addr, roundTrip)
+	s.add(databaseService{name: name, slow: true, database: to.database, upstream: upstream,
 		cancelAs: peers.Canceller.PasswordFile(s.t)})
 }
 

@@ -57,6 +57,11 @@ var serverLocks = map[*dialect][]serverLock{
 			after: []string{"UNLOCK TABLES; " + insertNow}}, waiter: mariadbWaiter, ofSession: true},
 		{holder: work{name: "first in the queue", resets: true,
 			blocked: []string{"LOCK TABLES gate WRITE; UNLOCK TABLES; " + insertNow}}, waiter: plainReader},
+
+		// No random scene has this one either.
+		{holder: work{name: "holder after an error", before: []string{"SET autocommit = 0"},
+			failing: "UPDATE gate_of_users SET turns = turns + POW(10, 30)", after: []string{insertNow}},
+			waiter: mariadbWaiter},
 	},
 }
 
@@ -68,6 +73,9 @@ type lockScene struct {
 	holder             string // "alice", "alice's other session" or "bob"
 	holdsAtAnotherNode bool
 	upgrade            bool // the holder's connection is in an old process
+	upgradeAll         bool // so are those of the waiters
+	pool               int  // further waiters
+	crowd              int  // other people whom the same order ends
 }
 
 // endsOfLocks are the ends that only these scenes have. All but the orders finish with a kill, which asks for a verdict.
@@ -141,6 +149,17 @@ func (r *round) setRandomLockScene() (send func() reply) {
 		scene.holdsAtAnotherNode = false
 		scene.upgrade = false
 	}
+
+	scene.upgradeAll = scene.upgrade && !scene.holdsAtAnotherNode && r.oneIn(2)
+	if waitsAt.isDirect() && harness.RoundTrip() == 0 {
+		scene.pool = pick([]int{0, 0, 3, 20, 60}, r.random.Int())
+		if strings.HasSuffix(waitsAt.name, "-overseas") {
+			scene.pool = min(scene.pool, 3)
+		}
+	}
+	if slices.Contains([]string{"kill --group", "kill --all"}, scene.end) && harness.RoundTrip() == 0 {
+		scene.crowd = pick([]int{0, 500, 8000}, r.random.Int())
+	}
 	return r.setLockScene(scene)
 }
 
@@ -164,34 +183,62 @@ func (r *round) setLockScene(scene lockScene) (send func() reply) {
 		holder.node = 1
 	}
 	r.start(holder)
-	if scene.upgrade {
+	if scene.upgrade && !scene.upgradeAll {
 		r.upgradeNode(holder)
 		r.tell("the holder's node is upgraded")
 	}
+	if scene.crowd > 0 {
+		r.gatherCrowd(scene.crowd)
+	}
 
-	waiter := &job{work: work{name: "waiter", blocked: []string{l.waiter}}, laptop: alice, service: waitsAt, tunnel: true,
+	waiter := job{work: work{name: "waiter", blocked: []string{l.waiter}}, laptop: alice, service: waitsAt, tunnel: true,
 		waitsFor: holder}
-	r.start(waiter)
+	r.promise(&waiter, scene)
+	r.startPool(waiter, 1+scene.pool)
 	slices.Reverse(r.jobs)
-
-	// The security model lists these: a missing or slow cancel, and a holder that runs a statement itself.
-	slowCancel := strings.HasSuffix(waitsAt.name, "-overseas") || harness.RoundTrip() > 0
-	waiter.mayCommit = !r.canStop(waiter) || slowCancel || holder.blocked != nil
+	if scene.upgradeAll {
+		r.upgradeNode(holder)
+		r.tell("the node is upgraded")
+	}
 
 	r.ordered = time.Now()
-	return r.order.prepare(r, waiter)
+	return r.order.prepare(r, r.jobs[0])
 }
 
-// leastHold is how long the agent keeps a lock for a cancel. A busy machine can make any cancel slower than that.
-const leastHold = 700 * time.Millisecond
+// The fixed times of the security model. A busy machine can make any cancel slower than these.
+const (
+	holdForOtherNodes = 700 * time.Millisecond
+	delayOfBusyHolder = 300 * time.Millisecond
+)
+
+// promise notes what the manual promises about a waiter.
+func (r *round) promise(waiter *job, scene lockScene) {
+	isBusy := waiter.waitsFor.blocked != nil
+	isApart := scene.holdsAtAnotherNode || (scene.upgrade && !scene.upgradeAll)
+	isSlow := waiter.service.slow || harness.RoundTrip() > 0
+
+	switch {
+	case !r.canStop(waiter), isBusy && isApart:
+		waiter.mayCommit = true
+	case isBusy:
+		waiter.inTime = delayOfBusyHolder
+		waiter.mayCommit = isSlow && (scene.waitsAt != scene.holdsAt || scene.pool > 20)
+	case scene.holdsAtAnotherNode:
+		waiter.inTime = holdForOtherNodes
+		waiter.mayCommit = isSlow
+	case scene.end == "restart": // an agent that stops gives its cancels four seconds
+		waiter.mayCommit = isSlow && (scene.pool > 20 || strings.HasSuffix(scene.waitsAt, "-overseas"))
+	}
+}
 
 // judgeCommit judges a waiter whose row has arrived because the end has freed its lock.
 func (r *round) judgeCommit(waiter *job, success bool) {
 	switch {
 	case waiter.mayCommit:
-	case r.tookToEnd < leastHold:
+	case waiter.inTime == 0, r.tookToEnd < waiter.inTime:
 		r.fault("the end has freed the lock first, and the row %s has arrived", waiter.label)
-	default:
+	case !r.wasSlow:
+		r.wasSlow = true
 		r.counts[countSlowCommit]++
 		r.t.Logf("seed %d: a slow cancel, in an end of %v:\n%s", r.seed, r.tookToEnd, strings.Join(r.story, "\n"))
 	}
@@ -201,7 +248,7 @@ func (r *round) judgeCommit(waiter *job, success bool) {
 	}
 
 	holder := waiter.waitsFor
-	stopped := 0
+	stopped := len(r.jobs) - 2 // the other waiters
 	if holder.blocked != nil {
 		stopped++
 	}
@@ -249,16 +296,26 @@ var lockScenes = []lockScene{
 	{end: "restart", waitsAt: "mariadb-accounts-near", holdsAt: "mariadb-accounts-near", holder: "bob"},
 	{end: "kill --subject", waitsAt: "postgres-cancel-as-near", holdsAt: "postgres-near", lock: 2, holder: "alice",
 		holdsAtAnotherNode: true},
-	// These can commit, and the report must say so.
+	// Pools, queues and a crowd.
+	{end: "kill --subject", waitsAt: "mariadb-regional", holdsAt: "mariadb-near", holder: "alice", pool: 20},
+	{end: "kill --subject", waitsAt: "mariadb-regional", holdsAt: "mariadb-regional", lock: 1, holder: "alice", pool: 20},
+	{end: "lock", waitsAt: "mariadb-regional", holdsAt: "mariadb-near", holder: "alice", pool: 20, upgrade: true,
+		upgradeAll: true},
+	{end: "kill --subject", waitsAt: "postgres-cancel-as-near", holdsAt: "postgres-near", holder: "alice", pool: 150},
+	{end: "kill --subject", waitsAt: "postgres-accounts-near", holdsAt: "postgres-near", lock: 3, holder: "alice", pool: 3},
+	{end: "kill --group", waitsAt: "postgres-near", holdsAt: "postgres-near", lock: 1, holder: "bob", pool: 20},
+	{end: "kill --group", waitsAt: "postgres-near", holdsAt: "postgres-near", holder: "bob", crowd: 2000},
+	// With autocommit off, nothing shows that this holder is in a transaction.
+	{end: "kill --subject", waitsAt: "mariadb-cancel-as-near", holdsAt: "mariadb-near", lock: 4, holder: "alice",
+		holdsAtAnotherNode: true},
+	// This one can commit, and the report must say so.
 	{end: "kill --subject", waitsAt: "mariadb-near", holdsAt: "mariadb-near", holder: "alice"},
-	{end: "kill --subject", waitsAt: "postgres-accounts-near", holdsAt: "postgres-near", lock: 3, holder: "alice"},
-	{end: "kill --subject", waitsAt: "mariadb-overseas", holdsAt: "mariadb-near", holder: "alice"},
 }
 
 func (s *databaseSite) playLockScenes() {
 	seed := uint64(1 << 42) // no other round has it
 	for _, scene := range lockScenes {
-		if harness.RoundTrip() > 0 && strings.HasSuffix(scene.waitsAt, "-overseas") { // there is no such service
+		if harness.RoundTrip() > 0 && scene.pool+scene.crowd > 0 { // that would take minutes
 			continue
 		}
 

@@ -80,6 +80,7 @@ func (v *databaseService) yaml(node int, allow string) string {
 type databaseSite struct {
 	*site
 	dir       string
+	echo      string // the upstream of crowdService
 	databases []*database
 	services  []*databaseService
 	configs   [2]harness.Config // without the services
@@ -92,6 +93,7 @@ func startDatabaseSite(t *testing.T) *databaseSite {
 	s := &databaseSite{
 		site:   &site{Cluster: &harness.Cluster{}, t: t, provider: startProvider(t)},
 		dir:    t.TempDir(),
+		echo:   peers.StartEcho(t),
 		counts: map[string]int{},
 	}
 	s.must(os.WriteFile(filepath.Join(s.dir, "keys"), s.provider.Keys(), 0o600))
@@ -138,6 +140,7 @@ func (s *databaseSite) secondHops() (addresses []string) {
 
 func (s *databaseSite) configWith(node int, allow string) harness.Config {
 	config := s.configs[node]
+	config.Services = fmt.Sprintf("  - {name: %s, upstream: %q, allow: true}\n", crowdService, s.echo)
 	for _, v := range s.services {
 		config.Services += v.yaml(node, allow)
 	}
@@ -171,8 +174,10 @@ func (s *databaseSite) startDatabases() {
 		if !far {
 			s.addDetours("postgres", pg)
 			s.addDetours("mariadb", maria)
-			s.addOverseas("postgres", pg)
-			s.addOverseas("mariadb", maria)
+			s.addRemote("postgres-regional", pg, 40*time.Millisecond)
+			s.addRemote("mariadb-regional", maria, 40*time.Millisecond)
+			s.addRemote("postgres-overseas", pg, 250*time.Millisecond)
+			s.addRemote("mariadb-overseas", maria, 250*time.Millisecond)
 		}
 	}
 

@@ -39,6 +39,7 @@ type sqlClient func(statements ...string) (string, error)
 type work struct {
 	name     string
 	before   []string // completes while the gate is shut
+	failing  string   // follows, and must fail
 	blocked  []string // waits at the gate
 	after    []string // is sent when the gate is open
 	stubborn bool     // one cancel request of PostgreSQL does not end it

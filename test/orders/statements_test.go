@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"maps"
 	"math/rand/v2"
+	"net"
 	"os"
 	"path/filepath"
 	"slices"
@@ -29,8 +30,8 @@ const (
 	countAtOnce = "ordinary: succeeded at once"
 	countLate   = "ordinary: succeeded when repeated"
 
-	countStopped    = "waiters that must be stopped before their locks are freed"
-	countSlowCommit = "waiters that have committed, because their cancel was slow"
+	countStopped    = "rounds whose waiters must be stopped within a fixed time"
+	countSlowCommit = "rounds whose waiters have committed, because their cancels were slow"
 )
 
 // TestStatements judges orders by the databases' own tables. After a success, no row of that person may arrive. The
@@ -77,7 +78,7 @@ func TestStatements(t *testing.T) {
 		t.Errorf("%d ordinary orders had to be repeated", s.counts[countLate])
 	}
 	if s.counts[countSlowCommit] > 1+s.counts[countStopped]/20 {
-		t.Errorf("%d of %d waiters have committed", s.counts[countSlowCommit], s.counts[countStopped])
+		t.Errorf("waiters have committed in %d of %d rounds", s.counts[countSlowCommit], s.counts[countStopped])
 	}
 }
 
@@ -95,10 +96,12 @@ type round struct {
 	tookToEnd   time.Duration // from then until the first answer
 	endedBefore bool          // the order has only asked for a verdict
 	tries       int
+	wasSlow     bool // a cancel has missed its fixed time
 
 	lastReply     reply
 	connectorLost bool
 	limited       *databaseService
+	crowd         []net.Conn
 
 	story, faults []string
 }
@@ -108,6 +111,8 @@ func (s *databaseSite) playRound(seed uint64, setScene func(*round) (send func()
 	r.front = pick(s.Nodes, r.random.Int())
 	r.order = pick(statementOrders, int(seed%1e9)) // a short run has each kind
 	s.counts["rounds"]++
+
+	defer r.dismissCrowd()
 
 	completed := false
 	defer func() {
@@ -287,7 +292,7 @@ func (r *round) judge(success bool) {
 		switch {
 		case j.waitsFor != nil && r.covers(j.waitsFor):
 			class = fmt.Sprint("of waiters whose holders have ended too, may commit ", j.mayCommit)
-			if !j.mayCommit {
+			if !j.mayCommit && j.inTime > 0 && j == r.jobs[0] {
 				r.counts[countStopped]++
 			}
 			if arrived {

@@ -179,6 +179,7 @@ func (s *Service) stopAs(ctx context.Context, a *wire.Account, statement string,
 	key := killerKey{v.Server, a.Name}
 	k := s.useKiller(key)
 	defer s.releaseKiller(key, k)
+	at.AwaitTurn(ctx)
 
 	gone, err := wire.AwaitExit(func() (bool, error) {
 		err := s.kill(ctx, k, a, statement, at, v)
@@ -228,6 +229,7 @@ func (s *Service) kill(ctx context.Context, k *killer, a *wire.Account, statemen
 	_, err := k.conn.ExecContext(ctx, fmt.Sprintf(statement, v.ID))
 	if err == nil {
 		at.NoteKill() // before k.turn is unlocked, because the next attempt may find the thread gone
+		at.PassTurn()
 	} else if errorNumber(err) == 0 {
 		k.close()
 	}

@@ -65,6 +65,7 @@ func asksForCursor(body []byte) bool {
 // Status flags of OK and EOF packets.
 const (
 	inTransaction    = 0x01
+	autocommit       = 0x02
 	moreResultsExist = 0x08
 	cursorExists     = 0x40
 	psOutParams      = 0x1000
@@ -106,6 +107,9 @@ func (r *response) packet(start []byte, size int) {
 	case first == errPacket:
 		if f.fixed(2) != progressReport {
 			r.expects, r.upload = nothing, false
+			if r.status&autocommit == 0 { // an error has no status, but its statement can have begun a transaction
+				r.status |= inTransaction
+			}
 		}
 	case r.expects == onePacket:
 		r.expects = nothing

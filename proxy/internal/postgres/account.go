@@ -42,7 +42,7 @@ func (h *Handler) startAs(s *wire.Setup) (wire.Tracker, error) {
 		return nil, err
 	}
 
-	t := newTracker(h.OnKey, s.ServerTLS)
+	t := h.newTracker(s.ServerTLS)
 	t.account = l.backend
 	if s.Holder != "" {
 		t.account.User = a.Name

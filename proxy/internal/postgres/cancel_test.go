@@ -35,9 +35,11 @@ func (s stubbornServer) Dial(context.Context) (wire.Conn, error) {
 
 func (stubbornServer) Ended(time.Duration) bool { return false }
 
-// A kill can report between two requests, and must then reset the connection.
+func (stubbornServer) AwaitTurn(context.Context) {}
+
 func (stubbornServer) TLS() wire.TLSPolicy { return wire.TLSPolicy{} }
 
+// A kill can report between two requests, and must then reset the connection.
 func TestOneIgnoredCancelEndsTheListening(t *testing.T) {
 	tracker := new(tracker)
 	c := cancellation{backend: wire.Backend{Key: make([]byte, minKey)}, stubborn: &tracker.stubborn, owesAnswer: true}
@@ -63,7 +65,7 @@ func TestLoginOfCancelAs(t *testing.T) {
 		"a full server":    {server: message('E', "C53300\x00Mfull\x00\x00")},
 	} {
 		server := &wiretest.Conn{In: []string{c.server}}
-		var w witness
+		var w sharedLogin
 		err := afterRefusal(w.backend, w.open(t.Context(), &scriptedServer{conns: []*wiretest.Conn{server}}, canceller))
 
 		if errors.Is(err, wire.ErrNoLogin) != c.noLogin || errors.Is(err, wire.ErrPassword) != c.passwords {

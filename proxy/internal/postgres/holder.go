@@ -9,8 +9,6 @@ import (
 	"time"
 	"unicode/utf8"
 
-	"github.com/jackc/pgx/v5/pgproto3"
-
 	"github.com/curfew-proxy/curfew/proxy/internal/wire"
 )
 
@@ -44,11 +42,6 @@ type accountLogin struct {
 	direct      bool // the server has the certificate
 }
 
-func (l *accountLogin) logOut() {
-	_ = send(l.server, &pgproto3.Terminate{}) // only for the server's log
-	l.server.Close()
-}
-
 // logInVisibly logs in so that the server shows the holder. Only a login shows whether the certificate reaches the
 // server. So it expects what the service's last login has found, and logs in once more if that was wrong.
 func (h *Handler) logInVisibly(s *wire.Setup, a *wire.Account, m startupFields) (*accountLogin, error) {
@@ -69,7 +62,7 @@ func (h *Handler) logInVisibly(s *wire.Setup, a *wire.Account, m startupFields) 
 	if h.Indirect != nil {
 		h.Indirect.Store(indirect)
 	}
-	l.logOut()
+	logOut(l.server)
 
 	l, err = dialAndLogIn(s, a, m, indirect)
 	if err != nil || l.failed || indirect || l.direct {
@@ -77,7 +70,7 @@ func (h *Handler) logInVisibly(s *wire.Setup, a *wire.Account, m startupFields) 
 	}
 
 	// One address leads to both kinds of upstream.
-	l.logOut()
+	logOut(l.server)
 	return dialAndLogIn(s, a, m, true)
 }
 

@@ -30,7 +30,7 @@ func server(types string) string    { return "<" + empty(types) }
 func turns(t ...string) []string    { return t }
 
 func loggedIn() wire.Tracker {
-	t := newTracker(func(string) {}, false)
+	t := (&Handler{OnKey: func(string) {}}).newTracker(false)
 	t.FromServer([]byte(message('K', "12345678") + empty("Z")))
 	return t
 }
@@ -38,10 +38,10 @@ func loggedIn() wire.Tracker {
 const busy, work = wire.Busy, wire.Work
 
 var (
-	simple   = query("delete from orders")
-	extended = parse("", "delete from orders") + execute("")
-	sync     = empty("S")
-	prepared = ">" + parse("s1", "select 1") + sync
+	simple      = query("delete from orders")
+	extended    = parse("", "delete from orders") + execute("")
+	syncMessage = empty("S")
+	prepared    = ">" + parse("s1", "select 1") + syncMessage
 )
 
 var cases = map[string]wiretest.Case{
@@ -49,34 +49,34 @@ var cases = map[string]wiretest.Case{
 	"answered":         {Turns: turns(">"+simple, server("CZ")), Use: work},
 	"notification":     {Turns: turns(">"+query("listen a"), server("CZ"), server("A")), Use: wire.Push},
 	"pipeline waits":   {Turns: turns(">" + simple + extended), State: busy, Running: 1, Use: work, Held: extended},
-	"pipeline goes on": {Turns: turns(">"+extended+sync+simple, server("12CZ")), State: busy, Running: 1, Use: work},
-	"batch":            {Turns: turns(">"+extended+extended+extended+sync, server("12C")), State: busy, Running: 2, Use: work},
-	"commit at Sync":   {Turns: turns(">"+extended+sync, server("12C")), State: busy, Running: 1, Use: work},
+	"pipeline goes on": {Turns: turns(">"+extended+syncMessage+simple, server("12CZ")), State: busy, Running: 1, Use: work},
+	"batch":            {Turns: turns(">"+extended+extended+extended+syncMessage, server("12C")), State: busy, Running: 2, Use: work},
+	"commit at Sync":   {Turns: turns(">"+extended+syncMessage, server("12C")), State: busy, Running: 1, Use: work},
 	"open cursor":      {Turns: turns(">"+extended+empty("H"), server("12Ds")), Use: work},
-	"ignored query":    {Turns: turns(">"+extended+simple+simple+sync, server("E"), server("Z")), Use: work},
+	"ignored query":    {Turns: turns(">"+extended+simple+simple+syncMessage, server("E"), server("Z")), Use: work},
 	"copy waits":       {Turns: turns(">"+simple, server("G"), ">"+empty("dd")), Running: 1, Use: work},
 	"early copy data":  {Turns: turns(">"+simple+empty("ddc"), server("G")), State: busy, Running: 1, Use: work},
-	"ignored Sync":     {Turns: turns(">"+extended+sync, server("12G"), ">"+empty("dSdcS"), server("CZ")), Use: work},
+	"ignored Sync":     {Turns: turns(">"+extended+syncMessage, server("12G"), ">"+empty("dSdcS"), server("CZ")), Use: work},
 	"Sync behind a copy": {
 		Turns: turns(">"+extended+empty("dcS")+simple, server("12G")), State: busy, Running: 1, Use: work, Held: simple,
 	},
 	"batch with a copy": {
-		Turns: turns(">"+extended+empty("dc")+extended+sync+simple, server("12GC12CZ")), State: busy, Running: 1, Use: work,
+		Turns: turns(">"+extended+empty("dc")+extended+syncMessage+simple, server("12GC12CZ")), State: busy, Running: 1, Use: work,
 	},
 	"query behind bad copy data": {
 		Turns: turns(">"+simple, server("G"), ">"+empty("d")+simple, server("EZ")), State: wire.Unknown, Running: 1,
 		Use: work,
 	},
 	"prepare waits":       {Turns: turns(">" + parse("", "table a") + empty("DH")), State: busy, Use: work},
-	"failed copy":         {Turns: turns(">"+extended+sync, server("12GE"), ">"+empty("dcS"), server("Z")), Use: work},
+	"failed copy":         {Turns: turns(">"+extended+syncMessage, server("12GE"), ">"+empty("dcS"), server("Z")), Use: work},
 	"replication":         {Turns: turns(">"+query("START_REPLICATION"), server("Wd"), ">"+empty("d"))},
 	"Terminate":           {Turns: turns(">"+simple, ">"+empty("X")), State: busy, Running: 1},
 	"keep-alive":          {Turns: turns(">" + query(";")), Running: 1},
 	"its answer":          {Turns: turns(">"+query("SELECT 1"), server("TDCZ"))},
-	"JDBC's isValid":      {Turns: turns(">" + parse("", "") + execute("") + sync), Running: 1},
-	"prepared keep-alive": {Turns: turns(prepared, server("1Z"), ">"+execute("s1")+sync), Running: 1},
+	"JDBC's isValid":      {Turns: turns(">" + parse("", "") + execute("") + syncMessage), Running: 1},
+	"prepared keep-alive": {Turns: turns(prepared, server("1Z"), ">"+execute("s1")+syncMessage), Running: 1},
 	"its name again": {
-		Turns: turns(prepared, server("1Z"), ">"+parse("s1", "vacuum")+sync, server("1Z"), ">"+execute("s1")+sync),
+		Turns: turns(prepared, server("1Z"), ">"+parse("s1", "vacuum")+syncMessage, server("1Z"), ">"+execute("s1")+syncMessage),
 		State: busy, Running: 1, Use: work,
 	},
 	"long statement": {Turns: turns(">" + query(strings.Repeat(" ", 300)+"vacuum")), State: busy, Running: 1, Use: work},
@@ -86,7 +86,7 @@ func TestTracker(t *testing.T) { wiretest.Run(t, loggedIn, cases) }
 func FuzzTracker(f *testing.F) { wiretest.Fuzz(f, loggedIn, cases) }
 
 func TestNoAllocations(t *testing.T) {
-	wiretest.NoAllocations(t, loggedIn(), extended+sync, empty("12DCZ"))
+	wiretest.NoAllocations(t, loggedIn(), extended+syncMessage, empty("12DCZ"))
 }
 
 func TestGoodbyeOnlyBetweenMessages(t *testing.T) {
@@ -153,7 +153,7 @@ func FuzzStart(f *testing.F) {
 
 // An explicit COMMIT needs no Sync.
 func TestACloseEndsNoExecute(t *testing.T) {
-	tracker := newTracker(func(string) {}, false)
+	tracker := (&Handler{OnKey: func(string) {}}).newTracker(false)
 	tracker.barrier = 0
 	tracker.request('E')
 	if tracker.EndsWithStream() {

@@ -80,7 +80,7 @@ func TestCancelAsSendsAClearPasswordOnlyToACheckedServer(t *testing.T) {
 		"upstream_tls was added":   {policy: wire.TLSPolicy{Checked: &tls.Config{}}, sends: true},
 	} {
 		conn := &wiretest.Conn{In: turns("S", message('R', "\x00\x00\x00\x03"), accepted, message('Z', "I"))}
-		w := witness{backend: tc.backend}
+		w := sharedLogin{backend: tc.backend}
 		err := w.open(t.Context(), &scriptedServer{policy: tc.policy, conns: []*wiretest.Conn{conn}}, canceller)
 
 		if !strings.HasPrefix(conn.Out, askTLS+"<TLS>") || strings.Contains(conn.Out, canceller.Password) != tc.sends {
@@ -92,7 +92,7 @@ func TestCancelAsSendsAClearPasswordOnlyToACheckedServer(t *testing.T) {
 func TestCancelAsFallsBackIfItsRuleForbidsTLS(t *testing.T) {
 	server := &scriptedServer{policy: wire.TLSPolicy{Prefer: true},
 		conns: []*wiretest.Conn{{In: turns("S", noRule)}, {In: turns(accepted, message('Z', "I"))}}}
-	if err := new(witness).open(t.Context(), server, canceller); err != nil {
+	if err := new(sharedLogin).open(t.Context(), server, canceller); err != nil {
 		t.Error(err)
 	}
 }

@@ -72,7 +72,11 @@ func ask(server wire.Conn, sql string, columns int) (reply, error) {
 	if err := send(server, &pgproto3.Query{String: sql}); err != nil {
 		return reply{}, err
 	}
+	return readRows(server, columns)
+}
 
+// readRows reads the answer to a query.
+func readRows(server wire.Stream, columns int) (reply, error) {
 	a, err := readReply(server, false)
 	for _, row := range a.rows {
 		if len(row) != columns {

@@ -19,6 +19,7 @@ import (
 // already received, and commits them. So these messages are barriers: what a client has pipelined behind one stays in
 // the proxy until the server is ReadyForQuery.
 type tracker struct {
+	logins    *Logins
 	onKey     func(string)
 	serverTLS bool
 	key       []byte
@@ -76,8 +77,8 @@ const (
 	copyBoth          // replication
 )
 
-func newTracker(onKey func(string), serverTLS bool) *tracker {
-	return &tracker{onKey: onKey, serverTLS: serverTLS, barrier: loggingIn}
+func (h *Handler) newTracker(serverTLS bool) *tracker {
+	return &tracker{onKey: h.OnKey, logins: h.Logins, serverTLS: serverTLS, barrier: loggingIn}
 }
 
 // FromClient implements wire.Tracker.

@@ -20,7 +20,7 @@ func TestTransactionsAndTheirLastStatement(t *testing.T) {
 		"failed":             {turns(">"+simple, server("E")+ready("E")), true, false},
 		"an advisory lock":   {turns(">"+query("select pg_try_advisory_lock(1)"), server("C")+ready("I")), true, true},
 		"no Sync yet":        {turns(">"+extended+empty("H"), server("12C")), true, true},
-		"cancelled in batch": {turns(">"+extended+extended+sync, server("12C12E")+ready("I")), false, false},
+		"cancelled in batch": {turns(">"+extended+extended+syncMessage, server("12C12E")+ready("I")), false, false},
 		"terminated late":    {turns(">"+simple, server("C")+ready("I")+empty("E")), false, true},
 	} {
 		tracker := loggedIn()

@@ -5,15 +5,11 @@ package postgres
 import (
 	"cmp"
 	"context"
-	"crypto/tls"
 	"errors"
 	"fmt"
-	"io"
 	"strconv"
 	"strings"
 	"time"
-
-	"github.com/jackc/pgx/v5/pgproto3"
 
 	"github.com/curfew-proxy/curfew/proxy/internal/wire"
 )
@@ -29,8 +25,6 @@ const (
 	witnessName = "curfew_cancel"
 	// plainSettings undoes the defaults that a user of the account can have given it.
 	plainSettings = "SET LOCAL statement_timeout = 0; SET LOCAL ROLE NONE; SET LOCAL search_path = pg_catalog, pg_temp; "
-	// maxLogins is how many connections may reach other servers behind the same address.
-	maxLogins = 6
 	// maxTravel is how long a statement may take through a pooler that has a free backend.
 	maxTravel = 250 * time.Millisecond
 )
@@ -41,40 +35,36 @@ var (
 	errNoCancelAs = errors.New("the service no longer has cancel_as")
 )
 
-// loginRefusal is the error of a login that the server's settings do not allow.
-type loginRefusal struct{ error }
-
-func (r loginRefusal) Unwrap() error { return r.error }
-
-// witness is a login of the proxy's own, as the account of a backend or as cancel_as.
+// witness looks for one backend.
 type witness struct {
-	server      wire.Conn
+	server      wire.Server
+	login       *sharedLogin
 	backend     wire.Backend
 	sessionOver bool
 }
 
 // endBackend ends the backend of a connection, and waits until the server no longer lists it.
-func endBackend(ctx context.Context, s wire.Server, b wire.Backend) (stopped int, err error) {
+func (p *Logins) endBackend(ctx context.Context, s wire.Server, b wire.Backend) (stopped int, err error) {
 	if b.Until.IsZero() {
 		b.Until = time.Now()
 	}
 
 	if b.User != "" {
-		stopped, err = endBackendAs(ctx, s.CancelAs, s, b)
+		stopped, err = p.endBackendAs(ctx, s.CancelAs, s, b)
 		hasSeenIt := err == wire.ErrStillListed || err == errUnsure
 		if err == nil || hasSeenIt || !b.Login {
 			return stopped, err
 		}
 	}
 
-	stopped, asAccount := endBackendAs(ctx, s.Account, s, b)
+	stopped, asAccount := p.endBackendAs(ctx, s.Account, s, b)
 	if err != nil && asAccount != nil {
 		return stopped, fmt.Errorf("%w; %w", err, asAccount)
 	}
 	return stopped, asAccount
 }
 
-func endBackendAs(ctx context.Context, account func(context.Context) (*wire.Account, error), s wire.Server,
+func (p *Logins) endBackendAs(ctx context.Context, account func(context.Context) (*wire.Account, error), s wire.Server,
 	b wire.Backend) (stopped int, err error) {
 	a, err := account(ctx)
 	if a == nil || err != nil {
@@ -82,101 +72,20 @@ func endBackendAs(ctx context.Context, account func(context.Context) (*wire.Acco
 	}
 	a.Holder = witnessName
 
-	for range maxLogins {
-		w := &witness{backend: b, sessionOver: s.SessionOver()}
-		defer w.close() // not sooner: a balancer that counts connections then chooses another server
+	w := &witness{server: s, login: p.use(ctx, s, a, b), backend: b, sessionOver: s.SessionOver()}
+	defer p.release(w.login)
 
-		if err := w.open(ctx, s, a); err != nil {
-			return 0, err
-		}
-		if b.Pooled {
-			return w.end()
-		}
-
-		rows, err := w.query(identityQuery, identityColumns)
-		if err != nil {
-			return 0, err
-		}
-		switch id := identityOf(rows); {
-		case id.started == b.Started:
-			return w.end()
-		case id.server == b.Server && id.started > b.LoggedIn: // it has restarted
-			return 0, nil
-		}
+	stopped, err = w.end(ctx)
+	if err == errRestarted {
+		return 0, nil
 	}
-	return 0, wire.ErrOtherServer
+	return stopped, err
 }
 
-// open connects and logs in. The policy is that of the present configuration, which can be stricter than the backend's.
-func (w *witness) open(ctx context.Context, s wire.Server, a *wire.Account) error {
-	dial := func() (wire.Conn, error) { return s.Dial(ctx) }
-	policy := policyFor(s, w.backend.TLS || w.backend.UncheckedTLS)
-
-	server, err := dial()
-	var unchecked *tls.ConnectionState
-	if err == nil && policy.Prefer {
-		server, unchecked, err = preferTLS(server, dial)
-	}
-	if err != nil {
-		return err
-	}
-	w.server = server
-
-	// logInAs knows nothing of unchecked TLS, so it sends no password in clear text there.
-	m := startupFields{pgproto3.ProtocolVersion30, map[string]string{"database": w.backend.Database}}
-	err = logInAs(a, m, server, policy.Checked != nil, io.Discard)
-
-	if unread, _ := server.Peek(0); unchecked != nil && len(unread) > 0 && rulesReject(server) {
-		plain, err := dial()
-		if err != nil {
-			return err
-		}
-		server.Close()
-		w.server = plain
-		return w.finishLogin(a, logInAs(a, m, plain, false, io.Discard))
-	}
-	return w.finishLogin(a, err)
-}
-
-// finishLogin takes the result of logInAs, and waits until the server is ready for queries.
-func (w *witness) finishLogin(a *wire.Account, err error) error {
-	if refused, ok := errors.AsType[*wire.AccountError](err); ok {
-		// Without a fitting rule, no password was sent, and other databases may still take it.
-		lacksRule := strings.Contains(refused.Message, "pg_hba.conf") || strings.Contains(refused.Message, "it asks for")
-		if a.Password != "" && !lacksRule {
-			return fmt.Errorf("%w: %w", wire.ErrPassword, err)
-		}
-		return loginRefusal{err}
-	}
-	if err != nil {
-		return err
-	}
-
-	login, err := readReply(w.server, true)
-	if login.failure.Code == "42501" { // insufficient_privilege: no CONNECT
-		return loginRefusal{a.Refused(login.failure.Message)}
-	}
-	return cmp.Or(err, login.err)
-}
-
-func (w *witness) close() {
-	if w.server == nil {
-		return
-	}
-
-	_ = send(w.server, &pgproto3.Terminate{}) // only for the server's log
-	w.server.Close()
-}
-
-func (w *witness) query(sql string, columns int) ([][]string, error) {
-	a, err := ask(w.server, plainSettings+sql, columns)
-	return a.rows, cmp.Or(err, a.err)
-}
-
-func (w *witness) end() (stopped int, err error) {
+func (w *witness) end(ctx context.Context) (stopped int, err error) {
 	var left error
 	_, err = wire.AwaitExit(func() (bool, error) {
-		list, err := w.list()
+		list, err := w.list(ctx)
 		if err != nil {
 			return false, err
 		}
@@ -189,7 +98,7 @@ func (w *witness) end() (stopped int, err error) {
 					stopped = 1
 				}
 				left = wire.ErrStillListed
-				err = errors.Join(err, w.terminate(p))
+				err = errors.Join(err, w.terminate(ctx, p))
 			case possible:
 				left = cmp.Or(left, errUnsure)
 			}
@@ -226,15 +135,14 @@ func (w *witness) activity(pid string) string {
 var listQuery = "SELECT pid, state, application_name, current_setting('application_name'), " + inHex("backend_start") +
 	", " + inHex("query_start") + ", " + inHex("least(xact_start, query_start)") + ", " + inHex("clock_timestamp()")
 
-func (w *witness) list() (list []process, err error) {
+func (w *witness) list(ctx context.Context) (list []process, err error) {
 	b := &w.backend
 	pid := strconv.Itoa(int(b.ID))
 	if b.Pooled {
 		pid = "NULL"
 	}
 
-	asked := time.Now()
-	rows, err := w.query(listQuery+w.activity(pid), 8)
+	rows, asked, err := w.login.ask(ctx, listQuery+w.activity(pid), 8)
 	if err != nil {
 		return nil, err
 	}
@@ -283,7 +191,7 @@ func (w *witness) judge(p process) (own, possible bool) {
 }
 
 // terminate ends a process, unless it has begun another statement meanwhile.
-func (w *witness) terminate(p process) error {
+func (w *witness) terminate(ctx context.Context, p process) error {
 	sql := fmt.Sprintf("SELECT pg_terminate_backend(pid)%s AND %s = '%016x'",
 		w.activity(strconv.Itoa(p.pid)), inHex("backend_start"), p.started)
 	if p.queryStart != 0 {
@@ -293,7 +201,11 @@ func (w *witness) terminate(p process) error {
 		sql += " AND state NOT LIKE 'idle%'"
 	}
 
-	_, err := w.query(sql, 1)
+	w.server.AwaitTurn(ctx)
+	signaled, _, err := w.login.ask(ctx, sql, 1)
+	if len(signaled) > 0 {
+		w.server.PassTurn()
+	}
 	if errors.Is(err, errRefused) { // only a superuser may end a superuser's backend
 		return fmt.Errorf("%w; %w", wire.ErrStillListed, err)
 	}

@@ -76,6 +76,11 @@ type Server interface {
 	SessionOver() bool
 	// NoteKill notes that the server has accepted an order to end the statements. Another attempt may see their end.
 	NoteKill()
+	// AwaitTurn waits briefly for the cancels of statements that may wait for this one. Call it before sending anything
+	// that could stop the statement.
+	AwaitTurn(ctx context.Context)
+	// PassTurn lets the cancels go on that wait for this one, which the server has accepted.
+	PassTurn()
 
 	// Ended reports whether the server shows the end of the statements on their connection within a timeout.
 	Ended(timeout time.Duration) bool
@@ -122,11 +127,12 @@ const closeTimeout = 700 * time.Millisecond
 // the connection is idle. An idle server shows that by closing when its stream ends. But a pooler would also close in the
 // middle of a statement, so a server that owes an answer is not asked.
 func AskToClose(err error) Cancel {
-	return func(_ context.Context, s Server) (int, error) {
+	return func(ctx context.Context, s Server) (int, error) {
 		if !s.SpokeLast() {
 			return 0, err
 		}
 
+		s.AwaitTurn(ctx)
 		s.CloseWrite()
 		if !s.Ended(closeTimeout) {
 			return 0, err

@@ -59,13 +59,14 @@ const (
 
 // To an old process.
 const (
-	kindEnd        kind = 80 + iota // order -> progress, up to three times
+	kindEnd        kind = 80 + iota // order -> progress, up to four times
 	kindAbort                       // the ID of a connection
 	kindEndRequest                  // the ID of a request
 	kindCancel                      // proxy.CancelName -> decision
 	kindStop                        // end all connections, and exit
 	kindAccounts                    // []proxy.CancelAccount
 	kindDeadline                    // deadline; only with process.MovesDeadlines
+	kindFreeLocks                   // the ID of a connection; only with begun.Patient
 )
 
 type greeting struct {
@@ -219,9 +220,10 @@ type order struct {
 	Why        *fault
 }
 
-// progress has one of its three fields.
+// progress has one of its fields.
 type progress struct {
 	Begun     *begun
+	Accepted  bool // see statements.LockWaiter
 	Cancelled *session.Statements
 	Goodbye   *goodbye
 }
@@ -235,6 +237,9 @@ type begun struct {
 	// KeepsLocks says that the process leaves the upstream's socket open, as after statements.LockHolder.KeepLocks.
 	KeepsLocks    bool
 	InTransaction bool
+	// Patient says that it keeps the locks until kindFreeLocks, and sends progress.Accepted for a cancel. Otherwise it
+	// frees them after a second.
+	Patient bool
 }
 
 type goodbye struct{ Told, Interrupted bool }

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/curfew-proxy/curfew/agent/session"
+	"github.com/curfew-proxy/curfew/internal/statements"
 	"github.com/curfew-proxy/curfew/proxy"
 )
 
@@ -172,7 +173,7 @@ func (c *standIn) Goodbye(error, func(bool)) bool { return false }
 const (
 	// orderPatience is how long the destruction of sockets waits for an old process that says nothing.
 	orderPatience = 500 * time.Millisecond
-	// orderLifetime is longer than a cancel and a goodbye take.
+	// orderLifetime limits that wait for one that only talks of other things.
 	orderLifetime = 5 * time.Second
 )
 
@@ -182,7 +183,7 @@ func (c *standIn) End(why error) (wait func() session.Relay) {
 	e := &ending{standIn: c, begun: make(chan begun, 1)}
 	r.asked.CompareAndSwap(0, int64(clock.Boot()))
 	if forget, err := r.link.ask(kindEnd, order{c.record.ID, faultOf(why)}, e.replied); err == nil {
-		time.AfterFunc(orderLifetime, forget)
+		time.AfterFunc(statements.MaxHold, forget)
 	}
 	limit := clock.Boot().Add(orderLifetime)
 	return func() session.Relay {
@@ -212,10 +213,12 @@ func (c *standIn) End(why error) (wait func() session.Relay) {
 // replies of that process.
 type ending struct {
 	*standIn
-	begun     chan begun
-	result    begun
-	cancelled promise[session.Statements]
-	told      promise[bool]
+	begun      chan begun
+	result     begun
+	keepsLocks bool // KeepLocks was called
+	accepted   promise[bool]
+	cancelled  promise[session.Statements]
+	told       promise[bool]
 }
 
 // silence is the result if the process does not answer: nothing shows that no statement runs.
@@ -230,6 +233,8 @@ func (e *ending) replied(f *frame) {
 	e.relay.asked.Store(0)
 	_ = with(f, func(p progress) { // a process that sends nonsense counts as silent
 		switch {
+		case p.Accepted:
+			e.accepted.keep(true)
 		case p.Cancelled != nil:
 			e.cancelled.keep(*p.Cancelled)
 		case p.Goodbye != nil:
@@ -257,18 +262,39 @@ func (e *ending) Cancel(done func(session.Statements)) int {
 // Listens is for statements.Listens.
 func (e *ending) Listens() bool { return e.result.Listens }
 
+// AfterCancel implements statements.LockWaiter.
+func (e *ending) AfterCancel(f func()) {
+	if !e.result.Patient {
+		go f()
+		return
+	}
+
+	e.accepted.then(func(bool) { f() })
+	time.AfterFunc(statements.MaxHold, func() { e.accepted.keep(false) }) // the process may die first
+}
+
 // InTransaction implements statements.LockHolder.
 func (e *ending) InTransaction() bool { return e.result.InTransaction }
 
-// KeepLocks implements statements.LockHolder. Only the destruction of the socket frees them before their time.
+// KeepLocks implements statements.LockHolder.
 func (e *ending) KeepLocks() (free func()) {
 	if !e.result.KeepsLocks {
 		return nil
 	}
-	return func() {}
+	e.keepsLocks = true
+	return e.freeLocks
+}
+
+func (e *ending) freeLocks() {
+	if e.result.Patient { // otherwise only the destruction of the socket frees them early
+		_ = e.relay.link.tell(kindFreeLocks, e.record.ID) // the reader notices the end of the link
+	}
 }
 
 func (e *ending) Goodbye(_ error, done func(told bool)) bool {
+	if e.result.KeepsLocks && !e.keepsLocks { // the old process has kept them just in case
+		e.freeLocks()
+	}
 	if e.result.Tells {
 		e.told.then(done)
 	}

@@ -32,6 +32,8 @@ const (
 	maxReported  = 4096 // connections in one message
 	// linger is how long a process without connections stays, for HTTP requests that are on their way.
 	linger = 2 * time.Second
+	// gatherOrders is how long a cancel waits for the orders for other connections, so that it can take its turn.
+	gatherOrders = 20 * time.Millisecond
 )
 
 // successor is the newest process, as an old one sees it. It is safe for concurrent use.
@@ -41,6 +43,8 @@ type successor struct {
 	stop  chan struct{} // has room for one: the process must end
 	busy  atomic.Int32  // HTTP requests that it is answering
 	used  atomic.Bool   // it has answered one since the last look
+
+	keptLocks sync.Map // by the ID of a connection: the func() that frees them
 
 	mu          sync.Mutex
 	conns       map[uint64]*reported
@@ -180,7 +184,12 @@ func (n *successor) finishRequest(r *authz.OpenRequest) {
 // ctx is done. The caller must then end all connections, and call Flush.
 func (s *Switch) Relay(ctx context.Context) error {
 	n := s.next.Load()
-	go func() { n.link.close(n.link.serve(n.obey)) }()
+	go func() {
+		n.link.close(n.link.serve(n.obey))
+		for id := range n.keptLocks.Range {
+			n.freeLocks(id.(uint64))
+		}
+	}()
 	tick := time.NewTicker(reportInterval)
 	defer tick.Stop()
 	for turn, quiet := uint64(0), time.Duration(0); quiet < linger; turn++ {
@@ -246,6 +255,8 @@ func (n *successor) obey(f *frame) error {
 				r.Relay.Abort()
 			}
 		})
+	case kindFreeLocks:
+		return with(f, n.freeLocks)
 	case kindDeadline:
 		return with(f, n.moveDeadline)
 	case kindEndRequest:
@@ -279,19 +290,39 @@ func (n *successor) reply(id uint64, value any) {
 
 // end cancels the statements of a connection, and tells its client why it ends.
 func (n *successor) end(id uint64, o order) {
-	var b begun
+	b := begun{Patient: true}
 	if c := n.find(o.Connection); c != nil && o.Why != nil {
+		if c.Database {
+			time.AfterFunc(gatherOrders, n.owner.cfg.Terminator.Statements.Turns.Expect())
+		}
 		if relay, ok := c.Relay.(session.Canceller); ok {
 			b.Running = relay.Cancel(func(s session.Statements) { n.reply(id, progress{Cancelled: &s}) })
 			b.Listens = statements.Listens(c.Relay)
 		}
+		if waiter, ok := c.Relay.(statements.LockWaiter); ok && b.Running > 0 {
+			waiter.AfterCancel(func() { n.reply(id, progress{Accepted: true}) })
+		}
 		if holder, ok := c.Relay.(statements.LockHolder); ok && b.Running == 0 {
 			b.InTransaction = holder.InTransaction()
-			b.KeepsLocks = holder.KeepLocks() != nil // the newest process frees them when it destroys the socket
+			b.KeepsLocks = n.keepLocks(c.ID, holder)
 		}
 		b.Tells = c.Relay.Goodbye(o.Why, func(told bool) { n.reply(id, progress{Goodbye: &goodbye{told, c.Interrupted()}}) })
 	}
 	n.reply(id, progress{Begun: &b})
+}
+
+func (n *successor) keepLocks(connection uint64, holder statements.LockHolder) bool {
+	free := holder.KeepLocks()
+	if free != nil {
+		n.keptLocks.Store(connection, free)
+	}
+	return free != nil
+}
+
+func (n *successor) freeLocks(connection uint64) {
+	if free, kept := n.keptLocks.LoadAndDelete(connection); kept {
+		free.(func())()
+	}
 }
 
 func (n *successor) moveDeadline(d deadline) {
