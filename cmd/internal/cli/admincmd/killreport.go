@@ -183,7 +183,7 @@ func check(res api.KillResult) string {
 	case res.Left > 0:
 		return text.Count(res.Left, "connection") + " left" + where
 	case res.Verified && res.Listening > 0:
-		return fmt.Sprintf("the sockets were listed%s; %d kept open, only to hear a statement's end", where, res.Listening)
+		return fmt.Sprintf("the sockets were listed%s; %d kept open until the statements have stopped", where, res.Listening)
 	case res.Verified:
 		return "the sockets were listed, none is left" + where
 	}
