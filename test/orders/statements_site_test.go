@@ -93,7 +93,7 @@ func startDatabaseSite(t *testing.T) *databaseSite {
 	s := &databaseSite{
 		site:   &site{Cluster: &harness.Cluster{}, t: t, provider: startProvider(t)},
 		dir:    t.TempDir(),
-		echo:   peers.StartEcho(t),
+		echo:   startSmallEcho(t),
 		counts: map[string]int{},
 	}
 	s.must(os.WriteFile(filepath.Join(s.dir, "keys"), s.provider.Keys(), 0o600))

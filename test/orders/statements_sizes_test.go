@@ -5,7 +5,9 @@ package orders
 import (
 	"crypto/tls"
 	"fmt"
+	"io"
 	"net"
+	"testing"
 	"time"
 
 	"golang.org/x/sync/errgroup"
@@ -13,6 +15,7 @@ import (
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/agent/session"
 	"github.com/curfew-proxy/curfew/test/internal/harness"
+	"github.com/curfew-proxy/curfew/test/kit/peers"
 	"github.com/curfew-proxy/curfew/test/kit/probe"
 	"github.com/curfew-proxy/curfew/test/kit/selfsigned"
 )
@@ -21,6 +24,21 @@ import (
 
 // crowdService is a tcp service that echoes.
 const crowdService = "echo"
+
+// startSmallEcho is peers.StartEcho without the two descriptors of a pipe for each connection.
+func startSmallEcho(t *testing.T) string {
+	l, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+
+	peers.Serve(t, l, func(c net.Conn) {
+		defer c.Close()
+		stream := struct{ io.ReadWriter }{c}
+		_, _ = io.CopyBuffer(stream, stream, make([]byte, 16))
+	})
+	return l.Addr().String()
+}
 
 // startPool begins copies of a job. Their logins are concurrent, because the server can be far away.
 func (r *round) startPool(model job, size int) {
