@@ -57,12 +57,11 @@ func (s *Server) unlock(r *http.Request) (any, error) {
 	if err := readJSON(r, &req); err != nil {
 		return nil, err
 	}
-	switch {
-	case count(req.ID, req.Subject, req.Group) != 1:
+
+	req.Reason = session.CleanMessage(req.Reason)
+	if count(req.ID, req.Subject, req.Group) != 1 {
 		return nil, badRequest("an unlock needs one of: the ID of a lock, a subject, a group",
 			"list the locks with: curfew locks")
-	case len(req.Reason) > maxReason:
-		return nil, errLongReason
 	}
 	if err := checkName(req.ID + req.Subject + req.Group); err != nil {
 		return nil, err

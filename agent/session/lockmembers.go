@@ -55,7 +55,7 @@ func (t *Table) noteGroupsLocked(user *Identity) {
 			continue
 		}
 		m := t.membershipLocked(w.lock().id, user)
-		if isMember := user.HasGroup(w.to.group); isMember != m.holds() {
+		if isMember := user.HasGroupNamed(w.to.group); isMember != m.holds() {
 			t.noteMemberLocked(w, user, !isMember, max(m.joined+1, m.left+1, FreshFrom(t.cfg.Clock.Wall())))
 		}
 	}
@@ -82,7 +82,7 @@ func (t *Table) noteMembers(lock *storedCutoff) {
 					newest = e
 				}
 			}
-			if newest != nil && newest.identity.HasGroup(lock.to.group) {
+			if newest != nil && newest.identity.HasGroupNamed(lock.to.group) {
 				t.noteMemberLocked(lock, &newest.identity.Identity, false, lock.Fresh)
 			}
 

@@ -4,18 +4,36 @@ package session
 
 import (
 	"cmp"
+	"slices"
 	"strings"
 	"unicode"
 	"unicode/utf8"
 )
 
 // HasName reports whether name is the user's subject or, in any letter case, the user name or the email address.
+// Spaces around a name don't count.
 //
 // People can change some of these names themselves. So use HasName to select whom to end, never whom to let in.
 func (i Identity) HasName(name string) bool {
-	return name != "" && (name == i.Subject ||
-		strings.EqualFold(name, i.UserName) || strings.EqualFold(name, i.UPN) || strings.EqualFold(name, i.Email))
+	return name != "" && (TrimName(name) == TrimName(i.Subject) ||
+		SameName(name, i.UserName) || SameName(name, i.UPN) || SameName(name, i.Email))
 }
+
+// HasGroupNamed is HasGroup, but ignores the spaces around a name. Like HasName, it only selects whom to end.
+func (i Identity) HasGroupNamed(name string) bool {
+	name = TrimName(name)
+	return slices.ContainsFunc(i.Groups, func(group string) bool { return TrimName(group) == name })
+}
+
+// TrimName removes the white space around a name, which nobody sees in a list and which is easily pasted along.
+// A name of only spaces stays as it is, because an empty selector would match everybody.
+func TrimName(name string) string { return cmp.Or(strings.TrimSpace(name), name) }
+
+// SameName reports whether two names differ at most in letter case and in the spaces around them.
+func SameName(a, b string) bool { return strings.EqualFold(TrimName(a), TrimName(b)) }
+
+// indexName returns the same text for all names that SameName holds equal.
+func indexName(name string) string { return FoldName(TrimName(name)) }
 
 // Label returns the name that lists show to operators. HasName accepts it.
 func (i Identity) Label() string { return cmp.Or(i.UserName, i.Email, i.Subject) }

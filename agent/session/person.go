@@ -30,6 +30,7 @@ type person struct {
 type population struct {
 	name      string
 	bySubject map[string]*person
+	padded    map[string][]*person // those with spaces around their subject, by the subject without them
 	byName    map[nameKey][]*person
 	domains   map[string]int32 // see countDomain
 }
@@ -52,7 +53,8 @@ func (t *Table) personLocked(issuer, subject string) *person {
 func (t *Table) referLocked(i *Identity, seen int64) *person {
 	people := t.people[i.Issuer]
 	if people == nil {
-		people = &population{i.Issuer, map[string]*person{}, map[nameKey][]*person{}, map[string]int32{}}
+		people = &population{name: i.Issuer, bySubject: map[string]*person{}, padded: map[string][]*person{},
+			byName: map[nameKey][]*person{}, domains: map[string]int32{}}
 		t.people[i.Issuer] = people
 	}
 	p := people.bySubject[i.Subject]
@@ -60,6 +62,9 @@ func (t *Table) referLocked(i *Identity, seen int64) *person {
 		p = &person{issuer: people, subject: i.Subject}
 		people.bySubject[i.Subject] = p
 		people.countDomain(p.subject, 1)
+		if trimmed := TrimName(p.subject); trimmed != p.subject {
+			people.padded[trimmed] = append(people.padded[trimmed], p)
+		}
 	}
 	p.references++
 	t.countNamesLocked(p, i, seen, 1)
@@ -74,9 +79,18 @@ func (t *Table) releaseLocked(i *Identity) {
 	if p.references == 0 {
 		delete(p.issuer.bySubject, p.subject)
 		p.issuer.countDomain(p.subject, -1)
+		p.issuer.forgetPadded(p)
 	}
 	if len(p.issuer.bySubject) == 0 {
 		delete(t.people, i.Issuer)
+	}
+}
+
+func (people *population) forgetPadded(p *person) {
+	trimmed := TrimName(p.subject)
+	people.padded[trimmed] = slices.DeleteFunc(people.padded[trimmed], func(other *person) bool { return other == p })
+	if len(people.padded[trimmed]) == 0 {
+		delete(people.padded, trimmed)
 	}
 }
 

@@ -15,6 +15,7 @@ import (
 //  3. the people who have had it.
 //
 // A person has a name until the provider reports another of the same kind. So a sign-in without names changes nothing.
+// Spaces around a name don't count, unless a target asks for an exact subject.
 
 type nameKind uint8
 
@@ -88,7 +89,7 @@ func (t *Table) indexLocked(p *person, name *knownName, to tenure) {
 	if name.tenure == to {
 		return
 	}
-	index, key := p.issuer.byName, nameKey{FoldName(name.text), name.kind, name.tenure}
+	index, key := p.issuer.byName, nameKey{indexName(name.text), name.kind, name.tenure}
 	if at := slices.Index(index[key], p); at >= 0 {
 		index[key] = slices.Delete(index[key], at, at+1)
 	}
@@ -112,7 +113,7 @@ func (t *Table) indexLocked(p *person, name *knownName, to tenure) {
 
 // holders returns the people with a name of the kind first, or of a later kind. It can return one twice.
 func (people *population) holders(name string, first nameKind, held tenure) (list []*person) {
-	for key := (nameKey{FoldName(name), first, held}); key.kind < nameKinds; key.kind++ {
+	for key := (nameKey{indexName(name), first, held}); key.kind < nameKinds; key.kind++ {
 		list = append(list, people.byName[key]...)
 	}
 	return list
@@ -120,8 +121,11 @@ func (people *population) holders(name string, first nameKind, held tenure) (lis
 
 // candidates returns the people whom the subject, the name or the address of a target can mean, by their rank.
 func (people *population) candidates(to *target) (ranks [3][]*person) {
-	if p := people.bySubject[cmp.Or(to.subject, to.name)]; p != nil {
+	if p := people.bySubject[cmp.Or(to.subject, TrimName(to.name))]; p != nil {
 		ranks[0] = []*person{p}
+	}
+	if to.subject == "" {
+		ranks[0] = append(ranks[0], people.padded[TrimName(to.name)]...)
 	}
 	name, first := to.name, userName
 	if name == "" {

@@ -21,8 +21,8 @@ func userTarget(i *Identity) target { return target{issuer: i.Issuer, subject: i
 func (to *target) includes(i *Identity, sid string) bool {
 	return (to.issuer == "" || to.issuer == i.Issuer) && (to.subject == "" || to.subject == i.Subject) &&
 		(to.sid == "" || to.sid == sid || to.sid == UnnamedSID && sid == "") &&
-		(to.name == "" || i.HasName(to.name)) && (to.email == "" || strings.EqualFold(to.email, i.Email)) &&
-		(to.group == "" || i.HasGroup(to.group)) && !to.except.has(i)
+		(to.name == "" || i.HasName(to.name)) && (to.email == "" || SameName(to.email, i.Email)) &&
+		(to.group == "" || i.HasGroupNamed(to.group)) && !to.except.has(i)
 }
 
 // exceptions has the hashes of some people, each with a comma.
@@ -63,7 +63,7 @@ func (m *meaning) scope() cutoffScope {
 
 	switch to := &m.to; {
 	case to.name != "" || to.email != "":
-		return cutoffScope{name: FoldName(to.name + to.email)}
+		return cutoffScope{name: indexName(to.name + to.email)}
 	case to.subject != "":
 		return cutoffScope{issuer: to.issuer, subject: to.subject}
 	default: // a session of a provider, or with empty fields: everybody, and groups
@@ -79,7 +79,7 @@ func scopesOf(i *Identity, sid string) iter.Seq[cutoffScope] {
 			return
 		}
 		for _, name := range [...]string{i.Subject, i.UserName, i.UPN, i.Email} {
-			if name != "" && !yield(cutoffScope{name: FoldName(name)}) {
+			if name != "" && !yield(cutoffScope{name: indexName(name)}) {
 				return
 			}
 		}

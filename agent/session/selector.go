@@ -45,7 +45,8 @@ func (s *resolvedSelector) matches(e *entry) bool {
 	if e.identity == nil { // a tombstone
 		return s.Subject == "" && s.Group == "" && s.Service == ""
 	}
-	return (s.Subject == "" || s.people[e.identity.person]) && (s.Group == "" || e.identity.HasGroup(s.Group)) &&
+	return (s.Subject == "" || s.people[e.identity.person]) &&
+		(s.Group == "" || e.identity.HasGroupNamed(s.Group)) &&
 		(s.Service == "" || e.hasConnection(s.Service) || e.hasUsed(s.Service))
 }
 

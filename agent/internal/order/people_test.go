@@ -158,3 +158,43 @@ func TestAHungMemberLeavesTimeForTheOthers(t *testing.T) {
 		}
 	})
 }
+
+func TestKillsAndLocksIgnoreSpacesAroundNames(t *testing.T) {
+	plain := session.Identity{Issuer: "idp", Subject: "00u1", UserName: "alice", Groups: []string{"dba"}}
+	padded := session.Identity{Issuer: "idp", Subject: " 00u1", UserName: "alice ", Groups: []string{"dba\u3000"}}
+	other := session.Identity{Issuer: "idp", Subject: "2", UserName: "al ice", Groups: []string{"d ba"}}
+
+	for _, user := range []session.Identity{plain, padded} {
+		for _, req := range []api.KillRequest{{Subject: "alice"}, {Subject: " Alice"}, {Subject: "00u1"},
+			{Subject: "00u1 "}, {Group: "dba"}, {Group: " dba"}} {
+			res := unrecordedKill(t.Context(), withUsers(Config{}, user, other), req)
+			if len(res.People) != 1 || res.People[0].Subject != user.Subject || res.EndedHere != 1 {
+				t.Errorf("%+v ended %d sessions of %+v, want that of %q", req, res.EndedHere, res.People, user.Subject)
+			}
+
+			x := withUsers(Config{}) // the lock precedes the first sign-in
+			req.Lock = true
+			unrecordedKill(t.Context(), x, req)
+			if x.Table.CheckLocks(user) == nil || x.Table.CheckLocks(other) != nil {
+				t.Errorf("%+v doesn't lock out exactly %q", req, user.Subject)
+			}
+		}
+	}
+
+	if res := unrecordedKill(t.Context(), withUsers(Config{}, plain), api.KillRequest{Subject: " "}); res.EndedHere != 0 {
+		t.Error("a blank name ended a session")
+	}
+}
+
+func TestAnUnlockNeedsTheExactName(t *testing.T) {
+	locks := []api.Lock{{ID: "1", Subject: "00u1", Users: []api.LockedUser{{Subject: "00u1", UserName: "alice"}}},
+		{ID: "2", Group: "dba"}}
+
+	for req, want := range map[api.UnlockRequest]int{
+		{Subject: "alice"}: 1, {Subject: "alice "}: 0, {Subject: "00u1 "}: 0, {Group: "dba "}: 0,
+	} {
+		if got := len(selectLocks(locks, req)); got != want {
+			t.Errorf("%+v lifts %d locks, want %d", req, got, want)
+		}
+	}
+}

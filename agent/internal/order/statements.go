@@ -134,7 +134,7 @@ func (x *Executor) selectsStatement(req api.KillRequest) statementFilter {
 			return false
 		case sel.Subject != "" && !isMeant(s):
 			return false
-		case sel.Group != "" && !s.Identity.HasGroup(sel.Group):
+		case sel.Group != "" && !s.Identity.HasGroupNamed(sel.Group):
 			return false
 		case sel.Service != "" && !servicename.Matches(running.Service, sel.Service):
 			return false

@@ -86,8 +86,9 @@ func decodeOwner(l *procmark.Login) (o owner) {
 }
 
 func (o *owner) hasName(name string) bool {
-	sameName := func(own string) bool { return session.FoldName(own) == session.FoldName(name) }
-	return name == o.Session.Identity.Subject || slices.ContainsFunc(o.Names, sameName)
+	sameName := func(own string) bool { return session.SameName(own, name) }
+	isSubject := session.TrimName(name) == session.TrimName(o.Session.Identity.Subject)
+	return isSubject || slices.ContainsFunc(o.Names, sameName)
 }
 
 func samePerson(a, b *session.Identity) bool { return a.Issuer == b.Issuer && a.Subject == b.Subject }
