@@ -15,11 +15,9 @@ import (
 	"github.com/curfew-proxy/curfew/agent/jose"
 )
 
-// Limits on a request.
-const (
-	maxOperations = 100
-	maxAttributes = 1000
-)
+// maxAttributes limits the attributes in a request. Only maxBody limits memberships: some directories send one
+// operation for each.
+const maxAttributes = 1000
 
 // Kinds of operations: RFC 7644, section 3.5.2.
 const (
@@ -81,6 +79,7 @@ func parseText(raw json.RawMessage) (s string, ok bool) {
 // parseName reads an attribute that identifies a resource.
 func parseName(attribute string, raw json.RawMessage) (string, error) {
 	s, ok := parseText(raw)
+	s = strings.Trim(s, "\t\r\n")
 	if !ok || !isName(s) {
 		return "", badRequest("invalidValue", "%s is not a printable string of up to %d bytes",
 			attribute, directory.MaxName)
@@ -148,15 +147,24 @@ func parsePatch(body []byte) (all []operation, _ error) {
 		return nil, err
 	}
 	var raws []json.RawMessage
-	if json.Unmarshal(o["operations"], &raws) != nil || len(raws) == 0 || len(raws) > maxOperations {
-		return nil, badRequest("invalidSyntax", "want Operations, 1 to %d", maxOperations)
+	if json.Unmarshal(o["operations"], &raws) != nil || len(raws) == 0 {
+		return nil, badRequest("invalidSyntax", "Operations is missing or empty")
 	}
+
+	attributes := 0
 	for _, raw := range raws {
 		some, err := parseOperation(raw)
 		if err != nil {
 			return nil, err
 		}
-		if all = append(all, some...); len(all) > maxAttributes {
+
+		all = append(all, some...)
+		for _, o := range some {
+			if o.attribute != "members" && o.attribute != "groups" {
+				attributes++
+			}
+		}
+		if attributes > maxAttributes {
 			return nil, badRequest("invalidSyntax", "the operations change more than %d attributes", maxAttributes)
 		}
 	}

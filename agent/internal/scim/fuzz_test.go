@@ -44,7 +44,7 @@ func FuzzBody(f *testing.F) {
 			}
 		}
 		for _, parse := range []func([]byte) (*groupChange, error){parseGroup, parseGroupPatch} {
-			if c, err := parse(body); err == nil && (len(c.added)+len(c.removed) > maxMembers || !isName(c.name)) {
+			if c, err := parse(body); err == nil && (!isName(c.name) || !isName(c.externalID)) {
 				t.Fatalf("%q is %+v", body, c)
 			}
 		}

@@ -15,18 +15,17 @@ import (
 
 // The agent stores the names of groups, but not their members: the provider's tokens decide who is in a group.
 
-// maxMembers limits the members that one request can name.
-const maxMembers = 1000
-
-var errManyMembers = &requestError{http.StatusRequestEntityTooLarge, "tooMany", "too many members at once"}
-
 // groupChange is what a request says about a group.
 type groupChange struct {
 	name, externalID string   // empty: it stays
 	added, removed   []string // the IDs of members
 	removesOthers    bool     // everybody who is not in added
 	delete           bool
+	badName          error
 }
+
+// removes reports whether the change can take somebody out of the group.
+func (c *groupChange) removes() bool { return c.removesOthers || len(c.removed) > 0 }
 
 // parseGroup reads the body of a POST or PUT.
 func parseGroup(body []byte) (*groupChange, error) {
@@ -34,11 +33,7 @@ func parseGroup(body []byte) (*groupChange, error) {
 	if err != nil {
 		return nil, err
 	}
-	c, err := groupChangeOf(ops)
-	if err == nil && c.name == "" {
-		err = badRequest("invalidValue", "displayName is missing")
-	}
-	return c, err
+	return groupChangeOf(ops)
 }
 
 func parseGroupPatch(body []byte) (*groupChange, error) {
@@ -49,39 +44,40 @@ func parseGroupPatch(body []byte) (*groupChange, error) {
 	return groupChangeOf(ops)
 }
 
-func groupChangeOf(ops []operation) (c *groupChange, err error) {
-	c = &groupChange{}
-	named := 0
+// groupChangeOf sums up operations. No bad name stops a removal: the group then keeps its name.
+func groupChangeOf(ops []operation) (*groupChange, error) {
+	c := &groupChange{}
 	for _, o := range ops {
+		var nameErr error
 		switch o.attribute {
 		case "displayname":
-			c.name, err = parseName("displayName", o.newValue())
+			c.name, nameErr = parseName("displayName", o.newValue())
 		case "externalid":
-			c.externalID, err = parseName("externalId", o.newValue())
+			c.externalID, nameErr = parseName("externalId", o.newValue())
 		case "members":
-			var n int
-			if n, err = c.editMembers(&o); err == nil && named+n > maxMembers {
-				err = errManyMembers
+			if err := c.editMembers(&o); err != nil {
+				return nil, err
 			}
-			named += n
 		}
-		if err != nil {
-			return nil, err
-		}
+		c.badName = cmp.Or(c.badName, nameErr)
+	}
+
+	if c.badName != nil && !c.removes() {
+		return nil, c.badName
 	}
 	return c, nil
 }
 
-// editMembers notes an operation on members, and returns how many it names.
-func (c *groupChange) editMembers(o *operation) (int, error) {
+// editMembers notes an operation on members.
+func (c *groupChange) editMembers(o *operation) error {
 	if o.malformed {
-		return 0, badRequest("invalidPath", "the path of members does not follow RFC 7644, section 3.5.2")
+		return badRequest("invalidPath", "the path of members does not follow RFC 7644, section 3.5.2")
 	}
 	ids, err := parseReferences(o.value)
 	selected := o.where.allowed("value")
 	switch {
 	case err != nil:
-		return 0, err
+		return err
 	case o.op == opAdd:
 		c.added = append(c.added, ids...)
 	case o.op == opRemove && len(ids)+len(selected) > 0:
@@ -93,15 +89,12 @@ func (c *groupChange) editMembers(o *operation) (int, error) {
 	case !isNull(o.value):
 		c.added, c.removesOthers = ids, true
 	}
-	return len(ids) + len(selected), nil
+	return nil
 }
 
 // parseReferences returns the IDs in a list of objects with a value.
 func parseReferences(raw json.RawMessage) ([]string, error) {
 	list := parseList(raw)
-	if len(list) > maxMembers {
-		return nil, errManyMembers
-	}
 	ids := make([]string, len(list))
 	for i, one := range list {
 		o, err := parseObject(one)
@@ -118,12 +111,18 @@ func parseReferences(raw json.RawMessage) ([]string, error) {
 
 func (p *Provisioner) createGroup(req *http.Request) (int, any, error) {
 	c, err := read(req, parseGroup)
-	if err == nil {
-		err = p.records.CatchUp(req.Context(), p.Name)
+	switch {
+	case err != nil:
+		return 0, nil, err
+	case c.badName != nil:
+		return 0, nil, c.badName
+	case c.name == "":
+		return 0, nil, badRequest("invalidValue", "displayName is missing")
 	}
-	if err != nil {
+	if err := p.records.CatchUp(req.Context(), p.Name); err != nil {
 		return 0, nil, err
 	}
+
 	g := directory.Record{Key: p.key(directory.Group, ""), Name: c.name, ExternalID: c.externalID}
 	release, err := p.claimGroupID(req.Context(), &g)
 	if err != nil {

@@ -5,7 +5,9 @@
 package scim
 
 import (
+	"context"
 	"errors"
+	"fmt"
 	"slices"
 	"strings"
 	"testing"
@@ -123,8 +125,6 @@ func TestLifeOfAGroup(t *testing.T) {
 	if found := n.search("Groups", `displayName eq "sre"`); !slices.Equal(found, []string{group}) || !lives() {
 		t.Errorf("found %q; the session lives: %v", found, lives())
 	}
-	many := `{"op":"add","path":"members","value":[` + strings.Repeat(`{"value":"x"},`, 500) + `{"value":"x"}]}`
-	n.must(413, "PATCH", group, patchOf(many, many))
 	for _, op := range []string{`{"op":"add","path":"members","value":["x"]}`, `{"op":"remove","path":"members[value"}`,
 		`{"op":"add","path":"members","value":[{"value":1}]}`, `{"op":"add","path":"displayName","value":"a\nb"}`} {
 		n.must(400, "PATCH", group, patchOf(op))
@@ -134,4 +134,79 @@ func TestLifeOfAGroup(t *testing.T) {
 	n.must(204, "DELETE", group, "")
 	n.must(404, "GET", group, "")
 	n.must(200, "GET", n.post("Groups", `{"displayName":"sre"}`), "")
+}
+
+// counted counts the questions that a cluster would get.
+type counted struct {
+	Sessions
+	questions int
+}
+
+func (c *counted) Reconsider(ctx context.Context, m session.Match) (int, error) {
+	c.questions++
+	return c.Sessions.Reconsider(ctx, m)
+}
+
+func TestARemovalFromALargeGroupTakesEffect(t *testing.T) {
+	var others, removals []string
+	for i := range 10_000 {
+		ref := fmt.Sprintf(`{"value":%q}`, encodeID(fmt.Sprintf("user%d@example.com", i), ""))
+		others = append(others, ref)
+		removals = append(removals, `{"op":"remove","path":"members","value":[`+ref+`]}`)
+	}
+	removals = append(removals, `{"op":"remove","path":"members","value":`+aliceRef+`}`)
+
+	for method, body := range map[string]string{
+		"PATCH": patchOf(removals...),
+		"PUT":   `{"displayName":"dba","members":[` + strings.Join(others, ",") + `]}`,
+	} {
+		n := newNode(t)
+		n.policy = []string{"dba"}
+		sessions := &counted{Sessions: n}
+		n.Sessions = sessions
+		lives := n.signIn(alice, "dba")
+
+		n.must(200, method, "Groups/"+encodeID("dba"), body)
+		if lives() || sessions.questions > maxUnseen+1 {
+			t.Errorf("%s: the session lives: %v, after %d questions", method, lives(), sessions.questions)
+		}
+	}
+}
+
+func TestNoGroupNameStopsARemoval(t *testing.T) {
+	for _, name := range []string{"Sales\u3000Tokyo", "no\u00a0break", "می\u200cروم"} {
+		n := newNode(t)
+		lives := n.signIn(alice, name)
+		group := n.post("Groups", `{"displayName":"`+name+`"}`)
+
+		n.must(200, "PUT", group, `{"displayName":"`+name+`","members":[]}`)
+		if lives() {
+			t.Errorf("the session lives after its removal from %q", name)
+		}
+	}
+
+	for _, name := range []string{`a\u0001b`, strings.Repeat("a", 600), ""} {
+		n := newNode(t)
+		lives := n.signIn(alice, "dba")
+
+		answer := n.must(200, "PUT", n.post("Groups", `{"displayName":"dba"}`), `{"displayName":"`+name+`","members":[]}`)
+		if lives() || answer["displayName"] != "dba" {
+			t.Errorf("with the name %.10q, the session lives: %v; answer: %v", name, lives(), answer)
+		}
+	}
+}
+
+func TestADeactivationIgnoresSpacesAroundNames(t *testing.T) {
+	for _, user := range []string{`{"userName":" alice@example.com\n"}`, `{"userName":"alice@example.com\u3000"}`,
+		`{"userName":"other","externalId":"00uA "}`} {
+		n := newNode(t, bySubject)
+		hers := n.signIn(alice)
+		his := n.signIn(bob)
+
+		n.patch(n.post("Users", user), off)
+		if hers() || !his() {
+			t.Fatalf("%s: her session lives: %v, his: %v", user, hers(), his())
+		}
+		n.lockedOut(alice)
+	}
 }

@@ -8,9 +8,10 @@ import (
 	"encoding/base64"
 	"encoding/json"
 	"strconv"
+	"strings"
+	"unicode"
 
 	"github.com/curfew-proxy/curfew/agent/internal/scim/directory"
-	"github.com/curfew-proxy/curfew/agent/jose"
 )
 
 // The ID of a resource is a JSON array in base64, with the names that the resource had at its creation: userName and
@@ -57,7 +58,10 @@ func recordIn(k directory.Key) (r directory.Record, ok bool) {
 	return r, idOf(&r, n) == k.ID && n <= maxNamesakes && label(&r) != "" && isName(r.Name) && isName(r.ExternalID)
 }
 
-func isName(s string) bool { return len(s) <= directory.MaxName && jose.IsPrintable(s) }
+// isName allows wide spaces and joiners, which many languages need. Control characters have other meanings in cutoffs.
+func isName(s string) bool {
+	return len(s) <= directory.MaxName && !strings.ContainsFunc(s, unicode.IsControl)
+}
 
 // label names a record for people.
 func label(r *directory.Record) string { return cmp.Or(r.Name, r.ExternalID) }

@@ -5,7 +5,6 @@ package scim
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -40,7 +39,7 @@ func (n groupNames) include(group string) bool {
 		last = first[len("cn="):]
 	}
 	return slices.ContainsFunc(n.Names, func(name string) bool {
-		return name != "" && (strings.EqualFold(name, group) || strings.EqualFold(name, last))
+		return name != "" && (session.SameName(name, group) || session.SameName(name, last))
 	})
 }
 
@@ -84,7 +83,8 @@ func (p *Provisioner) signedIn() signedIn {
 		i := e.Session.Identity
 		for _, name := range []string{i.Subject, i.Email, i.UserName, i.UPN} {
 			if name != "" {
-				index[session.FoldName(name)] = append(index[session.FoldName(name)], &i)
+				key := session.FoldName(session.TrimName(name))
+				index[key] = append(index[key], &i)
 			}
 		}
 	}
@@ -94,7 +94,7 @@ func (p *Provisioner) signedIn() signedIn {
 // of returns the identities of a user's sessions. It can return one twice.
 func (s signedIn) of(t targets) (list []*session.Identity) {
 	for _, value := range slices.Concat(t.names, t.subjects) {
-		list = append(list, s[session.FoldName(value)]...)
+		list = append(list, s[session.FoldName(session.TrimName(value))]...)
 	}
 	return slices.DeleteFunc(list, func(i *session.Identity) bool { return !t.include(*i) })
 }
@@ -113,11 +113,13 @@ func (p *Provisioner) membersOf(ids []string, live signedIn) (list []targets) {
 func (p *Provisioner) membersChanged(ctx context.Context, g *directory.Record, c *groupChange) error {
 	live := p.signedIn()
 	added := p.membersOf(c.added, live)
-	affected := slices.Concat(p.membersOf(c.removed, live), p.newcomers(ctx, g, added, live))
+	removed := p.membersOf(c.removed, live)
 	if c.removesOthers {
-		affected = append(affected, live.otherMembers(namesOf(g), added))
+		removed = append(removed, live.otherMembers(namesOf(g), added))
 	}
-	n, checked, err := p.reconsider(ctx, affected, live)
+
+	// Removals come first, so that they take effect even if the request runs out of time.
+	n, checked, err := p.reconsider(ctx, slices.Concat(removed, p.newcomers(ctx, g, added, live)), live)
 	switch {
 	case err != nil:
 		return err
@@ -179,11 +181,24 @@ func (p *Provisioner) groupsOfUserChanged(ctx context.Context, r *directory.Reco
 	return err
 }
 
-// reconsider asks the provider and policy again about the sessions of users. It names them by address and by subject,
-// which nodes of all releases understand. checked is false if there was nobody to ask about.
+// maxUnseen limits the users without a session on this node about whom one request asks the other nodes, which may have
+// just created one. Each takes a round trip, and most members of a large group aren't signed in.
+const maxUnseen = 1000
+
+// reconsider asks the provider and policy again about the sessions of users, in their order. It
+// names them by address and by subject, which nodes of all releases understand. checked is false if there was nobody
+// to ask about.
 func (p *Provisioner) reconsider(ctx context.Context, users []targets, live signedIn) (n int, checked bool, all error) {
 	var list []session.Match
+	unseen := 0
 	for _, t := range users {
+		if len(live.of(t)) == 0 {
+			unseen++
+			if unseen > maxUnseen {
+				continue
+			}
+		}
+
 		for _, name := range t.names {
 			list = append(list, session.Match{Issuer: p.Issuer, Email: name})
 		}
@@ -196,12 +211,17 @@ func (p *Provisioner) reconsider(ctx context.Context, users []targets, live sign
 			}
 		}
 	}
-	slices.SortFunc(list, func(a, b session.Match) int {
-		return cmp.Or(cmp.Compare(a.Subject, b.Subject), cmp.Compare(a.Email, b.Email))
-	})
-	for _, m := range slices.Compact(list) {
+
+	asked := map[session.Match]bool{}
+	for _, m := range list {
+		if asked[m] {
+			continue
+		}
+		asked[m] = true
+
 		some, err := p.Sessions.Reconsider(ctx, m)
-		n, all = n+some, errors.Join(all, err)
+		n += some
+		all = cmp.Or(all, err)
 	}
 	if all != nil {
 		all = fmt.Errorf("groups changed: %w", all)

@@ -21,7 +21,8 @@ import (
 
 const (
 	contentType    = "application/scim+json"
-	maxBody        = 256 << 10
+	maxBody        = 16 << 20 // enough for a group with all users of a full directory
+	bodyTimeout    = 20 * time.Second
 	requestTimeout = 30 * time.Second
 	retryAfter     = "10" // seconds
 )
@@ -95,6 +96,11 @@ func (s *Service) Provisioner(c ProvisionerConfig) *Provisioner {
 
 // ServeHTTP implements http.Handler. A change is carried out also if the client hangs up.
 func (p *Provisioner) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+	if r.Body != http.NoBody {
+		// A large group needs more time than the server gives strangers. Without deadlines, there is none to extend.
+		_ = http.NewResponseController(w).SetReadDeadline(time.Now().Add(bodyTimeout))
+	}
+
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(r.Context()), requestTimeout)
 	defer cancel()
 	r.Body = http.MaxBytesReader(w, r.Body, maxBody)

@@ -77,6 +77,13 @@ func (p *Provisioner) allTargets(r *directory.Record) (t targets) {
 			t.add(meaning, f.Value)
 		}
 	}
+
+	// The table ignores the spaces around a name, but not those around a subject.
+	for _, subject := range slices.Clone(t.subjects) {
+		if trimmed := session.TrimName(subject); trimmed != subject && !p.takenByOther(r, meansSubject, trimmed) {
+			t.add(meansSubject, trimmed)
+		}
+	}
 	return t
 }
 

@@ -349,7 +349,7 @@ func TestRefusedUserRequests(t *testing.T) {
 		{400, "POST", "Users", `[]`},
 		{400, "PUT", user, `{"userName":"a","active":0}`},
 		{400, "PUT", user, ``},
-		{413, "PUT", user, strings.Repeat(" ", 300<<10)},
+		{413, "PUT", user, strings.Repeat(" ", maxBody+1)},
 		{400, "PATCH", user, patchOf(`{"op":"replace","path":"active","value":"no"}`)},
 		{400, "PATCH", user, patchOf(`{"op":"remove","path":"active"}`)},
 		{400, "PATCH", user, patchOf(`{"op":"replace","path":"active"}`)},
@@ -357,7 +357,7 @@ func TestRefusedUserRequests(t *testing.T) {
 		{400, "PATCH", user, patchOf(`{"op":"test","path":"active","value":false}`)},
 		{400, "PATCH", user, patchOf(rename(`a\nb`))},
 		{400, "PATCH", user, patchOf()},
-		{400, "PATCH", user, patchOf(slices.Repeat([]string{off}, 101)...)},
+		{400, "PATCH", user, patchOf(slices.Repeat([]string{off}, maxAttributes+1)...)},
 		{400, "PATCH", user, `{"Operations":[],"operations":[]}`},
 	} {
 		if e := n.must(tc.status, tc.method, tc.path, tc.body); e["status"] != fmt.Sprint(tc.status) ||
