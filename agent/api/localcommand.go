@@ -3,13 +3,17 @@
 package api
 
 import (
+	"cmp"
 	"strings"
 
 	"github.com/curfew-proxy/curfew/internal/util/shell"
 )
 
-// LocalCommand returns the command that repeats a kill on one host, without its agent. It never selects more than r.
+// LocalCommand returns the command that repeats a kill on one host, without its agent. It never selects more than r,
+// except that the kernel knows no issuers.
 func (r KillRequest) LocalCommand() string {
+	r.Issuer = ""
+
 	var command string
 	switch {
 	case r.All:
@@ -61,6 +65,23 @@ func (r KillRequest) forLockedPerson(lock *Lock) KillRequest {
 	r.Session = ""
 	r.Subject = lock.Users[0].Subject
 	return r
+}
+
+// subjectLegend returns the beginning of a hint, which says who is behind a subject that the administrator didn't type.
+// The commands keep the subject, because another node may know the user under other names.
+func (r KillRequest) subjectLegend(res KillResult) string {
+	if r.Issuer == "" && r.Session == "" {
+		return ""
+	}
+
+	subject := r.forLockedPerson(res.Lock).Subject
+	for _, p := range res.People {
+		name := cmp.Or(p.Email, p.UncheckedEmail, p.UserName)
+		if p.Subject == subject && name != "" && name != subject {
+			return shell.Quote(subject) + " signed in as " + shell.Quote(name) + "; "
+		}
+	}
+	return ""
 }
 
 func option(flag, value string) string {

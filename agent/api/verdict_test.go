@@ -114,3 +114,20 @@ func TestOnlyWhatARetryCanCureNeedsOne(t *testing.T) {
 		}
 	}
 }
+
+func TestAHintSaysWhoIsBehindAnOpaqueSubject(t *testing.T) {
+	res := KillResult{Verified: true, Nodes: []KilledNode{{Name: "db2", State: KillSilent}},
+		People: []KilledPerson{{Issuer: "idp", Subject: "00u1", Email: "alice@example.com"}}}
+	locked := res
+	locked.Lock = &Lock{Users: []LockedUser{{Issuer: "idp", Subject: "00u1"}}}
+
+	for _, v := range []Verdict{
+		Judge(KillRequest{Issuer: "idp", Subject: "00u1"}, res),
+		Judge(KillRequest{Session: "4n6q2x", Lock: true}, locked),
+	} {
+		hint := v.Problems[0].Hint
+		if !strings.HasPrefix(hint, "00u1 signed in as alice@example.com; ") || !strings.HasSuffix(hint, "--local --subject 00u1") {
+			t.Errorf("hint: %s", hint)
+		}
+	}
+}

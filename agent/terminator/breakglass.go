@@ -53,6 +53,10 @@ func KillLocal(b BreakGlass, req api.KillRequest) (api.KillResult, error) {
 			Message: "--spare-processes needs the agent, so it does not work with --local"}
 	}
 
+	req.Reason = session.CleanMessage(req.Reason)
+	req.Session = session.TrimName(req.Session)
+	req.Subject = session.TrimName(req.Subject)
+
 	began := time.Now()
 	info, infoErr := rundir.Read(b.Run)
 	if errors.Is(infoErr, atomicfile.ErrNewer) { // this program would misread the pinned objects
@@ -216,7 +220,8 @@ func previewLocal(pinned *bpf.Pinned, req api.KillRequest) (api.KillResult, erro
 // localConnection describes a connection by the socket of its client. The kernel does not know its other leg.
 func localConnection(s bpf.PinnedSession, client bpf.Record, outcome string) api.KilledConnection {
 	return api.KilledConnection{Outcome: outcome, ConnectionInfo: api.ConnectionInfo{
-		Session: s.Label.Session, Subject: s.Label.Subject, Source: client.Socket.Tuple.Remote, Client: client.Socket,
+		Session: s.Label.Session, Subject: s.Label.Subject, User: shownName(s.Label),
+		Source: client.Socket.Tuple.Remote, Client: client.Socket,
 	}}
 }
 

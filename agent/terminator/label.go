@@ -5,6 +5,7 @@
 package terminator
 
 import (
+	"cmp"
 	"crypto/sha256"
 	"encoding/base64"
 	"slices"
@@ -13,15 +14,19 @@ import (
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/agent/session"
 	"github.com/curfew-proxy/curfew/bpf"
+	"github.com/curfew-proxy/curfew/internal/util/listing"
 )
 
 // The kernel has little room for a session's label. So bpf.Label.Names has words, separated by spaces: one of the marks
-// below, a hash of each name that means the user, and the short IDs from before extensions. It is empty if the agent is
-// older, or the subject leaves no room.
+// below, a hash of each name that means the user, the short IDs from before extensions, and as much of a readable name
+// as still fits. It is empty if the agent is older, or the subject leaves no room.
 const (
 	markComplete   = "."
 	markLacksIDs   = "=" // also all labels of an agent that writes no IDs
 	markLacksNames = "+" // and IDs
+
+	shownPrefix = "~" // of the readable name; no hash or ID begins with it
+	minShown    = 12  // bytes; nobody recognizes less of a name
 
 	labelRoom = 126 // bytes for the subject and the words
 	hashSize  = 6   // bytes; a collision can only end one session too many
@@ -37,12 +42,26 @@ func newLabel(s *session.Session, names []string, earlier []session.ID) bpf.Labe
 		}
 	}
 	for _, name := range names {
-		add(hashName(name), markLacksNames)
+		add(hashName(session.TrimName(name)), markLacksNames)
 	}
 	for _, id := range earlier {
 		add(id.Short(), markLacksIDs)
 	}
+
+	// The name is one word, so that no part of it can pass for a hash or an ID.
+	name := strings.Join(strings.Fields(session.CleanMessage(cmp.Or(s.Identity.Verified().Email, s.Identity.Label()))), "_")
+	room := labelRoom - len(s.Identity.Subject+mark+words+" "+shownPrefix)
+	hasName := s.Identity.Email+s.Identity.UserName != "" && name != s.Identity.Subject
+	if hasName && room >= min(len(name), minShown) {
+		words += " " + shownPrefix + listing.Shorten(name, room)
+	}
 	return bpf.Label{Session: s.ID, Subject: s.Identity.Subject, Names: mark + words}
+}
+
+// shownName returns the readable name in a label, or "". The user may have chosen it, and it selects nobody.
+func shownName(l bpf.Label) string {
+	_, name, _ := strings.Cut(l.Names, " "+shownPrefix)
+	return name
 }
 
 // hashName returns the same hash for names that strings.EqualFold holds equal.
@@ -103,5 +122,5 @@ func (m *localMatcher) unsure() bool {
 
 // sameSubject compares a subject with a label in the kernel. Labels are cut at 127 bytes.
 func sameSubject(label, subject string) bool {
-	return label == subject || len(label) == 127 && strings.HasPrefix(subject, label)
+	return session.TrimName(label) == subject || len(label) == 127 && strings.HasPrefix(subject, label)
 }

@@ -178,8 +178,8 @@ func (r *run) wordForRevocation(verdict *api.Verdict) {
 		case p.Text == errGrantLeft.Error():
 			p.Hint = "repeat the revocation: " + repeat
 		case p.Kind == api.ProblemConnectionLeft:
-			p.Hint = "it passes no data; to end the person's sessions: curfew kill --subject " +
-				shell.Quote(r.revoked.Holder.Subject)
+			p.Hint = "it passes no data; to end the sessions of " + shell.Quote(r.revoked.Holder.Label()) +
+				": curfew kill --subject " + shell.Quote(r.revoked.Holder.Subject)
 		default:
 			p.Text = strings.Replace(p.Text, "the kill", "the revocation", 1)
 			p.Hint = strings.Replace(p.Hint, "the kill", "the revocation", 1)

@@ -31,21 +31,21 @@ func forPeople(res api.KillResult) string {
 // peopleOfConnections returns the people of a kill without the agent, whose result has subjects only in its connections.
 // It returns nil if a session has none of those, because a part of the people would read like all of them.
 func peopleOfConnections(res api.KillResult) (people []api.KilledPerson) {
-	subjects := map[session.ID]string{}
+	owners := map[session.ID]api.KilledPerson{}
 	for _, c := range res.Connections {
-		subjects[c.Session] = c.Subject
+		owners[c.Session] = api.KilledPerson{Subject: c.Subject, UserName: c.User}
 	}
 
 	listed := map[string]bool{}
 	for _, id := range res.Sessions {
-		subject := subjects[id]
-		if subject == "" {
+		owner := owners[id]
+		if owner.Subject == "" {
 			return nil
 		}
 
-		if !listed[subject] {
-			listed[subject] = true
-			people = append(people, api.KilledPerson{Subject: subject})
+		if !listed[owner.Subject] {
+			listed[owner.Subject] = true
+			people = append(people, owner)
 		}
 	}
 	return people
@@ -69,8 +69,11 @@ func namePeople(res api.KillResult) string {
 			name += " (" + shell.Quote(listing.Shorten(p.Subject, maxName)) + ")"
 		}
 
-		if p.UncheckedEmail != "" {
+		switch {
+		case p.UncheckedEmail != "":
 			name += " (unchecked address " + shell.Quote(listing.Shorten(p.UncheckedEmail, maxName)) + ")"
+		case p.Email == "" && p.UserName != "" && p.UserName != p.Subject:
+			name += " (signed in as " + shell.Quote(listing.Shorten(p.UserName, maxName)) + ")"
 		}
 		names = append(names, name)
 	}
