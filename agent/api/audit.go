@@ -280,6 +280,8 @@ type AuditedKill struct {
 	StatementsCancelled int  `json:"statements_cancelled"`
 	StatementsMayRun    int  `json:"statements_may_run"`
 	StatementsChecked   bool `json:"statements_checked"`
+
+	Unseen *UnseenWork `json:"unseen,omitempty"` // only in the first part; nil if the kill names no such work
 }
 
 // AuditedSession names a session and its user.

@@ -25,8 +25,10 @@ type KillSignal struct {
 	Reason  string     `json:"reason,omitempty"` // shown to users and kept in the audit log
 }
 
-// KillSignaled has the number of sessions that ended on this node. Access is over on all nodes.
+// KillSignaled has the number of sessions that ended on this node. No connection is left on any node.
 type KillSignaled struct {
 	Ended   int      `json:"ended"`
 	Verdict *Verdict `json:"verdict,omitempty"` // nil unless it has warnings
+
+	Unseen *UnseenWork `json:"unseen,omitempty"` // nil if the kill names no such work
 }

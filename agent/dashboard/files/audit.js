@@ -53,10 +53,11 @@ function what(r) {
   const { destroyed, proof } = totals(r);
   const ended = r.kill.ended ?? r.kill.sessions?.length ?? 0;
   const part = r.kill.part > 1 ? ` (part ${r.kill.part} of the same kill)` : "";
+  const unseen = r.kill.unseen ? `; ${r.kill.unseen.text}` : "";
   const reason = r.reason ? `“${isolate(r.reason)}”: ` : "";
   return `${reason}${plural(ended, "session")} ended, ` +
     `${plural(destroyed, "connection")} destroyed, ${proof}${statements(r.kill).suffix}` +
-    `${processes && `; processes: ${processes}`}${part}`;
+    `${processes && `; processes: ${processes}`}${unseen}${part}`;
 }
 
 /**

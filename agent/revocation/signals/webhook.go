@@ -3,6 +3,7 @@
 package signals
 
 import (
+	"bytes"
 	"context"
 	"encoding/json"
 	"errors"
@@ -11,15 +12,19 @@ import (
 	"net/http"
 	"net/netip"
 	"slices"
+	"strings"
+	"unicode"
+	"unicode/utf8"
 
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/agent/internal/order"
 	"github.com/curfew-proxy/curfew/agent/jose"
 	"github.com/curfew-proxy/curfew/agent/session"
+	"github.com/curfew-proxy/curfew/internal/report/orderreport"
 )
 
-// maxKillBody bounds the body of a webhook's request.
-const maxKillBody = 16 << 10
+// maxKillBody bounds the body of a webhook's request. Senders put whole alerts into the reason.
+const maxKillBody = 1 << 20
 
 // Webhook describes a client that may end sessions with a plain HTTP request. Package config checks the fields.
 type Webhook struct {
@@ -28,8 +33,8 @@ type Webhook struct {
 	Issuer string   // it may only end sessions of this issuer's users; empty: all sessions
 }
 
-// killFields are the members of api.KillSignal.
-var killFields = []string{"issuer", "subject", "email", "sid", "session", "reason"}
+// killFields are the members of api.KillSignal that select sessions.
+var killFields = []string{"issuer", "subject", "email", "sid", "session"}
 
 // hook serves a Webhook.
 type hook struct {
@@ -97,7 +102,7 @@ func (s *Signals) kill(w http.ResponseWriter, r *http.Request) {
 	s.cfg.Count(WebhookEnded)
 	log.Info("webhook", "outcome", WebhookEnded, "reason", reason)
 
-	answer := api.KillSignaled{Ended: res.EndedHere}
+	answer := api.KillSignaled{Ended: res.EndedHere, Unseen: orderreport.UnseenWork(res.KillResult)}
 	if res.Problems() != "" {
 		answer.Verdict = res.Verdict
 	}
@@ -117,31 +122,54 @@ func (h *hook) read(w http.ResponseWriter, r *http.Request) (session.Match, stri
 
 // parse reads an api.KillSignal. It refuses unknown members, because they could be meant to select fewer sessions.
 func (h *hook) parse(body []byte) (who session.Match, reason string, err error) {
-	c, err := jose.ParseClaims(body)
+	c, err := jose.ParseClaims(bytes.ToValidUTF8(body, []byte("\uFFFD")))
 	if err != nil {
 		return who, "", err
 	}
-	for name := range c {
+
+	if raw, ok := c["reason"]; ok && json.Unmarshal(raw, &reason) != nil {
+		reason = string(raw) // a number or an object is as good a reason as a string
+	}
+	delete(c, "reason")
+
+	fields := map[string]string{}
+	for name, raw := range c {
 		if !slices.Contains(killFields, name) {
 			return who, "", fmt.Errorf("member %q is unknown", jose.Printable(name))
 		}
-	}
-	for name, raw := range c {
-		var text string
-		if json.Unmarshal(raw, &text) != nil || text == "" || string(raw) == "null" || len(text) > 4*jose.MaxText || !jose.IsPrintable(text) {
-			return who, "", fmt.Errorf("member %s is empty, too long, not printable or not a string", name)
+		if fields[name], err = parseSelector(raw); err != nil {
+			return who, "", fmt.Errorf("member %s %w", name, err)
 		}
 	}
-	var k api.KillSignal
-	if err := json.Unmarshal(body, &k); err != nil {
-		return who, "", err // the session is not an ID
+
+	who = session.Match{Issuer: fields["issuer"], Name: session.TrimName(fields["subject"]),
+		Email: session.TrimName(fields["email"]), SID: fields["sid"]}
+	if id, ok := fields["session"]; ok {
+		if who.ID, err = session.ParseID(session.TrimName(id)); err != nil {
+			return who, "", err
+		}
 	}
-	who = session.Match{Issuer: k.Issuer, Name: k.Subject, Email: k.Email, SID: k.SID, ID: k.Session}
+
 	if h.cfg.Issuer != "" {
 		if who.Issuer != "" && who.Issuer != h.cfg.Issuer {
 			return who, "", errors.New("this webhook may not end sessions of that issuer")
 		}
 		who.Issuer = h.cfg.Issuer
 	}
-	return who, jose.Printable(k.Reason), who.Check()
+	return who, session.CleanMessage(reason), who.Check()
+}
+
+// parseSelector reads a member that selects sessions. Line breaks around it are left over from the sender's script.
+func parseSelector(raw json.RawMessage) (string, error) {
+	var text string
+	err := json.Unmarshal(raw, &text)
+	text = strings.Trim(text, "\t\r\n")
+
+	switch {
+	case err != nil || text == "" || len(text) > 4*jose.MaxText || strings.ContainsFunc(text, unicode.IsControl):
+		return "", errors.New("is empty, too long, not printable or not a string")
+	case strings.ContainsRune(text, utf8.RuneError):
+		return "", errors.New("is not UTF-8")
+	}
+	return text, nil
 }

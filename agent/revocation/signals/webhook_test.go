@@ -3,12 +3,15 @@
 package signals
 
 import (
+	"context"
 	"errors"
 	"net/http"
 	"net/http/httptest"
 	"strings"
 	"testing"
 
+	"github.com/curfew-proxy/curfew/agent/api"
+	"github.com/curfew-proxy/curfew/agent/internal/order"
 	"github.com/curfew-proxy/curfew/agent/session"
 )
 
@@ -44,6 +47,9 @@ func TestWebhook(t *testing.T) {
 		{"bound, without", boundToken, `{"subject":"alice"}`, "end name alice at " + provider},
 		{"bound, with the old token", "old" + boundToken, `{"sid":"s1"}`, "end sid s1 at " + provider},
 		{"bound, another issuer", boundToken, `{"issuer":"https://x.example","subject":"alice"}`, "!may not end sessions of that issuer"},
+		{"spaces around a subject", anyToken, `{"subject":" alice\r\n"}`, "end name alice"},
+		{"spaces around an address", anyToken, `{"email":"a@x.example\u00a0"}`, "end email a@x.example"},
+		{"only spaces", anyToken, `{"subject":"\n","email":"a@x.example"}`, "!subject is empty"},
 		{"nobody", anyToken, `{}`, "!neither a subject nor"},
 		{"everybody of an issuer", anyToken, `{"issuer":"https://x.example"}`, "!neither a subject nor"},
 		{"everybody of the bound issuer", boundToken, `{}`, "!neither a subject nor"},
@@ -85,6 +91,41 @@ func TestWebhookTellsWhoAndWhy(t *testing.T) {
 	kill(g.signals(withHooks), anyToken, `{"subject":"alice","reason":"Your contract has ended."}`)
 	if want := (session.End{Reason: session.ReasonKilled, By: "webhook/any", Message: "Your contract has ended.", At: g.clock.now()}); g.sessions.last != want {
 		t.Errorf("%+v", g.sessions.last)
+	}
+}
+
+func TestWebhookTakesAnyReason(t *testing.T) {
+	for reason, want := range map[string]string{
+		`""`:                    "",
+		`null`:                  "",
+		`4711`:                  "4711",
+		`{"rule":"theft"}`:      `{"rule":"theft"}`,
+		`"one\r\ntwo\u001b[2J"`: "one two [2J",
+		"\"caf\xe9\"":           "caf\uFFFD",
+
+		`"` + strings.Repeat("a", 100_000) + `"`: strings.Repeat("a", 1021) + "...",
+	} {
+		g := newRig(t)
+		w := kill(g.signals(withHooks), anyToken, `{"subject":"alice","reason":`+reason+`}`)
+		if w.Code != http.StatusOK || g.sessions.last.Message != want {
+			t.Errorf("%.40s: %d %s, with the reason %.40q", reason, w.Code, w.Body, g.sessions.last.Message)
+		}
+	}
+}
+
+// leavesWork ends a session that has used a tcp service.
+type leavesWork struct{}
+
+func (leavesWork) Do(context.Context, order.Order) order.Result {
+	return order.Result{EndedHere: 1, KillResult: api.KillResult{TCPServices: []string{"mongo"}}}
+}
+
+func TestWebhookNamesWorkThatMayContinue(t *testing.T) {
+	s := newRig(t).signals(withHooks, func(c *Config) { c.Orders = leavesWork{} })
+
+	body := kill(s, anyToken, `{"subject":"alice"}`).Body.String()
+	if !strings.Contains(body, `"tcp_services":["mongo"]`) || !strings.Contains(body, "work that was begun in mongo") {
+		t.Errorf("answer: %s", body)
 	}
 }
 

@@ -15,16 +15,34 @@ const (
 	unseenPage = "; see docs/guides/kills.md#what-curfew-cannot-see"
 )
 
+// UnseenLocally is Report.Unseen for a kill without the agent, which reads no configuration.
+const UnseenLocally = unseenLead + "work behind tcp services; processes on untracked SSH hosts; " +
+	"pods and tokens in Kubernetes" + unseenPage
+
+// maxUnseen limits each list of api.UnseenWork, so that it fits into an audit record.
+const maxUnseen = 10
+
 func (k Kill) unseen() string {
-	if k.Local { // it reads no configuration
-		return unseenLead + "work behind tcp services; processes on untracked SSH hosts; " +
-			"pods and tokens in Kubernetes" + unseenPage
+	if k.Local {
+		return UnseenLocally
 	}
 	return Unseen(k.Result)
 }
 
 // Unseen returns Report.Unseen for a kill that an agent has made.
 func Unseen(res api.KillResult) string { return describeUnseen(res, res.Untracked) }
+
+// UnseenWork is Unseen for records and programs. It returns nil if there is no such work.
+func UnseenWork(res api.KillResult) *api.UnseenWork {
+	text := Unseen(res)
+	if text == "" {
+		return nil
+	}
+
+	first := func(names []string) []string { return names[:min(len(names), maxUnseen)] }
+	return &api.UnseenWork{Text: text, TCPServices: first(res.TCPServices), Untracked: first(res.Untracked),
+		Kubernetes: first(res.Kubernetes)}
+}
 
 // describeUnseen returns one line about all that may outlive an order without making it fail. It is empty if there is
 // nothing. SSH names the services whose processes the order does not end.
