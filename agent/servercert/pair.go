@@ -25,7 +25,7 @@ func (p Pair) Equal(q Pair) bool {
 
 // parse returns a certificate that has its Leaf.
 func (p Pair) parse() (*tls.Certificate, error) {
-	cert, err := tls.X509KeyPair(p.Certificate, p.Key)
+	cert, err := p.Load()
 	if err != nil {
 		return nil, fmt.Errorf("certificate and key: %w", err)
 	}
