@@ -4,7 +4,6 @@ package config
 
 import (
 	"bytes"
-	"crypto/tls"
 	"crypto/x509"
 	"encoding/json"
 	"fmt"
@@ -69,7 +68,7 @@ func (d *document) checkFiles(c *Config, hooks Hooks) {
 	d.checkCertificateFiles(c)
 	d.checkAuthorities(c, hooks)
 	for i, p := range c.Providers {
-		d.checkPair(fmt.Sprintf("providers[%d]", i), p.Certificate, p.Key)
+		d.checkSAMLFiles(fmt.Sprintf("providers[%d]", i), &p, hooks)
 	}
 	for i, s := range c.Services {
 		if u := s.UpstreamTLS; u != nil {
@@ -80,21 +79,21 @@ func (d *document) checkFiles(c *Config, hooks Hooks) {
 
 // checkFile checks a file by the tag file of its key.
 func (d *document) checkFile(key, content, path string, hooks Hooks) {
-	if content == "pair" { // see checkPair
+	if content == "pair" || content == "metadata" { // see checkPair and checkSAMLFiles
 		return
 	}
 	if content == "password" {
 		d.warnOfPasswordFile(key, path)
 		return
 	}
-	b := d.readFile(key, path, !slices.Contains([]string{"ca", "keys", "metadata"}, content))
+	b := d.readFile(key, path, content != "ca" && content != "keys")
 	if b == nil {
 		return
 	}
 	switch content {
 	case "ca":
 		if !x509.NewCertPool().AppendCertsFromPEM(b) {
-			d.wrong(key, path+" has no certificate", "it must have one or more, in PEM")
+			d.wrong(key, path+" has no certificate", formatHint(b, "it must have one or more, in PEM"))
 		}
 	case "keys":
 		const hint = "it must have the issuer's keys as a JWK Set (RFC 7517)"
@@ -112,7 +111,7 @@ func (d *document) checkFile(key, content, path string, hooks Hooks) {
 	case "client-key":
 		if err := openid.CheckClientKey(b); err != nil {
 			d.wrong(key, fmt.Sprintf("%s: %v", path, err),
-				"it must have a private key in PEM, and may have its certificate")
+				formatHint(b, "it must have a private key in PEM, and may have its certificate"))
 		}
 	case "cluster-secret":
 		d.checkClusterSecret(key, path, b)
@@ -126,6 +125,14 @@ func (d *document) checkFile(key, content, path string, hooks Hooks) {
 	}
 }
 
+// formatHint says how to convert a file of certificates or keys. It returns the usual hint if that wouldn't help.
+func formatHint(file []byte, usual string) string {
+	if cause := servercert.CheckFormat(file); cause != nil {
+		return "the file " + cause.Error()
+	}
+	return usual
+}
+
 // checkPair returns the contents of both files, if they work together.
 func (d *document) checkPair(key, certificate, private string) (_ servercert.Pair, ok bool) {
 	cert := d.readFile(key+".certificate", certificate, false)
@@ -133,11 +140,13 @@ func (d *document) checkPair(key, certificate, private string) (_ servercert.Pai
 	if cert == nil || priv == nil {
 		return servercert.Pair{}, false
 	}
-	if _, err := tls.X509KeyPair(cert, priv); err != nil {
+
+	pair := servercert.Pair{Certificate: cert, Key: priv}
+	if _, err := pair.Load(); err != nil {
 		d.wrong(key+".certificate", fmt.Sprintf("%s and %s do not work together", certificate, private), err.Error())
 		return servercert.Pair{}, false
 	}
-	return servercert.Pair{Certificate: cert, Key: priv}, true
+	return pair, true
 }
 
 // readFile returns the decoded contents of a file. It returns nil if path is empty, or after it has reported a problem.

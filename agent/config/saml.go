@@ -2,7 +2,10 @@
 
 package config
 
-import "fmt"
+import (
+	"crypto/rsa"
+	"fmt"
+)
 
 // Values of Provider.Type.
 const (
@@ -51,4 +54,23 @@ func (d *document) checkProviderType(key string, p *Provider) {
 	d.checkSource(key+".metadata", p.Metadata, "the URL of metadata", "the provider shows it as federation metadata or metadata URL")
 	d.checkPresent(key+".certificate", p.Certificate == "")
 	d.checkPresent(key+".key", p.Key == "")
+}
+
+// checkSAMLFiles reports the files of a provider with which an agent wouldn't start.
+func (d *document) checkSAMLFiles(key string, p *Provider, hooks Hooks) {
+	if pair, ok := d.checkPair(key, p.Certificate, p.Key); ok {
+		loaded, _ := pair.Load() // checkPair has loaded it
+		if _, isRSA := loaded.PrivateKey.(*rsa.PrivateKey); !isRSA {
+			d.wrong(key+".key", p.Key+" is not an RSA key", "providers encrypt to no other kind; create an RSA key and its certificate")
+		}
+	}
+
+	metadata := d.readFile(key+".metadata_file", p.MetadataFile, false)
+	if metadata == nil || hooks.CheckMetadata == nil {
+		return
+	}
+	if err := hooks.CheckMetadata(metadata, p.Issuer); err != nil {
+		d.wrong(key+".metadata_file", fmt.Sprintf("%s: %v", p.MetadataFile, err),
+			"it must be the provider's SAML metadata in XML, with the value of issuer as its entityID")
+	}
 }

@@ -24,6 +24,12 @@ import (
 // maxMetadata is the maximum length of metadata. Some providers publish 100 KiB.
 const maxMetadata = 1 << 20
 
+// CheckMetadata returns the error that a provider would have with this document as Config.Metadata.
+func CheckMetadata(document []byte, issuer string) error {
+	_, err := parseMetadata(document, issuer)
+	return err
+}
+
 // parseMetadata returns the description of an issuer. Its endpoints and keys are the only parts that are used.
 func parseMetadata(document []byte, issuer string) (*saml.EntityDescriptor, error) {
 	document = textfile.Decode(document)

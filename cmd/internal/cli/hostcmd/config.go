@@ -17,6 +17,7 @@ import (
 	"github.com/curfew-proxy/curfew/agent/authz"
 	"github.com/curfew-proxy/curfew/agent/config"
 	"github.com/curfew-proxy/curfew/agent/control"
+	"github.com/curfew-proxy/curfew/agent/identity/saml"
 	"github.com/curfew-proxy/curfew/agent/jose"
 	"github.com/curfew-proxy/curfew/cmd/internal/cli"
 	"github.com/curfew-proxy/curfew/cmd/text"
@@ -111,6 +112,7 @@ func findConfig() string {
 func configHooks(ctx context.Context, host bool) config.Hooks {
 	hooks := config.Hooks{Compile: compilePolicy, CompileClaims: compileClaims, CheckKeys: checkKeys, SkipFiles: !host}
 	hooks.CompileWeb = compileWeb
+	hooks.CheckMetadata = saml.CheckMetadata
 	hooks.UnknownTimeZones = authz.UnknownTimeZones
 	hooks.FindLoophole = authz.FindLoophole
 	hooks.GrantsIn = authz.GrantsIn
