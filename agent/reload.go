@@ -137,6 +137,9 @@ func (p *proxyProcess) prepare(c *runtimeConfig) (services []proxy.Service, uses
 	if services, err = p.services(c); err != nil {
 		return nil, nil, err
 	}
+	if err := p.tryListeners(c); err != nil {
+		return nil, nil, err
+	}
 	for _, prepare := range []func(*runtimeConfig) (use func(), err error){
 		p.certs.prepare, p.fleet.prepare, p.prepareProviders, p.prepareMachines, p.preparePolicy, p.prepareSignals,
 	} {

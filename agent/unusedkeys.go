@@ -6,6 +6,8 @@ package agent
 
 import (
 	"context"
+	"errors"
+	"fmt"
 	"slices"
 	"strings"
 
@@ -22,10 +24,20 @@ type unusedKeys struct {
 
 // unusedKeysOf returns the keys that a reload of next leaves out. Moved is from cluster.Node.NeedRestart.
 func (p *proxyProcess) unusedKeysOf(next *runtimeConfig, moved []string) *unusedKeys {
+	overlaps := inEffect(p.initial, next).CheckOverlap(next.Config) != nil
 	return &unusedKeys{
 		names:         append(needRestart(p.initial, next), moved...),
-		onlyByRestart: len(next.Fixed) > 0 || len(moved) > 0 || !sameAddress(p.initial.Cluster, next.Cluster),
+		onlyByRestart: len(next.Fixed) > 0 || len(moved) > 0 || overlaps || !sameAddress(p.initial.Cluster, next.Cluster),
 	}
+}
+
+// tryListeners returns why a reload of next can't open the addresses of its services.
+func (p *proxyProcess) tryListeners(next *runtimeConfig) error {
+	err := inEffect(p.initial, p.config.Load()).TryListeners(inEffect(p.initial, next))
+	if _, overlaps := errors.AsType[*config.OverlapError](err); overlaps {
+		return fmt.Errorf("%w (hint: %s)", err, p.restartHint())
+	}
+	return err
 }
 
 // sameAddress reports whether other members would find the node at the same place.
@@ -73,10 +85,15 @@ func (p *proxyProcess) hintFor(unused *unusedKeys) string {
 	switch {
 	case len(unused.names) == 0:
 		return ""
-	case p.initial.InPod:
-		return api.HintRestartPods
-	case unused.onlyByRestart:
-		return api.HintRestart
+	case p.initial.InPod || unused.onlyByRestart:
+		return p.restartHint()
 	}
 	return api.HintUpgrade
+}
+
+func (p *proxyProcess) restartHint() string {
+	if p.initial.InPod {
+		return api.HintRestartPods
+	}
+	return api.HintRestart
 }

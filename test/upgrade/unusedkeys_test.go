@@ -5,6 +5,7 @@
 package upgrade
 
 import (
+	"fmt"
 	"slices"
 	"strings"
 	"testing"
@@ -79,4 +80,31 @@ func TestAKeyThatIsNotInUseIsAProblem(t *testing.T) {
 		reloadWith(syslog)
 		wantUnused("")
 	}
+}
+
+func TestAnOverlappingAddressNeedsARestart(t *testing.T) {
+	t.Parallel()
+	const service = "  - {name: more, listen: ['%s:7191'], upstream: '127.0.0.1:7', allow: 'true'}\n"
+	const metrics = "metrics: '%s:7190'\nmetrics_public: true\n"
+	r := start(t, options{extra: fmt.Sprintf(metrics, "0.0.0.0")})
+	n := r.nodes[0]
+
+	wantReload := func(metricsAt, serviceAt string, code int, hint string) {
+		t.Helper()
+		c := r.config
+		c.Extra = fmt.Sprintf(metrics, metricsAt)
+		c.Services += fmt.Sprintf(service, serviceAt)
+		n.Configure(t, c)
+
+		for _, flag := range []string{"--dry-run=true", "--dry-run=false"} {
+			got := n.Curfew(t, "reload", flag, "--run", n.Dir+"/run")
+			if got.Code != code || !strings.Contains(got.Stderr, hint) || strings.Contains(got.Stderr, "curfew upgrade") {
+				t.Errorf("metrics at %s, service at %s, %s: %+v", metricsAt, serviceAt, flag, got)
+			}
+		}
+	}
+
+	wantReload("0.0.0.0", "0.0.0.0", 0, "")
+	wantReload("[::]", "0.0.0.0", 0, api.HintRestart)
+	wantReload("0.0.0.0", "[::]", 1, api.HintRestart)
 }
