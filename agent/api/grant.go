@@ -132,8 +132,18 @@ type GrantNeed struct {
 
 	// Issuer is the user's, if the cluster has several. Another one may have a user with the same name.
 	Issuer string `json:"issuer,omitempty"`
+	// With names the other grants that the user also needs, separated by spaces. Usually there are none.
+	With string `json:"with,omitempty"`
 	// NeedsIssuer says of an offered grant that the cluster has several issuers.
 	NeedsIssuer bool `json:"-"`
+}
+
+// Describe names all that the user needs, as in "the grant prod" or "the grants prod and visit".
+func (n GrantNeed) Describe() string {
+	if n.With == "" {
+		return "the grant " + n.Name
+	}
+	return "the grants " + n.Name + " and " + strings.ReplaceAll(n.With, " ", " and ")
 }
 
 // Hint says how to get the grant. It ends with a command.

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"net/netip"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/curfew-proxy/curfew/agent/api"
@@ -27,7 +28,7 @@ func fewest(grants HeldGrants, suffice func(HeldGrants) bool) HeldGrants {
 	return grants
 }
 
-// MissingGrant returns one of the offered grants that an input needs to pass some rules. It returns false if no
+// MissingGrant returns the first of the offered grants that an input needs to pass some rules. It returns false if no
 // grant would help, or if the rules allow the input already or after an extension of the session.
 func MissingGrant(in Input, offered []api.GrantNeed, rules ...*Program) (api.GrantNeed, bool) {
 	var candidates HeldGrants
@@ -47,6 +48,9 @@ func MissingGrant(in Input, offered []api.GrantNeed, rules ...*Program) (api.Gra
 	}
 
 	need := offered[slices.IndexFunc(offered, func(n api.GrantNeed) bool { return n.Name == missing[0].Name })]
+	for _, other := range missing[1:] {
+		need.With = strings.TrimSpace(need.With + " " + other.Name)
+	}
 	need.Who = cmp.Or(in.Session.Identity.Verified().Email, in.Session.Identity.Subject)
 	if need.NeedsIssuer {
 		need.Issuer = in.Session.Identity.Issuer

@@ -3,6 +3,7 @@
 package endtext
 
 import (
+	"slices"
 	"strings"
 	"time"
 
@@ -19,7 +20,8 @@ type ClosedError struct {
 func Closed(s api.Service, zone *time.Location) *ClosedError {
 	e := &ClosedError{Opens: s.Opens.In(zone)}
 	if needs := s.GrantNeeds(); len(needs) > 0 {
-		e.Grant = needs[0]
+		alone := slices.IndexFunc(needs, func(n api.GrantNeed) bool { return n.With == "" })
+		e.Grant = needs[max(alone, 0)]
 	}
 	return e
 }
@@ -31,7 +33,7 @@ func (e *ClosedError) Error() string {
 		until = append(until, e.opening())
 	}
 	if e.Grant.Name != "" {
-		until = append(until, "you have the grant "+e.Grant.Name)
+		until = append(until, "you have "+e.Grant.Describe())
 	}
 
 	if len(until) == 0 {

@@ -12,6 +12,7 @@ import (
 
 	"github.com/curfew-proxy/curfew/agent/authz"
 	"github.com/curfew-proxy/curfew/agent/session"
+	"github.com/curfew-proxy/curfew/internal/report/endtext"
 )
 
 func TestCatalogSaysWhichGrantOpensWhat(t *testing.T) {
@@ -145,5 +146,24 @@ func TestARequestForAGrantNamesTheIssuerIfThereAreSeveral(t *testing.T) {
 		if inHint != want || inLink != want {
 			t.Errorf("beside %s: %s\n%s", elsewhere, need.Hint(), need.Link())
 		}
+	}
+}
+
+func TestAnAccountNamesAllGrantsThatItNeeds(t *testing.T) {
+	db := offered("db", "postgres", "10.0.0.5:5432", `"visit" in grants`, false)
+	db.AccountRules = []authz.AccountRule{{Name: "owner", Allow: `"prod" in grants`}, {Name: "reader", Allow: "true"}}
+	host := member("host", db)
+	host.Grants = []Grant{{Name: "prod"}, {Name: "visit"}}
+	listed := newCatalog([]Member{host}, nil).WithClosed(session.Session{}, netip.Addr{}, time.Now()).Services[0]
+
+	var got string
+	for _, need := range listed.GrantNeeds() {
+		got += need.Account + ": " + need.Describe() + "; "
+	}
+	if got != "owner: the grants prod and visit; reader: the grant visit; " {
+		t.Error(got)
+	}
+	if got := endtext.Closed(listed.Service, time.UTC).Error(); got != "closed until you have the grant visit" {
+		t.Error(got)
 	}
 }

@@ -266,9 +266,9 @@ func (a *app) printOwnGrants(held []api.Grant, services []client.Access) {
 		}
 	}
 
-	byName := func(x, y api.GrantNeed) int { return cmp.Compare(x.Name, y.Name) }
+	byName := func(x, y api.GrantNeed) int { return cmp.Or(cmp.Compare(x.Name, y.Name), cmp.Compare(x.With, y.With)) }
 	for _, need := range slices.SortedFunc(maps.Keys(opens), byName) {
-		fmt.Fprintln(a.Out, text.Clean("the grant "+need.Name+" would open "+listing.FirstFew(opens[need], ", ")))
+		fmt.Fprintln(a.Out, text.Clean(need.Describe()+" would open "+listing.FirstFew(opens[need], ", ")))
 		fmt.Fprintln(a.Out, " ", text.Clean(need.Hint()))
 	}
 }
