@@ -23,10 +23,11 @@ groups:
           summary: A kill left connections on {{ $labels.instance }}
           description: The sweep tries again each second. Run curfew connections on the host to see what is left.
       - alert: CurfewProxyHangs
-        expr: increase(curfew_heartbeats_missing_total[1m]) > 0
+        # The range must hold two scrapes, and by default Prometheus scrapes once a minute.
+        expr: increase(curfew_heartbeats_missing_total[5m]) > 0
         labels: {severity: critical}
         annotations:
-          summary: The proxy process on {{ $labels.instance }} hangs
+          summary: The proxy process on {{ $labels.instance }} hangs, or hung in the last five minutes
           description: Deadlines are still enforced, but nobody can connect. The agent starts the process again after ten seconds.
       - alert: CurfewNotReady
         # A node that drains is not ready on purpose. CurfewProblem reports a drain that was forgotten.

@@ -43,3 +43,12 @@ tests:
     alert_rule_test:
       - {alertname: CurfewAgentDown, eval_time: 10m}
       - {alertname: CurfewAgentDown, eval_time: 20m}
+
+  - name: a short hang, with one scrape a minute between the evaluations
+    interval: 30s
+    input_series:
+      - {series: 'curfew_heartbeats_missing_total{instance="gw1"}', values: _ 0 _ 0 _ 9 _ 9 _ 9 _ 9 _ 9 _ 9 _ 9}
+    promql_expr_test:
+      - {expr: 'count(ALERTS{alertname="CurfewProxyHangs"})', eval_time: 2m, exp_samples: []}
+      - {expr: 'count(ALERTS{alertname="CurfewProxyHangs"})', eval_time: 3m, exp_samples: [{labels: '{}', value: 1}]}
+      - {expr: 'count(ALERTS{alertname="CurfewProxyHangs"})', eval_time: 8m, exp_samples: []}
