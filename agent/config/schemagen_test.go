@@ -43,6 +43,19 @@ func TestSchemaIsCurrent(t *testing.T) {
 	}
 }
 
+func TestSchemaSuggestsNoValueThatRemovesALimit(t *testing.T) {
+	schema := generateSchema(t)
+	text, err := json.Marshal(schema)
+	if err != nil || bytes.Contains(text, []byte(`"const":0`)) {
+		t.Errorf("the schema suggests 0 (%v)", err)
+	}
+
+	sessions := schema.Extras["definitions"].(jsonschema.Definitions)["sessions"]
+	if got := sessions.Properties.Value("idle_timeout").Examples; !slices.Equal(got, []any{"1h"}) {
+		t.Errorf("for idle_timeout, it suggests %v", got)
+	}
+}
+
 // schemaGenerator adds to the schema of the types what the decoder also accepts, and the help of each key.
 type schemaGenerator struct {
 	t           *testing.T
@@ -77,7 +90,9 @@ func scalarSchema(t reflect.Type) *jsonschema.Schema {
 	case t == reflect.TypeFor[TLSVersion]():
 		return &jsonschema.Schema{Enum: []any{"1.3", "1.2", 1.3, 1.2}}
 	case t == durationType:
-		return anyOf(textLike(`^\s*[+-]?(0|([0-9.]+ *[^0-9.\s]+ *)+)\s*$`), &jsonschema.Schema{Const: json.Number("0")})
+		// Editors suggest each constant, and 0 usually removes a limit. They don't suggest a range.
+		zero := &jsonschema.Schema{Type: "integer", Minimum: json.Number("0"), Maximum: json.Number("0")}
+		return anyOf(textLike(`^\s*[+-]?(0|([0-9.]+ *[^0-9.\s]+ *)+)\s*$`), zero)
 	case t.Kind() == reflect.Int:
 		return anyOf(&jsonschema.Schema{Type: "integer"}, textLike(`^[+-]?[0-9]+$`))
 	case t.Kind() == reflect.Bool:
@@ -139,6 +154,9 @@ func (g *schemaGenerator) completeSection(path string, s *jsonschema.Schema, t r
 			value.AnyOf = append(value.AnyOf, &jsonschema.Schema{Type: "null"})
 		}
 		value.Description = g.help(key, name)
+		if example := durationExample.FindStringSubmatch(value.Description); example != nil && field.Type == durationType {
+			value.Examples = []any{example[1]}
+		}
 		s.Properties.Set(name, value)
 	}
 }
@@ -165,6 +183,8 @@ func (g *schemaGenerator) completeValue(key string, s *jsonschema.Schema, t refl
 
 var (
 	listIndex = regexp.MustCompile(`\[\d+\]`)
+	// durationExample matches the value in the help of a key, unless it is zero.
+	durationExample = regexp.MustCompile(`(?m)^[a-z_]+: ([1-9][0-9a-z]*)`)
 	// disabledKey matches a key that the reference has only in a comment, because it excludes another one.
 	disabledKey = regexp.MustCompile(`^ *# [a-z]+_[a-z_]+: `)
 )
