@@ -34,7 +34,7 @@ const LocalAgentTimeout = 5 * time.Second
 // NoteVerb writes the note of kill --local. Only that command runs it.
 const NoteVerb = "note-local-kill"
 
-// AgentEnv names the agent for all users' commands.
+// AgentEnv names the agent for all users' commands, and for administrators' commands on a host without an agent.
 const AgentEnv = "CURFEW_AGENT"
 
 // LocalClient returns a client of the agent on this host.

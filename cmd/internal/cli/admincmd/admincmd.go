@@ -30,7 +30,9 @@ func Commands(run *cli.App) []*cobra.Command {
 		a.newClearStatementCmd()}
 	for _, cmd := range remote {
 		acceptGuesses(cmd)
-		cmd.PersistentFlags().StringVar(&a.Agent, "agent", "", "HOST[:PORT] of an agent to administer over the network, after curfew login")
+		cmd.PersistentFlags().StringVar(&a.Agent, "agent", "",
+			"HOST[:PORT] of an agent to administer over the network, after curfew login; "+
+				"default on a host without an agent: $"+cli.AgentEnv)
 		a.reachAgent(cmd)
 		a.guardKill(cmd)
 	}
