@@ -35,6 +35,27 @@
     quiet: true
   when: curfew_is_member
 
+# Indented JSON has each value on a line of its own. A plain 0 is also a duration, and labels may be Booleans.
+- name: Check that Ansible has read all text as text
+  ansible.builtin.assert:
+    that: curfew_retyped | length == 0
+    fail_msg: >-
+      Ansible reads some text as a number or a Boolean, which can change it. In curfew_config, curfew_connector and
+      curfew_connector_labels, put quotes around the values of:
+      {{ curfew_retyped | map('default', 'a list', true) | unique | join(', ') }}.
+    quiet: true
+  vars:
+    curfew_settings: >-
+      {{ [curfew_config if curfew_is_member else {},
+          curfew_connector | combine({'connectors': curfew_connector_labels}) if curfew_is_connector else {}] }}
+    curfew_number_line: '(?m)^ *(?:"(.*)": )?(?!0,? *$)-?[0-9]'
+    curfew_boolean_line: '(?m)^ *(?:"(.*)": )?(?:true|false)'
+    curfew_labels_block: '"connectors": [{][^}]*[}]'
+    curfew_retyped: >-
+      {{ curfew_settings | to_nice_json | regex_findall(curfew_number_line) | difference(curfew_number_keys) | list
+         + curfew_settings | to_nice_json | regex_replace(curfew_labels_block) | regex_findall(curfew_boolean_line)
+           | difference(curfew_boolean_keys) | list }}
+
 # Ansible turns text that looks like a number or like JSON into data, and would write that in another form.
 - name: Check that each further file is text
   ansible.builtin.assert:

@@ -22,16 +22,27 @@
   environment:
     CURFEW_SKIP_UPGRADE: "1" # the package's script would hide a failed upgrade, and may restart the agent
   block:
+    # On a new host, unattended-upgrades often has dpkg's lock. With a file, the module ignores its lock_timeout.
     - name: Install the .deb
       ansible.builtin.apt:
         deb: /var/cache/curfew/curfew.deb
+      register: curfew_dpkg
+      until: curfew_dpkg.stderr | default('') is not search('dpkg.* (lock|locked) ')
+      retries: 120
+      delay: 5
       when: curfew_package.endswith('.deb')
 
     - name: Install the .rpm
       ansible.builtin.dnf:
         name: /var/cache/curfew/curfew.rpm
         disable_gpg_check: true # the packages are not signed
+        lock_timeout: 600
       when: curfew_package.endswith('.rpm')
+
+    # Unlike apt, the module dnf skips an older package and reports success.
+    - name: Check that the .rpm is the installed one
+      ansible.builtin.import_tasks: check_rpm.yml
+      when: curfew_package.endswith('.rpm') and not ansible_check_mode
 
 - name: Look for the program
   ansible.builtin.stat:
