@@ -79,6 +79,31 @@ func TestRefusalOfAnUploadReachesTheClient(t *testing.T) {
 	}
 }
 
+// After "Expect: 100-continue", net/http writes no header while a read of the body waits.
+func TestRefusalReachesAClientThatPausesAfterContinue(t *testing.T) {
+	refusal := strings.Repeat("no", 100_000) // more than the buffers on its way
+	r, _ := webRig(t, func(w http.ResponseWriter, req *http.Request) {
+		_ = http.NewResponseController(w).EnableFullDuplex()
+		_, _ = io.CopyN(io.Discard, req.Body, 50_000)
+		w.Header().Set("Content-Length", fmt.Sprint(len(refusal)))
+		w.WriteHeader(http.StatusConflict)
+		fmt.Fprint(w, refusal)
+		w.(http.Flusher).Flush()
+		_, _ = io.Copy(io.Discard, req.Body)
+	})
+
+	for _, chunked := range []bool{false, true} {
+		header, half, _ := halves(200_000, chunked)
+		c := r.dialApplication(t)
+		if resp := sendRaw(t, c, uploadStart+"Expect: 100-continue\r\n"+header+"\r\n\r\n"); resp.StatusCode != http.StatusContinue {
+			t.Fatal("before the body: ", resp.Status)
+		}
+		if got := text(t, sendRaw(t, c, half)); got != "409 "+refusal {
+			t.Errorf("chunked %t: %d bytes: %.20s", chunked, len(got), got)
+		}
+	}
+}
+
 // net/http waits for the rest of a small body without any limit.
 func TestStalledUploadDoesNotOutliveItsAnswer(t *testing.T) {
 	for _, down := range []bool{false, true} {

@@ -31,6 +31,7 @@ type conn struct {
 	uploading atomic.Bool   // the body of the present HTTP/1.1 request is incomplete
 	answered  atomic.Bool   // the response to that request is complete: see upload.end
 	cutShort  atomic.Bool   // that body was accepted, but will not reach the application
+	writes    atomic.Uint64 // counts the writes that have begun
 
 	streams     *h2limit.Conn          // nil without HTTP/2
 	owner       atomic.Pointer[person] // nil until a request is authorized
@@ -89,6 +90,7 @@ func (c *conn) Write(p []byte) (int, error) {
 	if c.leaving.Load() {
 		return 0, net.ErrClosed
 	}
+	c.writes.Add(1)
 	n, err := c.Conn.Write(p)
 	c.answering = !c.http2()
 	if c.frames != nil {

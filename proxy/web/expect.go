@@ -3,11 +3,14 @@
 package web
 
 import (
+	"context"
 	"net/http"
 	"net/http/httptrace"
 	"net/textproto"
 	"sync"
 	"time"
+
+	"github.com/curfew-proxy/curfew/internal/util/wait"
 )
 
 // consentTimeout is how long a body waits for an application that ignores "Expect: 100-continue". curl waits as long.
@@ -71,4 +74,31 @@ func (c *consent) await() {
 	case <-time.After(consentTimeout):
 		c.give()
 	}
+}
+
+func expectsOverHTTP1(r *http.Request) bool { return r.ProtoMajor == 1 && r.Header["Expect"] != nil }
+
+// interruptPause ends a read that keeps a refusal from the client. After "Expect: 100-continue", the HTTP/1.1 server
+// writes no header while a read of the body waits. The body is lost with that read, so a success has to wait instead.
+func (u *upload) interruptPause() {
+	before := u.conn.writes.Load()
+	time.AfterFunc(stopTimeout, func() {
+		if u.reading.Load() && u.conn.writes.Load() == before {
+			u.paused.Store(true)
+			_ = u.conn.SetReadDeadline(time.Now()) // fails on a closed connection only
+		}
+	})
+}
+
+// outlastInterruption returns a context that leaves the refusal time to pass after interruptPause. The server cancels
+// the request's own context when a read fails.
+func (u *upload) outlastInterruption(request context.Context) (context.Context, context.CancelFunc) {
+	ctx, cancel := context.WithCancel(context.WithoutCancel(request))
+	context.AfterFunc(request, func() {
+		if u.paused.Load() {
+			wait.For(ctx, lingerTimeout)
+		}
+		cancel()
+	})
+	return ctx, cancel
 }

@@ -55,6 +55,7 @@ type upload struct {
 	dropped   atomic.Bool // the application has closed in the middle of the body
 	succeeded atomic.Bool // the response is a success
 	refused   atomic.Bool // the response is not a success
+	paused    atomic.Bool // a read was ended to let that response pass: see interruptPause
 	lastWrite atomic.Bool // the next write has the final chunk
 	ended     atomic.Bool // the handler has returned, or policy has ended the request
 }
@@ -89,6 +90,9 @@ func (u *upload) endWait(r *http.Response) {
 	u.mu.Unlock()
 	if r == nil || r.StatusCode/100 != 2 {
 		u.refused.Store(true)
+		if u.consent != nil && !u.conn.http2() && !u.complete.Load() {
+			u.interruptPause()
+		}
 		return
 	}
 	u.succeeded.Store(true)

@@ -114,7 +114,7 @@ func (at site) dial(way string) (net.Conn, error) {
 }
 
 func (at site) play(s script, way string) (r result) {
-	if way == "http/1.1" && s.expect {
+	if way == "http/1.1" && s.expect && s.status/100 == 2 {
 		s.pauses = false // net/http writes no header while such a body is read: see "Limits" in docs/guides/web.md
 	}
 	p := &play{s, fmt.Sprint("/", way, "/", s.seed), make(chan struct{}), make(chan arrival, 1)}
