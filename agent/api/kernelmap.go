@@ -22,6 +22,8 @@ type KernelSession struct {
 	// ID and Subject are the label that the proxy process has given to the kernel. Subject is cut at 127 bytes.
 	ID      session.ID `json:"id"`
 	Subject string     `json:"subject"`
+	// User is an address or a user name for Subject, if the label has room for it. It can be shortened.
+	User string `json:"user,omitempty"`
 	// Deadline is when the kernel stops the session's data, unless the proxy process moves it before.
 	Deadline time.Time `json:"deadline"`
 	// DeadlineBoot is the same in CLOCK_BOOTTIME, as the kernel has it.

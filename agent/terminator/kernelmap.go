@@ -57,7 +57,7 @@ func groupBySession(sessions []bpf.PinnedSession, sockets []bpf.Record) api.Kern
 	wall := time.Now()
 	boot := bpf.Now()
 	for i, s := range sessions {
-		m.Sessions[i] = api.KernelSession{ID: s.Label.Session, Subject: s.Label.Subject,
+		m.Sessions[i] = api.KernelSession{ID: s.Label.Session, Subject: s.Label.Subject, User: shownName(s.Label),
 			Deadline: wall.Add(s.Deadline.Sub(boot)).UTC(), DeadlineBoot: s.Deadline, Sockets: []api.KernelSocket{}}
 		byNumber[s.Number] = &m.Sessions[i]
 	}

@@ -59,9 +59,14 @@ func printKernelMap(out io.Writer, m api.KernelMap, now time.Time) error {
 			left = "in " + text.Span(s.Deadline.Sub(now))
 		}
 
+		user := s.Subject
+		if s.User != "" {
+			user += " (signed in as " + s.User + ")"
+		}
+
 		// The proxy process writes the label, and strangers can choose their subject.
 		fmt.Fprintf(w, "session %s of %s, deadline %s (%s)\n",
-			s.ID.Short(), text.Clean(s.Subject), s.Deadline.Local().Format(time.DateTime), left)
+			s.ID.Short(), text.Clean(user), s.Deadline.Local().Format(time.DateTime), left)
 		printSockets(s.Sockets)
 	}
 	if len(m.Orphans) > 0 {
