@@ -27,7 +27,7 @@ var afterTheEnd = []mutant{
 	{"an authentication during a lock counts", "agent/session/reauthenticate.go",
 		"since = time.Unix(FreshFrom(end), 0)", "", inTable},
 	{"an address must have the same letter case", "agent/session/names.go",
-		"strings.EqualFold(name, i.Email)", "name == i.Email", inTable},
+		"SameName(name, i.Email)", "name == i.Email", inTable},
 	{"a deactivation is no lock", "agent/internal/scim/lock.go",
 		"o.Locks = locks", "", inSCIM},
 	{"a deactivation needs no confirmation", "agent/internal/scim/user.go",
