@@ -4,6 +4,7 @@ package orders
 
 import (
 	"cmp"
+	"encoding/json"
 	"fmt"
 	"path/filepath"
 	"slices"
@@ -148,10 +149,18 @@ func (e *episode) webhook(s step) error {
 	n, ended := e.at(s, "webhook for %s %s", t.field, t.value), e.kill(t.selection)
 	answer, err := e.send(n, "POST", "/v1/kill", "application/json", fmt.Sprintf("{%q: %q}", t.field, t.value))
 	e.lastOrder = time.Now()
-	if want := fmt.Sprintf(`{"ended":%d}`, len(ended)); err == nil && strings.TrimSpace(answer) != want {
-		err = fmt.Errorf("the webhook answers %s, not %s", answer, want)
+	if err != nil {
+		return err
 	}
-	return err
+
+	var got struct {
+		Ended   int
+		Verdict json.RawMessage // only with problems
+	}
+	if json.Unmarshal([]byte(answer), &got) != nil || got.Ended != len(ended) || got.Verdict != nil {
+		return fmt.Errorf("the webhook answers %s, want %d ended sessions and no problem", answer, len(ended))
+	}
+	return nil
 }
 
 func (e *episode) logOutAtProvider(s step) error {
