@@ -39,7 +39,9 @@ type browser struct {
 	release   func(session.Reason, error) // of the registration, or nil
 	upstreams map[*upstreamConn]bool      // that are open
 	places    int                         // upstream connections that are open or being opened
-	end       cause                       // of the last upstream connection
+
+	byClient   *cause // how the client ended the connection, or nil
+	byUpstream *cause // how the application ended the last upstream connection, or nil
 }
 
 var _ interface {
@@ -64,7 +66,7 @@ func (c *conn) serveBrowser(conn *tls.Conn) {
 
 	c.sockets.add(c.client)
 	c.proxy.web.Take(conn, c.client, &browser{conn: c, registering: make(chan struct{}, 1),
-		upstreams: map[*upstreamConn]bool{}, end: cause{reason: session.ReasonClientClosed}})
+		upstreams: map[*upstreamConn]bool{}})
 }
 
 // snapshot returns a copy of the connection for one request. With it, the request can wait for policy and for the
@@ -217,12 +219,14 @@ func (b *browser) SendGoodbye(send func() error) (told bool) {
 }
 
 // Closed implements web.Gateway.
-func (b *browser) Closed() {
+func (b *browser) Closed(drained bool) {
 	b.client.Close()
 	b.closeUpstreams()
+	end := b.finalCause(drained)
+
 	b.state.Lock()
 	b.closed = true
-	release, end, patience := b.release, b.end, b.patience
+	release, patience := b.release, b.patience
 	b.settle()
 	b.freePlace()
 	b.state.Unlock()

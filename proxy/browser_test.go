@@ -200,7 +200,7 @@ func TestIdleBrowserIsClosedInOrder(t *testing.T) {
 	if !r.told() {
 		t.Error("the browser was not told")
 	}
-	r.wantRelease(1, session.ReasonClientClosed)
+	r.wantRelease(1, session.ReasonDestroyed)
 	if got := text(t, r.as(t, client, "alice", "/", nil)); got != "200 hello" {
 		t.Errorf("on another connection: %s", got)
 	}

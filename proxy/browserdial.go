@@ -193,8 +193,8 @@ func (b *browser) forget(up *upstreamConn) {
 	b.state.Lock()
 	defer b.state.Unlock()
 	delete(b.upstreams, up)
-	if b.end.reason != session.ReasonDestroyed {
-		b.end = end
+	if !b.byUpstream.isDestroyed() {
+		b.byUpstream = end
 	}
 }
 

@@ -5,7 +5,6 @@ package proxy
 import (
 	"cmp"
 	"errors"
-	"fmt"
 	"io"
 	"net"
 	"sync"
@@ -142,25 +141,16 @@ func infoOf(tcp *net.TCPConn) (known unix.TCPInfo) {
 
 // wasDestroyed is for a closed connection. It does not rely on a read, because Close can come first.
 func (u *upstreamConn) wasDestroyed() bool {
-	reason := u.cause().reason
+	end := u.cause()
 
 	u.mu.Lock()
 	defer u.mu.Unlock()
-	return reason == session.ReasonDestroyed || reason == session.ReasonClientClosed && u.deadAtClose
+	return end.isDestroyed() || end == nil && u.deadAtClose
 }
 
-// cause returns why the connection has ended.
-func (u *upstreamConn) cause() cause {
+// cause returns why the connection has ended. It is nil if the connection is open, or the proxy has closed it.
+func (u *upstreamConn) cause() *cause {
 	u.mu.Lock()
 	defer u.mu.Unlock()
-	switch err := u.readErr; {
-	case err == nil || errors.Is(err, net.ErrClosed):
-		return cause{session.ReasonClientClosed, nil}
-	case err == io.EOF:
-		return cause{session.ReasonUpstreamClosed, nil}
-	case errors.Is(err, syscall.ECONNABORTED):
-		return cause{session.ReasonDestroyed, err}
-	default:
-		return cause{session.ReasonRelayError, fmt.Errorf("upstream: %w", err)}
-	}
+	return causeOfRead(u.readErr, session.ReasonUpstreamClosed, "upstream")
 }

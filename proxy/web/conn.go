@@ -4,8 +4,10 @@ package web
 
 import (
 	"crypto/tls"
+	"errors"
 	"net"
 	"net/http"
+	"os"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -20,6 +22,7 @@ type conn struct {
 	tcp       *net.TCPConn // below Conn
 	state     tls.ConnectionState
 	key       *session.Key // of the client's certificate, or nil
+	server    *Server      // that took it, also if its successor serves it
 	gateway   Gateway
 	upstreams *pool
 	tokens    tokenCache
@@ -32,6 +35,8 @@ type conn struct {
 	answered  atomic.Bool   // the response to that request is complete: see upload.end
 	cutShort  atomic.Bool   // that body was accepted, but will not reach the application
 	writes    atomic.Uint64 // counts the writes that have begun
+	switched  atomic.Bool   // the application has agreed to another protocol
+	dismissed atomic.Bool   // a response has said that it is the last: see Server.CloseAfterRequests
 
 	streams     *h2limit.Conn          // nil without HTTP/2
 	owner       atomic.Pointer[person] // nil until a request is authorized
@@ -43,8 +48,8 @@ type conn struct {
 	frames    *frames    // that protocol is websocket
 }
 
-func newConn(tls *tls.Conn, tcp *net.TCPConn, g Gateway) *conn {
-	c := &conn{Conn: tls, tcp: tcp, state: tls.ConnectionState(), gateway: g, left: make(chan struct{})}
+func newConn(s *Server, tls *tls.Conn, tcp *net.TCPConn, g Gateway) *conn {
+	c := &conn{Conn: tls, server: s, tcp: tcp, state: tls.ConnectionState(), gateway: g, left: make(chan struct{})}
 	if certs := c.state.PeerCertificates; len(certs) > 0 {
 		c.key = new(session.KeyOf(certs[0]))
 	}
@@ -81,6 +86,9 @@ func (c *conn) Read(p []byte) (int, error) {
 	if a, keepAlives := c.activity(); keepAlives && n > 0 {
 		a.NoteUse()
 	}
+	if err != nil && !errors.Is(err, os.ErrDeadlineExceeded) {
+		c.gateway.ClientEnded(err, c.switched.Load())
+	}
 	return n, err
 }
 
@@ -116,6 +124,8 @@ func (c *conn) changed(state http.ConnState) {
 
 // upgraded is called before the response that changes to another protocol is written.
 func (c *conn) upgraded(protocol string) {
+	c.switched.Store(true)
+
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if strings.EqualFold(protocol, "websocket") {
@@ -133,9 +143,14 @@ func (c *conn) Close() error {
 		c.deliverOnClose()
 		_ = c.Conn.Close() // the peer may be gone
 		c.upstreams.close()
-		c.gateway.Closed()
+		c.gateway.Closed(c.isDrained())
 	})
 	return nil
+}
+
+// isDrained reports whether the connection ends because the process stops. The HTTP server leaves upgraded ones open.
+func (c *conn) isDrained() bool {
+	return c.dismissed.Load() || c.server.draining.Load() && !c.switched.Load()
 }
 
 // Abort implements session.Relay.

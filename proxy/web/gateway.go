@@ -32,8 +32,12 @@ type Gateway interface {
 	// SendGoodbye calls send, which writes the last message and ends the TLS stream. It lets that through the gate, and
 	// waits until the browser has received it. It returns false if the browser has not.
 	SendGoodbye(send func() error) bool
-	// Closed is called once, after the browser's connection was closed.
-	Closed()
+	// ClientEnded gets the error of each read from the client that fails, except by a deadline. Upgraded says that the
+	// connection has changed to another protocol. It can be called at any time.
+	ClientEnded(err error, upgraded bool)
+	// Closed is called once, after the browser's connection was closed. Drained says that the Server has closed it, or
+	// asked the client to, because the process is stopping.
+	Closed(drained bool)
 }
 
 // Errors of a Gateway.

@@ -30,6 +30,7 @@ func (s *Server) serve(w http.ResponseWriter, r *http.Request) {
 	}
 	if s.retired.Load() && r.Header.Get("Upgrade") == "" { // a change of the protocol has a Connection header of its own
 		w.Header().Set("Connection", "close")
+		c.dismissed.Store(true)
 	}
 	user, answer := s.route(c, w, r)
 	sent = s.withinBudget(c, w, r, func() {

@@ -42,16 +42,17 @@ type Config struct {
 // Server serves web applications. It is safe for concurrent use.
 type Server struct {
 	Config
-	http    *http.Server
-	proxy   *httputil.ReverseProxy
-	conns   chan net.Conn
-	done    chan struct{} // closed when the server stops
-	once    sync.Once
-	next    atomic.Pointer[Server] // takes new connections after WindDown; or nil
-	retired atomic.Bool            // see CloseAfterRequests
-	budgets budgets
-	uploads budgets  // see reserveBuffer
-	warned  sync.Map // see warnOnce
+	http     *http.Server
+	proxy    *httputil.ReverseProxy
+	conns    chan net.Conn
+	done     chan struct{} // closed when the server stops
+	once     sync.Once
+	next     atomic.Pointer[Server] // takes new connections after WindDown; or nil
+	retired  atomic.Bool            // see CloseAfterRequests
+	draining atomic.Bool            // Drain was called
+	budgets  budgets
+	uploads  budgets  // see reserveBuffer
+	warned   sync.Map // see warnOnce
 }
 
 const (
@@ -104,7 +105,7 @@ func (s *Server) Run(ctx context.Context) error {
 // Take serves a browser's connection to an application. The TLS handshake must be complete. Tcp is the socket below it.
 // The handshake may have negotiated "h2", or "curfew" for a tunnel, and the client may have shown a certificate.
 func (s *Server) Take(tls *tls.Conn, tcp *net.TCPConn, g Gateway) {
-	s.take(newConn(tls, tcp, g))
+	s.take(newConn(s, tls, tcp, g))
 }
 
 func (s *Server) take(c *conn) {
@@ -131,7 +132,10 @@ func (s *Server) Accept() (net.Conn, error) {
 
 // Drain closes the connections when they are idle. It returns when ctx is done, or only connections are left that have changed to another
 // protocol.
-func (s *Server) Drain(ctx context.Context) { _ = s.http.Shutdown(ctx) }
+func (s *Server) Drain(ctx context.Context) {
+	s.draining.Store(true)
+	_ = s.http.Shutdown(ctx) // the caller sees which connections are left
+}
 
 // Close implements net.Listener. Open connections go on.
 func (s *Server) Close() error {
