@@ -142,6 +142,7 @@ func (p *proxyProcess) prepare(c *runtimeConfig) (services []proxy.Service, uses
 	}
 	for _, prepare := range []func(*runtimeConfig) (use func(), err error){
 		p.certs.prepare, p.fleet.prepare, p.prepareProviders, p.prepareMachines, p.preparePolicy, p.prepareSignals,
+		p.prepareReceivers,
 	} {
 		use, err := prepare(c)
 		if err != nil {

@@ -80,8 +80,7 @@ func needRestart(initial, now *runtimeConfig) []string {
 		{"metrics", initial.Metrics, now.Metrics}, {"cluster", readAtStart(initial.Cluster), readAtStart(now.Cluster)},
 		{"cluster.secret_file", initial.firstWord(initial.Cluster.SecretFile), now.firstWord(now.Cluster.SecretFile)},
 		{"limits", limitsAtStart(initial.Limits), limitsAtStart(now.Limits)},
-		{"audit.syslog", initial.Audit.Syslog, now.Audit.Syslog}, {"audit.webhook", initial.Audit.Webhook, now.Audit.Webhook},
-		{"audit.syslog_ca_file", initial.Audit.SyslogCAFile, now.Audit.SyslogCAFile},
+		{"audit.syslog", initial.Audit.Syslog, now.Audit.Syslog}, {"audit.webhook", initial.Audit.Webhook.URL, now.Audit.Webhook.URL},
 		{"sessions.max", initial.Sessions.Max, now.Sessions.Max},
 		{"sessions.connections", initial.Sessions.Connections, now.Sessions.Connections},
 		{"tls (between self-made and own)", initial.TLS.Certificate != "" && now.TLS.Certificate == "", false},
@@ -101,11 +100,16 @@ func inEffect(initial, now *runtimeConfig) *config.Config {
 	c.Listen = initial.Listen
 	c.URL = initial.URL
 	c.Metrics = initial.Metrics
-	c.Audit.Syslog = initial.Audit.Syslog
-	c.Audit.SyslogCAFile = initial.Audit.SyslogCAFile
-	c.Audit.Webhook = initial.Audit.Webhook
 	c.Sessions.Max = initial.Sessions.Max
 	c.Sessions.Connections = initial.Sessions.Connections
+
+	if c.Audit.Syslog != initial.Audit.Syslog {
+		c.Audit.Syslog = initial.Audit.Syslog
+		c.Audit.SyslogCAFile = initial.Audit.SyslogCAFile
+	}
+	if c.Audit.Webhook.URL != initial.Audit.Webhook.URL {
+		c.Audit.Webhook = initial.Audit.Webhook
+	}
 
 	c.Cluster = initial.Cluster
 	c.Cluster.StrictAfter = now.Cluster.StrictAfter

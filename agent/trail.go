@@ -53,6 +53,11 @@ func (p *proxyProcess) setUpAudit() (err error) {
 	return nil
 }
 
+// prepareReceivers applies the tokens and authorities of the audit log's receivers. Their addresses need an upgrade.
+func (p *proxyProcess) prepareReceivers(c *runtimeConfig) (use func(), err error) {
+	return p.forward.Prepare(c.auditReceivers(p.log))
+}
+
 func (p *proxyProcess) trailMark() trail.Mark {
 	return trail.Mark{Path: filepath.Join(p.initial.State, "audit.mark"), Dir: p.initial.Audit.Dir}
 }

@@ -38,6 +38,7 @@ const (
 // syslog sends records as messages of RFC 5424. Over TCP and TLS, each begins with its length (RFC 6587, section 3.4.1;
 // RFC 5425, section 4.3).
 type syslog struct {
+	madeFrom         settings
 	network, address string
 	tls              *tls.Config // nil: no TLS
 
@@ -51,6 +52,7 @@ func newSyslog(to string, ca []byte) (*syslog, error) {
 		return nil, fmt.Errorf("syslog: %w", err)
 	}
 	s := &syslog{network: u.Scheme, address: u.Host}
+	s.madeFrom = settings{kind: "syslog", address: to, ca: string(ca)}
 	switch u.Scheme {
 	case "tcp", "udp":
 	case "tls":
@@ -69,6 +71,8 @@ func newSyslog(to string, ca []byte) (*syslog, error) {
 	}
 	return s, nil
 }
+
+func (s *syslog) settings() settings { return s.madeFrom }
 
 func (s *syslog) String() string { return "syslog at " + s.address }
 

@@ -45,6 +45,10 @@ func newWebhook(c Webhook) (*webhook, error) {
 	return &webhook{Webhook: c, origin: address.Scheme + "://" + address.Host, client: client}, nil
 }
 
+func (w *webhook) settings() settings {
+	return settings{kind: "webhook", address: w.URL, token: w.Token, ca: string(w.CA)}
+}
+
 func (w *webhook) String() string { return w.origin }
 
 // withoutURL returns the cause of an error that quotes a URL.

@@ -53,3 +53,29 @@ func TestStatus413StopsNothing(t *testing.T) {
 		t.Error(order)
 	}
 }
+
+// A new token is for the configured address. If that has changed too, the old address must not learn the token.
+func TestNewTokenGoesOnlyToItsAddress(t *testing.T) {
+	tokens := make(chan string, 10)
+	server := httptest.NewServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
+		tokens <- r.Header.Get("Authorization")
+	}))
+	defer server.Close()
+	f := run(t, Config{Webhook: Webhook{URL: server.URL, Token: "first"}})
+
+	for _, step := range []struct{ url, token, want string }{
+		{server.URL, "second", "Bearer second"},
+		{server.URL + "/elsewhere", "third", "Bearer second"},
+	} {
+		use, err := f.Prepare(Config{Webhook: Webhook{URL: step.url, Token: step.token}})
+		if err != nil {
+			t.Fatal(err)
+		}
+		use()
+
+		f.Add(api.AuditRecord{})
+		if got := <-tokens; got != step.want {
+			t.Errorf("after the token %s for %s: %s", step.token, step.url, got)
+		}
+	}
+}
