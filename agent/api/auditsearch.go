@@ -41,6 +41,7 @@ const (
 	NoticeNamesake       = "namesake"        // another user has had the same name, and is left out
 	NoticeRestored       = "restored"        // a restore from a backup may have lost records
 	NoticeSummed         = "summed"          // a trail has only sums of some connections, without their pauses
+	NoticeNoService      = "no-service"      // the search has a service, but the records of its action name none
 )
 
 // SearchNotice is something that a search cannot know.
@@ -106,6 +107,9 @@ type AuditedAccess struct {
 	//
 	// It is a pointer, so that accesses can be compared.
 	Grants *[]string `json:"grants,omitempty"`
+
+	// LastSession is the session in which it ended, if a later sign-in had taken over the connections of Session.
+	LastSession session.ID `json:"last_session,omitzero"`
 }
 
 // User returns the names of the user. Records of older agents have only the subject.

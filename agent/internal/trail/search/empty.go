@@ -36,12 +36,21 @@ func (snap *snapshot) coverage(q *filter) coverage {
 	return c
 }
 
+// actionsWithoutService are those whose records no search for a service finds.
+var actionsWithoutService = []string{api.AuditSignIn, api.AuditUnlock, api.AuditCluster, api.AuditGap, api.AuditDrill}
+
 // explainEmpty adds notices if a search without results does not mean that nobody was there.
 func (s *Searcher) explainEmpty(status *api.SearchStatus, q *filter, nodes []coverage) {
 	if q.ServiceNode != "" { // the other nodes were asked only for their orders
 		nodes = slices.DeleteFunc(nodes, func(c coverage) bool { return !strings.EqualFold(c.node, q.ServiceNode) })
 	}
 	if len(nodes) == 0 || slices.ContainsFunc(status.Notices, isIndexing) { // other notices say why
+		return
+	}
+
+	if q.Service != "" && slices.Contains(actionsWithoutService, q.Action) {
+		status.Notices = append(status.Notices, api.SearchNotice{Kind: api.NoticeNoService,
+			Text: fmt.Sprintf("records of the action %s name no service", q.Action), Hint: "search without the service"})
 		return
 	}
 

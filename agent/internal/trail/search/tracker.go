@@ -51,6 +51,7 @@ type access struct {
 	sums         []pausedSum // clones share it, so never change it in place
 	closed       time.Time   // of the last close
 	reason       string      // of the last close
+	closedIn     session.ID  // the session of the last close
 	laterGrants  []string    // that its requests have needed; clones share it, too
 
 	// An access with open connections cannot have outlasted its session, or a crash.
@@ -139,6 +140,7 @@ func accessOf(r *api.AuditRecord, line uint64) access {
 	a.open = a.opened - closes
 	if closes > 0 {
 		a.closed = r.Time
+		a.closedIn = r.Session
 		a.reason = cmp.Or(strings.Clone(r.Reason), api.AccessClosed)
 	}
 	return a
@@ -205,6 +207,7 @@ func merge(a, next access) access {
 
 	if !next.closed.IsZero() && !next.closed.Before(a.closed) {
 		a.closed = next.closed
+		a.closedIn = next.closedIn
 		a.reason = next.reason
 	}
 	return a
