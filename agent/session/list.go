@@ -105,8 +105,7 @@ func (l List) selects(e *entry) bool {
 		return true
 	}
 	has := func(shown string) bool { return strings.Contains(strings.ToLower(shown), l.Text) }
-	if l.Text == "" || has(user.Subject) || has(user.Name) || has(user.Email) || has(user.UserName) || has(user.UPN) ||
-		slices.ContainsFunc(user.Groups, has) || has(e.id.String()) || slices.ContainsFunc(e.Applications, has) {
+	if l.Text == "" || user.Contains(l.Text) || has(e.id.String()) || slices.ContainsFunc(e.Applications, has) {
 		return true
 	}
 	for c := range e.conns {
@@ -115,6 +114,12 @@ func (l List) selects(e *entry) bool {
 		}
 	}
 	return false
+}
+
+// Contains reports whether a text in lower case is part of one of the user's names or groups.
+func (i *Identity) Contains(text string) bool {
+	has := func(shown string) bool { return strings.Contains(strings.ToLower(shown), text) }
+	return has(i.Subject) || has(i.Name) || has(i.Email) || has(i.UserName) || has(i.UPN) || slices.ContainsFunc(i.Groups, has)
 }
 
 // ByService returns the number of connections of live sessions to each service.
