@@ -128,13 +128,13 @@ func testDashboard(t *testing.T, agent *harness.Agent) {
 	b.Do(t, chromedp.WaitVisible(chromedp.CSS("#kill-confirm:not(:disabled)")),
 		chromedp.SendKeys(chromedp.CSS("#kill-reason"), "Contract ended"))
 	b.Screenshot(t, "dashboard-kill", "light")
-	b.Do(t, chromedp.Click(chromedp.CSS("#kill-confirm")), chromedp.WaitVisible(chromedp.CSS("#notice")))
+	b.Do(t, chromedp.Click(chromedp.CSS("#kill-confirm")), chromedp.WaitVisible(chromedp.CSS(".result.good")))
 	b.Screenshot(t, "dashboard-killed", "light")
 	sessions, err := agent.Control.Sessions(t.Context(), "alice", true)
 	if err != nil || len(sessions) != 1 || sessions[0].Ended == nil || sessions[0].Ended.Message != "Contract ended" {
 		t.Errorf("alice's session after the kill: %+v, %v", sessions, err)
 	}
-	b.Shows(t, "#notice.good > strong:first-child", "1 session and 3 connections ended")
+	b.Shows(t, ".result.good > strong:first-child", "1 session and 3 connections ended")
 	for _, c := range conns[3:6] { // those of alice
 		probe.MustBeCut(t, c)
 	}
@@ -190,7 +190,7 @@ func testAuditView(t testing.TB, b *sso.Tab) {
 	t.Helper()
 	b.Do(t, chromedp.Click(chromedp.CSS("a[href='#audit']")), chromedp.WaitVisible(chromedp.CSS("#audit time")))
 	checkScreenReader(t, b, "searchbox", "combobox", "table")
-	b.Do(t, chromedp.Evaluate[chromedp.Void](`document.getElementById("notice").hidden = true`)) // of an earlier test
+	b.Do(t, chromedp.Evaluate[chromedp.Void](`document.getElementById("results").replaceChildren()`)) // of earlier tests
 	b.Screenshot(t, "dashboard-audit", "light")
 	b.Screenshot(t, "dashboard-audit", "dark")
 	for _, person := range []string{"Carol@", "alice", "nobody"} {

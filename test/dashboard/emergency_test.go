@@ -104,7 +104,7 @@ func testEnter(t *testing.T, b *sso.Tab, agent *harness.Agent) {
 	b.Do(t, chromedp.SendKeys(chromedp.CSS("#kill-reason"), "שלום"))
 	b.Screenshot(t, "phone-kill", "light")
 	b.Do(t, chromedp.KeyEvent(kb.Enter))
-	b.Holds(t, `document.getElementById("notice").innerText.includes("Access is over: 2 sessions")`)
+	b.Holds(t, `document.getElementById("results").innerText.includes("Access is over: 2 sessions")`)
 	if live, err := agent.Control.Sessions(t.Context(), "bob", false); err != nil || len(live) > 0 {
 		t.Errorf("%d sessions are left, %v", len(live), err)
 	}
@@ -119,7 +119,7 @@ func testEnter(t *testing.T, b *sso.Tab, agent *harness.Agent) {
 	b.Do(t, chromedp.Click(chromedp.CSS("a[href='#locks']")))
 	b.PressInRow(t, "Unlock group guests\uFFFD")
 	b.Do(t, chromedp.SendKeys(chromedp.CSS("#unlock-reason"), "mistake"+kb.Enter))
-	b.Holds(t, `document.getElementById("notice").innerText.includes("Lifted lock")`)
+	b.Holds(t, `document.getElementById("results").innerText.includes("Lifted lock")`)
 }
 
 func testMissingNodes(t *testing.T, b *sso.Tab) {

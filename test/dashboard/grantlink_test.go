@@ -130,6 +130,6 @@ func checkForgedLinks(t *testing.T, b *sso.Tab, real string) {
 	b.Holds(t, "document.getElementById('grant-name').value === '' && document.getElementById('grant-confirm').disabled")
 
 	open("alice\u202e", "prod")
-	b.Shows(t, "#notice", "no valid person")
+	b.Shows(t, ".result", "no valid person")
 	b.Holds(t, "!document.getElementById('grant').open")
 }

@@ -82,7 +82,7 @@ admins: [{allow: 'identity.subject == "nobody"', roles: [view]}]
 		Result: api.KillResult{Kubernetes: []string{"kube"}, Verdict: &api.Verdict{Over: true}},
 	}, ""))
 	o.Do(t, revokeFirst, confirm)
-	o.Shows(t, "#notice", "pods and tokens made through kube")
+	o.Shows(t, ".result", "pods and tokens made through kube")
 	restore()
 
 	o.Do(t, revokeFirst)
@@ -92,12 +92,12 @@ admins: [{allow: 'identity.subject == "nobody"', roles: [view]}]
 	o.Size(t, 1320, 960)
 
 	o.Do(t, chromedp.Click(chromedp.CSS("#revoke-all")), confirm)
-	o.Shows(t, "#notice.warn", "nothing had to end", "access goes on")
+	o.Shows(t, ".result.warn", "nothing had to end", "access goes on")
 	o.Shows(t, "#grants tr:first-child", "longer")
 	probe.MustWork(t, c)
 
 	o.Do(t, revokeFirst, confirm)
-	o.Shows(t, "#notice", "(2 grants): 1 connection ended")
+	o.Shows(t, ".result", "(2 grants): 1 connection ended")
 	o.Shows(t, "#grants", "No grant")
 	probe.MustBeCut(t, c)
 

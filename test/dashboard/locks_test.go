@@ -17,7 +17,6 @@ import (
 // testLocksView locks a group out and lifts the lock, and locks out the user of a session. It leaves that lock.
 func testLocksView(t *testing.T, b *sso.Tab, agent *harness.Agent) {
 	t.Helper()
-	click := func(selector string) chromedp.Action[chromedp.Void] { return chromedp.Click(chromedp.CSS(selector)) }
 	b.Do(t, click("a[href='#sessions']"))
 	b.PressInRow(t, "End the session of bob")
 	b.Do(t, click("#kill-lock"), chromedp.WaitVisible(chromedp.CSS("#kill-confirm:not(:disabled)")))
@@ -25,14 +24,15 @@ func testLocksView(t *testing.T, b *sso.Tab, agent *harness.Agent) {
 	b.Shows(t, "#kill-confirm", "Lock out")
 	b.Do(t, click("#kill-confirm"),
 		click("a[href='#locks']"), chromedp.WaitVisible(chromedp.CSS("button[aria-label='Unlock bob']")))
-	b.Shows(t, "#notice", "Access is over: 1 session", " for bob", "locked bob")
+	b.Shows(t, ".result", "Access is over: 1 session", " for bob", "locked bob")
 	b.Size(t, 390, 900)
 	b.Screenshot(t, "dashboard-verdict-phone", "light")
 	b.Size(t, 1320, 760)
 
 	b.Do(t, click("#lock-open"), chromedp.SetValue(chromedp.CSS("#lock-kind"), "group"),
 		chromedp.SendKeys(chromedp.CSS("#lock-name"), "contractors"), chromedp.SetValue(chromedp.CSS("#lock-for"), "604800"),
-		chromedp.SendKeys(chromedp.CSS("#lock-reason"), "Contract <b>ended</b>"))
+		chromedp.SendKeys(chromedp.CSS("#lock-reason"), "Contract <b>ended</b>"),
+		chromedp.WaitVisible(chromedp.CSS("#lock-confirm:not(:disabled)")))
 	b.Screenshot(t, "dashboard-lock", "light")
 	b.Do(t, chromedp.KeyEvent(kb.Enter),
 		chromedp.WaitVisible(chromedp.CSS("button[aria-label='Unlock group contractors']")))

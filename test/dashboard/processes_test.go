@@ -66,7 +66,7 @@ func testProcesses(t *testing.T, b *sso.Tab) {
 
 	fakeAnswer(t, b, "v1/kill", orderreport.Kill{Result: res}.Report())
 	b.Do(t, chromedp.Click(chromedp.CSS("#kill-confirm")))
-	b.Shows(t, "#notice.bad", "1 process could not be ended on db2", "processes started through bastion",
+	b.Shows(t, ".result.bad", "1 process could not be ended on db2", "processes started through bastion",
 		"tokens made through kube", "125 processes ended", "dd as root on db2: 1 left, PID 4705")
 	b.Holds(t, fitsScreen)
 	b.Screenshot(t, "phone-killed-processes", "light")

@@ -61,7 +61,7 @@ func (o *office) testRareAnswers(t *testing.T) {
 	o.open(t, "explain")
 	o.submit(t, "explain-subject", "")
 	o.Shows(t, "#explain-notices", "No answer from gw-2", "serving nobody: gw-3")
-	o.Shows(t, "#explanation", "(subject ", "a2", "night (until ", "not checked: the node is too old")
+	o.Shows(t, "#explanation", "(a2)", "night (until ", "not checked: the node is too old")
 }
 
 // testTimeline shows a whole day of accesses, in two pages.

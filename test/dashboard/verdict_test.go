@@ -31,8 +31,9 @@ func testVerdicts(t *testing.T, b *sso.Tab) {
 			t.Fatal(err)
 		}
 
-		b.Eval(t, fmt.Sprintf(`void import("./verdict.js").then(m => m.showReport(%s))`, encoded))
-		b.Shows(t, "#notice.bad > strong:first-child", "Access may not be over: "+want)
+		b.Eval(t, fmt.Sprintf(`void import("./results.js").then(m => m.showReport(%s))`, encoded))
+		b.Shows(t, ".result.bad > strong:first-child", "Access may not be over: "+want)
+		b.Do(t, chromedp.Click(chromedp.CSS(".result button")))
 	}
 }
 
@@ -50,7 +51,7 @@ func testEndOfOneConnection(t *testing.T, b *sso.Tab, agent *harness.Agent) {
 	b.Do(t, chromedp.SendKeys(chromedp.CSS("#cut-reason"), "runaway"))
 	b.Screenshot(t, "phone-cut", "light")
 	b.Do(t, chromedp.KeyEvent(kb.Enter))
-	b.Shows(t, "#notice.good", "1 connection ended", "The session goes on")
+	b.Shows(t, ".result.good", "1 connection ended", "The session goes on")
 
 	harness.Eventually(t, "one connection less", func() error {
 		after, err := agent.Control.Status(t.Context())

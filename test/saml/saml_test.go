@@ -206,7 +206,7 @@ func testSAMLInChromium(t *testing.T, gateway, yaml string) {
 	b.PressInRow(t, "End the session of mallory")
 	b.Do(t, chromedp.WaitVisible(chromedp.CSS("#kill-confirm:not(:disabled)")),
 		chromedp.SendKeys(chromedp.CSS("#kill-reason"), "Contract ended"),
-		chromedp.Click(chromedp.CSS("#kill-confirm")), chromedp.WaitVisible(chromedp.CSS("#notice")))
+		chromedp.Click(chromedp.CSS("#kill-confirm")), chromedp.WaitVisible(chromedp.CSS(".result:not(.pending)")))
 	if s, err := agent.Control.Session(t.Context(), victim.ID.String()); err != nil || s.Ended == nil || !strings.Contains(s.Ended.By, "alice") {
 		t.Errorf("the session after the kill: %+v, %v", s.Ended, err)
 	}

@@ -6,7 +6,7 @@ import { saveCSV } from "./csv.js";
 import { count, duration, element, plural, words } from "./dom.js";
 import { label, namesakes } from "./label.js";
 import { field, moment, part, say, timeOf } from "./parts.js";
-import { Search } from "./search.js";
+import { daysAgo, Search } from "./search.js";
 
 /** @typedef {import("./search.js").Period} Period */
 
@@ -18,6 +18,7 @@ import { Search } from "./search.js";
  * @property {string} [user_name]
  * @property {string} [email]
  * @property {string} [session]
+ * @property {string} [last_session]
  * @property {string} service
  * @property {string} [account]
  * @property {string} [source]
@@ -39,6 +40,12 @@ const endings = { open: "still lasts", unknown: "end not recorded" };
 /** @type {Record<string, string>} */
 const levels = { open: "good", unknown: "warn", killed: "bad", locked: "bad" };
 
+/**
+ * The action of the record that explains each ending by a kill. A lock's is a kill or a deactivation, so all are shown.
+ * @type {Record<string, string>}
+ */
+const killActions = { "killed": "kill", "maintenance": "kill", "connection-killed": "kill", "locked": "" };
+
 /** @type {Search<Access>} */
 export const accessSearch = new Search({ view: "accesses", list: "accesses", noun: "access", days: 1, columns: 6, rows });
 
@@ -53,21 +60,38 @@ function rows(accesses, period) {
 
   const suffix = namesakes(accesses);
   return accesses.map((a) => {
+    const name = label(a) + suffix(a);
     const before = Date.parse(a.from) < period.since ? "began before the period" : "";
     const start = a.from_unknown ? "may have begun earlier" : before;
     const lasted = a.to ? `${duration((Date.parse(a.to) - Date.parse(a.from)) / 1000)}, ` : "";
 
     return element("tr", {},
-      element("td", {}, label(a) + suffix(a), element("small", {}, a.source)),
+      element("td", {}, name, element("small", {}, a.source)),
       element("td", {}, a.service, element("small", {}, `${a.account ? `as ${a.account} ` : ""}on ${a.node}`),
         a.grants && element("small", {}, `by the grant ${a.grants.join(", ")}`)),
       element("td", {}, timeOf(a.from), element("small", { className: "warn" }, start)),
       element("td", {}, a.to ? timeOf(a.to) : "–"),
-      element("td", { className: levels[a.ended] ?? "" }, endings[a.ended] ?? words(a.ended),
+      element("td", { className: levels[a.ended] ?? "" }, ending(a, name),
         element("small", {}, lasted + plural(a.connections, "connection")),
         ...doubts(a).map((text) => element("small", {}, text))),
       element("td", {}, bar(a, axis)));
   });
+}
+
+/**
+ * ending says how an access ended. After a kill, it is a link to the kill's record.
+ * @param {Access} a
+ * @param {string} name of the user
+ * @returns {string | HTMLElement}
+ */
+function ending(a, name) {
+  const text = endings[a.ended] ?? words(a.ended);
+  const session = a.last_session ?? a.session;
+  if (!(a.ended in killActions) || !session || !a.to) return text;
+
+  // The record can be on a node whose clock is behind.
+  const query = new URLSearchParams({ action: killActions[a.ended], session, from: daysAgo(1, new Date(a.to)) });
+  return element("a", { href: `#audit?${query}`, ariaLabel: `${text}: the record about ${name} at ${a.service}` }, text);
 }
 
 /**

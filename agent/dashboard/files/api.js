@@ -9,6 +9,17 @@ export class APIError extends Error {
   }
 }
 
+/**
+ * isRefusal reports whether a request had no effect. After any other error, even one of the server, it may have had one.
+ * @param {Error} error
+ * @returns {boolean}
+ */
+export const isRefusal = (error) => error instanceof APIError && error.status < 500;
+
+/** reading stops all requests for lists and events, present and future. Actions and getCaller don't depend on it. */
+export const reading = new AbortController();
+const { signal } = reading;
+
 // With this header, the agent answers in the words of the command line: see agent/control/report.go.
 const report = { "X-Curfew-Report": "1" };
 
@@ -20,7 +31,11 @@ async function request(path, options) {
 }
 
 export async function get(path) {
-  return parse(await (await request(path, { headers: report })).text());
+  return parse(await (await request(path, { headers: report, signal })).text());
+}
+
+export async function getCaller() {
+  return parse(await (await request("me")).text());
 }
 
 /**
@@ -29,7 +44,7 @@ export async function get(path) {
  * @returns {Promise<any>}
  */
 export async function ask(path) {
-  return parse(await (await request(path, { headers: { ...report, "X-Curfew-Active": "1" } })).text());
+  return parse(await (await request(path, { headers: { ...report, "X-Curfew-Active": "1" }, signal })).text());
 }
 
 export async function post(path, body, more = {}) {
@@ -48,7 +63,7 @@ export const order = (path, body) => post(path, body, report);
 
 // follow calls each for every event, from those that the agent still has, until the connection ends.
 export async function follow(since, each) {
-  const response = await request(`events?follow=true&keep_alive=true&since=${since}`);
+  const response = await request(`events?follow=true&keep_alive=true&since=${since}`, { signal });
   const reader = response.body.pipeThrough(new TextDecoderStream()).getReader();
   for (let rest = ""; ;) {
     const { value, done } = await reader.read();

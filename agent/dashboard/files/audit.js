@@ -2,7 +2,7 @@
 
 import { isolate, isolateNames } from "./bidi.js";
 import { byID, element, plural, words } from "./dom.js";
-import { label } from "./label.js";
+import { label, namesakes } from "./label.js";
 import { target } from "./locks.js";
 import { localTimes, timeOf } from "./parts.js";
 import { Search } from "./search.js";
@@ -14,23 +14,30 @@ const pause = 300; // ms without typing, before the search
 let timer;
 
 export const auditSearch = new Search({
-  view: "audit", list: "records", noun: "record", days: 7, columns: 4, rows: (records) => records.map(row),
+  view: "audit", list: "records", noun: "record", days: 7, columns: 4, rows,
 });
 
-function row(r) {
+const listed = (r) => r.kill?.sessions || r.sessions || [];
+
+function rows(records) {
+  const suffix = namesakes(records.flatMap((r) => [r, ...listed(r), ...(r.lock?.users ?? [])]));
+  return records.map((r) => row(r, suffix));
+}
+
+function row(r, suffix) {
   const place = [r.services ? firstFew(r.services) : r.service, r.source?.replace(/:\d+$/, ""), r.node].filter(Boolean).join(" · ");
   return element("tr", {},
     element("td", {}, timeOf(r.time)),
-    element("td", {}, isolate(r.by) || "–"), element("td", {}, subjects(r) || "–"),
+    element("td", {}, isolate(r.by) || "–"), element("td", {}, subjects(r, suffix) || "–"),
     element("td", {}, what(r), element("small", {}, place)));
 }
 
 // subjects names the users whom a record is about.
-function subjects(r) {
-  if (r.lock) return target(r.lock);
-  const names = [...new Set((r.kill?.sessions || r.sessions || []).map(label))];
+function subjects(r, suffix) {
+  if (r.lock) return target(r.lock, suffix);
+  const names = [...new Set(listed(r).map((user) => label(user) + suffix(user)))];
   if (!names.length && !r.subject) names.push(...new Set(r.processes?.list?.map((p) => isolate(p.user))));
-  if (!names.length) return label(r) || isolate(r.kill?.selected?.subject);
+  if (!names.length) return label(r) + suffix(r) || isolate(r.kill?.selected?.subject);
   return firstFew(names);
 }
 

@@ -1,29 +1,21 @@
 // A dialog that asks before an action.
 
-import { byID, notify } from "./dom.js";
-import { showReport } from "./verdict.js";
+import { byID } from "./dom.js";
+import { carryOut } from "./results.js";
 
 /**
- * confirmThen shows a dialog. After a yes it calls act, shows what that returns, and calls reload.
+ * confirmThen shows a dialog. After a yes it calls act, and shows what that returns.
  * @param {string} id of the dialog
- * @param {string} failed begins the message after an error
- * @param {() => Promise<import("./verdict.js").Report>} act
- * @param {() => Promise<void>} reload
+ * @param {() => string} doing names the action, as for carryOut
+ * @param {() => Promise<import("./results.js").Report>} act
  */
-export function confirmThen(id, failed, act, reload) {
+export function confirmThen(id, doing, act) {
   const box = /** @type {HTMLDialogElement} */ (byID(id));
   box.querySelector("form")?.reset();
   box.returnValue = "cancel";
 
-  box.onclose = async () => {
-    if (box.returnValue !== "yes") return;
-
-    try {
-      showReport(await act());
-    } catch (error) {
-      notify(`${failed}: ${/** @type {Error} */ (error).message}`, true);
-    }
-    await reload().catch(() => {}); // the next update says why
+  box.onclose = () => {
+    if (box.returnValue === "yes") carryOut(doing(), act);
   };
   box.showModal();
 }

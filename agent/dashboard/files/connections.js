@@ -4,7 +4,7 @@ import { get } from "./api.js";
 import { cutButton } from "./cut.js";
 import { byID, bytes, count, duration, element, fill } from "./dom.js";
 import { label, namesakes } from "./label.js";
-import { missingNodes, say } from "./parts.js";
+import { missingNodes, refocus, say } from "./parts.js";
 
 const limit = 100;
 
@@ -23,7 +23,7 @@ export async function loadConnections(mayKill) {
   if (byID("cut").open || byID("connections").querySelector("button:active")) return;
   const focused = document.activeElement?.dataset?.connection;
   showConnections(found, filter, mayKill);
-  [...byID("connections").querySelectorAll("button")].find((b) => b.dataset.connection === focused)?.focus();
+  refocus([...byID("connections").querySelectorAll("button")].find((b) => b.dataset.connection === focused));
 }
 
 /**
@@ -67,5 +67,5 @@ function row(c, name, mayKill) {
     element("td", {}, lastActivity(c)),
     element("td", { className: "number" }, bytes(c.bytes_from_client)),
     element("td", { className: "number" }, bytes(c.bytes_from_upstream)),
-    element("td", { className: "number action" }, mayKill ? cutButton(c, name, () => loadConnections(true)) : ""));
+    element("td", { className: "number action" }, mayKill ? cutButton(c, name) : ""));
 }

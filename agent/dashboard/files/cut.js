@@ -13,11 +13,11 @@ const field = (/** @type {string} */ id) => /** @type {HTMLInputElement} */ (byI
  * cutButton returns the button that asks whether to end a connection.
  * @param {Connection} connection
  * @param {string} user as the list shows the name
- * @param {() => Promise<void>} reload is called afterwards
  * @returns {HTMLElement}
  */
-export function cutButton(connection, user, reload) {
-  const title = `End the connection of ${user} to ${connection.service}`;
+export function cutButton(connection, user) {
+  const what = `the connection of ${user} to ${connection.service}`;
+  const title = `End ${what}`;
   const button = element("button", { type: "button", className: "end", ariaLabel: title }, "End");
   button.dataset.connection = `${connection.node} ${connection.id}`;
 
@@ -25,14 +25,14 @@ export function cutButton(connection, user, reload) {
     field("cut-title").textContent = `${title}?`;
     field("cut-about").textContent =
       `This ends the connection from ${connection.source}, and cancels its statement. The session goes on.`;
-    confirmThen("cut", "Not ended", () => cut(connection), reload);
+    confirmThen("cut", () => `Ending ${what}`, () => cut(connection));
   };
   return button;
 }
 
 /**
  * @param {Connection} connection
- * @returns {Promise<import("./verdict.js").Report>}
+ * @returns {Promise<import("./results.js").Report>}
  */
 function cut({ id, node }) {
   return order("kill", { connection: id, node, reason: field("cut-reason").value });

@@ -69,7 +69,7 @@ export function clock(time) {
   return `${new Date(time).toLocaleTimeString("en-GB")} UTC${offset}`;
 }
 
-// notify shows a message above the page, and to screen readers.
+// notify shows the state of the page above it, and to screen readers. For the result of an action, see results.js.
 export function notify(text, bad = false) {
   const notice = byID("notice");
   notice.textContent = text;

@@ -1,6 +1,6 @@
 // The list of what happens, as it happens.
 
-import { follow } from "./api.js";
+import { follow, reading } from "./api.js";
 import { isolate } from "./bidi.js";
 import { byID, clock, count, element, words } from "./dom.js";
 import { label, namesakes } from "./label.js";
@@ -8,23 +8,25 @@ import { localTimes } from "./parts.js";
 
 const keptRecent = 8;
 const keptAll = 500;
+const keptNamesakes = 10; // of one name
 const retryDelay = 3000; // ms
 
 // quiet events are too frequent for the short list.
 const quiet = new Set(["connection-opened", "connection-closed", "kill"]); // each session of a kill has an event of its own
 
-/** @type {Map<string, Map<string | undefined, import("./label.js").User>>} */
-const seen = new Map(); // the users of the last events, by name and issuer
+/** @type {Map<string, Map<string, import("./label.js").User>>} */
+const seen = new Map(); // the users of the last events, by name, and by issuer and subject
 
 /**
- * who names the user of an event, with the provider if an earlier event was about a namesake.
+ * who names the user of an event, with a suffix if an earlier event was about a namesake.
  * @param {import("./label.js").User & {session?: string}} event
  * @returns {string}
  */
 function who(event) {
   const name = label(event);
   if (!name) return event.session ? `session ${event.session.slice(0, 8)}` : "";
-  const users = (seen.get(name) ?? new Map()).set(event.issuer, event);
+  const users = (seen.get(name) ?? new Map()).set(JSON.stringify([event.issuer, event.subject]), event);
+  if (users.size > keptNamesakes) users.delete(users.keys().next().value);
   seen.set(name, users);
   if (seen.size > keptAll) seen.delete(seen.keys().next().value);
   return name + namesakes([...users.values()])(event);
@@ -39,7 +41,7 @@ const describe = {
   "connection-closed": (e) => ["", `A connection to ${e.service} closed: ${words(e.reason)}`],
   "connection-refused": (e) => ["warn", `Refused: ${words(e.reason)}${who(e) ? `, ${who(e)}` : ""}${e.service ? ` to ${e.service}` : ""}`],
   "kill": (e) => ["bad", `Kill by ${isolate(e.by)}. ${e.detail[0].toUpperCase()}${e.detail.slice(1)}`],
-  "not-over": (e) => ["bad", `Access of ${label(e) || "a user"} may not be over: ${isolate(e.detail)}`],
+  "not-over": (e) => ["bad", `Access of ${label(e) ? who(e) : "a user"} may not be over: ${isolate(e.detail)}`],
   "lock": (e) => ["bad", `${isolate(e.by)} made ${e.detail}`],
   "unlock": (e) => ["warn", `${isolate(e.by)} lifted ${e.detail}`],
   "grant": (e) => ["warn", `${isolate(e.by)} gave ${who(e)} a grant`, e.detail],
@@ -74,15 +76,15 @@ function add(list, item, kept) {
 
 // followEvents shows events until the page is closed. It calls changed after each one that changes the list of sessions.
 export async function followEvents(changed) {
-  for (let since = 0; ;) {
+  for (let since = 0; !reading.signal.aborted;) {
     try {
       await follow(since, (event) => {
         since = event.seq || since;
         show(event);
         changed(event);
       });
-    } catch (error) {
-      if (error.status === 401 || error.status === 403) return; // the page shows why
+    } catch {
+      // The next update says why. A new sign-in can come before it, so even a refusal is no reason to stop.
     }
     await new Promise((done) => setTimeout(done, retryDelay));
   }

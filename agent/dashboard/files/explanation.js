@@ -203,19 +203,10 @@ function shortAccounts(a) {
  */
 export function describePeople(e, choose) {
   const nodes = e.nodes ?? [];
-  const userOf = (/** @type {Access} */ a) => ({ issuer: a.issuer, user_name: a.user });
+  const userOf = (/** @type {Access} */ a) => ({ issuer: a.issuer, subject: a.subject, user_name: a.user });
   const all = nodes.flatMap((n) => n.access ?? []);
   const suffix = namesakes(all.map(userOf));
-
-  /** @type {Map<string, Set<string | undefined>>} */
-  const subjects = new Map();
-  const keyOf = (/** @type {Access} */ a) => JSON.stringify([a.user, a.issuer]);
-  for (const a of all) subjects.set(keyOf(a), (subjects.get(keyOf(a)) ?? new Set()).add(a.subject));
-
-  const nameOf = (/** @type {Access} */ a) => {
-    const collides = (subjects.get(keyOf(a))?.size ?? 0) > 1;
-    return isolate(a.user) + suffix(userOf(a)) + (collides ? ` (subject ${isolate(a.subject)})` : "");
-  };
+  const nameOf = (/** @type {Access} */ a) => isolate(a.user) + suffix(userOf(a));
 
   const rows = merge(e, (a, names) => {
     const onclick = () => choose(a.subject ?? a.user);

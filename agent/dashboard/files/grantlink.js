@@ -6,9 +6,10 @@
 // Anybody can make such a link. So it sets neither the length nor the reason, and the dialog needs a reason.
 
 import { isolate } from "./bidi.js";
-import { element, notify } from "./dom.js";
+import { element } from "./dom.js";
 import { openGrantDialog, setLinkedPerson } from "./grants.js";
 import { field, part } from "./parts.js";
+import { showReport } from "./results.js";
 
 /** As in the configuration. */
 const validName = /^[a-z0-9][a-z0-9._-]{0,62}$/;
@@ -28,7 +29,7 @@ export function openGrantLink(link) {
   const issuer = link.get("issuer") ?? "";
   if (!validWho.test(who) || !validName.test(name) || (issuer && !validWho.test(issuer))) {
     /** @type {HTMLDialogElement} */ (part("grant")).close();
-    notify("This link names no valid person and grant. Ask for the link in the refusal.", true);
+    showReport({ level: "bad", verdict: "This link names no valid person and grant. Ask for the link in the refusal." });
     return;
   }
 

@@ -5,9 +5,11 @@
 import { get, order, post } from "./api.js";
 import { isolate } from "./bidi.js";
 import { confirmThen } from "./confirm.js";
-import { duration, element, notify } from "./dom.js";
+import { duration, element } from "./dom.js";
 import { confirmByEnter } from "./enter.js";
+import { namesakes, trustedEmail } from "./label.js";
 import { emptyRow, field, moment, part } from "./parts.js";
+import { failure, showReport } from "./results.js";
 
 /** @typedef {{issuer: string, subject: string, email?: string, email_unverified?: boolean,
  *   email_doubted?: boolean}} Person */
@@ -37,10 +39,12 @@ let linked = { who: "", issuer: "" };
 const dialog = /** @type {HTMLDialogElement} */ (part("grant"));
 
 /** safeName returns a name that the person cannot have chosen. */
-const safeName = (/** @type {Person} */ user) =>
-  (!user.email_unverified && !user.email_doubted && user.email) || user.subject;
+const safeName = (/** @type {Person} */ user) => trustedEmail(user) || user.subject;
 
 const holderOf = (/** @type {Grant} */ g) => isolate(safeName(g.user));
+
+/** listedUser returns the holder of a grant under the name that the list shows. */
+const listedUser = (/** @type {Grant} */ g) => ({ ...g.user, user_name: safeName(g.user) });
 
 /** @type {(a: Person | undefined, b: Person) => boolean} */
 const samePerson = (a, b) => a?.issuer === b.issuer && a?.subject === b.subject;
@@ -71,7 +75,9 @@ export async function loadGrants() {
 
   const ids = grants.map((g) => g.id).join();
   if (ids !== listed) {
-    part("grants").replaceChildren(...(ids ? grants.map((g) => row(g, grants)) : [emptyRow(5, "No grant to show.")]));
+    const suffix = namesakes(grants.map(listedUser));
+    const rows = grants.map((g) => row(g, holderOf(g) + suffix(listedUser(g)), grants));
+    part("grants").replaceChildren(...(ids ? rows : [emptyRow(5, "No grant to show.")]));
   }
   listed = ids;
 
@@ -88,11 +94,12 @@ function mayRevoke(g) {
 
 /**
  * @param {Grant} g
+ * @param {string} holder
  * @param {Grant[]} all
  * @returns {HTMLElement}
  */
-function row(g, all) {
-  const title = `Revoke ${g.name} of ${holderOf(g)}`;
+function row(g, holder, all) {
+  const title = `Revoke ${g.name} of ${holder}`;
   const button = element("button", { type: "button", className: "end", ariaLabel: title }, "Revoke");
   button.onclick = () => {
     const held = all.filter((other) => other.name === g.name && samePerson(other.user, g.user)).length;
@@ -101,7 +108,7 @@ function row(g, all) {
     field("revoke-all").defaultChecked = held > 1;
 
     part("revoke-title").textContent = `${title}?`;
-    confirmThen("revoke", "Not revoked", () => revoke(g), loadGrants);
+    confirmThen("revoke", () => `Revoking ${g.name} of ${holder}`, () => revoke(g));
   };
 
   /** @type {(column: string, text: string | Node, detail: string) => HTMLElement} */
@@ -111,7 +118,7 @@ function row(g, all) {
     return td;
   };
   return element("tr", {},
-    element("td", {}, holderOf(g)),
+    element("td", {}, holder),
     cell("Grant", g.name, g.id),
     cell("Why", isolate(g.reason), `${isolate(g.by)} · ${moment(g.created)}`),
     cell("Ends", element("span", { className: "grant-left" }), moment(g.until)),
@@ -120,7 +127,7 @@ function row(g, all) {
 
 /**
  * @param {Grant} g
- * @returns {Promise<import("./verdict.js").Report>}
+ * @returns {Promise<import("./results.js").Report>}
  */
 function revoke(g) {
   const byName = { who: g.user.subject, issuer: g.user.issuer, name: g.name };
@@ -143,7 +150,8 @@ async function give() {
   if (answer.unconfirmed_nodes) trouble.push(`It may not work yet on ${answer.unconfirmed_nodes.join(", ")}.`);
 
   const g = answer.grant;
-  notify([`${holderOf(g)} has the grant ${g.name} until ${moment(g.until)}.`, ...trouble].join(" "), trouble.length > 0);
+  const verdict = `${holderOf(g)} has the grant ${g.name} until ${moment(g.until)}.`;
+  showReport({ level: trouble.length ? "warn" : "good", verdict, details: trouble });
 }
 
 /** openGrantDialog shows the empty dialog for a new grant. */
@@ -176,7 +184,8 @@ dialog.addEventListener("submit", async (event) => {
     await give();
     dialog.close();
   } catch (error) {
-    part("grant-error").textContent = /** @type {Error} */ (error).message;
+    const { verdict, details = [], hints = [] } = failure("Giving the grant", /** @type {Error} */ (error));
+    part("grant-error").textContent = [verdict, ...details, ...hints.map((text) => `Hint: ${text}`)].join(" ");
   }
 
   field("grant-confirm").disabled = false;

@@ -2,9 +2,10 @@
 
 import { order } from "./api.js";
 import { isolateNames } from "./bidi.js";
-import { byID, element, notify, plural } from "./dom.js";
+import { byID, element, plural } from "./dom.js";
 import { confirmByEnter } from "./enter.js";
-import { showReport } from "./verdict.js";
+import { fullName } from "./label.js";
+import { carryOut } from "./results.js";
 
 let selected; // the session of the dialog
 let name = ""; // of its user, as the list shows it
@@ -30,6 +31,7 @@ async function preview() {
   confirm.disabled = true;
   text.textContent = "Looking for connections…";
   byID("kill-processes").replaceChildren();
+  byID("kill-own").hidden = true;
   try {
     const found = await order("kill", { ...request(), dry_run: true });
     if (number !== latest) return;
@@ -39,6 +41,7 @@ async function preview() {
       : found.would_lock ? "The user is also locked out, because the provider's cookie would be enough to sign in again."
       : "The user can authenticate again.";
     text.textContent = `This ends ${plural((found.sessions || []).length, "session")} and destroys ${plural((found.connections || []).length, "connection")}${to} on this node, and all on other nodes. ${then}`;
+    byID("kill-own").hidden = !found.includes_caller;
     showProcesses(found);
     confirm.disabled = false;
   } catch (error) {
@@ -59,28 +62,26 @@ function showProcesses(found) {
   byID("kill-processes").replaceChildren(...parts.filter(Boolean));
 }
 
-async function end() {
-  try {
-    showReport(await order("kill", { ...request(), reason: byID("kill-reason").value }));
-  } catch (error) {
-    notify(`${byID("kill-lock").checked ? "Not locked" : "Not ended"}: ${error.message}`, true);
-  }
+function end() {
+  let doing = `Ending ${byID("kill-subject").checked ? "all sessions" : "the session"} of ${name}`;
+  if (byID("kill-lock").checked) doing = `Locking out ${name}`;
+
+  carryOut(doing, () => order("kill", { ...request(), reason: byID("kill-reason").value }));
 }
 
-// openKill asks whether to end a session, or all of its user. done is called after the kill.
-export function openKill(session, user, done, all) {
+// openKill asks whether to end a session, or all of its user.
+export function openKill(session, user, all) {
   selected = session;
   name = user;
   const dialog = byID("kill");
+  byID("kill-who").textContent = fullName(session.identity);
   byID("kill-every").lastElementChild.textContent = `All sessions of ${name}`;
   byID("kill-subject").checked = all;
   byID("kill-lock").checked = false;
   byID("kill-reason").value = "";
   dialog.returnValue = "cancel";
-  dialog.onclose = async () => {
-    if (dialog.returnValue !== "end") return;
-    await end();
-    done();
+  dialog.onclose = () => {
+    if (dialog.returnValue === "end") end();
   };
   dialog.showModal();
   preview();

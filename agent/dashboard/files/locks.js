@@ -5,8 +5,9 @@ import { isolate } from "./bidi.js";
 import { duration, element } from "./dom.js";
 import { confirmThen } from "./confirm.js";
 import { confirmByEnter } from "./enter.js";
-import { label, namesakes } from "./label.js";
-import { moment } from "./parts.js";
+import { label, namesakes, providers } from "./label.js";
+import "./lockform.js";
+import { moment, refocus } from "./parts.js";
 
 /**
  * @typedef {object} Lock
@@ -29,11 +30,13 @@ const dialog = (id) => /** @type {HTMLDialogElement} */ (document.getElementById
 /**
  * target says whom a lock keeps out.
  * @param {Lock} lock
+ * @param {ReturnType<typeof namesakes>} suffix
  * @returns {string}
  */
-export function target(lock) {
+export function target(lock, suffix) {
   if (lock.group) return `group ${isolate(lock.group)}`;
-  return isolate(lock.subject) || label(lock.users?.[0] ?? {}) || "nobody yet";
+  const user = lock.users?.[0] ?? {};
+  return isolate(lock.subject) || label(user) + suffix(user) || "nobody yet";
 }
 
 /**
@@ -47,25 +50,28 @@ export async function loadLocks(mayKill) {
   const none = element("tr", {}, element("td", { className: "empty", colSpan: 4 }, "Nobody is locked out."));
   const focused = /** @type {HTMLElement | null} */ (document.activeElement)?.dataset?.lock;
   const rows = input("locks");
-  const suffix = namesakes(locks.flatMap((lock) => lock.users ?? []));
-  const now = locks.length ? locks.map((lock) => row(lock, suffix, mayKill)) : [none];
+  const users = locks.flatMap((lock) => lock.users ?? []);
+  const suffix = namesakes(users);
+  const provider = providers(users);
+  const now = locks.length ? locks.map((lock) => row(lock, suffix, provider, mayKill)) : [none];
   input("lock-open").hidden = !mayKill;
   // A button that is replaced while it is pressed loses the click.
   if (now.length === rows.children.length && now.every((tr, i) => tr.isEqualNode(rows.children[i]))) return;
   rows.replaceChildren(...now);
-  if (focused) ([...rows.querySelectorAll("button")].find((b) => b.dataset.lock === focused) ?? input("lock-open")).focus();
+  if (focused) refocus([...rows.querySelectorAll("button")].find((b) => b.dataset.lock === focused) ?? input("lock-open"));
 }
 
 /**
  * @param {Lock} lock
  * @param {ReturnType<typeof namesakes>} suffix
+ * @param {ReturnType<typeof providers>} provider
  * @param {boolean} mayKill
  * @returns {HTMLElement}
  */
-function row(lock, suffix, mayKill) {
+function row(lock, suffix, provider, mayKill) {
   const users = lock.users ?? [];
-  const name = target(lock) + (lock.subject || lock.group ? "" : suffix(users[0] ?? {}));
-  const subjects = users.map((u) => isolate(u.subject) + suffix(u)).filter((subject) => subject !== name).join(", ");
+  const name = target(lock, suffix);
+  const subjects = users.map((u) => isolate(u.subject) + provider(u)).filter((text) => text !== name).join(", ");
   const ends = lock.expires ? `in ${duration((Date.parse(lock.expires) - Date.now()) / 1000)}` : "when lifted";
   const made = `${isolate(lock.by)} · ${moment(lock.created)}`;
   const lift = element("button", { type: "button", ariaLabel: `Unlock ${name}` }, "Unlock");
@@ -81,26 +87,13 @@ function row(lock, suffix, mayKill) {
 }
 
 /**
- * ask shows a dialog as confirmThen does, and then fetches the locks again.
- * @param {string} id
- * @param {string} failed
- * @param {() => Promise<import("./verdict.js").Report>} act
- */
-const ask = (id, failed, act) => confirmThen(id, failed, act, () => loadLocks(true));
-
-/**
  * @param {Lock} lock
  * @param {string} name of its target, as the list shows it
  */
 function askToLift(lock, name) {
   input("unlock-title").textContent = `Lift the lock on ${name}?`;
-  ask("unlock", "Not unlocked", () => order("unlock", { id: lock.id, reason: input("unlock-reason").value }));
+  confirmThen("unlock", () => `Lifting the lock on ${name}`,
+    () => order("unlock", { id: lock.id, reason: input("unlock-reason").value }));
 }
 
-input("lock-open").addEventListener("click", () => ask("lock", "Not locked", () => order("locks", {
-  [input("lock-kind").value]: input("lock-name").value.trim(),
-  for_seconds: Number(input("lock-for").value),
-  reason: input("lock-reason").value,
-})));
-confirmByEnter("lock");
 confirmByEnter("unlock");

@@ -1,12 +1,12 @@
 // The dashboard: fetches what the visible view shows, every few seconds and after events.
 
 import { accessSearch } from "./accesses.js";
-import { get } from "./api.js";
 import { auditSearch } from "./audit.js";
 import { isolate } from "./bidi.js";
+import { checkCaller, closePage, isClosed, meetCaller } from "./caller.js";
 import { loadConnections } from "./connections.js";
 import { loadConnectors } from "./connectors.js";
-import { byID, element, notify } from "./dom.js";
+import { byID, notify } from "./dom.js";
 import { offerDrill } from "./drill.js";
 import { followEvents } from "./events.js";
 import { openExplanation } from "./explain.js";
@@ -16,6 +16,7 @@ import { loadGrants, offerGrants } from "./grants.js";
 import { showEnforcing } from "./health.js";
 import { loadLocks } from "./locks.js";
 import { loadNodes } from "./nodes.js";
+import { restoreResults } from "./results.js";
 import { loadRevoked } from "./revoked.js";
 import { loadServices, suggestServices } from "./services.js";
 import { countDown, loadSessions } from "./sessions.js";
@@ -93,25 +94,24 @@ async function update() {
   }
   try {
     if (!document.hidden && !document.querySelector("dialog[open]")) { // the focus returns to a button of the list
-      await Promise.all(onlyGrants ? [loadGrants()] : [updateHealth(), countConnections(), views[view]()]);
-      if (failed) notify("");
+      await Promise.all([checkCaller(), loadView()]);
+      if (failed && !isClosed()) notify("");
       failed = false;
     }
   } catch (error) {
-    if (error.status === 401 || error.status === 403) return signedOut(error);
-    failed = true;
-    notify(error.status ? error.message : "The agent does not answer. This page goes on when it does.", true);
+    if (error.status === 401 || error.status === 403) {
+      closePage(error);
+    } else if (!isClosed()) {
+      failed = true;
+      notify(error.status ? error.message : "The agent does not answer. This page goes on when it does.", true);
+    }
   }
   schedule(interval);
 }
 
-function signedOut(error) {
-  stop();
-  notify(`${error.message}. `, error.status !== undefined);
-  const href = `/.curfew/sign-in?keep=1&to=${encodeURIComponent(location.pathname)}${location.hash}`;
-  byID("notice").append(element("a", { href }, "Sign in again"));
-  for (const rows of document.querySelectorAll("tbody, #explanation, .outcome, .notices")) rows.replaceChildren();
-  byID("revoked").hidden = true;
+async function loadView() {
+  if (isClosed()) return;
+  await Promise.all(onlyGrants ? [loadGrants()] : [updateHealth(), countConnections(), views[view]()]);
 }
 
 // changed updates soon, but not after each event if there are many.
@@ -122,6 +122,8 @@ function changed(event) {
 }
 
 function showView() {
+  if (isClosed()) return;
+
   const [name, query] = location.hash.slice(1).split("?");
   view = name in views ? name : "sessions";
   if (onlyGrants) view = "grants";
@@ -139,30 +141,19 @@ function showView() {
   if (name === "grants") openGrantLink(new URLSearchParams(query)); // an open dialog would hold up the update
 }
 
-async function signOut() {
-  const response = await fetch("/v1/session", { method: "DELETE" }).catch(() => undefined);
-  if (!response?.ok) {
-    notify("You are not signed out: the agent did not confirm it. Try again.", true);
-    return;
-  }
-  const { unconfirmed } = await response.json();
-  signedOut(new Error(`You are signed out${unconfirmed ? " here, but another node has not confirmed it" : ""}`));
-}
-
 async function start() {
-  const me = await get("me");
+  const me = await meetCaller();
+  restoreResults(me.name);
   roles = me.roles || []; // without a role, the first update says why
   byID("me").textContent = roles.length ? `${isolate(me.name)} · may ${roles.join(", ")}` : isolate(me.name);
   if (mayKill()) offerDrill(update);
   onlyGrants = offerGrants(me) && !roles.includes("view");
   document.body.classList.toggle("only-grants", onlyGrants);
   addEventListener("hashchange", showView);
-  document.addEventListener("visibilitychange", () => !document.hidden && update());
   document.addEventListener("ordered", update);
   byID("filter").addEventListener("input", () => schedule(soon));
   byID("connections-filter").addEventListener("input", () => schedule(soon));
   byID("ending-soon").addEventListener("change", update);
-  byID("sign-out").addEventListener("click", signOut);
   addEventListener("keydown", (event) => {
     if (event.key !== "/" || event.target.matches("input")) return;
     event.preventDefault();
@@ -173,4 +164,9 @@ async function start() {
   if (!onlyGrants) followEvents(changed);
 }
 
-start().catch(signedOut);
+start()
+  .catch((error) => {
+    closePage(error);
+    schedule(interval);
+  })
+  .finally(() => document.addEventListener("visibilitychange", () => !document.hidden && update()));

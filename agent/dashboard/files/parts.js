@@ -11,6 +11,12 @@ export const part = (/** @type {string} */ id) => /** @type {HTMLElement} */ (by
 /** field returns a field of a form that the page always has. */
 export const field = (/** @type {string} */ id) => /** @type {HTMLInputElement} */ (byID(id));
 
+/**
+ * refocus gives the focus back after an update has replaced its element. The reader may have scrolled away since.
+ * @param {HTMLElement | null | undefined} successor
+ */
+export const refocus = (successor) => successor?.focus({ preventScroll: true });
+
 // The month has its name, because the fields for dates follow the browser's language, which can put the month first.
 const dates = new Intl.DateTimeFormat("en-GB", { dateStyle: "medium" });
 

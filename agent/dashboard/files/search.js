@@ -38,10 +38,10 @@ function midnight(date, later = 0) {
 /**
  * daysAgo returns a date in the browser's zone, for a field.
  * @param {number} days
+ * @param {Date} [now]
  * @returns {string}
  */
-function daysAgo(days) {
-  const now = new Date();
+export function daysAgo(days, now = new Date()) {
   return new Date(Date.UTC(now.getFullYear(), now.getMonth(), now.getDate() - days)).toISOString().slice(0, 10);
 }
 
@@ -81,12 +81,16 @@ export class Search {
 
   /**
    * open searches when the view appears.
-   * @param {URLSearchParams} link can name a service
+   * @param {URLSearchParams} link can fill in the form. It clears the other filters, except for the period.
    */
   open(link) {
-    if (link.has("service")) {
-      this.#field("service").value = link.get("service") ?? "";
-      this.#field("person").value = "";
+    if (link.size > 0) {
+      const form = /** @type {HTMLFormElement} */ (part(`${this.#options.view}-form`));
+      for (const name of new FormData(form).keys()) this.#field(name).value = link.get(name) ?? "";
+      if (link.has("from")) {
+        this.#field("from").value = link.get("from") ?? "";
+        this.#field("until").value = "";
+      }
       this.#field("person").focus();
     }
     this.start();

@@ -1,7 +1,7 @@
 // The services of all nodes.
 import { get } from "./api.js";
 import { count, element, fill } from "./dom.js";
-import { matches, part } from "./parts.js";
+import { matches, part, refocus } from "./parts.js";
 
 /**
  * @typedef {object} Service
@@ -48,7 +48,7 @@ function show() {
 
   const focused = body.querySelector("a:focus")?.getAttribute("href");
   fill("services", rows.length ? rows : [none]);
-  [...body.querySelectorAll("a")].find((a) => a.getAttribute("href") === focused)?.focus({ preventScroll: true });
+  refocus([...body.querySelectorAll("a")].find((a) => a.getAttribute("href") === focused));
   shown.textContent = `${count(rows.length)} of ${count(services.length)}`;
 }
 

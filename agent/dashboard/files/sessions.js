@@ -5,7 +5,7 @@ import { byID, bytes, count, duration, element, fill, plural } from "./dom.js";
 import { groupsOf } from "./groups.js";
 import { openKill } from "./kill.js";
 import { label, namesakes } from "./label.js";
-import { missingNodes, say } from "./parts.js";
+import { missingNodes, refocus, say } from "./parts.js";
 
 const pageSize = 100;
 const soon = 600; // seconds, as session.WarnBefore
@@ -30,13 +30,12 @@ export async function loadSessions(mayKill) {
   if (byID("sessions").querySelector("button:active")) return; // a button that is replaced loses the click
   fetched = performance.now();
   const focused = document.activeElement?.dataset?.key;
-  const whole = total === items.length && query.get("filter") === "";
-  const ended = mayKill ? () => loadSessions(mayKill) : null;
+  const whole = total === items.length && query.get("filter").trim() === "";
   const suffix = namesakes(items.map((s) => s.identity));
-  const people = byPerson(items).flatMap((sessions) => rows(sessions, suffix(sessions[0].identity), whole, ended));
+  const people = byPerson(items).flatMap((sessions) => rows(sessions, suffix(sessions[0].identity), whole, mayKill));
   fill("sessions", items.length ? people : [empty()]);
   byID("shown").textContent = total > items.length ? `${count(items.length)} of ${count(total)} sessions` : "";
-  if (focused) (byID("sessions").querySelector(`[data-key="${focused}"]`) || byID("filter")).focus(); // it can be over
+  if (focused) refocus(byID("sessions").querySelector(`[data-key="${focused}"]`) || byID("filter")); // it can be over
 }
 
 /**
@@ -67,20 +66,20 @@ function empty() {
 /**
  * rows returns the row of a person, and one for each session.
  * @param {Session[]} sessions of one person
- * @param {string} provider follows the name
+ * @param {string} suffix follows the name
  * @param {boolean} whole the person has no others
- * @param {(() => void) | null} ended is called after a kill; null: there are no buttons
+ * @param {boolean} mayKill adds the buttons
  * @returns {HTMLTableRowElement[]}
  */
-function rows(sessions, provider, whole, ended) {
+function rows(sessions, suffix, whole, mayKill) {
   const [first] = sessions;
-  const name = label(first.identity) + provider;
+  const name = label(first.identity) + suffix;
   const several = sessions.length > 1;
   const button = (s, all, ariaLabel) => {
-    const onclick = () => openKill(s, name, ended, all);
+    const onclick = () => openKill(s, name, all);
     const end = element("button", { type: "button", className: "end", ariaLabel, onclick }, all ? "End all" : "End");
     end.dataset.key = all ? `all-${s.id}` : s.id;
-    return ended ? end : "";
+    return mayKill ? end : "";
   };
   const groups = groupsOf(name, [...new Set(sessions.flatMap((s) => s.identity.groups ?? []))]);
   groups.querySelector("button")?.setAttribute("data-key", `groups-${first.id}`);

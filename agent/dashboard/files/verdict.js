@@ -1,8 +1,6 @@
 // Shows the agent's verdict on an order. The dashboard does not judge results itself.
 
-import { isolate, isolateNames } from "./bidi.js";
-import { element, notify } from "./dom.js";
-import { part } from "./parts.js";
+import { isolate } from "./bidi.js";
 
 /**
  * @typedef {object} Verdict
@@ -25,31 +23,4 @@ export function problems(verdict) {
   if (verdict.may_go_on) texts.push(`access may continue: ${verdict.may_go_on.join(", ")}`);
 
   return texts.join("; ");
-}
-
-/**
- * The agent's words about an order, from the Go package orderreport.
- * @typedef {object} Report
- * @property {"good" | "warn" | "bad"} level
- * @property {string} verdict
- * @property {string[]} [details]
- * @property {string} [unseen]
- * @property {string[]} [warnings]
- * @property {string[]} [hints]
- */
-
-/**
- * showReport shows a report above the page: the verdict first, in its colour.
- * @param {Report} report
- */
-export function showReport({ level, verdict, details = [], unseen, warnings = [], hints = [] }) {
-  const lines = [...warnings.map((text) => `warning: ${text}`), ...details, ...hints.map((text) => `hint: ${text}`)];
-  if (unseen) lines.push(unseen);
-
-  notify(verdict);
-  part("notice").className = level;
-  part("notice").replaceChildren(
-    element("strong", {}, isolateNames(verdict)),
-    ...lines.map((line) => element("span", {}, isolateNames(line))));
-  document.dispatchEvent(new Event("ordered"));
 }
