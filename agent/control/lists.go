@@ -35,13 +35,11 @@ func (s *Server) sessions(r *http.Request) (any, error) {
 func sessionListOf(r *http.Request) (session.List, error) {
 	limit, err := limitOf(r)
 	return session.List{Ended: r.FormValue("all") == "true", Subject: r.FormValue("subject"),
-		Text: filterOf(r), Soonest: r.FormValue("sort") == SortByLeft, Limit: limit}, err
+		Text: filterText(r.FormValue("filter")), Soonest: r.FormValue("sort") == SortByLeft, Limit: limit}, err
 }
 
-// filterOf returns the parameter filter in lower case, and without the spaces that pasting or a phone's keyboard adds.
-func filterOf(r *http.Request) string {
-	return strings.ToLower(strings.TrimSpace(r.FormValue("filter")))
-}
+// filterText returns a filter in lower case, and without the spaces that pasting or a phone's keyboard adds.
+func filterText(typed string) string { return strings.ToLower(strings.TrimSpace(typed)) }
 
 // limitOf returns the parameter limit of a request, or 0 if there is none.
 func limitOf(r *http.Request) (int, error) {

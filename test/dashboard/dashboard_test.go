@@ -134,7 +134,7 @@ func testDashboard(t *testing.T, agent *harness.Agent) {
 	if err != nil || len(sessions) != 1 || sessions[0].Ended == nil || sessions[0].Ended.Message != "Contract ended" {
 		t.Errorf("alice's session after the kill: %+v, %v", sessions, err)
 	}
-	b.Shows(t, ".result.good > strong:first-child", "1 session and 3 connections ended")
+	b.Shows(t, ".result.good > strong", "1 session and 3 connections ended")
 	for _, c := range conns[3:6] { // those of alice
 		probe.MustBeCut(t, c)
 	}

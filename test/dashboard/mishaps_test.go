@@ -34,6 +34,7 @@ func TestMishaps(t *testing.T) {
 		{"namesakes", d.testNamesakes},
 		{"preview of a lock", d.testLockPreview},
 		{"filter", d.testConnectionFilter},
+		{"lock of one namesake", d.testLockOfOneNamesake},
 		{"ends at a service", d.testEndsAtAService},
 		{"link to a kill", d.testLinkToAKill},
 		{"lost responses", d.testLostResponses},
@@ -130,6 +131,19 @@ func (d *desk) testConnectionFilter(t *testing.T) {
 	}
 }
 
+func (d *desk) testLockOfOneNamesake(t *testing.T) {
+	d.open(t, "sessions")
+	d.prepareEnd(t, "jsmith (john@example.com)")
+	d.Do(t, click("#kill-lock"), chromedp.WaitVisible(chromedp.CSS("#kill-confirm:not(:disabled)")), click("#kill-confirm"))
+	d.Shows(t, "#notices", "locked")
+	d.dismissAll(t)
+
+	left, err := d.agent.Control.Sessions(t.Context(), "jsmith", false)
+	if err != nil || len(left) != 1 || left[0].Identity.Email != "jane@example.com" {
+		t.Errorf("the sessions of jsmith: %+v, %v", left, err)
+	}
+}
+
 func (d *desk) testEndsAtAService(t *testing.T) {
 	d.connect(t, "bea", "orders-db").Close() // before the end of the session
 	d.connect(t, "cid", "cache")
@@ -140,7 +154,7 @@ func (d *desk) testEndsAtAService(t *testing.T) {
 	d.open(t, "audit")
 	d.Do(t, chromedp.SetValue(chromedp.CSS("#audit-action"), "end"),
 		chromedp.SendKeys(chromedp.CSS("#audit-service"), "orders-db"+kb.Enter))
-	d.Holds(t, `(list => list.rows.length == 1 && /bea[^]*end: killed/.test(list.innerText))(document.getElementById("audit"))`)
+	d.Holds(t, `(list => /bea[^]*end: killed/.test(list.innerText) && !list.innerText.includes("cid"))(document.getElementById("audit"))`)
 }
 
 func (d *desk) testLinkToAKill(t *testing.T) {
@@ -218,7 +232,7 @@ func (d *desk) testHangingNode(t *testing.T) {
 	d.Do(t, click("#kill-confirm"))
 
 	d.Holds(t, `!document.getElementById("notices").innerText.includes("gus")`)
-	if shown := d.Eval(t, `document.getElementById("notices").innerText`); !strings.HasPrefix(shown, "Ending the session of hal…") {
+	if shown := d.Eval(t, `document.getElementById("notices").innerText`); !strings.Contains(shown, "Ending the session of hal…") {
 		t.Errorf("the first verdict gave way to: %s", shown)
 	}
 	d.pictures(t, "pending")

@@ -32,7 +32,7 @@ func testVerdicts(t *testing.T, b *sso.Tab) {
 		}
 
 		b.Eval(t, fmt.Sprintf(`void import("./results.js").then(m => m.showReport(%s))`, encoded))
-		b.Shows(t, ".result.bad > strong:first-child", "Access may not be over: "+want)
+		b.Shows(t, ".result.bad > strong", "Access may not be over: "+want)
 		b.Do(t, chromedp.Click(chromedp.CSS(".result button")))
 	}
 }

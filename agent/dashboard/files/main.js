@@ -34,7 +34,7 @@ let nodesLast = -nodesInterval;
 let members; // undefined until they are known
 let timer; // for the next update, at the time due
 let due = 0;
-let failed = false; // the notice is about the last update
+let failed; // when the update failed that the notice is about, or undefined
 
 const mayKill = () => roles.includes("kill") || roles.includes("kill-all");
 
@@ -88,21 +88,24 @@ function stop() {
 
 async function update() {
   stop();
-  last = performance.now();
+  const began = performance.now();
+  last = began;
   for (const zone of document.querySelectorAll(".zone")) {
     zone.textContent = `Time zone: ${Intl.DateTimeFormat().resolvedOptions().timeZone}`;
   }
   try {
     if (!document.hidden && !document.querySelector("dialog[open]")) { // the focus returns to a button of the list
       await Promise.all([checkCaller(), loadView()]);
-      if (failed && !isClosed()) notify("");
-      failed = false;
+      if (failed < began && !isClosed()) { // an update from before the failure proves nothing
+        notify("");
+        failed = undefined;
+      }
     }
   } catch (error) {
     if (error.status === 401 || error.status === 403) {
       closePage(error);
     } else if (!isClosed()) {
-      failed = true;
+      failed = performance.now();
       notify(error.status ? error.message : "The agent does not answer. This page goes on when it does.", true);
     }
   }

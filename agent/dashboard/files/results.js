@@ -77,8 +77,8 @@ function add(report, kept) {
 
   const dismiss = element("button", { type: "button" }, "Dismiss");
   const result = element("div", { className: `result ${level}` },
-    element("strong", {}, isolateNames(verdict)),
     dismiss,
+    element("strong", {}, isolateNames(verdict)),
     ...lines.map((line) => element("span", {}, isolateNames(line))));
   dismiss.onclick = () => {
     result.remove();
