@@ -41,10 +41,9 @@ func startDesk(t *testing.T) *desk {
 	extra := sso.ProviderYAML(t, provider.Issuer, "", siteRules)
 
 	d := &desk{}
-	d.agent = harness.Start(t, harness.Config{Name: "gw-1", Gateway: gateway, Services: services,
-		Extra: extra + harness.OwnCluster(t)})
+	d.agent = harness.Start(t, harness.Config{Gateway: gateway, Services: services, Extra: extra + harness.OwnCluster(t)})
 	token := strings.TrimSpace(d.agent.MustCurfew(t, "cluster", "token").Stdout)
-	d.other = harness.Start(t, harness.Config{Name: "gw-2", Services: services, Extra: extra + harness.OwnCluster(t),
+	d.other = harness.Start(t, harness.Config{Services: services, Extra: extra + harness.OwnCluster(t),
 		Args: []string{"--join", token}})
 	d.deployment = &sso.Deployment{Provider: provider, Agent: d.agent}
 

@@ -236,7 +236,7 @@ func (d *desk) testHangingNode(t *testing.T) {
 		t.Errorf("the first verdict gave way to: %s", shown)
 	}
 	d.pictures(t, "pending")
-	d.Shows(t, "#notices .bad", "no answer from gw-2")
+	d.Shows(t, "#notices .bad", "no answer from "+d.other.Name)
 }
 
 func (d *desk) testOffline(t *testing.T) {
@@ -312,7 +312,7 @@ func (d *desk) testSignOut(t *testing.T) {
 	d.pictures(t, "signed-out")
 	left := d.Eval(t, `[document.body.textContent, ...[...document.querySelectorAll("input")].map(i => i.value),
 		...Object.values(sessionStorage)].join()`)
-	for _, name := range []string{"kim", "jsmith", "carol", "orders-db", "gw-2"} {
+	for _, name := range []string{"kim", "jsmith", "carol", "orders-db", d.other.Name} {
 		if strings.Contains(left, name) {
 			t.Errorf("the page still has %q", name)
 		}

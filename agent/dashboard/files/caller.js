@@ -9,7 +9,8 @@ import { forgetResults } from "./results.js";
 /** @typedef {import("./grants.js").Caller & {name: string}} Caller */
 
 /** Each part that can show something about users, and a copy from before it did. */
-const blanks = [...document.querySelectorAll("main, dialog, datalist")].map((used) => [used, used.cloneNode(true)]);
+const blanks = [...document.querySelectorAll("main, dialog, datalist")]
+  .map((used) => ({ used, blank: used.cloneNode(true) }));
 
 let known = ""; // the name and the rights of the caller; empty without a session
 let signingOut = false;
@@ -43,7 +44,8 @@ export async function checkCaller() {
  * @param {Error & {status?: number}} error
  */
 export function closePage(error) {
-  if (error.status !== 403) { // a user without a role is still signed in
+  const lacksRole = error.status === 403;
+  if (!lacksRole) {
     known = "";
     part("me").textContent = "";
     part("sign-out").hidden = true;
@@ -52,7 +54,10 @@ export function closePage(error) {
   if (isClosed()) return;
 
   reading.abort();
-  for (const [used, blank] of blanks) used.parentNode?.replaceChild(blank, used);
+  for (const { used, blank } of blanks) {
+    // The dialog of a link tells a user without a role whom to send the link to.
+    if (!lacksRole || !used.matches("#grant[open]")) used.replaceWith(blank);
+  }
   document.body.classList.add("closed");
   offerSignIn(error.message, true);
 }
