@@ -111,6 +111,11 @@ func TestReasonsOfWebConnections(t *testing.T) {
 		"application dies in a response": {session.ReasonUpstreamClosed, func(t *testing.T, r *rig, client *http.Client) {
 			_, _ = io.ReadAll(r.as(t, client, "alice", "/cut", nil).Body) // it is incomplete
 		}},
+		"client breaks TLS": {session.ReasonRelayError, func(t *testing.T, r *rig, _ *http.Client) {
+			c := r.dialApplication(t)
+			sendRaw(t, c, "GET / HTTP/1.1\r\nHost: app.test\r\nCookie: key=alice\r\n\r\n")
+			_, _ = io.WriteString(c.NetConn(), "this is no record of TLS") // the release shows that
+		}},
 		"client closes an upgraded one": {session.ReasonClientClosed, func(t *testing.T, r *rig, _ *http.Client) {
 			c := r.openSocket(t)
 			_ = c.CloseWrite()   // the release shows that
