@@ -219,10 +219,10 @@ func (b *browser) SendGoodbye(send func() error) (told bool) {
 }
 
 // Closed implements web.Gateway.
-func (b *browser) Closed(drained bool) {
+func (b *browser) Closed(own session.Reason) {
 	b.client.Close()
 	b.closeUpstreams()
-	end := b.finalCause(drained)
+	end := b.finalCause(own)
 
 	b.state.Lock()
 	b.closed = true

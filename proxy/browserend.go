@@ -49,8 +49,8 @@ func (b *browser) ClientEnded(err error, upgraded bool) {
 	}
 }
 
-// finalCause returns why a closed connection ended. Drained is as in Closed.
-func (b *browser) finalCause(drained bool) cause {
+// finalCause returns why a closed connection ended. Own is as in Closed.
+func (b *browser) finalCause(own session.Reason) cause {
 	b.mu.Lock()
 	outside := b.cause
 	b.mu.Unlock()
@@ -68,14 +68,14 @@ func (b *browser) finalCause(drained bool) cause {
 		return *b.byUpstream
 	case b.byClient.isDestroyed():
 		return *b.byClient
-	case drained: // the client may have closed first, but only because it was asked to
-		return cause{reason: session.ReasonDrain}
+	case own != "": // the client may have closed first, but only because it was asked to
+		return cause{reason: own}
 	case b.byClient != nil:
 		return *b.byClient
 	case b.byUpstream != nil:
 		return *b.byUpstream
 	}
-	return cause{reason: session.ReasonClientClosed} // it asked for the close, or sent no more requests
+	return cause{reason: session.ReasonClientClosed} // it asked for the close
 }
 
 // isDestroyed is false for nil.

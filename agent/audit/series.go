@@ -6,6 +6,7 @@ package audit
 
 import (
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/curfew-proxy/curfew/agent/api"
@@ -28,11 +29,12 @@ type recordKind struct{ action, reason, variant string }
 var (
 	kindOpening       = recordKind{action: api.AuditConnection}
 	kindOrdinaryClose = recordKind{action: api.AuditClose}
+
+	ordinaryCloses = []session.Reason{session.ReasonClientClosed, session.ReasonUpstreamClosed, session.ReasonKeepAlive}
 )
 
 func kindOf(r *api.AuditRecord, variant string) recordKind {
-	reason := session.Reason(r.Reason)
-	if r.Action == api.AuditClose && (reason == session.ReasonClientClosed || reason == session.ReasonUpstreamClosed) {
+	if r.Action == api.AuditClose && slices.Contains(ordinaryCloses, session.Reason(r.Reason)) {
 		return kindOrdinaryClose
 	}
 	return recordKind{r.Action, r.Reason, variant}

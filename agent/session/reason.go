@@ -110,5 +110,8 @@ func (e End) Explain() string {
 	return why
 }
 
+// ReasonKeepAlive means that the agent has closed a connection to a web application that had no request for a while.
+const ReasonKeepAlive Reason = "keep-alive-timeout"
+
 // ReasonClientLost means that the client has lost its end of a connection, for example with its address.
 const ReasonClientLost Reason = "client-lost"

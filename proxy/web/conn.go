@@ -11,6 +11,7 @@ import (
 	"strings"
 	"sync"
 	"sync/atomic"
+	"time"
 
 	"github.com/curfew-proxy/curfew/agent/session"
 	"github.com/curfew-proxy/curfew/internal/net/h2limit"
@@ -38,9 +39,10 @@ type conn struct {
 	switched  atomic.Bool   // the application has agreed to another protocol
 	dismissed atomic.Bool   // a response has said that it is the last: see Server.CloseAfterRequests
 
-	streams     *h2limit.Conn          // nil without HTTP/2
-	owner       atomic.Pointer[person] // nil until a request is authorized
-	firstStream atomic.Bool            // the next HTTP/2 request is the first since the connection was idle
+	streams     *h2limit.Conn             // nil without HTTP/2
+	idleSince   atomic.Pointer[time.Time] // nil while it has a request
+	owner       atomic.Pointer[person]    // nil until a request is authorized
+	firstStream atomic.Bool               // the next HTTP/2 request is the first since the connection was idle
 
 	mu        sync.Mutex // held during writes, and guards the fields below
 	answering bool       // a part of the response to the present HTTP/1.1 request was written
@@ -109,6 +111,13 @@ func (c *conn) Write(p []byte) (int, error) {
 
 // changed is called by the HTTP server.
 func (c *conn) changed(state http.ConnState) {
+	switch state {
+	case http.StateIdle:
+		c.idleSince.Store(new(time.Now()))
+	case http.StateActive:
+		c.idleSince.Store(nil)
+	}
+
 	if c.http2() { // without the lock: the server must go on reading while a write waits
 		c.streaming.Store(state == http.StateActive)
 		c.firstStream.Store(state == http.StateActive)
@@ -143,14 +152,21 @@ func (c *conn) Close() error {
 		c.deliverOnClose()
 		_ = c.Conn.Close() // the peer may be gone
 		c.upstreams.close()
-		c.gateway.Closed(c.isDrained())
+		c.gateway.Closed(c.ownReason())
 	})
 	return nil
 }
 
-// isDrained reports whether the connection ends because the process stops. The HTTP server leaves upgraded ones open.
-func (c *conn) isDrained() bool {
-	return c.dismissed.Load() || c.server.draining.Load() && !c.switched.Load()
+// ownReason returns why the HTTP server ends the connection, or "". That server leaves upgraded ones open.
+func (c *conn) ownReason() session.Reason {
+	idleSince := c.idleSince.Load()
+	switch {
+	case c.dismissed.Load(), c.server.draining.Load() && !c.switched.Load():
+		return session.ReasonDrain
+	case idleSince != nil && time.Since(*idleSince) >= idleTimeout:
+		return session.ReasonKeepAlive
+	}
+	return ""
 }
 
 // Abort implements session.Relay.

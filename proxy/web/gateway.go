@@ -35,9 +35,9 @@ type Gateway interface {
 	// ClientEnded gets the error of each read from the client that fails, except by a deadline. Upgraded says that the
 	// connection has changed to another protocol. It can be called at any time.
 	ClientEnded(err error, upgraded bool)
-	// Closed is called once, after the browser's connection was closed. Drained says that the Server has closed it, or
-	// asked the client to, because the process is stopping.
-	Closed(drained bool)
+	// Closed is called once, after the browser's connection was closed. Own is why the Server has closed it, or
+	// asked the client to. Otherwise it is empty.
+	Closed(own session.Reason)
 }
 
 // Errors of a Gateway.

@@ -77,6 +77,7 @@ var byReason = map[session.Reason]Text{
 	// The connection itself has failed.
 	session.ReasonClientClosed:     unavailable("your program has closed the connection", connectAgain),
 	session.ReasonClientLost:       unavailable("your computer has lost this connection", connectAgain),
+	session.ReasonKeepAlive:        unavailable("this node has closed the connection, which had no requests", connectAgain),
 	session.ReasonRelayError:       unavailable("the connection to SERVICE has broken at this node", connectAgain),
 	session.ReasonDestroyed:        unavailable("this node has ended the connection", connectAgain),
 	session.ReasonHandshake:        unavailable("the handshake has failed", "Check the port and the TLS settings."),
