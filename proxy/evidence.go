@@ -113,7 +113,7 @@ func (v *conversation) closeLocked() {
 // closes during a statement, or if the statement goes on after a notice or a first result.
 func (v *conversation) notePayloadLocked(i int) {
 	v.lastSender = i
-	if t, ok := v.tracker.(wire.Transactional); ok && i == clientEnd && !t.InTransaction() && v.tracker.State() == wire.Idle {
+	if t, ok := v.tracker.(wire.Transactional); ok && i == clientEnd && !t.Continues() && v.tracker.State() == wire.Idle {
 		v.begun = time.Since(processStart)
 	}
 	if v.opaque {

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/curfew-proxy/curfew/internal/statements"
+	"github.com/curfew-proxy/curfew/internal/util/wait"
 	"github.com/curfew-proxy/curfew/proxy/internal/wire"
 )
 
@@ -34,7 +35,7 @@ func (k *keptLocks) renew() {
 
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	if isClosed(k.freed) {
+	if wait.IsClosed(k.freed) {
 		return
 	}
 
@@ -48,7 +49,7 @@ func (k *keptLocks) renew() {
 func (k *keptLocks) free() {
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	if isClosed(k.freed) {
+	if wait.IsClosed(k.freed) {
 		return
 	}
 

@@ -27,16 +27,7 @@ const (
 
 func mayRun(outcome error) bool { return outcome != nil && outcome != statements.ErrNotVisible }
 
-func isClosed(c <-chan struct{}) bool {
-	select {
-	case <-c:
-		return true
-	default:
-		return false
-	}
-}
-
-func (x *cancelWork) closedByUpstream() bool { return isClosed(x.server.heard) && x.server.closed }
+func (x *cancelWork) closedByUpstream() bool { return wait.IsClosed(x.server.heard) && x.server.closed }
 
 // answer is what a server with transactions has said about the last statement since the cancel began.
 type answer uint8
@@ -52,7 +43,7 @@ func (x *cancelWork) answer() answer {
 	got := noTransactions
 	x.server.relay.talk.askTransactional(func(t wire.Transactional) {
 		switch {
-		case !isClosed(x.server.heard) || !x.server.over:
+		case !wait.IsClosed(x.server.heard) || !x.server.over:
 			got = unanswered
 		case t.Succeeded():
 			got = succeeded
@@ -65,11 +56,11 @@ func (x *cancelWork) answer() answer {
 
 // outcome returns what is known now.
 func (x *cancelWork) outcome() (cancelled int, err error) {
-	tried := isClosed(x.tried)
+	tried := wait.IsClosed(x.tried)
 	switch {
 	case tried && x.err == nil:
 		return x.cancelled, nil
-	case isClosed(x.server.heard) && x.server.over:
+	case wait.IsClosed(x.server.heard) && x.server.over:
 		return 0, nil
 	case !tried:
 		return 0, errSlowCancel
@@ -98,13 +89,13 @@ func (r *relay) findOutcome(listening, patient context.Context) {
 	x.server.Disconnect()
 	resetArrived := r.repeatLostReset()
 
-	isSlow := !isClosed(x.tried)
+	isSlow := !wait.IsClosed(x.tried)
 	cancelled, err := x.outcome()
 	if err == nil && !resetArrived {
 		err = errResetLost
 	}
 	cancelled = r.listOutcome(cancelled, err)
-	if a := x.answer(); err == nil && cancelled == 0 && (a == succeeded || a == unanswered) && !isClosed(x.done) {
+	if a := x.answer(); err == nil && cancelled == 0 && (a == succeeded || a == unanswered) && !wait.IsClosed(x.done) {
 		x.result.Finished = x.running
 	}
 	if x.listed.Load() && patient.Err() != nil {
@@ -140,11 +131,11 @@ func (r *relay) awaitYoungerCancels() {
 }
 
 func (r *relay) isWorthListening() bool {
-	return r.cancellation.listens && r.talk.awaitable(isClosed(r.cancellation.tried))
+	return r.cancellation.listens && r.talk.awaitable(wait.IsClosed(r.cancellation.tried))
 }
 
 // isResetDue reports whether listening has turned out to be unsafe after the report.
-func (r *relay) isResetDue() bool { return isClosed(r.cancellation.done) && !r.isWorthListening() }
+func (r *relay) isResetDue() bool { return wait.IsClosed(r.cancellation.done) && !r.isWorthListening() }
 
 func (x *cancelWork) awaitCancel() {
 	select {
@@ -170,7 +161,7 @@ func (r *relay) awaitServer(ctx context.Context) bool {
 			if x.err == nil || r.isResetDue() {
 				return true
 			}
-			if x.listed.Load() && !isClosed(x.server.heard) {
+			if x.listed.Load() && !wait.IsClosed(x.server.heard) {
 				r.proxy.cfg.Statements.CancelFailed(statements.KeyOf(r.record), x.err)
 			}
 			tried = nil
@@ -179,7 +170,7 @@ func (r *relay) awaitServer(ctx context.Context) bool {
 		case <-ctx.Done():
 		}
 	}
-	return isClosed(x.server.heard)
+	return wait.IsClosed(x.server.heard)
 }
 
 // watchHeld keeps the sweep from the upstream's socket, until listening is done or has lost its use.
@@ -199,7 +190,7 @@ func (r *relay) watchHeld(listening, patient context.Context) {
 
 			// Only a reset stops a server that keeps sending, or that has not got the end of the stream.
 			state := tcpstate.OfDescriptor(fd)
-			if isClosed(x.done) && (state.SinceData < watchInterval || state.Unacknowledged > 0) {
+			if wait.IsClosed(x.done) && (state.SinceData < watchInterval || state.Unacknowledged > 0) {
 				restless++
 			}
 		})
@@ -211,7 +202,7 @@ func (r *relay) watchHeld(listening, patient context.Context) {
 
 // report sets the result, unless it is set.
 func (x *cancellation) report(cancelled int, outcome error) {
-	if isClosed(x.done) {
+	if wait.IsClosed(x.done) {
 		return
 	}
 

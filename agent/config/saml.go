@@ -61,7 +61,7 @@ func (d *document) checkSAMLFiles(key string, p *Provider, hooks Hooks) {
 	if pair, ok := d.checkPair(key, p.Certificate, p.Key); ok {
 		loaded, _ := pair.Load() // checkPair has loaded it
 		if _, isRSA := loaded.PrivateKey.(*rsa.PrivateKey); !isRSA {
-			d.wrong(key+".key", p.Key+" is not an RSA key", "providers encrypt to no other kind; create an RSA key and its certificate")
+			d.wrong(key+".key", p.Key+" is not an RSA key", "providers can only encrypt to RSA keys; create one, with its certificate")
 		}
 	}
 

@@ -32,8 +32,8 @@ func TrimName(name string) string { return cmp.Or(strings.TrimSpace(name), name)
 // SameName reports whether two names differ at most in letter case and in the spaces around them.
 func SameName(a, b string) bool { return strings.EqualFold(TrimName(a), TrimName(b)) }
 
-// indexName returns the same text for all names that SameName holds equal.
-func indexName(name string) string { return FoldName(TrimName(name)) }
+// IndexName returns the same text for all names that SameName holds equal.
+func IndexName(name string) string { return FoldName(TrimName(name)) }
 
 // Label returns the name that lists show to operators. HasName accepts it.
 func (i Identity) Label() string { return cmp.Or(i.UserName, i.Email, i.Subject) }

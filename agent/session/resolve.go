@@ -89,7 +89,7 @@ func (t *Table) indexLocked(p *person, name *knownName, to tenure) {
 	if name.tenure == to {
 		return
 	}
-	index, key := p.issuer.byName, nameKey{indexName(name.text), name.kind, name.tenure}
+	index, key := p.issuer.byName, nameKey{IndexName(name.text), name.kind, name.tenure}
 	if at := slices.Index(index[key], p); at >= 0 {
 		index[key] = slices.Delete(index[key], at, at+1)
 	}
@@ -113,7 +113,7 @@ func (t *Table) indexLocked(p *person, name *knownName, to tenure) {
 
 // holders returns the people with a name of the kind first, or of a later kind. It can return one twice.
 func (people *population) holders(name string, first nameKind, held tenure) (list []*person) {
-	for key := (nameKey{indexName(name), first, held}); key.kind < nameKinds; key.kind++ {
+	for key := (nameKey{IndexName(name), first, held}); key.kind < nameKinds; key.kind++ {
 		list = append(list, people.byName[key]...)
 	}
 	return list

@@ -63,7 +63,7 @@ func (m *meaning) scope() cutoffScope {
 
 	switch to := &m.to; {
 	case to.name != "" || to.email != "":
-		return cutoffScope{name: indexName(to.name + to.email)}
+		return cutoffScope{name: IndexName(to.name + to.email)}
 	case to.subject != "":
 		return cutoffScope{issuer: to.issuer, subject: to.subject}
 	default: // a session of a provider, or with empty fields: everybody, and groups
@@ -79,7 +79,7 @@ func scopesOf(i *Identity, sid string) iter.Seq[cutoffScope] {
 			return
 		}
 		for _, name := range [...]string{i.Subject, i.UserName, i.UPN, i.Email} {
-			if name != "" && !yield(cutoffScope{name: indexName(name)}) {
+			if name != "" && !yield(cutoffScope{name: IndexName(name)}) {
 				return
 			}
 		}

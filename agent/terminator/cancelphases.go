@@ -51,7 +51,7 @@ func (p *cancelPhases) dropReason(c cause) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 
-	if w := p.waiting[c]; w != nil {
+	for _, w := range p.waiting { // the cancels of all causes share their queues
 		w.stall.Reset(statements.MaxStall)
 	}
 
@@ -88,7 +88,8 @@ func (p *cancelPhases) isOver(c cause) bool {
 
 func (p *cancelPhases) isOverLocked(c cause) bool { return p.reasons[c]+p.reasons[anyCause] == 0 }
 
-// after calls f on another goroutine, as soon as a cause has no reason left, or none has ended for statements.MaxStall.
+// after calls f on another goroutine, as soon as a cause has no reason left, or no reason at all has ended for
+// statements.MaxStall.
 func (p *cancelPhases) after(c cause, f func()) {
 	p.mu.Lock()
 	defer p.mu.Unlock()

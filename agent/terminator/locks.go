@@ -142,7 +142,7 @@ func (t *Terminator) freeLocksLater(j *job) {
 	time.AfterFunc(j.locks.hold, func() {
 		t.cancelling.after(j.cause(), func() {
 			j.locks.free()
-			if j.locks.meet() { // the job is reported, so the outcome goes to a stand-in
+			if j.locks.meet() { // the job is already reported, so nobody needs this outcome
 				t.destroyThen(context.Background(), &job{cut: true}, j.locks.sockets, func() {})
 			} else {
 				t.countDown(j)

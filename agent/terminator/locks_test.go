@@ -84,6 +84,12 @@ func TestLocksAreFreedAfterTheCancels(t *testing.T) {
 		"one session":  {end: func(r *lockRig) { r.kill(1, r.idle, r.busy) }, want: after("20ms")},
 		"cancels that make progress": {end: func(r *lockRig) { r.kill(1, append(pool(3, 6, 9), r.idle)...) },
 			want: "cancel keep goodbye client@1s free@9s upstream@9s"},
+		"cancels behind those of another kill": {want: "cancel keep goodbye client@1s free@9s upstream@9s",
+			end: func(r *lockRig) {
+				r.kill(1, append(pool(9), r.idle)...)
+				r.ordered = r.ordered.Add(1)
+				r.kill(2, pool(3, 6)...)
+			}},
 		"cancels that stall": {end: func(r *lockRig) { r.kill(1, append(pool(3, 50), r.idle)...) },
 			want: "cancel keep goodbye client@1s free@7s upstream@7s"},
 		"a later session of the series": {want: after("25ms"), end: func(r *lockRig) {

@@ -44,7 +44,7 @@ func (l *List) NoteKill(key string, statements int) {
 }
 
 // NoteCounted is NoteKill for statements that an order already counts as cancelled. The list of a new process needs
-// that after an upgrade: it only sees that the old process deletes the entry's file, and not why.
+// that after an upgrade: it learns of the same end from the old process's file.
 func (l *List) NoteCounted(key string, statements int) {
 	l.endingMu.Lock()
 	defer l.endingMu.Unlock()
@@ -77,7 +77,9 @@ func (l *List) countStopped(since session.Instant, selects func(Entry) bool) (ca
 	all := slices.Collect(maps.Values(l.stopped))
 	l.mu.Unlock()
 
-	selected := slices.DeleteFunc(all, func(s *stoppedEntry) bool { return s.at < since || !selects(s.Entry) })
+	selected := slices.DeleteFunc(all, func(s *stoppedEntry) bool {
+		return s.at < since || l.isCounted(s.Key) || !selects(s.Entry)
+	})
 
 	l.mu.Lock()
 	defer l.mu.Unlock()

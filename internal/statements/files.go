@@ -8,12 +8,18 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"strconv"
 	"strings"
 
 	"github.com/curfew-proxy/curfew/agent/session"
 )
 
-const fileSuffix = ".json"
+const (
+	fileSuffix = ".json"
+	// countSuffix is for the number of statements that an old process has canceled. It writes that before it deletes
+	// their file. Without it, they have finished by themselves, and may have committed.
+	countSuffix = ".stopped"
+)
 
 // savedEntry is the content of a file. Its Target can have a cancel key of PostgreSQL, but no password and no SQL.
 type savedEntry struct {
@@ -65,6 +71,22 @@ func (l *List) deleteFile(key string) {
 	}
 }
 
+func (l *List) countPathOf(key string) string { return filepath.Join(l.cfg.Dir, key+countSuffix) }
+
+func (l *List) leaveCount(key string) {
+	if l.cfg.Dir != "" {
+		_ = os.WriteFile(l.countPathOf(key), []byte(strconv.Itoa(l.killed(key))), 0o600) // or the order warns
+	}
+}
+
+// takeCount returns the number from leaveCount, or zero.
+func (l *List) takeCount(key string) int {
+	content, _ := os.ReadFile(l.countPathOf(key))
+	_ = os.Remove(l.countPathOf(key)) // usually there is none
+	count, _ := strconv.Atoi(string(content))
+	return count
+}
+
 // loadLocked reads the file of an entry, if there is one.
 func (l *List) loadLocked(key string, tried session.Instant) {
 	if l.cfg.Dir == "" {
@@ -97,12 +119,14 @@ func (l *List) loadLocked(key string, tried session.Instant) {
 		return
 	default:
 		it.learn(e.Entry)
+		it.inherited = true
 		return
 	}
 
 	l.findOwner(&e.Entry)
 	it := l.insertLocked(e.Entry, tried)
 	it.saved = true
+	it.inherited = true
 	if e.Unreported { // the file stays as it is: a write could bring it back just after the old process has deleted it
 		l.reportLocked(it.Entry, it.listing())
 	}
@@ -122,7 +146,12 @@ func (l *List) refreshLocked() {
 	}
 
 	present := map[string]bool{}
+	var counted []string
 	for _, f := range files {
+		if key, isCount := strings.CutSuffix(f.Name(), countSuffix); isCount {
+			counted = append(counted, key)
+		}
+
 		key, isEntry := strings.CutSuffix(f.Name(), fileSuffix)
 		present[key] = isEntry
 		if it := l.items[key]; isEntry && (it == nil || it.secondHand() || it.Awaited) {
@@ -132,7 +161,12 @@ func (l *List) refreshLocked() {
 
 	for key, it := range l.items {
 		if it.saved && !present[key] {
-			l.endLocked(key, 0)
+			l.endLocked(key, l.takeCount(key))
+		}
+	}
+	for _, key := range counted {
+		if !present[key] { // it can have ended before this process saw its file
+			l.endLocked(key, l.takeCount(key))
 		}
 	}
 }

@@ -178,6 +178,7 @@ type item struct {
 	due     time.Time
 
 	unreported bool // it was added after Retire
+	inherited  bool // another process has written its file
 }
 
 // New returns a List. It reads what other processes have left when Run or Stop is called.
@@ -391,6 +392,9 @@ func (l *List) removeLocked(it *item, why Change) {
 	}
 
 	l.dropLocked(it)
+	if why == Stopped && l.retired.Load() {
+		l.leaveCount(it.Key)
+	}
 	l.deleteFile(it.Key)
 	if why == Cleared || !it.NotVisible { // that outcome has its record
 		l.reportLocked(it.Entry, why)

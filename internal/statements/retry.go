@@ -149,9 +149,10 @@ func (l *List) tryAgain(ctx context.Context, entries []Entry, since session.Inst
 	return attempts
 }
 
-// beginLocked begins an attempt, unless one is under way, none is possible, or it would jump the queue of Turns.
+// beginLocked begins an attempt, unless one is under way or none is possible. A retry beside the first cancel would
+// jump the queue of Turns.
 func (l *List) beginLocked(ctx context.Context, it *item) {
-	if it.attempt != nil || it.Target == nil || l.cfg.Stop == nil || l.Turns.isQueued(it.Key) {
+	if it.isBeingStopped() || it.Target == nil || l.cfg.Stop == nil {
 		return
 	}
 
@@ -199,7 +200,11 @@ func (l *List) Run(ctx context.Context) error {
 	firstSlot := l.slots.created
 	for lastBusy := time.Now(); ; {
 		l.tick(ctx)
-		if l.mayHaveWork() {
+		isAlone := l.cfg.Alone != nil && l.cfg.Alone()
+		if isAlone {
+			l.forgetDeadCancels()
+		}
+		if !isAlone || !l.isEmpty() { // another process could leave entries
 			lastBusy = time.Now()
 		}
 
@@ -222,15 +227,22 @@ func (l *List) Run(ctx context.Context) error {
 	}
 }
 
-// mayHaveWork reports whether there are entries, or another process could leave some.
-func (l *List) mayHaveWork() bool {
-	if l.cfg.Alone == nil || !l.cfg.Alone() {
-		return true
-	}
-
+// forgetDeadCancels allows retries for entries whose process has gone during its first cancel.
+func (l *List) forgetDeadCancels() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	return len(l.items) > 0
+
+	for _, it := range l.items {
+		if it.inherited {
+			it.CancelUntil = time.Time{}
+		}
+	}
+}
+
+func (l *List) isEmpty() bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return len(l.items) == 0
 }
 
 func (l *List) tick(ctx context.Context) {

@@ -4,6 +4,7 @@ package statements
 
 import (
 	"errors"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -63,4 +64,50 @@ func TestNobodyWaitsForACancelThatHasFailed(t *testing.T) {
 	if r.Cancelling(running) {
 		t.Error("the cancel is still under way")
 	}
+}
+
+func TestOnlyADeadProcessGetsHelpWithItsFirstCancel(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		dir := t.TempDir()
+		old := newRig(dir)
+		old.Retire()
+		e := entry("a", "alice")
+		e.CancelUntil = time.Now().Add(time.Hour)
+		old.Add(e, 0)
+
+		r := newRig(dir)
+		var isDead atomic.Bool
+		r.cfg.Alone = isDead.Load
+		go func() { _ = r.Run(t.Context()) }() // the bubble waits for it
+
+		for range 2 {
+			time.Sleep(3 * firstPause)
+			synctest.Wait()
+			if retried := r.attempts > 0; retried != isDead.Load() {
+				t.Errorf("the old process is dead: %t; %d retries", isDead.Load(), r.attempts)
+			}
+			isDead.Store(true)
+		}
+	})
+}
+
+func TestASlowCancelOfAnOldProcessCountsAsCanceled(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		dir := t.TempDir()
+		old := newRig(dir)
+		old.Retire()
+		e := entry("a", "alice")
+		e.Awaited = true
+		e.CancelUntil = time.Now().Add(time.Hour)
+		old.Add(e, 0)
+
+		r := newRig(dir)
+		r.wantKill(t, "alice", 0, 0, 1)
+		old.End("a", 1)
+		r.wantKill(t, "alice", 5, 1, 0)
+
+		if len(r.finished) > 0 {
+			t.Error("the statement may have committed")
+		}
+	})
 }

@@ -3,11 +3,13 @@
 package statements
 
 import (
+	"cmp"
 	"context"
 	"slices"
-	"sort"
 	"sync"
 	"time"
+
+	"github.com/curfew-proxy/curfew/internal/util/wait"
 )
 
 // Canceling a statement frees its locks and its place in a lock's queue, and whatever waits behind it then commits. A
@@ -26,18 +28,23 @@ const (
 // Turns orders the first cancels of a process. The zero value is ready, and safe for concurrent use.
 type Turns struct {
 	mu       sync.Mutex
-	pending  []*Turn // not passed yet, youngest first
-	queued   map[string]bool
+	latest   *wave
 	expected int
-	progress time.Time // the last Join or Pass
+	progress time.Time // the last Pass, or the start of a wave
 
 	gathered, advanced signal
+}
+
+// wave has the cancels that begin within maxDelay. Those of a later wave never go ahead of them.
+type wave struct {
+	began   time.Time
+	pending []*Turn // not passed yet, youngest first
 }
 
 // Slots limits the concurrent cancels of one service. All its turns must belong to one Turns.
 type Slots struct {
 	free     int
-	queue    []*Turn // youngest first
+	queue    []*Turn // by wave, then youngest first
 	progress time.Time
 }
 
@@ -48,7 +55,7 @@ func NewSlots(n int) *Slots { return &Slots{free: n} }
 type Turn struct {
 	turns *Turns
 	slots *Slots
-	key   string
+	wave  *wave
 	since time.Time
 
 	admitted chan struct{} // closed when it has a slot
@@ -91,42 +98,37 @@ func (o *Turns) Expect() (done func()) {
 	})
 }
 
-// Join adds the cancel for the connection with this KeyOf, whose transaction began at since. The caller must call Enter
-// and Leave.
-func (o *Turns) Join(slots *Slots, key string, since time.Time) *Turn {
-	t := &Turn{turns: o, slots: slots, key: key, since: since,
-		admitted: make(chan struct{}), passed: make(chan struct{})}
-
+// Join adds the cancel for a transaction that began at since. The caller must call Enter and Leave.
+func (o *Turns) Join(slots *Slots, since time.Time) *Turn {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 
-	if o.queued == nil {
-		o.queued = map[string]bool{}
+	if o.latest == nil || time.Since(o.latest.began) > maxDelay {
+		o.latest = &wave{began: time.Now()}
+		o.progress = o.latest.began
 	}
-	o.queued[key] = true
-	o.pending = slices.Insert(o.pending, t.youngerIn(o.pending), t)
-	slots.queue = slices.Insert(slots.queue, t.youngerIn(slots.queue), t)
-	o.progress = time.Now()
+
+	t := &Turn{turns: o, wave: o.latest, slots: slots, since: since,
+		admitted: make(chan struct{}), passed: make(chan struct{})}
+	t.wave.pending = slices.Insert(t.wave.pending, t.younger(), t)
+	slots.queue = slices.Insert(slots.queue, t.aheadIn(slots.queue), t)
 	return t
 }
 
-func (t *Turn) youngerIn(list []*Turn) int {
-	return sort.Search(len(list), func(i int) bool { return !list[i].since.After(t.since) })
+// aheadIn counts the turns in a sorted list that come before t.
+func (t *Turn) aheadIn(list []*Turn) int {
+	count, _ := slices.BinarySearchFunc(list, t, func(other, t *Turn) int {
+		return cmp.Or(other.wave.began.Compare(t.wave.began), t.since.Compare(other.since))
+	})
+	return count
 }
+
+func (t *Turn) younger() int { return t.aheadIn(t.wave.pending) }
 
 func (t *Turn) removeFrom(list []*Turn) []*Turn {
-	from := t.youngerIn(list)
-	if i := slices.Index(list[from:], t); i >= 0 {
-		return slices.Delete(list, from+i, from+i+1)
-	}
-	return list
-}
-
-// isQueued reports whether the first cancel of a connection still waits for a slot.
-func (o *Turns) isQueued(key string) bool {
-	o.mu.Lock()
-	defer o.mu.Unlock()
-	return o.queued[key]
+	from := t.aheadIn(list)
+	at := from + slices.Index(list[from:], t)
+	return slices.Delete(list, at, at+1)
 }
 
 // Enter waits for a slot. It returns false if ctx is done, or no cancel of the service has succeeded for a timeout.
@@ -136,7 +138,7 @@ func (t *Turn) Enter(ctx context.Context, timeout time.Duration) bool {
 
 	o.mu.Lock()
 	o.waitLocked(ctx, maxDelay-tailDelay, &o.gathered, func() bool { return o.expected == 0 })
-	o.admitLocked(t.slots)
+	t.slots.admitLocked()
 	o.mu.Unlock()
 
 	for left := timeout; left > 0; {
@@ -155,11 +157,10 @@ func (t *Turn) Enter(ctx context.Context, timeout time.Duration) bool {
 	return false
 }
 
-func (o *Turns) admitLocked(s *Slots) {
+func (s *Slots) admitLocked() {
 	for s.free > 0 && len(s.queue) > 0 {
 		s.free--
 		close(s.queue[0].admitted)
-		delete(o.queued, s.queue[0].key)
 		s.queue = slices.Delete(s.queue, 0, 1)
 	}
 }
@@ -188,9 +189,9 @@ func (t *Turn) Await(ctx context.Context) {
 		o.mu.Lock()
 		defer o.mu.Unlock()
 
-		younger := t.youngerIn(o.pending)
-		share := t.allowedDelayLocked() * time.Duration(younger) / time.Duration(max(len(o.pending)-1, younger, 1))
-		o.waitLocked(ctx, share, &o.advanced, func() bool { return t.youngerIn(o.pending) == 0 })
+		others := max(len(t.wave.pending)-1, 1)
+		share := t.allowedDelayLocked() * time.Duration(t.younger()) / time.Duration(others)
+		o.waitLocked(ctx, share, &o.advanced, func() bool { return t.younger() == 0 })
 	})
 }
 
@@ -208,9 +209,9 @@ func (t *Turn) Pass() {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 
-	if !isClosed(t.passed) {
+	if !wait.IsClosed(t.passed) {
 		close(t.passed)
-		o.pending = t.removeFrom(o.pending)
+		t.wave.pending = t.removeFrom(t.wave.pending)
 		o.progress = time.Now()
 		o.advanced.raise()
 	}
@@ -225,7 +226,7 @@ func (t *Turn) IsBehind() bool {
 	o := t.turns
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	return !isClosed(t.passed) && t.youngerIn(o.pending) > 0 && time.Since(o.progress) < MaxStall
+	return !wait.IsClosed(t.passed) && t.younger() > 0 && time.Since(o.progress) < MaxStall
 }
 
 // Leave passes, and gives up the slot.
@@ -239,20 +240,10 @@ func (t *Turn) Leave(succeeded bool) {
 	if succeeded {
 		t.slots.progress = time.Now()
 	}
-	if !isClosed(t.admitted) {
-		delete(o.queued, t.key)
+	if !wait.IsClosed(t.admitted) {
 		t.slots.queue = t.removeFrom(t.slots.queue)
 		return
 	}
 	t.slots.free++
-	o.admitLocked(t.slots)
-}
-
-func isClosed(c <-chan struct{}) bool {
-	select {
-	case <-c:
-		return true
-	default:
-		return false
-	}
+	t.slots.admitLocked()
 }

@@ -4,7 +4,6 @@ package statements
 
 import (
 	"context"
-	"fmt"
 	"math/rand/v2"
 	"slices"
 	"sync"
@@ -27,7 +26,7 @@ type cancels struct {
 func newCancels() *cancels { return &cancels{began: time.Now(), sentAt: map[int]time.Duration{}} }
 
 func (c *cancels) start(slots *Slots, number int, takes time.Duration) {
-	turn := c.Join(slots, fmt.Sprint(number), c.began.Add(-time.Duration(number)))
+	turn := c.Join(slots, c.began.Add(-time.Duration(number)))
 	c.running.Go(func() {
 		entered := turn.Enter(context.Background(), time.Second)
 		defer turn.Leave(entered)
@@ -68,7 +67,7 @@ func TestCancelsLeaveYoungestFirstWithinTheirDelay(t *testing.T) {
 						t.Errorf("%d cancels of %v: number %d leaves after %v", count, takes, number, at)
 					}
 				}
-				if len(c.pending)+len(c.queued)+len(slots.queue) > 0 || slots.free != room {
+				if len(c.latest.pending)+len(slots.queue) > 0 || slots.free != room {
 					t.Errorf("%d cancels of %v leave something behind", count, takes)
 				}
 			})
@@ -97,6 +96,26 @@ func TestAHolderWaitsForTheWaiterOfAnotherService(t *testing.T) {
 	}
 }
 
+func TestALaterKillDoesNotOvertake(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newCancels()
+		slots := NewSlots(1)
+		for _, wave := range [][]int{{10, 11, 12, 13}, {0, 1}} {
+			joined := c.Expect()
+			for _, number := range wave {
+				c.start(slots, number, 500*time.Millisecond)
+			}
+			joined()
+			time.Sleep(maxDelay + 1)
+		}
+		c.running.Wait()
+
+		if !slices.Equal(c.order, []int{10, 11, 12, 13, 0, 1}) {
+			t.Errorf("the cancels leave as %v", c.order)
+		}
+	})
+}
+
 func TestAQueueGivesUpOnlyWithoutProgress(t *testing.T) {
 	for takes, want := range map[time.Duration]int{900 * time.Millisecond: 10, time.Minute: 1} {
 		synctest.Test(t, func(t *testing.T) {
@@ -107,7 +126,7 @@ func TestAQueueGivesUpOnlyWithoutProgress(t *testing.T) {
 			}
 			c.running.Wait()
 
-			if len(c.order) != want || len(c.pending)+len(c.queued)+len(slots.queue) > 0 {
+			if len(c.order) != want || len(c.latest.pending)+len(slots.queue) > 0 {
 				t.Errorf("of 10 cancels that take %v, %d are sent", takes, len(c.order))
 			}
 		})
@@ -118,9 +137,9 @@ func TestAConnectionStaysOnlyWhileYoungerCancelsMakeProgress(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var turns Turns
 		slots := NewSlots(1)
-		holder := turns.Join(slots, "holder", time.Now().Add(-time.Hour))
-		first := turns.Join(slots, "first", time.Now())
-		second := turns.Join(slots, "second", time.Now())
+		holder := turns.Join(slots, time.Now().Add(-time.Hour))
+		first := turns.Join(slots, time.Now())
+		second := turns.Join(slots, time.Now())
 		if !holder.IsBehind() || first.IsBehind() || second.IsBehind() {
 			t.Error("only the holder has younger cancels")
 		}

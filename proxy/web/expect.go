@@ -93,6 +93,7 @@ func (u *upload) interruptPause() {
 // outlastInterruption returns a context that leaves the refusal time to pass after interruptPause. The server cancels
 // the request's own context when a read fails.
 func (u *upload) outlastInterruption(request context.Context) (context.Context, context.CancelFunc) {
+	u.served = request
 	ctx, cancel := context.WithCancel(context.WithoutCancel(request))
 	context.AfterFunc(request, func() {
 		if u.paused.Load() {
@@ -101,4 +102,9 @@ func (u *upload) outlastInterruption(request context.Context) (context.Context, 
 		cancel()
 	})
 	return ctx, cancel
+}
+
+// isAbandoned reports whether the client has left. The context from outlastInterruption learns that a moment later.
+func (u *upload) isAbandoned() bool {
+	return u.served != nil && u.served.Err() != nil && !u.paused.Load()
 }

@@ -152,7 +152,7 @@ func connOf(r *http.Request) *conn { return r.Context().Value(connKey{}).(*conn)
 
 // failed answers a request that did not get a response from the application.
 func (s *Server) failed(w http.ResponseWriter, r *http.Request, err error) {
-	if r.Context().Err() != nil || connOf(r).leaving.Load() {
+	if r.Context().Err() != nil || connOf(r).leaving.Load() || userOf(r).upload.isAbandoned() {
 		panic(http.ErrAbortHandler) // the browser has gone, or its session has ended: without an answer, the server would say 200
 	}
 	w.Header().Set("Connection", "close") // no limit counts it

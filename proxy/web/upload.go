@@ -32,7 +32,8 @@ type upload struct {
 	body   io.Reader // the server's; that of the reverse proxy ends with the response
 	conn   *conn
 	client http.ResponseWriter
-	reader sync.Mutex // held during reads of body
+	served context.Context // the server's, if request differs: see outlastInterruption
+	reader sync.Mutex      // held during reads of body
 
 	mu      sync.Mutex
 	waiting bool // the handler waits for the header of the response

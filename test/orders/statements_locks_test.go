@@ -74,6 +74,7 @@ type lockScene struct {
 	holdsAtAnotherNode bool
 	upgrade            bool // the holder's connection is in an old process
 	upgradeAll         bool // so are those of the waiters
+	lockedBefore       bool // the waiters have taken and released a named lock
 	pool               int  // further waiters
 	crowd              int  // other people whom the same order ends
 }
@@ -150,6 +151,7 @@ func (r *round) setRandomLockScene() (send func() reply) {
 		scene.upgrade = false
 	}
 
+	scene.lockedBefore = waitsAt.isDirect() && r.oneIn(4)
 	scene.upgradeAll = scene.upgrade && !scene.holdsAtAnotherNode && r.oneIn(2)
 	if waitsAt.isDirect() && harness.RoundTrip() == 0 {
 		scene.pool = pick([]int{0, 0, 3, 20, 60}, r.random.Int())
@@ -193,6 +195,9 @@ func (r *round) setLockScene(scene lockScene) (send func() reply) {
 
 	waiter := job{work: work{name: "waiter", blocked: []string{l.waiter}}, laptop: alice, service: waitsAt, tunnel: true,
 		waitsFor: holder}
+	if scene.lockedBefore {
+		waiter.before = []string{waitsAt.lockAndUnlock}
+	}
 	r.promise(&waiter, scene)
 	r.startPool(waiter, 1+scene.pool)
 	slices.Reverse(r.jobs)
@@ -265,13 +270,23 @@ func (r *round) judgeCommit(waiter *job, success bool) {
 	}
 }
 
+// judgeWarning judges a round with a lock in which no row has arrived.
+func (r *round) judgeWarning() {
+	isSeen := func(j *job) bool { return j.service.hasLogin() && j.service.isDirect() }
+	if !slices.ContainsFunc(r.jobs, func(j *job) bool { return j.blocked != nil && !isSeen(j) }) &&
+		strings.Contains(r.lastReply.text, commitWarning) {
+		r.fault("nothing has committed, but the report warns of that")
+	}
+}
+
+const commitWarning = "and may have committed"
+
 // warnedOfCommit looks into the trail if the order has no report, or if an earlier try has had that.
 func (r *round) warnedOfCommit(j *job) bool {
-	const warning = "and may have committed"
 	if r.tries > 1 || slices.Contains([]string{"logout", "SCIM", "webhook"}, r.order.name) {
-		return r.trailSays(j, warning)
+		return r.trailSays(j, commitWarning)
 	}
-	return strings.Contains(r.lastReply.text, warning)
+	return strings.Contains(r.lastReply.text, commitWarning)
 }
 
 func plural(n int) string {
@@ -298,12 +313,14 @@ var lockScenes = []lockScene{
 		holdsAtAnotherNode: true},
 	// Pools, queues and a crowd.
 	{end: "kill --subject", waitsAt: "mariadb-regional", holdsAt: "mariadb-near", holder: "alice", pool: 20},
-	{end: "kill --subject", waitsAt: "mariadb-regional", holdsAt: "mariadb-regional", lock: 1, holder: "alice", pool: 20},
+	{end: "kill --subject", waitsAt: "mariadb-regional", holdsAt: "mariadb-regional", lock: 1, holder: "alice", pool: 20,
+		upgrade: true, upgradeAll: true},
 	{end: "lock", waitsAt: "mariadb-regional", holdsAt: "mariadb-near", holder: "alice", pool: 20, upgrade: true,
 		upgradeAll: true},
 	{end: "kill --subject", waitsAt: "postgres-cancel-as-near", holdsAt: "postgres-near", holder: "alice", pool: 150},
 	{end: "kill --subject", waitsAt: "postgres-accounts-near", holdsAt: "postgres-near", lock: 3, holder: "alice", pool: 3},
-	{end: "kill --group", waitsAt: "postgres-near", holdsAt: "postgres-near", lock: 1, holder: "bob", pool: 20},
+	{end: "kill --group", waitsAt: "postgres-near", holdsAt: "postgres-near", lock: 1, holder: "bob", pool: 20,
+		lockedBefore: true},
 	{end: "kill --group", waitsAt: "postgres-near", holdsAt: "postgres-near", holder: "bob", crowd: 2000},
 	// With autocommit off, nothing shows that this holder is in a transaction.
 	{end: "kill --subject", waitsAt: "mariadb-cancel-as-near", holdsAt: "mariadb-near", lock: 4, holder: "alice",

@@ -285,8 +285,10 @@ func (r *round) judge(success bool) {
 		slices.Reverse(jobs)
 	}
 
+	anyArrived := false
 	for _, j := range jobs {
 		arrived := r.finish(j)
+		anyArrived = anyArrived || arrived
 
 		var class string
 		switch {
@@ -316,5 +318,9 @@ func (r *round) judge(success bool) {
 			}
 		}
 		r.counts[fmt.Sprintf("rows %s: arrived %t", class, arrived)]++
+	}
+
+	if first := r.jobs[0]; first.waitsFor != nil && !first.mayCommit && !anyArrived {
+		r.judgeWarning()
 	}
 }

@@ -39,8 +39,8 @@ function changed() {
 
 /** @param {number} number */
 async function preview(number) {
-  // A preview that fails must not prevent the lock.
-  const lines = await order("kill", { ...selector(), lock: true, dry_run: true })
+  // A preview that fails must not prevent the lock, and a node that hangs must not delay it for long.
+  const lines = await order("kill", { ...selector(), lock: true, dry_run: true, timeout_seconds: 0.5 })
     .then(describe)
     .catch((error) => [line(`No preview: ${error.message}`, "warn")]);
   if (number !== latest) return;

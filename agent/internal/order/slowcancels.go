@@ -10,6 +10,7 @@ import (
 	"slices"
 	"sync"
 
+	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/agent/internal/members/roster"
 )
 
@@ -29,6 +30,7 @@ func (r *run) awaitAllCancels(ctx context.Context, q question, all answers) {
 
 	for _, a := range slow {
 		all[a.from.ID] = a
+		r.result.Took = api.Seconds(r.Clock.Boot().Sub(r.began))
 	}
 }
 

@@ -60,6 +60,9 @@ func TestAnOrderWaitsForCancelsWithinItsOwnTime(t *testing.T) {
 			if a := all["1"]; a.silent || a.MayRun != tt.mayRun || a.Cancelled != 1-tt.mayRun || took != tt.took {
 				t.Errorf("%s: after %v: %+v", name, took, a)
 			}
+			if reported := r.result.Took.Duration().Round(second); reported != took {
+				t.Errorf("%s: the report says %v", name, reported)
+			}
 		})
 	}
 }

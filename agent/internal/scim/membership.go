@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/curfew-proxy/curfew/agent/internal/scim/directory"
 	"github.com/curfew-proxy/curfew/agent/session"
@@ -83,7 +84,7 @@ func (p *Provisioner) signedIn() signedIn {
 		i := e.Session.Identity
 		for _, name := range []string{i.Subject, i.Email, i.UserName, i.UPN} {
 			if name != "" {
-				key := session.FoldName(session.TrimName(name))
+				key := session.IndexName(name)
 				index[key] = append(index[key], &i)
 			}
 		}
@@ -94,7 +95,7 @@ func (p *Provisioner) signedIn() signedIn {
 // of returns the identities of a user's sessions. It can return one twice.
 func (s signedIn) of(t targets) (list []*session.Identity) {
 	for _, value := range slices.Concat(t.names, t.subjects) {
-		list = append(list, s[session.FoldName(session.TrimName(value))]...)
+		list = append(list, s[session.IndexName(value)]...)
 	}
 	return slices.DeleteFunc(list, func(i *session.Identity) bool { return !t.include(*i) })
 }
@@ -181,50 +182,65 @@ func (p *Provisioner) groupsOfUserChanged(ctx context.Context, r *directory.Reco
 	return err
 }
 
-// maxUnseen limits the users without a session on this node about whom one request asks the other nodes, which may have
-// just created one. Each takes a round trip, and most members of a large group aren't signed in.
-const maxUnseen = 1000
+// These limit the questions to other nodes about users without a session on this one. They may have just signed in
+// there, but each takes a round trip, and most members of a large group aren't signed in.
+const (
+	maxUnseen  = 1000
+	unseenTime = 5 * time.Second
+)
 
-// reconsider asks the provider and policy again about the sessions of users, in their order. It
-// names them by address and by subject, which nodes of all releases understand. checked is false if there was nobody
-// to ask about.
+// reconsider asks the provider and policy again about the sessions of users, first about those who are signed in.
+// checked is false if there was nobody to ask about.
 func (p *Provisioner) reconsider(ctx context.Context, users []targets, live signedIn) (n int, checked bool, all error) {
-	var list []session.Match
-	unseen := 0
+	var seen, unseen []targets
 	for _, t := range users {
-		if len(live.of(t)) == 0 {
-			unseen++
-			if unseen > maxUnseen {
-				continue
-			}
-		}
-
-		for _, name := range t.names {
-			list = append(list, session.Match{Issuer: p.Issuer, Email: name})
-		}
-		for _, subject := range t.subjects {
-			list = append(list, session.Match{Issuer: p.Issuer, Subject: subject})
-		}
-		for _, i := range live.of(targets{names: t.names}) {
-			if !t.hasName(i.Email) {
-				list = append(list, session.Match{Issuer: p.Issuer, Subject: i.Subject})
-			}
+		if len(live.of(t)) > 0 {
+			seen = append(seen, t)
+		} else {
+			unseen = append(unseen, t)
 		}
 	}
 
 	asked := map[session.Match]bool{}
-	for _, m := range list {
-		if asked[m] {
-			continue
+	ask := func(t targets) {
+		for _, m := range p.matchesOf(t, live) {
+			if !asked[m] {
+				asked[m] = true
+				some, err := p.Sessions.Reconsider(ctx, m)
+				n += some
+				all = cmp.Or(all, err)
+			}
 		}
-		asked[m] = true
-
-		some, err := p.Sessions.Reconsider(ctx, m)
-		n += some
-		all = cmp.Or(all, err)
 	}
+
+	for _, t := range seen {
+		ask(t)
+	}
+	until := time.Now().Add(unseenTime)
+	for _, t := range unseen[:min(len(unseen), maxUnseen)] {
+		if time.Now().Before(until) {
+			ask(t)
+		}
+	}
+
 	if all != nil {
 		all = fmt.Errorf("groups changed: %w", all)
 	}
-	return n, len(list) > 0, all
+	return n, len(asked) > 0, all
+}
+
+// matchesOf names a user by address and by subject, which nodes of all releases understand.
+func (p *Provisioner) matchesOf(t targets, live signedIn) (list []session.Match) {
+	for _, name := range t.names {
+		list = append(list, session.Match{Issuer: p.Issuer, Email: name})
+	}
+	for _, subject := range t.subjects {
+		list = append(list, session.Match{Issuer: p.Issuer, Subject: subject})
+	}
+	for _, i := range live.of(targets{names: t.names}) {
+		if !t.hasName(i.Email) {
+			list = append(list, session.Match{Issuer: p.Issuer, Subject: i.Subject})
+		}
+	}
+	return list
 }

@@ -26,3 +26,13 @@ func Wake(c chan struct{}) {
 	default:
 	}
 }
+
+// IsClosed reports whether a channel is closed. Nothing may be sent on it.
+func IsClosed(c <-chan struct{}) bool {
+	select {
+	case <-c:
+		return true
+	default:
+		return false
+	}
+}

@@ -9,9 +9,10 @@ import (
 )
 
 // InTransaction implements wire.Transactional.
-func (t *tracker) InTransaction() bool {
-	return t.response.status&inTransaction != 0 || t.locksTables || t.locksByName
-}
+func (t *tracker) InTransaction() bool { return t.Continues() || t.locksByName }
+
+// Continues implements wire.Transactional.
+func (t *tracker) Continues() bool { return t.response.status&inTransaction != 0 || t.locksTables }
 
 // Succeeded implements wire.Transactional.
 func (t *tracker) Succeeded() bool { return t.succeeded }

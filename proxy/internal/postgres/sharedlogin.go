@@ -16,6 +16,7 @@ import (
 
 	"github.com/jackc/pgx/v5/pgproto3"
 
+	"github.com/curfew-proxy/curfew/internal/util/wait"
 	"github.com/curfew-proxy/curfew/proxy/internal/wire"
 )
 
@@ -52,8 +53,9 @@ type loginKey struct {
 // sharedLogin is a login as the account of some backends, or as cancel_as.
 type sharedLogin struct {
 	key     loginKey
-	backend wire.Backend // of the first user
-	users   int          // guarded by Logins.mu
+	backend wire.Backend  // of the first user
+	users   int           // guarded by Logins.mu
+	timeout time.Duration // for the login, and for each batch
 	stop    func()
 
 	server  wire.Conn // only run uses it
@@ -64,9 +66,8 @@ type sharedLogin struct {
 
 // question is SQL of one user of a sharedLogin.
 type question struct {
-	sql      string
-	columns  int
-	deadline time.Time
+	sql     string
+	columns int
 
 	answered chan struct{} // closed when the rest is set
 	sent     time.Time
@@ -84,7 +85,7 @@ func (p *Logins) use(ctx context.Context, s wire.Server, a *wire.Account, b wire
 	defer p.mu.Unlock()
 
 	l := p.open[key]
-	if l == nil || l.hasEnded() {
+	if l == nil || wait.IsClosed(l.ended) {
 		l = startLogin(ctx, s, a, b)
 		l.key = key
 		if p.open == nil {
@@ -110,16 +111,19 @@ func (p *Logins) release(l *sharedLogin) {
 	}
 }
 
-// startLogin takes only the deadline from its first user, who may leave before the others.
+// startLogin takes only the timeout from its first user, who may leave before the others.
 func startLogin(first context.Context, s wire.Server, a *wire.Account, b wire.Backend) *sharedLogin {
+	deadline, _ := first.Deadline() // each cancel has one
+	timeout := time.Until(deadline)
 	ctx, stop := context.WithCancel(context.Background())
-	l := &sharedLogin{backend: b, stop: stop, queries: make(chan *question, maxBatch), ended: make(chan struct{})}
+	l := &sharedLogin{backend: b, timeout: timeout, stop: stop,
+		queries: make(chan *question, maxBatch), ended: make(chan struct{})}
 
 	go func() {
 		defer l.close()
 		defer close(l.ended)
 
-		opening, opened := context.WithDeadline(ctx, deadlineOf(first))
+		opening, opened := context.WithTimeout(ctx, timeout)
 		l.err = l.findServer(opening, s, a)
 		opened()
 		for l.err == nil {
@@ -127,20 +131,6 @@ func startLogin(first context.Context, s wire.Server, a *wire.Account, b wire.Ba
 		}
 	}()
 	return l
-}
-
-func deadlineOf(ctx context.Context) time.Time {
-	deadline, _ := ctx.Deadline() // each cancel has one
-	return deadline
-}
-
-func (l *sharedLogin) hasEnded() bool {
-	select {
-	case <-l.ended:
-		return true
-	default:
-		return false
-	}
 }
 
 // findServer logs in until it meets the server of the backend.
@@ -251,7 +241,7 @@ func (l *sharedLogin) serveBatch(ctx context.Context) error {
 			return err
 		}
 	}
-	_ = l.server.SetDeadline(batch[len(batch)-1].deadline) // the write reports a closed socket
+	_ = l.server.SetDeadline(time.Now().Add(l.timeout)) // the write reports a closed socket
 	if _, err := l.server.Write(messages.Bytes()); err != nil {
 		return err
 	}
@@ -268,14 +258,16 @@ func (l *sharedLogin) serveBatch(ctx context.Context) error {
 
 // ask returns rows with so many columns, and when the query left.
 func (l *sharedLogin) ask(ctx context.Context, sql string, columns int) (rows [][]string, sent time.Time, err error) {
-	q := &question{sql: sql, columns: columns, deadline: deadlineOf(ctx), answered: make(chan struct{})}
+	q := &question{sql: sql, columns: columns, answered: make(chan struct{})}
 	for queue := l.queries; ; queue = nil {
 		select {
 		case queue <- q:
 		case <-q.answered:
 			return q.reply.rows, q.sent, q.reply.err
 		case <-l.ended:
-			return nil, sent, l.err
+			if !wait.IsClosed(q.answered) {
+				return nil, sent, l.err
+			}
 		case <-ctx.Done():
 			return nil, sent, fmt.Errorf("the server does not answer the agent's login: %w", ctx.Err())
 		}

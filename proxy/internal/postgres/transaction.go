@@ -7,6 +7,9 @@ import "bytes"
 // InTransaction implements wire.Transactional.
 func (t *tracker) InTransaction() bool { return t.inTransaction || t.locksByName }
 
+// Continues implements wire.Transactional.
+func (t *tracker) Continues() bool { return t.inTransaction }
+
 // Succeeded implements wire.Transactional.
 func (t *tracker) Succeeded() bool { return t.completed }
 

@@ -63,6 +63,8 @@ type EarlySender interface {
 type Transactional interface {
 	// InTransaction reports whether an idle connection is known to be in a transaction, or to have taken other locks.
 	InTransaction() bool
+	// Continues is InTransaction without named locks, which a connection may have released long ago.
+	Continues() bool
 	// Succeeded reports whether the answer to the last statement was no error. It is valid when no statement runs.
 	Succeeded() bool
 }
