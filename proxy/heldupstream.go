@@ -14,6 +14,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/curfew-proxy/curfew/agent/session"
 	"github.com/curfew-proxy/curfew/internal/statements"
 )
 
@@ -34,7 +35,7 @@ type heldUpstream struct {
 
 	mu          sync.Mutex
 	fd          int      // -1 after Disconnect
-	reader      net.Conn // another descriptor for listen, or nil
+	reader      net.Conn // owns fd once listen reads; before that, fd is borrowed from the relay
 	closedWrite bool
 	echoUntil   time.Time // see hangUp
 }
@@ -50,7 +51,7 @@ const (
 func (r *relay) holdUpstream() *heldUpstream {
 	former := formerUpstream{conn: r.conn, key: statements.KeyOf(r.record), running: r.cancellation.running}
 	h := &heldUpstream{formerUpstream: former, relay: r, heard: make(chan struct{}), fd: -1}
-	h.turn = r.proxy.turns.Join(r.service.cancels, r.talk.transactionStart())
+	h.turn = r.proxy.turns.Join(r.proxy.slotsFor(r.service), r.talk.transactionStart())
 	if fd, err := r.borrowUpstream(); err == nil {
 		h.fd = fd
 	}
@@ -145,24 +146,49 @@ func stateOf(fd int) uint8 {
 
 // attach makes a leg read from the held socket.
 func (h *heldUpstream) attach(l leg) (ok bool) {
-	h.use(func(fd int) {
-		h.openAtFirst = stateOf(fd) != unix.BPF_TCP_CLOSE || h.closedWrite || h.relay.written[upstreamEnd].Load()
-		own, err := unix.FcntlInt(uintptr(fd), unix.F_DUPFD_CLOEXEC, 0)
-		if err != nil {
-			return
-		}
-		file := os.NewFile(uintptr(own), "upstream")
-		defer file.Close()
-		if h.reader, err = net.FileConn(file); err != nil {
-			return
-		}
+	ctx, stop := context.WithTimeout(context.Background(), session.CancelTimeout)
+	defer stop()
 
-		if sock, err := newSocket(h.reader.(*net.TCPConn)); err == nil {
-			setSocket(l, sock)
-			ok = true
-		}
+	_ = withDescriptor(ctx, func() (err error) { // nothing is heard after an error
+		h.use(func(fd int) {
+			var sock *socket
+			if sock, err = h.openReaderLocked(fd); err == nil {
+				setSocket(l, sock)
+				ok = true
+			}
+		})
+		return err
 	})
 	return ok
+}
+
+// openReaderLocked trades the relay's descriptor for one in Go's poller, so that a large kill needs no more of them than
+// its connections had.
+func (h *heldUpstream) openReaderLocked(fd int) (*socket, error) {
+	h.openAtFirst = stateOf(fd) != unix.BPF_TCP_CLOSE || h.closedWrite || h.relay.written[upstreamEnd].Load()
+	own, err := unix.FcntlInt(uintptr(fd), unix.F_DUPFD_CLOEXEC, 0)
+	if err != nil {
+		return nil, err
+	}
+	file := os.NewFile(uintptr(own), "upstream")
+	defer file.Close()
+
+	reader, err := net.FileConn(file)
+	if err != nil {
+		return nil, err
+	}
+	sock, err := newSocket(reader.(*net.TCPConn))
+	if err == nil {
+		err = sock.raw.Control(func(fd uintptr) { h.fd = int(fd) })
+	}
+	if err != nil {
+		reader.Close()
+		return nil, err
+	}
+
+	h.reader = reader
+	h.relay.loan.giveBack()
+	return sock, nil
 }
 
 func setSocket(l leg, sock *socket) {
@@ -243,11 +269,13 @@ func (h *heldUpstream) isEcho() bool {
 func (h *heldUpstream) Disconnect() {
 	h.relay.talk.disconnecting()
 	h.use(func(fd int) {
-		if h.reader != nil {
-			h.reader.Close()
+		if h.reader == nil {
+			defer h.relay.loan.giveBack()
+		} else {
+			_ = h.reader.SetReadDeadline(time.Unix(1, 0)) // listen must not take the reset for the server's
+			defer h.reader.Close()
 		}
 		h.relay.resetUpstream(fd)
-		h.relay.loan.giveBack()
 		h.fd = -1
 	})
 }

@@ -151,11 +151,12 @@ type Proxy struct {
 	web    *web.Server
 	lastID atomic.Uint64
 
-	names     sync.Map           // by which clients cancel statements of live connections: see conn.publish
-	wrongKeys quota.FailureLimit // in cancel requests
-	refused   sync.Map           // by accountOf: the *routes whose password for a cancel the server has refused
-	starting  startCounts
-	headers   *quota.Slots[*conn] // for connections that wait for a PROXY header
+	names       sync.Map           // by which clients cancel statements of live connections: see conn.publish
+	wrongKeys   quota.FailureLimit // in cancel requests
+	refused     sync.Map           // by accountOf: the *routes whose password for a cancel the server has refused
+	cancelSlots sync.Map           // see slotsFor
+	starting    startCounts
+	headers     *quota.Slots[*conn] // for connections that wait for a PROXY header
 
 	routes atomic.Pointer[routes]
 

@@ -6,6 +6,7 @@ import (
 	"cmp"
 	"strings"
 
+	"github.com/curfew-proxy/curfew/agent/session"
 	"github.com/curfew-proxy/curfew/internal/util/shell"
 )
 
@@ -13,6 +14,7 @@ import (
 // except that the kernel knows no issuers.
 func (r KillRequest) LocalCommand() string {
 	r.Issuer = ""
+	r.Reason = session.CleanMessage(r.Reason)
 
 	var command string
 	switch {
@@ -44,8 +46,8 @@ func (r KillRequest) LockCommand() string {
 		command = "curfew kill --lock --subject " + shell.Quote(r.Subject)
 	}
 
-	hasReason := strings.TrimSpace(r.Reason) != ""
-	if r.Session == "" && hasReason { // the shorter form needs one
+	r.Reason = session.CleanMessage(r.Reason)
+	if r.Session == "" && r.Reason != "" { // the shorter form needs one
 		command = strings.Replace(command, "kill --lock", "lock", 1)
 	}
 	if r.LockFor > 0 {

@@ -27,7 +27,10 @@ func (i Identity) HasGroupNamed(name string) bool {
 
 // TrimName removes the white space around a name, which nobody sees in a list and which is easily pasted along.
 // A name of only spaces stays as it is, because an empty selector would match everybody.
-func TrimName(name string) string { return cmp.Or(strings.TrimSpace(name), name) }
+func TrimName(name string) string {
+	isSpace := func(r rune) bool { return unicode.IsSpace(r) || r == '\u200B' || r == '\uFEFF' } // these have no width
+	return cmp.Or(strings.TrimFunc(name, isSpace), name)
+}
 
 // SameName reports whether two names differ at most in letter case and in the spaces around them.
 func SameName(a, b string) bool { return strings.EqualFold(TrimName(a), TrimName(b)) }

@@ -22,7 +22,7 @@ const (
 	// maxDelay is the most that ordering may delay a cancel.
 	maxDelay = 300 * time.Millisecond
 	// tailDelay is the part of it that is left for the last cancels of a long queue, which are the likeliest holders.
-	tailDelay = 100 * time.Millisecond
+	tailDelay = 180 * time.Millisecond
 )
 
 // Turns orders the first cancels of a process. The zero value is ready, and safe for concurrent use.
@@ -41,7 +41,7 @@ type wave struct {
 	pending []*Turn // not passed yet, youngest first
 }
 
-// Slots limits the concurrent cancels of one service. All its turns must belong to one Turns.
+// Slots limits the concurrent cancels at one server. All its turns must belong to one Turns.
 type Slots struct {
 	free     int
 	queue    []*Turn // by wave, then youngest first
@@ -131,7 +131,7 @@ func (t *Turn) removeFrom(list []*Turn) []*Turn {
 	return slices.Delete(list, at, at+1)
 }
 
-// Enter waits for a slot. It returns false if ctx is done, or no cancel of the service has succeeded for a timeout.
+// Enter waits for a slot. It returns false if ctx is done, or no cancel of its Slots has succeeded for a timeout.
 func (t *Turn) Enter(ctx context.Context, timeout time.Duration) bool {
 	o := t.turns
 	t.entered = time.Now()

@@ -74,6 +74,7 @@ type lockScene struct {
 	holdsAtAnotherNode bool
 	upgrade            bool // the holder's connection is in an old process
 	upgradeAll         bool // so are those of the waiters
+	fewDescriptors     bool // the node has almost none left
 	lockedBefore       bool // the waiters have taken and released a named lock
 	pool               int  // further waiters
 	crowd              int  // other people whom the same order ends
@@ -205,6 +206,10 @@ func (r *round) setLockScene(scene lockScene) (send func() reply) {
 		r.upgradeNode(holder)
 		r.tell("the node is upgraded")
 	}
+	if scene.fewDescriptors {
+		r.front = r.Nodes[1]
+		r.limitDescriptors()
+	}
 
 	r.ordered = time.Now()
 	return r.order.prepare(r, r.jobs[0])
@@ -227,7 +232,8 @@ func (r *round) promise(waiter *job, scene lockScene) {
 		waiter.mayCommit = true
 	case isBusy:
 		waiter.inTime = delayOfBusyHolder
-		waiter.mayCommit = isSlow && (scene.waitsAt != scene.holdsAt || scene.pool > 20)
+		sharesQueue := waiter.service.upstream.Addr == waiter.waitsFor.service.upstream.Addr
+		waiter.mayCommit = isSlow && (!sharesQueue || scene.pool > 20)
 	case scene.holdsAtAnotherNode:
 		waiter.inTime = holdForOtherNodes
 		waiter.mayCommit = isSlow
@@ -322,6 +328,8 @@ var lockScenes = []lockScene{
 	{end: "kill --group", waitsAt: "postgres-near", holdsAt: "postgres-near", lock: 1, holder: "bob", pool: 20,
 		lockedBefore: true},
 	{end: "kill --group", waitsAt: "postgres-near", holdsAt: "postgres-near", holder: "bob", crowd: 2000},
+	{end: "kill --subject", waitsAt: "postgres-near", holdsAt: "postgres-near", holder: "alice", pool: 150,
+		fewDescriptors: true},
 	// With autocommit off, nothing shows that this holder is in a transaction.
 	{end: "kill --subject", waitsAt: "mariadb-cancel-as-near", holdsAt: "mariadb-near", lock: 4, holder: "alice",
 		holdsAtAnotherNode: true},

@@ -7,10 +7,12 @@ import (
 	"fmt"
 	"io"
 	"net"
+	"os"
 	"testing"
 	"time"
 
 	"golang.org/x/sync/errgroup"
+	"golang.org/x/sys/unix"
 
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/agent/session"
@@ -61,6 +63,19 @@ func (r *round) startPool(model job, size int) {
 	for _, j := range pool {
 		r.waitCount(j, j.service.waiting, "1")
 	}
+}
+
+// limitDescriptors leaves the first node's proxy process only the smallest reserve, until the round is over.
+func (r *round) limitDescriptors() {
+	const reserve = 32
+	pid := r.Nodes[0].ProxyPID(r.t)
+	open, err := os.ReadDir(fmt.Sprintf("/proc/%d/fd", pid))
+	r.must(err)
+
+	var old unix.Rlimit
+	r.must(unix.Prlimit(pid, unix.RLIMIT_NOFILE, nil, &old))
+	r.must(unix.Prlimit(pid, unix.RLIMIT_NOFILE, &unix.Rlimit{Cur: uint64(len(open) + reserve), Max: old.Max}, nil))
+	r.restoreLimit = func() { r.must(unix.Prlimit(pid, unix.RLIMIT_NOFILE, &old, nil)) }
 }
 
 // gatherCrowd gives so many people of the round's group a session and a connection at the first node.

@@ -101,6 +101,7 @@ type round struct {
 	lastReply     reply
 	connectorLost bool
 	limited       *databaseService
+	restoreLimit  func() // see limitDescriptors; may be nil
 	crowd         []net.Conn
 
 	story, faults []string
@@ -128,6 +129,9 @@ func (s *databaseSite) playRound(seed uint64, setScene func(*round) (send func()
 
 	r.atGates(shutGate...)
 	success := r.giveOrder(setScene(r))
+	if r.restoreLimit != nil {
+		r.restoreLimit()
+	}
 	r.atGates("COMMIT")
 	r.judge(success)
 

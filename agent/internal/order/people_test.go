@@ -166,7 +166,7 @@ func TestKillsAndLocksIgnoreSpacesAroundNames(t *testing.T) {
 
 	for _, user := range []session.Identity{plain, padded} {
 		for _, req := range []api.KillRequest{{Subject: "alice"}, {Subject: " Alice"}, {Subject: "00u1"},
-			{Subject: "00u1 "}, {Group: "dba"}, {Group: " dba"}} {
+			{Subject: "00u1 "}, {Subject: "\uFEFFalice\u200B"}, {Group: "dba"}, {Group: " dba"}} {
 			res := unrecordedKill(t.Context(), withUsers(Config{}, user, other), req)
 			if len(res.People) != 1 || res.People[0].Subject != user.Subject || res.EndedHere != 1 {
 				t.Errorf("%+v ended %d sessions of %+v, want that of %q", req, res.EndedHere, res.People, user.Subject)

@@ -122,7 +122,7 @@ func (h *hook) read(w http.ResponseWriter, r *http.Request) (session.Match, stri
 
 // parse reads an api.KillSignal. It refuses unknown members, because they could be meant to select fewer sessions.
 func (h *hook) parse(body []byte) (who session.Match, reason string, err error) {
-	c, err := jose.ParseClaims(bytes.ToValidUTF8(body, []byte("\uFFFD")))
+	c, err := jose.ParseClaims(cleanBody(body))
 	if err != nil {
 		return who, "", err
 	}
@@ -136,6 +136,9 @@ func (h *hook) parse(body []byte) (who session.Match, reason string, err error) 
 	for name, raw := range c {
 		if !slices.Contains(killFields, name) {
 			return who, "", fmt.Errorf("member %q is unknown", jose.Printable(name))
+		}
+		if (name == "subject" || name == "email") && isBlank(raw) { // a template has no value, and the other may do
+			continue
 		}
 		if fields[name], err = parseSelector(raw); err != nil {
 			return who, "", fmt.Errorf("member %s %w", name, err)
@@ -157,6 +160,17 @@ func (h *hook) parse(body []byte) (who session.Match, reason string, err error) 
 		who.Issuer = h.cfg.Issuer
 	}
 	return who, session.CleanMessage(reason), who.Check()
+}
+
+// cleanBody removes what a sender's template adds to valid JSON: a byte order mark, and line breaks or invalid UTF-8 in
+// the reason.
+func cleanBody(body []byte) []byte {
+	return bytes.Map(func(r rune) rune { return max(r, ' ') }, bytes.TrimPrefix(body, []byte("\uFEFF")))
+}
+
+func isBlank(raw json.RawMessage) bool {
+	var text string
+	return json.Unmarshal(raw, &text) == nil && strings.TrimSpace(text) == ""
 }
 
 // parseSelector reads a member that selects sessions. Line breaks around it are left over from the sender's script.
