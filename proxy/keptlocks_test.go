@@ -5,6 +5,7 @@ package proxy
 import (
 	"io"
 	"testing"
+	"time"
 
 	"golang.org/x/sys/unix"
 
@@ -56,6 +57,25 @@ func TestKeptLocksOutlastTheGoodbye(t *testing.T) {
 			server.want(t, "end")
 		})
 	}
+}
+
+func TestAnEarlierAdvisoryLockDoesNotMakeAStatementOld(t *testing.T) {
+	r, server := pgRig(t, func(*Service) {})
+	c := r.dial("db")
+	pgLogIn(t, c)
+	const lock = "SELECT pg_advisory_lock(1), pg_advisory_unlock(1)"
+	exchange(t, c, pgMessage('Q', lock), pgMessage('C', lock)+pgReady)
+
+	before := time.Now()
+	exchange(t, c, pgMessage('Q', "slow"), pgMessage('N', ""))
+	server.want(t, "slow")
+
+	_, relayed, _ := r.events()
+	talk := relayed[0].Connection.Relay.(*conn).transactionalRelay().talk
+	if early := before.Sub(talk.transactionStart()); early > 0 {
+		t.Errorf("the statement counts as %v older than it is", early)
+	}
+	r.kill()
 }
 
 func TestAStatementThatIsFasterThanItsCancelMayHaveCommitted(t *testing.T) {

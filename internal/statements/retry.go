@@ -235,6 +235,7 @@ func (l *List) forgetDeadCancels() {
 	for _, it := range l.items {
 		if it.inherited {
 			it.CancelUntil = time.Time{}
+			it.Awaited = false
 		}
 	}
 }

@@ -72,6 +72,7 @@ func TestOnlyADeadProcessGetsHelpWithItsFirstCancel(t *testing.T) {
 		old := newRig(dir)
 		old.Retire()
 		e := entry("a", "alice")
+		e.Awaited = true
 		e.CancelUntil = time.Now().Add(time.Hour)
 		old.Add(e, 0)
 

@@ -35,7 +35,7 @@ type Turns struct {
 	gathered, advanced signal
 }
 
-// wave has the cancels that begin within maxDelay. Those of a later wave never go ahead of them.
+// wave has the cancels that begin or are announced within maxDelay. Those of a later wave never go ahead of them.
 type wave struct {
 	began   time.Time
 	pending []*Turn // not passed yet, youngest first
@@ -86,6 +86,7 @@ func (o *Turns) Expect() (done func()) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 
+	o.closeOldWaveLocked()
 	o.expected++
 	return sync.OnceFunc(func() {
 		o.mu.Lock()
@@ -103,7 +104,8 @@ func (o *Turns) Join(slots *Slots, since time.Time) *Turn {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 
-	if o.latest == nil || time.Since(o.latest.began) > maxDelay {
+	o.closeOldWaveLocked()
+	if o.latest == nil {
 		o.latest = &wave{began: time.Now()}
 		o.progress = o.latest.began
 	}
@@ -113,6 +115,17 @@ func (o *Turns) Join(slots *Slots, since time.Time) *Turn {
 	t.wave.pending = slices.Insert(t.wave.pending, t.younger(), t)
 	slots.queue = slices.Insert(slots.queue, t.aheadIn(slots.queue), t)
 	return t
+}
+
+// closeOldWaveLocked doesn't split the cancels of one end, unless announcements never stop.
+func (o *Turns) closeOldWaveLocked() {
+	limit := maxDelay
+	if o.expected > 0 {
+		limit = MaxStall
+	}
+	if o.latest != nil && time.Since(o.latest.began) > limit {
+		o.latest = nil
+	}
 }
 
 // aheadIn counts the turns in a sorted list that come before t.

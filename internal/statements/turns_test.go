@@ -82,6 +82,11 @@ func TestAHolderWaitsForTheWaiterOfAnotherService(t *testing.T) {
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			c := newCancels()
+			c.start(NewSlots(1), 2, 0) // its wave is about to close
+			time.Sleep(maxDelay - time.Millisecond)
+			c.running.Wait()
+			c.began = time.Now()
+
 			joined := c.Expect()
 			c.start(NewSlots(1), 1, 0)
 			time.Sleep(5 * time.Millisecond)

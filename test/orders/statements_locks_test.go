@@ -75,7 +75,6 @@ type lockScene struct {
 	upgrade            bool // the holder's connection is in an old process
 	upgradeAll         bool // so are those of the waiters
 	fewDescriptors     bool // the node has almost none left
-	lockedBefore       bool // the waiters have taken and released a named lock
 	pool               int  // further waiters
 	crowd              int  // other people whom the same order ends
 }
@@ -152,7 +151,6 @@ func (r *round) setRandomLockScene() (send func() reply) {
 		scene.upgrade = false
 	}
 
-	scene.lockedBefore = waitsAt.isDirect() && r.oneIn(4)
 	scene.upgradeAll = scene.upgrade && !scene.holdsAtAnotherNode && r.oneIn(2)
 	if waitsAt.isDirect() && harness.RoundTrip() == 0 {
 		scene.pool = pick([]int{0, 0, 3, 20, 60}, r.random.Int())
@@ -196,9 +194,6 @@ func (r *round) setLockScene(scene lockScene) (send func() reply) {
 
 	waiter := job{work: work{name: "waiter", blocked: []string{l.waiter}}, laptop: alice, service: waitsAt, tunnel: true,
 		waitsFor: holder}
-	if scene.lockedBefore {
-		waiter.before = []string{waitsAt.lockAndUnlock}
-	}
 	r.promise(&waiter, scene)
 	r.startPool(waiter, 1+scene.pool)
 	slices.Reverse(r.jobs)
@@ -325,8 +320,7 @@ var lockScenes = []lockScene{
 		upgradeAll: true},
 	{end: "kill --subject", waitsAt: "postgres-cancel-as-near", holdsAt: "postgres-near", holder: "alice", pool: 150},
 	{end: "kill --subject", waitsAt: "postgres-accounts-near", holdsAt: "postgres-near", lock: 3, holder: "alice", pool: 3},
-	{end: "kill --group", waitsAt: "postgres-near", holdsAt: "postgres-near", lock: 1, holder: "bob", pool: 20,
-		lockedBefore: true},
+	{end: "kill --group", waitsAt: "postgres-near", holdsAt: "postgres-near", lock: 1, holder: "bob", pool: 20},
 	{end: "kill --group", waitsAt: "postgres-near", holdsAt: "postgres-near", holder: "bob", crowd: 2000},
 	{end: "kill --subject", waitsAt: "postgres-near", holdsAt: "postgres-near", holder: "alice", pool: 150,
 		fewDescriptors: true},

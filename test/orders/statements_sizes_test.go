@@ -8,11 +8,13 @@ import (
 	"io"
 	"net"
 	"os"
+	"os/exec"
+	"strings"
+	"syscall"
 	"testing"
 	"time"
 
 	"golang.org/x/sync/errgroup"
-	"golang.org/x/sys/unix"
 
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/agent/session"
@@ -72,10 +74,21 @@ func (r *round) limitDescriptors() {
 	open, err := os.ReadDir(fmt.Sprintf("/proc/%d/fd", pid))
 	r.must(err)
 
-	var old unix.Rlimit
-	r.must(unix.Prlimit(pid, unix.RLIMIT_NOFILE, nil, &old))
-	r.must(unix.Prlimit(pid, unix.RLIMIT_NOFILE, &unix.Rlimit{Cur: uint64(len(open) + reserve), Max: old.Max}, nil))
-	r.restoreLimit = func() { r.must(unix.Prlimit(pid, unix.RLIMIT_NOFILE, &old, nil)) }
+	old := strings.TrimSpace(r.prlimit(pid, "--nofile", "--output=SOFT", "--noheadings"))
+	r.prlimit(pid, fmt.Sprintf("--nofile=%d:", len(open)+reserve))
+	r.restoreLimit = func() { r.prlimit(pid, "--nofile="+old+":") }
+}
+
+// prlimit runs as the owner of the process. Root would need CAP_SYS_RESOURCE, which containers lack.
+func (r *round) prlimit(pid int, args ...string) string {
+	var owner syscall.Stat_t
+	r.must(syscall.Stat(fmt.Sprint("/proc/", pid), &owner))
+
+	cmd := exec.Command("prlimit", append(args, fmt.Sprint("--pid=", pid))...)
+	cmd.SysProcAttr = &syscall.SysProcAttr{Credential: &syscall.Credential{Uid: owner.Uid, Gid: owner.Gid}}
+	out, err := cmd.Output()
+	r.must(err)
+	return string(out)
 }
 
 // gatherCrowd gives so many people of the round's group a session and a connection at the first node.

@@ -28,7 +28,6 @@ type dialect struct {
 	works          []work
 	thread         string
 	waiting, busy  string // count a job's statements: at the gate, and in any state
-	lockAndUnlock  string // by a name of the connection's own
 	kill           string // an administrator ends the job's connection
 	limit, unlimit string // refuse and allow further logins of the account writer
 }
@@ -100,8 +99,6 @@ var postgres = &dialect{
 			"COPY (SELECT 'LABEL', repeat('x', 10000) FROM generate_series(1, 10000)) TO STDOUT"}},
 		{name: "restore", transfer: true, blocked: []string{"COPY arrivals /* 'LABEL' */ FROM STDIN"}},
 	},
-	lockAndUnlock: "SELECT pg_advisory_lock(pg_backend_pid()), pg_advisory_unlock(pg_backend_pid())",
-
 	thread:  "SELECT pg_backend_pid()",
 	waiting: postgresList + " AND wait_event_type = 'Lock'",
 	busy:    postgresList + " AND state <> 'idle'",
@@ -136,8 +133,6 @@ var mariadb = &dialect{
 		{name: "restore", transfer: true, blocked: []string{insertNow + strings.Repeat(", ('row')", transferLimit)}},
 		{name: "upload", transfer: true, blocked: []string{"LOAD DATA LOCAL INFILE 'Reader::rows' INTO TABLE arrivals"}},
 	},
-	lockAndUnlock: "SELECT GET_LOCK(hex(connection_id()), 0) + RELEASE_LOCK(hex(connection_id()))",
-
 	thread:  "SELECT connection_id()",
 	waiting: mariadbList + " AND (info LIKE 'INSERT%FROM gate%' OR state LIKE '%metadata lock')",
 	busy:    mariadbList + " AND command <> 'Sleep'",

@@ -119,7 +119,7 @@ func (p *Provisioner) membersChanged(ctx context.Context, g *directory.Record, c
 		removed = append(removed, live.otherMembers(namesOf(g), added))
 	}
 
-	// Removals come first, so that they take effect even if the request runs out of time.
+	// If the request runs out of time, the removals of signed-in members have come first.
 	n, checked, err := p.reconsider(ctx, slices.Concat(removed, p.newcomers(ctx, g, added, live)), live)
 	switch {
 	case err != nil:

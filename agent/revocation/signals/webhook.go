@@ -173,11 +173,11 @@ func isBlank(raw json.RawMessage) bool {
 	return json.Unmarshal(raw, &text) == nil && strings.TrimSpace(text) == ""
 }
 
-// parseSelector reads a member that selects sessions. Line breaks around it are left over from the sender's script.
+// parseSelector reads a member that selects sessions. Spaces and line breaks around it are left over from the sender's script.
 func parseSelector(raw json.RawMessage) (string, error) {
 	var text string
 	err := json.Unmarshal(raw, &text)
-	text = strings.Trim(text, "\t\r\n")
+	text = strings.Trim(text, " \t\r\n")
 
 	switch {
 	case err != nil || text == "" || len(text) > 4*jose.MaxText || strings.ContainsFunc(text, unicode.IsControl):

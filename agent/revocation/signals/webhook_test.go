@@ -51,6 +51,8 @@ func TestWebhook(t *testing.T) {
 		{"spaces around an address", anyToken, `{"email":"a@x.example\u00a0"}`, "end email a@x.example"},
 		{"a blank subject", anyToken, `{"subject":" ","email":"a@x.example"}`, "end email a@x.example"},
 		{"nothing but a blank subject", anyToken, `{"subject":" "}`, "!neither a subject nor"},
+		{"a line break behind an issuer", anyToken, "{\"issuer\":\"https://x.example\n\",\"sid\":\"s1\n\"}",
+			"end sid s1 at https://x.example"},
 		{"a byte order mark", anyToken, "\uFEFF" + `{"subject":"alice"}`, "end name alice"},
 		{"nobody", anyToken, `{}`, "!neither a subject nor"},
 		{"everybody of an issuer", anyToken, `{"issuer":"https://x.example"}`, "!neither a subject nor"},
