@@ -4,7 +4,6 @@ package house
 
 import (
 	"os"
-	"os/exec"
 	"path/filepath"
 	"strings"
 	"testing"
@@ -45,40 +44,15 @@ curfew_connectors:
 `
 
 func TestAnsibleRoleKeepsValuesOrStops(t *testing.T) {
-	if testing.Short() {
-		t.Skip("runs Ansible")
-	}
-	if _, err := exec.LookPath("ansible-playbook"); err != nil {
-		kit.Unavailable(t, err)
-	}
-
-	dir := t.TempDir()
-	roles, err := filepath.Abs("../../packaging/ansible/roles")
-	if err != nil {
-		t.Fatal(err)
-	}
-	write := func(name, content string) {
-		if err := os.WriteFile(filepath.Join(dir, name), []byte(content), 0o600); err != nil {
-			t.Fatal(err)
-		}
-	}
-	ansible := func(program string, args ...string) string {
-		cmd := exec.CommandContext(t.Context(), program, args...)
-		cmd.Dir = dir
-		cmd.Env = append(os.Environ(), "LC_ALL=C.UTF-8", "ANSIBLE_HOME="+dir, "ANSIBLE_REMOTE_TEMP="+dir,
-			"ANSIBLE_ROLES_PATH="+roles, "ANSIBLE_VAULT_PASSWORD_FILE="+filepath.Join(dir, "password"))
-		out, _ := cmd.Output() // some hosts are meant to fail
-		return string(out)
-	}
-
-	write("password", "secret")
-	encrypted := strings.TrimSpace(ansible("ansible-vault", "encrypt_string", "from-the-vault"))
-	write("inventory.yml", strings.Replace(valuesInventory, "VAULT", strings.ReplaceAll(encrypted, "\n", "\n      "), 1))
-	write("play.yml", renderPlay)
-	out := ansible("ansible-playbook", "-i", "inventory.yml", "play.yml")
+	kit.Long(t)
+	c := newController(t)
+	encrypted := strings.TrimSpace(c.run("ansible-vault", "encrypt_string", "from-the-vault"))
+	c.write("inventory.yml", strings.Replace(valuesInventory, "VAULT", strings.ReplaceAll(encrypted, "\n", "\n      "), 1))
+	c.write("play.yml", renderPlay)
+	out := c.run("ansible-playbook", "-i", "inventory.yml", "play.yml")
 
 	for host, key := range map[string]string{"octal": "client_id", "dotted": "a list", "norway": "name", "rack": "rack"} {
-		_, missing := os.Stat(filepath.Join(dir, host+".out"))
+		_, missing := os.Stat(filepath.Join(c.dir, host+".out"))
 		if missing == nil || !strings.Contains(out, "put quotes around the values of: "+key+".") {
 			t.Errorf("the role didn't stop %s because of %s", host, key)
 		}
@@ -87,7 +61,7 @@ func TestAnsibleRoleKeepsValuesOrStops(t *testing.T) {
 		"valid":   {"name: '0012345'", "client_id: from-the-vault", "max: 100", "prod: true", "tls_min: 1.2"},
 		"labeled": {"prod=true rack=010 word=True"},
 	} {
-		written, _ := os.ReadFile(filepath.Join(dir, host+".out")) // a missing file lacks the values
+		written, _ := os.ReadFile(filepath.Join(c.dir, host+".out")) // a missing file lacks the values
 		for _, value := range values {
 			if !strings.Contains(string(written), value) {
 				t.Errorf("%s lacks %q:\n%s", host, value, written)

@@ -83,6 +83,7 @@ want() { # GROUP
 			[firefox-esr]=firefox-esr [rclone]=rclone [git-lfs]=git-lfs [docker-registry]=docker-registry [litmus]=litmus
 			[/usr/lib/python3/dist-packages/pymongo/__init__.py]=python3-pymongo
 			[/usr/lib/python3/dist-packages/redis/__init__.py]=python3-redis
+			[ansible-playbook]=ansible-core [/usr/lib/python3/dist-packages/apt/__init__.py]=python3-apt [rpm]=rpm
 			[spin]=spin [sudo]=sudo [certbot]=certbot [pebble]=pebble
 			# Without dbconfig-sqlite3, the package of Glewlwyd would look for a database server on this machine.
 			[glewlwyd]=glewlwyd [sqlite3]=sqlite3 [/usr/share/doc/dbconfig-sqlite3/copyright]=dbconfig-sqlite3
