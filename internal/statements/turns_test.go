@@ -155,7 +155,7 @@ func TestAConnectionStaysOnlyWhileYoungerCancelsMakeProgress(t *testing.T) {
 		if !holder.IsBehind() {
 			t.Error("progress doesn't count")
 		}
-		time.Sleep(1)
+		time.Sleep(time.Nanosecond)
 		if holder.IsBehind() {
 			t.Error("a stalled cancel keeps the holder")
 		}
