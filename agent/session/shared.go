@@ -39,6 +39,9 @@ func (t *Table) Merge(records []Record) (MergeResult, error) {
 				dirty = append(dirty, t.sessionLocked(e))
 			}
 			t.mu.Unlock()
+			for i := range after.ended {
+				after.ended[i].FromPeer = true
+			}
 			m.Ended = append(m.Ended, after.ended...)
 			dirty = append(dirty, after.finish(t)...)
 		}

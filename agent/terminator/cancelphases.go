@@ -51,8 +51,10 @@ func (p *cancelPhases) dropReason(c cause) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 
-	for _, w := range p.waiting { // the cancels of all causes share their queues
-		w.stall.Reset(statements.MaxStall)
+	if c != anyCause { // the table also begins series that end nothing
+		for _, w := range p.waiting { // the cancels of all causes share their queues
+			w.stall.Reset(statements.MaxStall)
+		}
 	}
 
 	p.reasons[c]--

@@ -28,7 +28,7 @@ const (
 	// those log in at the server for their cancels.
 	transactionHold = 700 * time.Millisecond
 	// cutHold is the fixed time for other connections that are cut. A rule cuts connections one by one, each with its
-	// own timer, and a connection can hold locks without a transaction.
+	// own timer, and a connection can hold locks without a transaction. Cancels wait as long for their siblings.
 	cutHold = 100 * time.Millisecond
 )
 
@@ -76,7 +76,7 @@ func (t *Terminator) expectCancels(j *job) {
 	}
 
 	j.cancelsBegun = t.announceCancels(j.cause())
-	if j.cut && !j.endsNothingElse() {
+	if j.FromPeer || (j.cut && !j.endsNothingElse()) { // such ends arrive one by one
 		time.AfterFunc(cutHold, t.Statements.Turns.Expect())
 	}
 }

@@ -12,6 +12,7 @@ import (
 
 	"github.com/curfew-proxy/curfew/agent/hostclock"
 	"github.com/curfew-proxy/curfew/agent/session"
+	"github.com/curfew-proxy/curfew/internal/statements"
 )
 
 // holder is the relay of an idle database connection.
@@ -90,8 +91,11 @@ func TestLocksAreFreedAfterTheCancels(t *testing.T) {
 				r.ordered = r.ordered.Add(1)
 				r.kill(2, pool(3, 6)...)
 			}},
-		"cancels that stall": {end: func(r *lockRig) { r.kill(1, append(pool(3, 50), r.idle)...) },
-			want: "cancel keep goodbye client@1s free@7s upstream@7s"},
+		"cancels that stall": {want: "cancel keep goodbye client@1s free@7s upstream@7s", end: func(r *lockRig) {
+			r.kill(1, append(pool(3, 50), r.idle)...)
+			time.Sleep(5 * time.Second)
+			r.BeginSeries()()
+		}},
 		"a later session of the series": {want: after("25ms"), end: func(r *lockRig) {
 			defer r.BeginSeries()()
 			r.kill(1, r.idle)
@@ -160,6 +164,22 @@ func TestAReportDoesNotWaitForSlowCancels(t *testing.T) {
 		}
 		time.Sleep(time.Minute)
 	})
+}
+
+func TestACancelWaitsForTheRestOfAnotherNodesOrder(t *testing.T) {
+	for fromPeer, want := range map[bool]time.Duration{false: 0, true: cutHold} {
+		synctest.Test(t, func(t *testing.T) {
+			r := newLockRig(t, false, 0)
+			r.End(session.Ending{Number: 1, Conns: []*session.Connection{r.busy}, FromPeer: fromPeer,
+				Session: session.Session{Ended: &session.End{Reason: session.ReasonKilled}}})
+
+			began := time.Now()
+			r.Statements.Turns.Join(statements.NewSlots(1), began).Enter(t.Context(), time.Second)
+			if waited := time.Since(began); waited != want {
+				t.Errorf("from a peer: %t; the cancel waits for %v", fromPeer, waited)
+			}
+		})
+	}
 }
 
 func TestDatabasesComeFirstInALargeKill(t *testing.T) {
