@@ -4,6 +4,7 @@ package mesh
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"net"
@@ -19,6 +20,9 @@ const kindTimeout = 2 * time.Second // for the first byte of a stream
 // peers. It returns ErrSelf if that is this node. The caller must close the stream.
 func (m *Mesh) Dial(ctx context.Context, to Peer, kind byte) (net.Conn, error) {
 	l, err := m.linkTo(ctx, to)
+	if _, isReset := errors.AsType[*quic.StatelessResetError](err); isReset {
+		l, err = m.linkTo(ctx, to) // an upgrade has replaced the peer's process during the handshake
+	}
 	if err != nil {
 		return nil, fmt.Errorf("dial %s at %s: %w", to.Name, to.Addr, err)
 	}
