@@ -81,6 +81,10 @@ func (l *List) leaveCount(key string) {
 
 // takeCount returns the number from leaveCount, or zero.
 func (l *List) takeCount(key string) int {
+	if l.cfg.Dir == "" || l.retired.Load() {
+		return 0
+	}
+
 	content, _ := os.ReadFile(l.countPathOf(key))
 	_ = os.Remove(l.countPathOf(key)) // usually there is none
 	count, _ := strconv.Atoi(string(content))
@@ -161,12 +165,12 @@ func (l *List) refreshLocked() {
 
 	for key, it := range l.items {
 		if it.saved && !present[key] {
-			l.endLocked(key, l.takeCount(key))
+			l.endLocked(key, 0)
 		}
 	}
 	for _, key := range counted {
 		if !present[key] { // it can have ended before this process saw its file
-			l.endLocked(key, l.takeCount(key))
+			l.endLocked(key, 0)
 		}
 	}
 }

@@ -243,6 +243,9 @@ func (l *List) Add(e Entry, tried session.Instant) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 
+	if cancelled := l.takeCount(e.Key); cancelled > 0 {
+		l.endLocked(e.Key, cancelled)
+	}
 	if _, over := l.ended[e.Key]; over && e.Why == WhyUnreported {
 		l.keepStoppedLocked(e) // the relay's report came too late for the terminator
 		if l.killed(e.Key) == 0 && l.items[e.Key] == nil {
@@ -369,6 +372,7 @@ func (l *List) End(key string, cancelled int) int {
 }
 
 func (l *List) endLocked(key string, cancelled int) {
+	cancelled = max(cancelled, l.takeCount(key)) // whoever notices the end of an old process's statements
 	if cancelled > 0 {
 		l.NoteKill(key, max(cancelled, l.killed(key)))
 	}

@@ -112,3 +112,29 @@ func TestASlowCancelOfAnOldProcessCountsAsCanceled(t *testing.T) {
 		}
 	})
 }
+
+func TestTheTerminatorCanBeFirstToSeeTheEndOfAnOldCancel(t *testing.T) {
+	for _, endsFirst := range []bool{true, false} {
+		dir := t.TempDir()
+		old := newRig(dir)
+		old.Retire()
+		old.Add(entry("a", "alice"), 0)
+
+		r := newRig(dir)
+		unreported := entry("a", "alice")
+		unreported.Why = WhyUnreported
+		if endsFirst {
+			old.End("a", 1)
+		}
+		r.Add(unreported, 5)
+		if !endsFirst {
+			old.End("a", 1)
+		}
+		r.End("a", 0) // the late report leaves the count to the list
+
+		r.wantKill(t, "alice", 5, 1, 0)
+		if len(r.finished) > 0 {
+			t.Errorf("ends first: %t; the statement may have committed", endsFirst)
+		}
+	}
+}
