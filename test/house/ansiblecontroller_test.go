@@ -18,9 +18,7 @@ type controller struct {
 }
 
 func newController(t *testing.T) *controller {
-	if testing.Short() {
-		t.Skip("runs Ansible")
-	}
+	kit.SkipIfShort(t, "runs Ansible")
 	if _, err := exec.LookPath("ansible-playbook"); err != nil {
 		kit.Unavailable(t, err)
 	}
