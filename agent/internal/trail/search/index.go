@@ -3,7 +3,6 @@
 package search
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -59,15 +58,7 @@ type file struct {
 	gaps     []span // in which records were lost
 	restores []span // in which records were lost if the trail is from a backup
 
-	// The histories that were settled at the end of this file. Their lines can be in earlier files, too.
-	lines []linesOfFile
-	reach span // of their accesses
-}
-
-// linesOfFile has the offsets of some lines of a file, in ascending order.
-type linesOfFile struct {
-	file    uint32
-	offsets []uint32
+	blocks []block // of the histories that were settled at the end of this file
 }
 
 // sumID identifies a sum, whether it still grows or is written.
@@ -225,7 +216,7 @@ func (x *index) with(ctx context.Context, f *file) (*index, error) {
 	if damaged {
 		f.gaps = addLoss(f.gaps, spanOfTimes(next.lastTime, f.modified))
 	}
-	f.keep(next.unsettled.settle(next.lastTime), next.gaps(), next.crashes)
+	f.blocks = blocksOf(next.unsettled.settle(next.lastTime), next.gaps(), next.crashes)
 	return &next, nil
 }
 
@@ -270,26 +261,4 @@ func (x *index) add(l *auditline.Line, at place) {
 // hasExpired reports whether the first file of the trail is gone. A file is named after the number of its first line.
 func (x *index) hasExpired() bool {
 	return len(x.files) > 0 && filepath.Base(x.files[0].path) != "audit-000000000001.jsonl"
-}
-
-// keep notes where the records of settled histories are, and which times they cover.
-func (f *file) keep(settled []*history, gaps []span, crashes []time.Time) {
-	offsets := map[uint32][]uint32{}
-	for _, h := range settled {
-		for _, at := range h.lines {
-			offsets[at.file] = append(offsets[at.file], at.offset)
-		}
-		for _, a := range h.accesses {
-			f.reach.include(a.first)
-			f.reach.include(a.reach().last)
-			if a.open < 0 {
-				f.reach.include(cmp.Or(a.doubt(gaps, crashes).first, a.first))
-			}
-		}
-	}
-
-	for _, number := range slices.Sorted(maps.Keys(offsets)) {
-		slices.Sort(offsets[number])
-		f.lines = append(f.lines, linesOfFile{number, slices.Clone(slices.Compact(offsets[number]))})
-	}
 }

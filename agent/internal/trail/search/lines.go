@@ -74,16 +74,17 @@ func (f *file) linesAt(ctx context.Context, offsets []uint32, visit func(text []
 	lines := bufio.NewReaderSize(nil, readAhead)
 	next := int64(-1) // the offset of lines
 	for _, offset := range offsets {
-		if int64(offset) != next {
-			next = int64(offset)
-			lines.Reset(io.NewSectionReader(opened, next, f.size-next))
+		if gap := int64(offset) - next; next >= 0 && gap >= 0 && gap <= int64(lines.Buffered()) {
+			_, _ = lines.Discard(int(gap)) // cannot fail within the buffer
+		} else {
+			lines.Reset(io.NewSectionReader(opened, int64(offset), f.size-int64(offset)))
 		}
 
 		text, err := lines.ReadBytes('\n')
 		if err != nil {
 			return fmt.Errorf("read %s: %w", f.path, err)
 		}
-		next += int64(len(text))
+		next = int64(offset) + int64(len(text))
 		if !visit(text[:len(text)-1]) {
 			break
 		}

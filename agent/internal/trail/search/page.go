@@ -72,9 +72,12 @@ type page[T any] struct {
 
 // wants reports whether a result at a position can belong to the page.
 func (p *page[T]) wants(at position) bool {
-	onEarlierPage := !p.before.Time.IsZero() && at.compare(p.before) >= 0
 	onLaterPage := p.more && at.compare(p.oldest) < 0
-	return !onEarlierPage && !onLaterPage
+	return !p.isOnEarlierPage(at) && !onLaterPage
+}
+
+func (p *page[T]) isOnEarlierPage(at position) bool {
+	return !p.before.Time.IsZero() && at.compare(p.before) >= 0
 }
 
 // wantsAnyOf reports whether a result with a time in a span can belong to the page.

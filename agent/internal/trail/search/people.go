@@ -31,6 +31,8 @@ type person struct {
 type people struct {
 	mu   sync.Mutex
 	byID map[personID]*person
+
+	isPartial bool // a user or a name was beyond the limits
 }
 
 // note takes the users of the next record.
@@ -47,7 +49,11 @@ func (p *people) note(r *api.AuditRecord) {
 func (p *people) noteLocked(user session.Identity, isSignIn bool) {
 	known := p.byID[personID{user.Issuer, user.Subject}]
 	if known == nil {
-		if user.Subject == "" || len(p.byID) >= maxPeople {
+		if user.Subject == "" {
+			return
+		}
+		if len(p.byID) >= maxPeople {
+			p.isPartial = true
 			return
 		}
 		known = &person{}
@@ -68,8 +74,21 @@ func (p *people) noteLocked(user session.Identity, isSignIn bool) {
 		known.latest[kind] = strings.Clone(name)
 		if isNew && len(known.names) < maxNamesPerPerson {
 			known.names = append(known.names, known.latest[kind])
+		} else if isNew {
+			p.isPartial = true
 		}
 	}
+}
+
+// isComplete reports whether p has every name of every user in the trail. P may be nil.
+func (p *people) isComplete() bool {
+	if p == nil {
+		return true
+	}
+
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return !p.isPartial
 }
 
 // named returns the users who have or had a fitting subject or name, with their latest names. P may be nil.

@@ -46,6 +46,7 @@ type history struct {
 type access struct {
 	span
 	line         uint64      // of its first record
+	cutAt        int         // if positive, the history's lines from this index on don't need the earlier ones
 	session      session.ID  // in which it began
 	opened, open int         // connections; open is negative if the trail lacks an opening
 	sums         []pausedSum // clones share it, so never change it in place
@@ -71,7 +72,11 @@ func (t tracker) add(r *api.AuditRecord, line uint64, at place) {
 	switch {
 	case r.Action == api.AuditConnection, r.Action == api.AuditClose:
 		h := t.historyOf(r)
-		h.add(accessOf(r, line))
+		a := accessOf(r, line)
+		if h.learnUser(r) {
+			a.cutAt = len(h.lines)
+		}
+		h.add(a)
 		h.lines = append(h.lines, at)
 	case r.Action == api.AuditRequest && r.Grants != nil && r.Repeats.Since.IsZero(): // a sum comes too late
 		t.addGrants(r, at)
@@ -158,12 +163,20 @@ func (t tracker) historyOf(r *api.AuditRecord) *history {
 			grants: grants}
 		t[r.Session] = append(t[r.Session], h)
 	}
-
-	if h.user.Subject == "" { // not each close has the user
-		h.user = session.Identity{Issuer: strings.Clone(r.Issuer), Subject: strings.Clone(r.Subject),
-			UserName: strings.Clone(r.UserName), UPN: strings.Clone(r.UPN), Email: strings.Clone(r.Email)}
-	}
 	return h
+}
+
+// learnUser takes the names from the first record that has a user, which some closes lack. It reports whether a later
+// record repeats those names.
+func (h *history) learnUser(r *api.AuditRecord) (repeats bool) {
+	if u := &h.user; u.Subject != "" {
+		return r.Subject == u.Subject && r.Issuer == u.Issuer && r.UserName == u.UserName && r.UPN == u.UPN &&
+			r.Email == u.Email
+	}
+
+	h.user = session.Identity{Issuer: strings.Clone(r.Issuer), Subject: strings.Clone(r.Subject),
+		UserName: strings.Clone(r.UserName), UPN: strings.Clone(r.UPN), Email: strings.Clone(r.Email)}
+	return false
 }
 
 func (t tracker) find(id session.ID, subject, service, account string, source netip.Addr, grants []string) *history {
@@ -244,6 +257,7 @@ func (t tracker) move(h *history, from, to session.ID) {
 	if other := t.find(to, h.user.Subject, h.service, h.account, h.source, h.grants); other != nil {
 		t.remove(to, other)
 		for _, a := range other.accesses {
+			a.cutAt = 0 // only the lines before the takeover have the history's names
 			h.add(a)
 		}
 		h.lines = append(h.lines, other.lines...)
@@ -312,12 +326,17 @@ func (a *access) reach() span {
 func (t tracker) clone() tracker {
 	clone := make(tracker, len(t))
 	for id, histories := range t {
-		for _, h := range histories {
-			c := *h
-			c.accesses = slices.Clone(h.accesses)
-			c.lines = slices.Clip(h.lines) // an append then makes a copy
-			clone[id] = append(clone[id], &c)
-		}
+		clone[id] = cloneHistories(histories)
 	}
 	return clone
+}
+
+func cloneHistories(histories []*history) (clones []*history) {
+	for _, h := range histories {
+		c := *h
+		c.accesses = slices.Clone(h.accesses)
+		c.lines = slices.Clip(h.lines) // an append then makes a copy
+		clones = append(clones, &c)
+	}
+	return clones
 }
