@@ -20,6 +20,7 @@ import (
 	"github.com/curfew-proxy/curfew/agent/control"
 	"github.com/curfew-proxy/curfew/agent/session"
 	"github.com/curfew-proxy/curfew/test/internal/harness"
+	"github.com/curfew-proxy/curfew/test/kit/peers"
 )
 
 // auditDir returns the directory of the audit trail.
@@ -214,6 +215,23 @@ func (r *rig) prints(t *testing.T, text string, args ...string) error {
 		return fmt.Errorf("no %q in:\n%s", text, out)
 	}
 	return nil
+}
+
+func TestVerifyShowsProgressOnlyAtATerminal(t *testing.T) {
+	t.Parallel()
+	r := newRig(t, "")
+	const progress = "verifying: file 1 of 1"
+
+	if out := r.Screen(t, "audit", "verify", "--dir", r.auditDir()).Stdout; strings.Contains(out, progress) {
+		t.Errorf("a pipe gets %q", out)
+	}
+
+	l := r.Operator()
+	out := l.Run(t, l.Exec(t, peers.Find(t, "script"), "-qec", r.Program+" audit verify --dir "+r.auditDir(), "/dev/null"))
+	erased := "\r" + progress + "\r" + strings.Repeat(" ", len(progress)) + "\r"
+	if out.Code != 0 || !strings.Contains(out.Stdout, erased) {
+		t.Errorf("a terminal gets %+v", out)
+	}
 }
 
 // An agent with the default run directory can have its trail anywhere.

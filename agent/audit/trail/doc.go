@@ -64,6 +64,13 @@ type position struct {
 	Hash digest `json:"hash"`
 }
 
+// appendNextStart appends what the line after p has before its record.
+func (p position) appendNextStart(text []byte) []byte {
+	text = strconv.AppendUint(append(text, `{"n":`...), p.N+1, 10)
+	text = hex.AppendEncode(append(text, `,"prev":"`...), p.Hash[:])
+	return append(text, `","record":`...)
+}
+
 // segments returns the names of the files in the order of their lines.
 func segments(dir string) ([]string, error) {
 	names, err := filepath.Glob(filepath.Join(dir, segmentPrefix+"*"+segmentSuffix))

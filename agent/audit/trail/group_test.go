@@ -41,7 +41,7 @@ func servedWithin(t *testing.T, dir string, window time.Duration) *Client {
 func awaitLines(t *testing.T, dir string, written, synced uint64) {
 	t.Helper()
 	for deadline := time.Now().Add(tidyInterval / 2); ; time.Sleep(time.Millisecond) {
-		r, err := Verify(dir)
+		r, err := Verify(dir, nil)
 		last, _ := Last(dir)
 		if err == nil && r.Last == written && last == synced {
 			return
@@ -100,7 +100,7 @@ func TestFailedSyncFailsItsWholeGroup(t *testing.T) {
 	if w.file = segment; errors.Join(err, w.Append(true, []byte("{}"))) != nil {
 		t.Fatal("the trail does not go on", err)
 	}
-	if r, err := Verify(dir); err != nil || r.Last != 1 {
+	if r, err := Verify(dir, nil); err != nil || r.Last != 1 {
 		t.Errorf("%+v, %v", r, err)
 	}
 }

@@ -120,11 +120,11 @@ func TestVerifyFindsDeletedFiles(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		if _, err := Verify(dir); err == nil || !strings.Contains(err.Error(), tc.want) {
+		if _, err := Verify(dir, nil); err == nil || !strings.Contains(err.Error(), tc.want) {
 			t.Errorf("without %v: %v, want %q", tc.files, err, tc.want)
 		}
 		write(t, dir, 1)
-		if _, err := Verify(dir); !errors.As(err, new(*Fault)) {
+		if _, err := Verify(dir, nil); !errors.As(err, new(*Fault)) {
 			t.Errorf("without %v, after a restart: %v", tc.files, err)
 		}
 	}
@@ -140,7 +140,7 @@ func TestOlderTrailWithExpiredFiles(t *testing.T) {
 		t.Fatal(err)
 	}
 	for last := uint64(6); last <= 7; last++ {
-		if r, err := Verify(dir); err != nil || r.First != 3 || r.Last != last {
+		if r, err := Verify(dir, nil); err != nil || r.First != 3 || r.Last != last {
 			t.Errorf("%+v, %v", r, err)
 		}
 		write(t, dir, 1)
@@ -160,14 +160,14 @@ func TestCurrentFileExpires(t *testing.T) {
 		if err := errors.Join(os.Chtimes(segmentName(dir, 1), time.Time{}, w.state.Begun), w.tidy()); err != nil {
 			t.Fatal(err)
 		}
-		if r, err := Verify(dir); err != nil || r.Last != tc.last {
+		if r, err := Verify(dir, nil); err != nil || r.Last != tc.last {
 			t.Errorf("after %v: %+v, %v", tc.age, r, err)
 		}
 	}
 	if err := w.Append(false, []byte("{}")); err != nil {
 		t.Fatal(err)
 	}
-	if r, err := Verify(dir); err != nil || r.First != 4 {
+	if r, err := Verify(dir, nil); err != nil || r.First != 4 {
 		t.Errorf("%+v, %v", r, err)
 	}
 }

@@ -4,6 +4,8 @@ package trail
 
 import (
 	"bufio"
+	"bytes"
+	"cmp"
 	"crypto/sha256"
 	"encoding/json"
 	"errors"
@@ -12,8 +14,6 @@ import (
 	"os"
 	"path/filepath"
 	"time"
-
-	"github.com/curfew-proxy/curfew/agent/api"
 )
 
 // Report describes an intact trail.
@@ -34,49 +34,106 @@ type Fault struct {
 
 func (f *Fault) Error() string { return fmt.Sprintf("%s:%d: %s", f.File, f.Line, f.Problem) }
 
-// Verify reads the whole trail. Its error is a *Fault if a line was changed, removed, added or moved.
-func Verify(dir string) (Report, error) {
-	var r Report
-	var last position
+// Verify reads the whole trail. Its error is a *Fault if a line was changed, removed, added or moved. Before each file,
+// it calls progress, which may be nil, with the number of files that it has read, and the number of all.
+func Verify(dir string, progress func(read, all int)) (Report, error) {
 	head, hasHead := readHead(dir)
-	place := Fault{File: filepath.Join(dir, headFile), Line: 1}
-	err := eachLine(dir, func(file string, number int, text []byte) error {
-		place = Fault{File: file, Line: number}
-		var l line
-		if err := json.Unmarshal(text, &l); err != nil {
-			return &Fault{file, number, "the line is not a record: " + err.Error()}
-		}
-		switch {
-		case last.N == 0 && file != segmentName(dir, l.N):
-			return &Fault{file, number, fmt.Sprintf("the records before record %d are missing in this file", l.N)}
-		case last.N == 0: // the first line that is kept
-			r.First = l.N
-		case l.N != last.N+1:
-			return &Fault{file, number, fmt.Sprintf("record %d follows record %d", l.N, last.N)}
-		case l.Prev != last.Hash:
-			return &Fault{file, number, fmt.Sprintf("record %d was changed, or this one was", last.N)}
-		}
-		last = position{l.N, sha256.Sum256(text)}
-		if last.N == head.N && last.Hash != head.Hash {
-			return &Fault{file, number, "this record was changed"}
-		}
-		var rec api.AuditRecord
-		if json.Unmarshal(l.Record, &rec) == nil {
-			if r.Since.IsZero() {
-				r.Since = rec.Time
-			}
-			r.Until = rec.Time
-		}
-		return nil
-	})
-	r.Last, r.Hash = last.N, last.Hash.String()
-	if errors.Is(err, os.ErrNotExist) && hasHead && r.Last == 0 {
-		return r, &Fault{place.File, 1, fmt.Sprintf("all files of the trail are missing, up to record %d", head.N)}
+	names, err := existingSegments(dir)
+	if errors.Is(err, os.ErrNotExist) && hasHead {
+		return Report{}, &Fault{filepath.Join(dir, headFile), 1,
+			fmt.Sprintf("all files of the trail are missing, up to record %d", head.N)}
 	}
 	if err != nil {
-		return r, err
+		return Report{}, err
 	}
-	return r, verifyEnds(dir, &r, head, hasHead, place)
+
+	c := chain{dir: dir, head: head.position, place: Fault{File: filepath.Join(dir, headFile), Line: 1}}
+	for i, name := range names {
+		if progress != nil {
+			progress(i, len(names))
+		}
+		if err := linesOf(name, c.add); err != nil {
+			return c.report, err
+		}
+	}
+	if err := c.decodeLast(); err != nil {
+		return c.report, err
+	}
+
+	c.report.Last = c.last.N
+	c.report.Hash = c.last.Hash.String()
+	return c.report, verifyEnds(dir, &c.report, head, hasHead, c.place)
+}
+
+// chain checks the lines of a trail in their order. A line is intact if the next one begins with its hash, so only the
+// first line, the last one and those around a fault are decoded.
+type chain struct {
+	dir    string
+	head   position
+	report Report
+
+	last  position
+	text  []byte // of the last line
+	place Fault  // of the last line
+	start []byte // of the line that must follow it
+}
+
+// add takes the next line.
+func (c *chain) add(file string, number int, text []byte) error {
+	n := c.last.N + 1
+	if c.last.N == 0 || !bytes.HasPrefix(text, c.start) {
+		if err := c.decodeLast(); err != nil {
+			return err
+		}
+
+		l, written, err := decodeLine(file, number, text)
+		switch {
+		case err != nil:
+			return err
+		case c.last.N == 0 && file != segmentName(c.dir, l.N):
+			return &Fault{file, number, fmt.Sprintf("the records before record %d are missing in this file", l.N)}
+		case c.last.N == 0: // the first line that is kept
+			n = l.N
+			c.report.First = l.N
+			c.report.Since = written
+		case l.N != n:
+			return &Fault{file, number, fmt.Sprintf("record %d follows record %d", l.N, c.last.N)}
+		case l.Prev != c.last.Hash:
+			return &Fault{file, number, fmt.Sprintf("record %d was changed, or this one was", c.last.N)}
+		}
+	}
+
+	c.last = position{n, sha256.Sum256(text)}
+	c.text = append(c.text[:0], text...)
+	c.place = Fault{File: file, Line: number}
+	c.start = c.last.appendNextStart(c.start[:0])
+	if n == c.head.N && c.last.Hash != c.head.Hash {
+		return &Fault{file, number, "this record was changed"}
+	}
+	return nil
+}
+
+// decodeLast checks a line whose hash no other line confirms, and notes its time.
+func (c *chain) decodeLast() error {
+	if c.last.N == 0 {
+		return nil
+	}
+
+	_, written, err := decodeLine(c.place.File, c.place.Line, c.text)
+	c.report.Since = cmp.Or(c.report.Since, written)
+	c.report.Until = cmp.Or(written, c.report.Since)
+	return err
+}
+
+// decodeLine also returns the time of the line's record, or zero if the writer refused the record.
+func decodeLine(file string, number int, text []byte) (l line, written time.Time, err error) {
+	if err := json.Unmarshal(text, &l); err != nil {
+		return l, written, &Fault{file, number, "the line is not a record: " + err.Error()}
+	}
+
+	var r struct{ Time time.Time }
+	_ = json.Unmarshal(l.Record, &r) // a refused record is a string
+	return l, r.Time, nil
 }
 
 // verifyEnds checks that no line is missing at the beginning or the end. Before is the head from before the lines were
@@ -105,17 +162,6 @@ func verifyEnds(dir string, r *Report, before head, hadHead bool, end Fault) err
 	return nil
 }
 
-// eachLine calls visit for each whole line, without its newline. The text is valid until visit returns.
-func eachLine(dir string, visit func(file string, number int, text []byte) error) error {
-	names, err := existingSegments(dir)
-	for _, name := range names {
-		if err := linesOf(name, visit); err != nil {
-			return err
-		}
-	}
-	return err
-}
-
 // existingSegments is like segments, but returns an error if there are none.
 func existingSegments(dir string) ([]string, error) {
 	if err := format.Check(dir); err != nil {
@@ -131,6 +177,7 @@ func existingSegments(dir string) ([]string, error) {
 	return names, nil
 }
 
+// linesOf calls visit for each whole line of a file, without its newline. The text is valid until visit returns.
 func linesOf(name string, visit func(file string, number int, text []byte) error) error {
 	f, err := os.Open(name)
 	if errors.Is(err, os.ErrNotExist) {

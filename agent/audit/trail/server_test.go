@@ -47,7 +47,7 @@ func TestServeWritesWhatHasArrived(t *testing.T) {
 	if err := <-done; err != nil {
 		t.Error(err)
 	}
-	if r, err := Verify(dir); err != nil || r.Last != 101 {
+	if r, err := Verify(dir, nil); err != nil || r.Last != 101 {
 		t.Errorf("%+v, %v", r, err)
 	}
 }

@@ -237,7 +237,7 @@ func (w *Writer) lines(entries []entry) ([]byte, head) {
 		if e.err != nil {
 			continue
 		}
-		fmt.Fprintf(&text, `{"n":%d,"prev":"%s","record":`, next.N+1, next.Hash)
+		text.Write(next.appendNextStart(text.AvailableBuffer()))
 		// only a compromised proxy process sends such records
 		if len(e.record) > MaxRecord || json.Compact(&text, e.record) != nil {
 			text.WriteString(`"refused: not a record"`) // after an error, Compact has written nothing
