@@ -33,8 +33,8 @@ func printPagesAsCSV[T any](w io.Writer, view searchView[T], pages *pageStack[T]
 
 var (
 	// A spreadsheet can take these for a formula, a number, a truth value or a date.
-	notPlainText = lazy.Regexp(`(?i)^\PL|^(true|false) *$|` +
-		`^(jan|feb|mar|apr|may|jun|jul|aug|sep|oct|nov|dec)[a-z]*[-/., ]*\d[-/., \d]*$`)
+	notPlainText = lazy.Regexp(`(?i)^(?:\PL|(?:true|false) *$|` +
+		`(?:jan|feb|mar|apr|may|jun|jul|aug|sep|oct|nov|dec)[a-z]*[-/., ]*\d[-/., \d]*$)`)
 	// In many countries, a spreadsheet begins a new cell after a semicolon.
 	formulaAfterSemicolon = lazy.Regexp(`;([ "]*[-=+@])`)
 )
