@@ -32,7 +32,9 @@ If the agent runs, it tries what its configuration names from inside its sandbox
 the syslog socket, host names and upstreams. It logs in as each account. The output warns
 of settings that let users bypass Curfew, and lists the problems that curfew status
 shows. Notes say which servers of this host answer at an outside address, and who is
-connected to them directly. Notes never change the exit code.
+connected to them directly. Notes never change the exit code. If more than three
+services have the same result, they share a row. Each failure and warning has its own
+row, and -o json lists every result.
 
 The exit code is about the host alone. It is 0 if all layers work, 3 if something is
 missing that the agent can do without, and 1 if the agent would refuse to start, or if
@@ -184,24 +186,4 @@ func notChecked(err error) agent.Finding {
 	}
 	f.Untested = errors.Is(err, fs.ErrPermission)
 	return f
-}
-
-func (a *app) printFindings(list, warnings, notes []agent.Finding) error {
-	t := cli.NewTable(a.Out, "WHAT", "WORKS", "DETAIL", "HINT")
-	for _, f := range list {
-		works := "yes"
-		if f.Slow() || f.Untested {
-			works = "unknown"
-		} else if !f.OK {
-			works = "NO"
-		}
-		t.Row(f.Name, works, f.Detail, a.Aim(f.Hint))
-	}
-	for _, f := range warnings {
-		t.Row(f.Name, "warning", f.Detail, a.Aim(f.Hint))
-	}
-	for _, f := range notes {
-		t.Row(f.Name, "note", f.Detail, f.Hint)
-	}
-	return t.Flush()
 }
