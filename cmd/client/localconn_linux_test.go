@@ -3,9 +3,13 @@
 package client
 
 import (
+	"bytes"
+	"crypto/rand"
 	"errors"
 	"io"
+	"math"
 	"net"
+	"slices"
 	"syscall"
 	"testing"
 	"time"
@@ -36,8 +40,19 @@ func (s windowsSocket) Write(p []byte) (int, error) {
 	return s.TCPConn.Write(p)
 }
 
-// connectOutsideLinux returns a program's socket, and the other end as on Windows.
-func connectOutsideLinux(t *testing.T) (*net.TCPConn, *localConn) {
+// macSocket follows the rule of macOS that a write ignores TCP_NOTSENT_LOWAT.
+type macSocket struct{ *net.TCPConn }
+
+func (s macSocket) NetConn() net.Conn { return s.TCPConn }
+
+func (s macSocket) Write(p []byte) (int, error) {
+	tcpstate.LimitUnsent(s, math.MaxInt32)
+	defer tcpstate.LimitUnsent(s, maxUnsent)
+	return s.TCPConn.Write(p)
+}
+
+// connectProgram returns a program's socket, and the other end.
+func connectProgram(t *testing.T) (_, _ *net.TCPConn) {
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
@@ -54,10 +69,54 @@ func connectOutsideLinux(t *testing.T) (*net.TCPConn, *localConn) {
 	}
 	t.Cleanup(func() { _ = socket.Close() })
 	_ = socket.SetDeadline(time.Now().Add(kit.Patience))
+	return program.(*net.TCPConn), socket.(*net.TCPConn)
+}
 
-	local := newLocalConn(windowsSocket{socket.(*net.TCPConn)})
+// connectOutsideLinux returns a program's socket, and the other end as on Windows.
+func connectOutsideLinux(t *testing.T) (*net.TCPConn, *localConn) {
+	program, socket := connectProgram(t)
+	local := newLocalConn(windowsSocket{socket})
 	local.linuxRules = false
-	return program.(*net.TCPConn), local
+	return program, local
+}
+
+func TestLittleIsQueuedForASlowProgram(t *testing.T) {
+	for _, system := range []string{"linux", "darwin"} {
+		t.Run(system, func(t *testing.T) {
+			program, socket := connectProgram(t)
+			local := newLocalConn(socket)
+			if system == "darwin" {
+				local = newLocalConn(macSocket{socket})
+				local.linuxRules = false
+			}
+
+			sent := make([]byte, 4<<20)
+			_, _ = rand.Read(sent)
+			go func() {
+				for piece := range slices.Chunk(sent, 16<<10) {
+					_, _ = local.Write(piece) // never fails
+				}
+				_ = local.Close()
+			}()
+
+			// The program reads only when the kernel has to hold data back, or after the close.
+			var got bytes.Buffer
+			for err := error(nil); err == nil; _, err = io.CopyN(&got, program, 256<<10) {
+				var s tcpstate.State
+				kit.Eventually(t, "a full buffer", func() bool {
+					s = tcpstate.Of(socket)
+					return s.PeerFull || s.Closed
+				})
+				if s.Unacknowledged > 128<<10 {
+					t.Fatalf("%d bytes are queued", s.Unacknowledged)
+				}
+			}
+
+			if !bytes.Equal(got.Bytes(), sent) {
+				t.Errorf("the program got %d of %d bytes", got.Len(), len(sent))
+			}
+		})
+	}
 }
 
 func TestUploadOutsideLinuxEndsAsTheProgramEndedIt(t *testing.T) {
@@ -81,6 +140,7 @@ func TestUploadOutsideLinuxEndsAsTheProgramEndedIt(t *testing.T) {
 func TestLastBytesOutsideLinuxComeBeforeTheReset(t *testing.T) {
 	program, local := connectOutsideLinux(t)
 	const sent = 256 << 10 // more than the program's buffer takes
+	tcpstate.LimitUnsent(local.Conn, math.MaxInt32)
 	_ = tcpstate.Socket(local.Conn).SetWriteBuffer(sent)
 	_, _ = local.Write(make([]byte, sent)) // never fails
 	closed := make(chan struct{})

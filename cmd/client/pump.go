@@ -12,7 +12,7 @@ import (
 // A connection waits with small buffers of its own. It borrows large ones only while data is on its way.
 const (
 	smallBuffer = 1 << 10
-	largeBuffer = 64 << 10
+	largeBuffer = 128 << 10
 )
 
 var largeBuffers = sync.Pool{New: func() any { return new([largeBuffer]byte) }}

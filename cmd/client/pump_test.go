@@ -7,8 +7,11 @@ import (
 	"crypto/rand"
 	"crypto/tls"
 	"io"
+	"net"
 	"runtime"
 	"testing"
+	"testing/synctest"
+	"time"
 )
 
 // The program sends nothing more until it has the whole echo.
@@ -53,6 +56,45 @@ func TestIdleConnectionKeepsNoLargeBuffer(t *testing.T) {
 	if each := (liveHeap() - before) / conns; each > 80<<10 {
 		t.Errorf("a connection keeps %d bytes, with the agent's end", each)
 	}
+}
+
+// endlessRecords is a socket that always has input. It notes the size of the last read.
+type endlessRecords struct {
+	net.Conn
+	offset, lastRead int
+}
+
+func (e *endlessRecords) Read(p []byte) (int, error) {
+	record := append([]byte{23, 3, 3, 0x40, 0x11}, make([]byte, fullRecordBytes-recordHeaderBytes)...)
+	for n := 0; n < len(p); {
+		copied := copy(p[n:], record[e.offset:])
+		n += copied
+		e.offset = (e.offset + copied) % len(record)
+	}
+
+	e.lastRead = len(p)
+	return len(p), nil
+}
+
+func TestReadsAreLargeOnlyForAFastProgram(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		socket := new(endlessRecords)
+		records := newRecordConn(socket)
+		for _, step := range []struct {
+			pause        time.Duration
+			bytes, reads int
+		}{
+			{0, 200_000, fullRecordBytes},
+			{0, 4 << 20, largeBuffer},
+			{100 * time.Millisecond, 200_000, fullRecordBytes},
+		} {
+			time.Sleep(step.pause)
+			_, _ = io.CopyN(io.Discard, records, int64(step.bytes)) // the socket never fails
+			if socket.lastRead != step.reads {
+				t.Errorf("%+v: the last read has %d bytes", step, socket.lastRead)
+			}
+		}
+	})
 }
 
 func liveHeap() int64 {

@@ -9,11 +9,21 @@ import (
 	"io"
 	"net"
 	"sync"
+	"time"
 
 	"github.com/curfew-proxy/curfew/internal/tunnel/filler"
 )
 
-const recordHeaderBytes = 5
+const (
+	recordHeaderBytes = 5
+	fullRecordBytes   = recordHeaderBytes + 16<<10 + 17 // with the content type and the tag of TLS 1.3
+)
+
+// Reads begin at one record, and grow with a download for as long as it doesn't pause.
+const (
+	readGrowth = 16 // bytes of the download for each byte of a read
+	readPause  = 20 * time.Millisecond
+)
 
 // recordConn is a socket whose reads leave out fillers, and stop at the end of each TLS record. crypto/tls never shrinks
 // its input buffer, and would grow it to the size of several records. One goroutine may read while others write.
@@ -26,6 +36,9 @@ type recordConn struct {
 	input []byte             // the unread part of small or large
 	err   error              // follows input
 	left  int                // unread bytes of the present record
+
+	burst    int       // bytes since the last pause
+	lastRead time.Time // of a large buffer
 
 	writing sync.Mutex    // held during each write, because a read of crypto/tls can send an alert; guards batch
 	batch   *bufio.Writer // see batched; nil between its writes
@@ -69,12 +82,24 @@ func (c *recordConn) fill() {
 	}
 	if c.left > 0 {
 		c.large = largeBuffers.Get().(*[largeBuffer]byte)
-		c.input = c.large[:]
+		c.input = c.large[:c.readSize()]
 	}
 
 	var n int
 	n, c.err = c.Conn.Read(c.input)
 	c.input = c.input[:n]
+	c.burst = min(c.burst+n, readGrowth*largeBuffer)
+}
+
+// readSize keeps reads small for a program that reads slowly. The kernel takes large reads for a fast reader, and lets
+// the receive buffer grow to megabytes, which the program would keep receiving for seconds after a kill.
+func (c *recordConn) readSize() int {
+	now := time.Now()
+	if now.Sub(c.lastRead) > readPause {
+		c.burst = 0
+	}
+	c.lastRead = now
+	return max(c.burst/readGrowth, fullRecordBytes)
 }
 
 // notArrivedError is like a passed deadline, after which crypto/tls can read on.
