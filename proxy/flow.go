@@ -175,6 +175,7 @@ func (f *flow) read(i int) error {
 		c.free()
 		return f.endError(i, "read", err)
 	}
+	f.loop.poller.noteRead(n)
 	w.last = n
 	w.ended = n == 0
 	w.cut = w.ended && (e.tls != nil || w.reset)

@@ -20,6 +20,8 @@ const (
 	tickInterval = time.Millisecond
 	// busyAfter is how many events without a pause of tickInterval make a poller busy. The change itself costs CPU time.
 	busyAfter = 64
+	// yieldAfter is how many bytes of payload a loop relays before it offers its CPU to other threads.
+	yieldAfter = 256 << 10
 	// tickSlot is in the events of poller.ticker.
 	tickSlot = -2
 )
@@ -30,6 +32,10 @@ const (
 //
 // A resting poller sleeps in Go's scheduler, without a thread and without a timer. A busy one sleeps in the kernel, and
 // keeps its processor (P) meanwhile. So an event wakes one thread, which goes on at once.
+//
+// A kill must not wait behind payload, and two things could make it wait. A resting poller runs on the thread that also
+// watches all other sockets, so payload counts as events, and a fast stream moves the poller to a thread of its own.
+// The kernel can then still queue the thread with the kill behind it for several milliseconds, so the poller yields.
 type poller struct {
 	fd int
 	// Go's poller cannot be told to ignore a descriptor for a while. So it watches a second epoll instance, the bell.
@@ -44,6 +50,7 @@ type poller struct {
 
 	busy   bool
 	streak int // events since the last pause, or while busy since the last tick
+	moved  int // bytes of payload since the last yield
 	buffer [128]unix.EpollEvent
 	events []unix.EpollEvent  // in buffer
 	check  func(uintptr) bool // stored, because each new method value would be an allocation
@@ -80,8 +87,19 @@ func (p *poller) open() (err error) {
 	return err
 }
 
+// noteRead counts a read of n bytes. A full record takes about as much work as an event.
+func (p *poller) noteRead(n int) {
+	p.streak += n / maxPayload
+	p.moved += n
+}
+
 // wait returns the next events. They are valid until the next call.
 func (p *poller) wait() []unix.EpollEvent {
+	if p.moved >= yieldAfter {
+		p.moved = 0
+		_, _, _ = unix.RawSyscall(unix.SYS_SCHED_YIELD, 0, 0, 0) // cannot fail
+	}
+
 	for p.busy {
 		if p.waitBusy(); len(p.events) > 0 {
 			return p.events

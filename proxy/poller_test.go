@@ -66,6 +66,18 @@ func TestPollerRestsAfterAPauseAndWakesAgain(t *testing.T) {
 	}
 }
 
+// Until then, the stream holds the thread that would notice a kill.
+func TestMegabyteOfPayloadMakesAPollerBusy(t *testing.T) {
+	setProcs(t, 2)
+	l := readyLoop(t, 1)
+	kit.Eventually(t, "a busy poller", func() bool { // a pause of this thread spoils an attempt
+		l.poller.setBusy(false)
+		l.poller.noteRead(1 << 20)
+		l.poller.wait()
+		return l.poller.busy
+	})
+}
+
 func TestPollersLeaveAProcessorToOthers(t *testing.T) {
 	setProcs(t, 2)
 	l := readyLoop(t, 2)
