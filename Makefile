@@ -120,7 +120,7 @@ wine: ## the Windows program and its tests under Wine, against a real agent (min
 ## Benchmarks
 
 # The commit that benchmarks measure beside this tree.
-BESIDE ?= 3a7f41c9
+BESIDE ?= 324844d4
 beside: build ## also builds an earlier commit, in bin/beside (BESIDE=COMMIT chooses it)
 	git rev-parse --verify '$(BESIDE)^{commit}' # needs a clone with its history
 	rm -rf bin/beside
@@ -145,10 +145,11 @@ bench: beside ## ratios to that commit, HAProxy, nginx, PgBouncer, ssh -L and ss
 	$(COMPARE) -turns 1 ./test/dashboard Dashboard
 	$(COMPARE) -turns 1 ./test/signin Logout -benchtime 10x
 	$(COMPARE) -turns 1 ./test/bench/scale Rest
+	$(COMPARE) ./test/bench/scale Audit
 	$(COMPARE) -turns 1 ./test/upgrade Upgrade
 	$(COMPARE) -turns 1 ./test/ontime RulesAboutTime
 	$(COMPARE) -turns 1 ./test/tunnels 'Stdio|ManyServices' -benchtime 5x
-	$(COMPARE) -turns 1 ./test/tunnels FarUser
+	$(COMPARE) -turns 1 ./test/tunnels 'FarUser|FarDownload'
 	$(GO) test ./test/tunnels -run '^$$' -bench WatchedConnection -benchtime 1x
 	$(GO) test ./test/kubernetes -run '^$$' -bench Kubectl -benchtime 21x
 	$(GO) test ./test/ontime -run '^$$' -bench RulesWithGrants -benchtime 1x

@@ -20,6 +20,7 @@ import (
 	"github.com/curfew-proxy/curfew/agent/memory"
 	"github.com/curfew-proxy/curfew/agent/session"
 	"github.com/curfew-proxy/curfew/internal/demo/demoprovider"
+	"github.com/curfew-proxy/curfew/test/kit"
 )
 
 const (
@@ -184,6 +185,8 @@ func buildCurfew(ctx context.Context, dir string) (string, error) {
 	path := filepath.Join(dir, "curfew")
 	cmd := exec.CommandContext(ctx, "go", "build", "-trimpath", "-o", path, "github.com/curfew-proxy/curfew/cmd/curfew")
 	cmd.Env = append(os.Environ(), "CGO_ENABLED=0", "GOTMPDIR="+dir)
-	_, err := output(cmd)
-	return path, err
+	return path, kit.Outside(func() error { // it may have to download modules
+		_, err := output(cmd)
+		return err
+	})
 }

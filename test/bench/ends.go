@@ -20,7 +20,7 @@ import (
 // before the operator's command, at the reader's socket.
 //
 // The loads "tunnel-end-..." do the same through a local port of curfew up or ssh -L. The reader of a download is then
-// behind that port, so its figures include what had reached the user's computer before.
+// behind that port, so its figures include what had reached the user's computer before. A further row leaves that out.
 
 const (
 	slowRate = 1e6 // bytes a second
@@ -30,6 +30,7 @@ const (
 	arrivedName  = ": kB that arrive"
 	lastByteName = ": ms to the last byte"
 	readName     = ": kB that the program reads"
+	reachedName  = ": kB that reach the computer"
 )
 
 // scene is a transfer that is ended.
@@ -66,9 +67,18 @@ func endLoads() (list []load) {
 }
 
 func (s scene) load(how string) load {
-	lastByte := metric{name: s.name + lastByteName}
-	if !s.slow && !s.stopped { // the other ratios can have a zero on both sides
+	// The rows without a goal can have a zero on both sides.
+	arrived, lastByte := metric{name: s.name + arrivedName}, metric{name: s.name + lastByteName}
+	if !s.slow && !s.stopped {
 		lastByte.goal = 1
+	}
+	if s.slow && (s.tunnel || !s.stopped) {
+		arrived.goal = 0.2
+	}
+
+	metrics := []metric{arrived, lastByte, {name: s.name + readName}}
+	if s.waitsOnComputer() {
+		metrics = append(metrics, metric{name: s.name + reachedName})
 	}
 
 	// A local port has buffers of its own, so it is compared only with another local port.
@@ -79,8 +89,11 @@ func (s scene) load(how string) load {
 
 	return load{name: s.name, about: s.about + ", until the connection is ended.\n" + how,
 		peers: peers, protocol: "tcp", tunnel: s.tunnel, ends: true, upstream: startHandOver, take: s.take,
-		metrics: []metric{{name: s.name + arrivedName}, lastByte, {name: s.name + readName}}}
+		metrics: metrics}
 }
+
+// waitsOnComputer reports whether data can wait in a program on the user's computer before it reaches the reader.
+func (s scene) waitsOnComputer() bool { return s.tunnel && !s.upload }
 
 // startHandOver starts an upstream that leaves a client's connection to the trial.
 func startHandOver(_ context.Context, s *setup) (stop func(), err error) {
@@ -133,13 +146,20 @@ func (s scene) take(t *trial) error {
 	if err := pause(t.ctx, fillTime+rand.N(fillTime/2)); err != nil {
 		return err
 	}
+	tunnel := tunnelSocket(-1)
+	if s.waitsOnComputer() {
+		if tunnel, err = openTunnelSocket(t.processes[len(t.processes)-1]); err != nil {
+			return err
+		}
+		defer tunnel.close()
+	}
 	end, resume, err := t.ending.prepare(t.ctx, s.stopped)
 	if err != nil {
 		return err
 	}
 	defer resume()
 
-	before := flow.socket.progress()
+	before, reachedBefore := flow.socket.progress(), tunnel.received()
 	began := time.Now()
 	if err := end(); err != nil {
 		return err
@@ -156,6 +176,9 @@ func (s scene) take(t *trial) error {
 	t.values[s.name+arrivedName] = float64(after.arrived-before.arrived) / 1e3
 	t.values[s.name+lastByteName] = max(0, lastByte.Sub(began).Seconds()*1e3)
 	t.values[s.name+readName] = float64(after.read-before.read) / 1e3
+	if s.waitsOnComputer() {
+		t.values[s.name+reachedName] = float64(tunnel.received()-reachedBefore) / 1e3
+	}
 	return nil
 }
 

@@ -16,6 +16,7 @@ type load struct {
 	tunnel    bool     // see setup
 	connector bool     // see setup
 	ends      bool     // see setup
+	isNew     bool     // the other build can't take it
 	metrics   []metric
 	// upstream starts the server behind the subject, and notes its address in the setup.
 	upstream func(context.Context, *setup) (stop func(), err error)
@@ -27,7 +28,7 @@ func (l load) String() string { return l.name }
 // subjectsAmong returns the subjects that take the load.
 func (l load) subjectsAmong(all []subject) []subject {
 	return slices.DeleteFunc(slices.Clone(all), func(s subject) bool {
-		return !s.ours && !slices.Contains(l.peers, s.name)
+		return (!s.ours && !slices.Contains(l.peers, s.name)) || (l.isNew && s.name == otherBuild)
 	})
 }
 
@@ -62,7 +63,11 @@ var relayLoads = []load{
 	{name: "postgres", about: "pgbench with 8 clients; only the CPU time with the server compares like work.\n" +
 		"The agent and PgBouncer (without pooling) terminate TLS. For the others, PostgreSQL does (with P-256)",
 		peers: []string{haproxy, nginx, pgbouncer}, protocol: "postgres", upstream: startPostgres,
-		take: takePostgres, metrics: pgbenchMetrics()},
+		take: takePostgres(""), metrics: pgbenchMetrics("")},
+	{name: "postgres-tls", about: "the same with a second TLS connection to the server, whose certificate neither checks.\n" +
+		"That is the agent's default for a server on another host",
+		peers: []string{pgbouncer}, protocol: "postgres", isNew: true, upstream: startRemotePostgres,
+		take: takePostgres("TLS, "), metrics: pgbenchMetrics("TLS, ")},
 	{name: "accounts", about: "pgbench -S -C with 8 clients: a certificate account, and the client's own SCRAM login.\n" +
 		"Both go through one agent with upstream_tls. The server has the settings of curfew authority show",
 		protocol: "postgres", upstream: startPostgresWithAccount, take: takeAccounts,

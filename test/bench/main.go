@@ -2,7 +2,8 @@
 
 // Command bench compares the proxy with its peers in one run, on loopback. The agent runs as it does for
 // users: with a provider, the audit trail and the log. Each load starts each subject anew. The subjects take turns in
-// every round, so other work on the machine affects all of them. It needs root.
+// every round, so other work on the machine affects all of them. It needs root, and runs in a network namespace of its
+// own.
 //
 //	go run ./test/bench [-rounds 5] [-loads new,requests] [-only curfew,haproxy] [-beside PROGRAM] [-web] [-json]
 //
@@ -23,6 +24,8 @@ import (
 	"strings"
 	"syscall"
 	"time"
+
+	"github.com/curfew-proxy/curfew/test/kit"
 )
 
 // sizes defines the amount of work of each load.
@@ -70,10 +73,17 @@ func parseFlags() (o options) {
 }
 
 func main() {
+	o := parseFlags()
+	if err := kit.Namespaces(); err != nil {
+		fmt.Fprintln(os.Stderr, "bench:", err)
+		os.Exit(1)
+	}
+	kit.Isolate()
+
 	// With SIGPIPE caught, a closed output also lets the subjects be stopped.
 	signal.Notify(make(chan os.Signal, 1), syscall.SIGPIPE)
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM, syscall.SIGHUP)
-	err := bench(ctx, parseFlags())
+	err := bench(ctx, o)
 	if err != nil && ctx.Err() != nil {
 		err = context.Cause(ctx)
 	}

@@ -6,6 +6,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -23,10 +24,16 @@ func startPgBouncer(ctx context.Context, s setup, t *target) error {
 		return err
 	}
 
+	host, port, _ := net.SplitHostPort(s.upstream) // the benchmark made the address
+	serverTLS := "disable"
+	if host == remoteHost {
+		serverTLS = "require"
+	}
+
 	users := filepath.Join(s.dir, "users.txt")
 	config := fmt.Sprintf(`
 [databases]
-postgres = host=127.0.0.1 port=%s
+postgres = host=%s port=%s
 [pgbouncer]
 listen_addr = 127.0.0.1
 listen_port = %s
@@ -35,13 +42,13 @@ auth_type = trust
 auth_file = %s
 server_lifetime = 0
 server_reset_query =
-server_tls_sslmode = disable
+server_tls_sslmode = %s
 client_tls_sslmode = verify-ca
 client_tls_protocols = tlsv1.3
 client_tls_cert_file = server.crt
 client_tls_key_file = server.key
 client_tls_ca_file = ca.crt
-`, portOf(s.upstream), portOf(addr), users)
+`, host, port, portOf(addr), users, serverTLS)
 
 	file := filepath.Join(s.dir, "pgbouncer.ini")
 	err = errors.Join(os.WriteFile(file, []byte(config), 0o644), os.WriteFile(users, []byte(`"postgres" ""`+"\n"), 0o644))

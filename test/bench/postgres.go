@@ -94,8 +94,8 @@ func startPostgresWith(ctx context.Context, s *setup, args ...string) (stop func
 	if s.upstream, err = freeAddr(); err != nil {
 		return nil, err
 	}
-	args = append(args, "-D", p.data, "-F", "-k", "", "-h", "127.0.0.1", "-p", portOf(s.upstream), "--ssl=on",
-		"--autovacuum=off")
+	args = append([]string{"-D", p.data, "-F", "-k", "", "-h", "127.0.0.1", "-p", portOf(s.upstream), "--ssl=on",
+		"--autovacuum=off"}, args...)
 	server, err := launch(ctx, s.dir, p.asOwner(exec.Command(filepath.Join(p.bin, "postgres"), args...)), syscall.SIGINT)
 	if err != nil {
 		return nil, err
@@ -137,21 +137,24 @@ const (
 	pgbenchBothName = "CPU us/transaction, with the server"
 )
 
-func pgbenchMetrics() (list []metric) {
+func pgbenchMetrics(prefix string) (list []metric) {
 	for _, run := range pgbenchRuns {
-		list = append(list, metric{name: run.name + pgbenchRateName, more: true}, metric{name: run.name + pgbenchCPUName},
-			metric{name: run.name + pgbenchBothName})
+		name := prefix + run.name
+		list = append(list, metric{name: name + pgbenchRateName, more: true}, metric{name: name + pgbenchCPUName},
+			metric{name: name + pgbenchBothName})
 	}
 	return list
 }
 
-func takePostgres(t *trial) error {
-	for _, run := range pgbenchRuns {
-		if err := t.takePgbench(run.name, t.addr, "", run.reconnects); err != nil {
-			return err
+func takePostgres(prefix string) func(*trial) error {
+	return func(t *trial) error {
+		for _, run := range pgbenchRuns {
+			if err := t.takePgbench(prefix+run.name, t.addr, "", run.reconnects); err != nil {
+				return err
+			}
 		}
+		return nil
 	}
-	return nil
 }
 
 // takePgbench fills the rows that begin with name. login has further parts of the connection string.

@@ -132,6 +132,31 @@ func benchmarkFarUpload(b *testing.B) {
 	b.ReportMetric(uploadBytes/1e6/direct.Seconds(), "MB/s-direct")
 }
 
+// BenchmarkFarDownload compares a download through a local port with a direct one, on a line with a round trip of
+// 300 ms. The server closes right after its last byte.
+func BenchmarkFarDownload(b *testing.B) {
+	const size = 64_000_000
+
+	upstream := listen(b)
+	peers.Serve(b, upstream, func(c net.Conn) {
+		_, _ = c.Write(make([]byte, size)) // the reader counts
+		c.Close()
+	})
+	l := newLaptopBehind(b, newSite(b, service("files", upstream.Addr().String()), ""), 300*time.Millisecond)
+	port := l.up()["files"]
+
+	download := func(address string) {
+		if n, err := io.Copy(io.Discard, l.open(address)); n != size || err != nil {
+			b.Fatalf("%s: got %d bytes: %v", address, n, err)
+		}
+	}
+	tunneled, direct := leastTimes(func() { download(port) }, func() { download(upstream.Addr().String()) })
+
+	b.ReportMetric(0, "ns/op")
+	b.ReportMetric(size/1e6/tunneled.Seconds(), "MB/s")
+	b.ReportMetric(size/1e6/direct.Seconds(), "MB/s-direct")
+}
+
 // farUser has a laptop behind a long line, and one behind a line without delay.
 type farUser struct {
 	b         *testing.B
