@@ -33,8 +33,8 @@ the syslog socket, host names and upstreams. It logs in as each account. The out
 of settings that let users bypass Curfew, and lists the problems that curfew status
 shows. Notes say which servers of this host answer at an outside address, and who is
 connected to them directly. Notes never change the exit code. If more than three
-services have the same result, they share a row. Each failure and warning has its own
-row, and -o json lists every result.
+services have the same result, they share a row. Each failure, warning and way to bypass
+Curfew has its own row, and -o json lists every result.
 
 The exit code is about the host alone. It is 0 if all layers work, 3 if something is
 missing that the agent can do without, and 1 if the agent would refuse to start, or if

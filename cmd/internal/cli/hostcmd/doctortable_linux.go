@@ -9,6 +9,7 @@ import (
 
 	"github.com/curfew-proxy/curfew/agent"
 	"github.com/curfew-proxy/curfew/cmd/internal/cli"
+	"github.com/curfew-proxy/curfew/cmd/text"
 	"github.com/curfew-proxy/curfew/internal/util/lazy"
 	"github.com/curfew-proxy/curfew/internal/util/listing"
 )
@@ -21,10 +22,13 @@ var hostAndPort = lazy.Regexp(`\S+:\d+`)
 
 // printFindings prints the table of curfew doctor.
 func (a *app) printFindings(list, warnings, notes []agent.Finding) error {
-	shownList, shownNotes := groupFindings(list), groupFindings(notes)
+	// A note with a hint means that users can bypass Curfew.
+	results := groupFindings(list, func(f agent.Finding) bool { return !f.OK })
+	notices := groupFindings(notes, func(f agent.Finding) bool { return f.Hint != "" })
 
 	t := cli.NewTable(a.Out, "WHAT", "WORKS", "DETAIL", "HINT")
-	for _, f := range shownList {
+	for _, g := range results {
+		f := g.summary()
 		works := "yes"
 		if f.Slow() || f.Untested {
 			works = "unknown"
@@ -36,24 +40,30 @@ func (a *app) printFindings(list, warnings, notes []agent.Finding) error {
 	for _, f := range warnings {
 		t.Row(f.Name, "warning", f.Detail, a.Aim(f.Hint))
 	}
-	for _, f := range shownNotes {
+	for _, g := range notices {
+		f := g.summary()
 		t.Row(f.Name, "note", f.Detail, f.Hint)
 	}
 	if err := t.Flush(); err != nil {
 		return err
 	}
 
-	if len(shownList) < len(list) || len(shownNotes) < len(notes) {
-		fmt.Fprintln(a.Err, a.Aim("Identical results share a row. To list each one, run: curfew doctor -o json"))
+	// To follow a hint, the administrator needs all names, which would make the first column too wide.
+	for _, g := range results {
+		if f := g.summary(); len(g) > 1 && f.Hint != "" {
+			fmt.Fprintf(a.Out, "\n%s:\n  %s\n", text.Clean(f.Name), text.Clean(strings.Join(g.items(), ", ")))
+		}
 	}
 	return nil
 }
 
-// groupFindings replaces each large group of identical results with one finding, in the place of its first member.
-// Failures are never grouped.
-func groupFindings(list []agent.Finding) (shown []agent.Finding) {
+// findingGroup has the findings that share a row. It is never empty.
+type findingGroup []agent.Finding
+
+// groupFindings joins identical results, in the place of the first one. Each problem gets a group of its own.
+func groupFindings(list []agent.Finding, isProblem func(agent.Finding) bool) (rows []findingGroup) {
 	keys := make([]agent.Finding, len(list))
-	groups := map[agent.Finding][]agent.Finding{}
+	groups := map[agent.Finding]findingGroup{}
 	for i, f := range list {
 		keys[i] = f
 		keys[i].Name, _ = splitFindingName(f.Name)
@@ -61,17 +71,17 @@ func groupFindings(list []agent.Finding) (shown []agent.Finding) {
 		groups[keys[i]] = append(groups[keys[i]], f)
 	}
 
-	isShown := map[agent.Finding]bool{}
+	hasRow := map[agent.Finding]bool{}
 	for i, f := range list {
 		switch group := groups[keys[i]]; {
-		case !f.OK || len(group) <= maxUngrouped:
-			shown = append(shown, f)
-		case !isShown[keys[i]]:
-			isShown[keys[i]] = true
-			shown = append(shown, summarizeFindings(group))
+		case isProblem(f) || len(group) <= maxUngrouped:
+			rows = append(rows, findingGroup{f})
+		case !hasRow[keys[i]]:
+			hasRow[keys[i]] = true
+			rows = append(rows, group)
 		}
 	}
-	return shown
+	return rows
 }
 
 // splitFindingName returns the check and the last word, which names the service, account or host that was checked.
@@ -80,15 +90,23 @@ func splitFindingName(name string) (check, item string) {
 	return name[:last], name[last:]
 }
 
-// summarizeFindings returns the first finding of a group, changed to stand for the whole group.
-func summarizeFindings(group []agent.Finding) agent.Finding {
-	summary := group[0]
-	check, first := splitFindingName(summary.Name)
-	_, second := splitFindingName(group[1].Name)
-	summary.Name = check + listing.FirstOf([]string{first, second}, 2, len(group))
-
-	if slices.ContainsFunc(group, func(f agent.Finding) bool { return f.Detail != summary.Detail }) {
-		summary.Detail = hostAndPort().ReplaceAllString(summary.Detail, "$0 and others")
+// items returns the names of what was checked.
+func (g findingGroup) items() (names []string) {
+	for _, f := range g {
+		_, item := splitFindingName(f.Name)
+		names = append(names, item)
 	}
-	return summary
+	return names
+}
+
+// summary returns the first finding, changed to stand for the whole group.
+func (g findingGroup) summary() agent.Finding {
+	f := g[0]
+	check, _ := splitFindingName(f.Name)
+	f.Name = check + listing.FirstOf(g.items(), 2, len(g))
+
+	if slices.ContainsFunc(g, func(other agent.Finding) bool { return other.Detail != f.Detail }) {
+		f.Detail = hostAndPort().ReplaceAllString(f.Detail, "$0 and others")
+	}
+	return f
 }
