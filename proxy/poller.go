@@ -35,7 +35,7 @@ const (
 //
 // A kill must not wait behind payload, and two things could make it wait. A resting poller runs on the thread that also
 // watches all other sockets, so payload counts as events, and a fast stream moves the poller to a thread of its own.
-// The kernel can then still queue the thread with the kill behind it for several milliseconds, so the poller yields.
+// The kernel can still make the kill's thread wait behind that one for several milliseconds, so the poller yields.
 type poller struct {
 	fd int
 	// Go's poller cannot be told to ignore a descriptor for a while. So it watches a second epoll instance, the bell.

@@ -14,6 +14,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/internal/net/tcpstate"
 	"github.com/curfew-proxy/curfew/test/kit"
 	connprobe "github.com/curfew-proxy/curfew/test/kit/probe"
@@ -116,6 +117,22 @@ func TestLittleIsQueuedForASlowProgram(t *testing.T) {
 				t.Errorf("the program got %d of %d bytes", got.Len(), len(sent))
 			}
 		})
+	}
+}
+
+func TestReasonFitsBehindUnreadResponses(t *testing.T) {
+	a, _ := newFakeAgent(t, "127.0.0.1:0")
+	program, socket := connectProgram(t)
+	local := newLocalConn(socket)
+
+	_ = socket.SetWriteBuffer(1 << 20)
+	_ = socket.SetWriteDeadline(time.Now().Add(writePause))
+	_, _ = socket.Write(make([]byte, 16<<20)) // ends at the deadline, with full buffers
+	shiftIn(local.state.lastAnswer[:], []byte("Z\x00\x00\x00\x05I"))
+
+	signedIn(t, a).closeBroken(t.Context(), local, "postgres", &api.Error{Message: "laptop stolen"})
+	if got, err := io.ReadAll(program); !bytes.Contains(got, []byte("laptop stolen")) {
+		t.Errorf("the program got %d bytes without the reason: %v", len(got), err)
 	}
 }
 

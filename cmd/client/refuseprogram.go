@@ -5,12 +5,14 @@ package client
 import (
 	"context"
 	"errors"
+	"math"
 	"slices"
 	"strings"
 	"time"
 
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/cmd/internal/laptop/portrefusal"
+	"github.com/curfew-proxy/curfew/internal/net/tcpstate"
 	"github.com/curfew-proxy/curfew/internal/ssh/sshrefusal"
 	"github.com/curfew-proxy/curfew/internal/util/shell"
 )
@@ -51,6 +53,7 @@ func refusalPause(protocol string) time.Duration {
 // computer that sleeps.
 func (a *Agent) explainToPostgres(local *localConn, protocol string, why error) {
 	if _, explained := errors.AsType[*api.Error](why); explained && protocol == "postgres" {
+		tcpstate.LimitUnsent(local.Conn, math.MaxInt32)        // the reason must fit behind the unread responses
 		_ = local.SetWriteDeadline(time.Now().Add(writePause)) // the program may not read, or be gone
 		_ = portrefusal.EndPostgres(local.Conn, local.snapshot().lastAnswer, a.reasonFor(why))
 	}

@@ -13,7 +13,7 @@ import (
 // LimitUnsent makes the socket below a connection count as full while about limit bytes wait for a peer that doesn't
 // read. Data in flight doesn't count, so the limit doesn't slow down a distant peer.
 //
-// Linux then blocks a write. macOS applies the limit only when it is asked for room, so call AwaitRoom before a write.
+// Linux then blocks a write. macOS applies the limit only when the socket is polled, so call AwaitRoom before a write.
 func LimitUnsent(conn net.Conn, limit int) {
 	control(conn, func(fd uintptr) {
 		_ = unix.SetsockoptInt(int(fd), unix.IPPROTO_TCP, unix.TCP_NOTSENT_LOWAT, limit) // some sandboxes lack it

@@ -14,7 +14,7 @@ import (
 	"github.com/curfew-proxy/curfew/internal/service/servicename"
 )
 
-// blockSize is about how many accesses a block has. Tests change it.
+// blockSize is how many pieces a block has. Most pieces have one access. Tests change it.
 var blockSize = 128
 
 // block locates the records of settled accesses that began at about the same time. A page reads only the blocks of
