@@ -106,7 +106,7 @@ func (g findingGroup) summary() agent.Finding {
 	f.Name = check + listing.FirstOf(g.items(), 2, len(g))
 
 	if slices.ContainsFunc(g, func(other agent.Finding) bool { return other.Detail != f.Detail }) {
-		f.Detail = hostAndPort().ReplaceAllString(f.Detail, "$0 and others")
+		f.Detail += " (addresses differ)"
 	}
 	return f
 }
