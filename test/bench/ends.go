@@ -23,10 +23,6 @@ import (
 // behind that port, so its figures include what had reached the user's computer before. A further row leaves that out.
 
 const (
-	slowRate = 1e6 // bytes a second
-	// fillTime lets the buffers grow and fill before the end.
-	fillTime = 500 * time.Millisecond
-
 	arrivedName  = ": kB that arrive"
 	lastByteName = ": ms to the last byte"
 	readName     = ": kB that the program reads"
@@ -36,7 +32,7 @@ const (
 // scene is a transfer that is ended.
 type scene struct {
 	name, about string
-	slow        bool // the reader takes slowRate
+	slow        bool // the reader takes sizes.slowRate
 	upload      bool // the reader is the server
 	stopped     bool // the proxy hangs
 	tunnel      bool // the client connects to a local port
@@ -44,9 +40,9 @@ type scene struct {
 
 func endLoads() (list []load) {
 	transfers := []scene{
-		{name: "end-slow", about: "a client reads 1 MB/s", slow: true},
+		{name: "end-slow", about: "a client reads slowly (1 MB/s by default)", slow: true},
 		{name: "end-fast", about: "a client reads as fast as it can"},
-		{name: "end-upload", about: "a server reads 1 MB/s", slow: true, upload: true},
+		{name: "end-upload", about: "a server reads slowly (1 MB/s by default)", slow: true, upload: true},
 	}
 
 	for _, tunnel := range []bool{false, true} {
@@ -138,12 +134,12 @@ func (s scene) take(t *trial) error {
 	working.Go(func() { _ = sendBytes(flow.writer, math.MaxInt64) }) // until the end
 	working.Go(func() {
 		var err error
-		lastByte, err = flow.readAll(s.slow)
+		lastByte, err = flow.readAll(s.slow, t.sizes.slowRate)
 		readErr <- err
 	})
 
 	// A slow reader's kernel takes data in bursts. The end must not always come at the same point between two.
-	if err := pause(t.ctx, fillTime+rand.N(fillTime/2)); err != nil {
+	if err := pause(t.ctx, t.sizes.fill+rand.N(t.sizes.fill/2+1)); err != nil {
 		return err
 	}
 	tunnel := tunnelSocket(-1)
@@ -228,7 +224,7 @@ func connectTransfer(t *trial, upload bool) (*transfer, error) {
 }
 
 // readAll reads to the end, and returns when the last payload arrived. A slow reader hurries once no more can arrive.
-func (f *transfer) readAll(slow bool) (last time.Time, err error) {
+func (f *transfer) readAll(slow bool, rate int) (last time.Time, err error) {
 	piece := make([]byte, 16<<10)
 	for due := time.Now(); ; {
 		n, err := f.reader.Read(piece)
@@ -243,7 +239,7 @@ func (f *transfer) readAll(slow bool) (last time.Time, err error) {
 		}
 
 		if slow && !f.socket.progress().over {
-			due = due.Add(time.Duration(n) * time.Second / slowRate)
+			due = due.Add(time.Duration(n) * time.Second / time.Duration(rate))
 			time.Sleep(time.Until(due))
 		}
 	}

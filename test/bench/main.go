@@ -31,7 +31,8 @@ import (
 // sizes defines the amount of work of each load.
 type sizes struct {
 	bulkMiB, requests, opened, idle, growth int
-	rest, pgbench                           time.Duration
+	slowRate                                int // bytes a second
+	rest, pgbench, fill                     time.Duration
 }
 
 // options are the flags.
@@ -65,6 +66,8 @@ func parseFlags() (o options) {
 	flag.IntVar(&o.growth, "growth", 9000, "connections to compare with a tenth as many")
 	flag.DurationVar(&o.rest, "rest", 10*time.Second, "time to measure the agent at rest; it sweeps every ten seconds")
 	flag.DurationVar(&o.pgbench, "pgbench", 2*time.Second, "time of each run of pgbench, in whole seconds")
+	flag.IntVar(&o.slowRate, "slow", 1e6, "bytes a second that a slow reader takes")
+	flag.DurationVar(&o.fill, "fill", 500*time.Millisecond, "least time for the buffers to grow before a transfer is ended")
 	flag.Parse()
 	if o.web {
 		o.loads = "web"
@@ -97,6 +100,9 @@ func main() {
 func bench(ctx context.Context, o options) error {
 	if o.rounds < 1 {
 		return fmt.Errorf("-rounds: got %d, want at least 1", o.rounds)
+	}
+	if o.slowRate < 1 || o.fill < 0 {
+		return fmt.Errorf("-slow and -fill: got %d and %v, want positive values", o.slowRate, o.fill)
 	}
 
 	loads, err := pick(loads, o.loads, "web")
