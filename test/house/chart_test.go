@@ -26,7 +26,7 @@ func TestChartIsCurrent(t *testing.T) {
 	}
 }
 
-// chartRows are the rows that the chart shows. Curfew loses the last one.
+// chartRows are the rows that the chart shows.
 var chartRows = []struct {
 	title  string
 	column string // Curfew's, which tells the tables apart

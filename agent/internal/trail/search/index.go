@@ -30,7 +30,7 @@ const (
 	maxNewFiles    = 16    // that searches of records wait for
 )
 
-// index says which files a search must read. It has about a hundredth of their size, and never changes.
+// index says which files a search must read. It has about a fiftieth of their size, and never changes.
 type index struct {
 	files     []*file
 	expired   uint32 // files that were before them. It is the number of files[0].
