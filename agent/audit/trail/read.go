@@ -14,6 +14,8 @@ import (
 	"os"
 	"path/filepath"
 	"time"
+
+	"github.com/curfew-proxy/curfew/agent/internal/trail/auditline"
 )
 
 // Report describes an intact trail.
@@ -86,7 +88,7 @@ func (c *chain) add(file string, number int, text []byte) error {
 			return err
 		}
 
-		l, written, err := decodeLine(file, number, text)
+		l, err := decodeLine(file, number, text)
 		switch {
 		case err != nil:
 			return err
@@ -95,12 +97,16 @@ func (c *chain) add(file string, number int, text []byte) error {
 		case c.last.N == 0: // the first line that is kept
 			n = l.N
 			c.report.First = l.N
-			c.report.Since = written
 		case l.N != n:
 			return &Fault{file, number, fmt.Sprintf("record %d follows record %d", l.N, c.last.N)}
 		case l.Prev != c.last.Hash:
 			return &Fault{file, number, fmt.Sprintf("record %d was changed, or this one was", c.last.N)}
 		}
+	}
+
+	if _, written, ok := auditline.Time(text); ok { // a refused record has no time
+		c.report.Since = cmp.Or(c.report.Since, written)
+		c.report.Until = written
 	}
 
 	c.last = position{n, sha256.Sum256(text)}
@@ -113,27 +119,21 @@ func (c *chain) add(file string, number int, text []byte) error {
 	return nil
 }
 
-// decodeLast checks a line whose hash no other line confirms, and notes its time.
+// decodeLast checks a line whose hash no other line confirms.
 func (c *chain) decodeLast() error {
 	if c.last.N == 0 {
 		return nil
 	}
 
-	_, written, err := decodeLine(c.place.File, c.place.Line, c.text)
-	c.report.Since = cmp.Or(c.report.Since, written)
-	c.report.Until = cmp.Or(written, c.report.Since)
+	_, err := decodeLine(c.place.File, c.place.Line, c.text)
 	return err
 }
 
-// decodeLine also returns the time of the line's record, or zero if the writer refused the record.
-func decodeLine(file string, number int, text []byte) (l line, written time.Time, err error) {
+func decodeLine(file string, number int, text []byte) (l line, err error) {
 	if err := json.Unmarshal(text, &l); err != nil {
-		return l, written, &Fault{file, number, "the line is not a record: " + err.Error()}
+		return l, &Fault{file, number, "the line is not a record: " + err.Error()}
 	}
-
-	var r struct{ Time time.Time }
-	_ = json.Unmarshal(l.Record, &r) // a refused record is a string
-	return l, r.Time, nil
+	return l, nil
 }
 
 // verifyEnds checks that no line is missing at the beginning or the end. Before is the head from before the lines were
