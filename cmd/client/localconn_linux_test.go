@@ -94,7 +94,7 @@ func TestLittleIsQueuedForASlowProgram(t *testing.T) {
 			sent := make([]byte, 4<<20)
 			_, _ = rand.Read(sent)
 			go func() {
-				for piece := range slices.Chunk(sent, 16<<10) {
+				for piece := range slices.Chunk(sent, smallBuffer/2) { // such as the lines of a log
 					_, _ = local.Write(piece) // never fails
 				}
 				_ = local.Close()
