@@ -7,13 +7,13 @@ package agent
 import (
 	"context"
 
-	"github.com/curfew-proxy/curfew/agent/internal/tunnel/losttunnels"
+	"github.com/curfew-proxy/curfew/agent/internal/tunnel/tunnelends"
 	"github.com/curfew-proxy/curfew/agent/session"
 )
 
 // newLostTunnels makes the part that ends the connections which clients have lost.
-func (p *proxyProcess) newLostTunnels() *losttunnels.Cutter {
-	return losttunnels.New(losttunnels.Config{
+func (p *proxyProcess) newLostTunnels() *tunnelends.Cutter {
+	return tunnelends.NewCutter(tunnelends.CutterConfig{
 		Connections: func(id session.ID) []*session.Connection {
 			latest, _ := p.table.Latest(id)
 			_, conns, _ := p.table.Get(latest.ID.String()) // an unknown session has none

@@ -16,7 +16,6 @@ import (
 	"github.com/curfew-proxy/curfew/agent/enforcer"
 	"github.com/curfew-proxy/curfew/agent/identity"
 	"github.com/curfew-proxy/curfew/agent/internal/access/cuts"
-	"github.com/curfew-proxy/curfew/agent/internal/access/limitchange"
 	"github.com/curfew-proxy/curfew/agent/internal/trail/configaudit"
 	"github.com/curfew-proxy/curfew/agent/rundir"
 	"github.com/curfew-proxy/curfew/proxy"
@@ -89,9 +88,9 @@ func (p *proxyProcess) reload(ctx context.Context, r *enforcer.Reload, reviews *
 
 // compare says what differs between two configurations.
 func (p *proxyProcess) compare(old, next *runtimeConfig, unused *unusedKeys) (note rundir.ReloadNote, briefAdvice string) {
-	limits, briefLimits := limitchange.Explain(old.Config, next.Config)
+	limits, briefLimits := cuts.ExplainLimits(old.Config, next.Config)
 	inForce := api.GrantsInForce(p.table.Grants(), p.clock.Wall())
-	kept, briefKept := limitchange.ExplainGrants(old.Config, next.Config, inForce)
+	kept, briefKept := cuts.ExplainGrants(old.Config, next.Config, inForce)
 	note.Advice = strings.TrimSpace(limits + "\n" + kept)
 	briefAdvice = strings.TrimSpace(briefLimits + "\n" + briefKept)
 

@@ -12,7 +12,6 @@ import (
 	"time"
 
 	"github.com/curfew-proxy/curfew/agent/session"
-	"github.com/curfew-proxy/curfew/internal/service/upstreamcert"
 	"github.com/curfew-proxy/curfew/proxy/web"
 )
 
@@ -87,7 +86,7 @@ func (b *browser) dialFor(ctx context.Context, c *conn) (*upstreamConn, error) {
 		conn := tls.Client(up.Conn, config)
 		if err := conn.HandshakeContext(ctx); err != nil {
 			up.Close()
-			return nil, upstreamRefusal(session.ReasonUpstreamTLS, upstreamcert.Explain(err))
+			return nil, upstreamRefusal(session.ReasonUpstreamTLS, explainCertificate(err))
 		}
 		up.Conn = conn
 	}

@@ -7,7 +7,7 @@ import (
 	"fmt"
 	"strings"
 
-	"github.com/curfew-proxy/curfew/internal/service/loopback"
+	"github.com/curfew-proxy/curfew/internal/service/servicename"
 	"github.com/curfew-proxy/curfew/proxy/internal/wire"
 )
 
@@ -15,7 +15,7 @@ import (
 // upstream_tls, and the traffic would cross a network.
 func (s *service) prefersTLS() bool {
 	to := &s.Upstream
-	isLocal := loopback.Is(to.Address) || strings.HasPrefix(to.Address, "/")
+	isLocal := servicename.IsLoopback(to.Address) || strings.HasPrefix(to.Address, "/")
 	return s.protocol.tryTLS != nil && to.TLS == nil && !isLocal
 }
 

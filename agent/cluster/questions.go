@@ -7,7 +7,6 @@ import (
 	"time"
 
 	"github.com/curfew-proxy/curfew/agent/cluster/internal/confirm"
-	"github.com/curfew-proxy/curfew/agent/cluster/internal/forward"
 	"github.com/curfew-proxy/curfew/agent/internal/members/fanout"
 	"github.com/curfew-proxy/curfew/agent/internal/members/roster"
 )
@@ -36,7 +35,7 @@ func (n *Node) handleQuestions() {
 	askStopped.Handle(f, n.answerStopped)
 	askPromote.Handle(f, n.answerPromote)
 	confirm.AskToRemove.Handle(f, n.answerRemovals)
-	forward.Question.Handle(f, func(ctx context.Context, _ roster.ID, r forward.Request) (forward.Answer, error) {
+	askToForward.Handle(f, func(ctx context.Context, _ roster.ID, r forwardedRequest) (forwardedAnswer, error) {
 		return n.forward.Serve(ctx, r, n.Ready() == nil)
 	})
 }

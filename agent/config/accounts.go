@@ -11,7 +11,7 @@ import (
 	"reflect"
 	"slices"
 
-	"github.com/curfew-proxy/curfew/internal/service/loopback"
+	"github.com/curfew-proxy/curfew/internal/service/servicename"
 	"github.com/curfew-proxy/curfew/internal/trust/authority"
 	"github.com/curfew-proxy/curfew/internal/tunnel/dialout"
 	"github.com/curfew-proxy/curfew/internal/util/lazy"
@@ -119,7 +119,7 @@ func (d *document) checkWayToAccounts(key string, s *Service) {
 	case !database, s.UpstreamTLS != nil:
 	case len(s.CertificateAccounts()) > 0:
 		d.wrongKey(key+".accounts", "a certificate needs TLS to the server", "add upstream_tls: {ca: FILE}")
-	case !loopback.Is(s.Upstream) && dialout.Network(s.Upstream) == "tcp":
+	case !servicename.IsLoopback(s.Upstream) && dialout.Network(s.Upstream) == "tcp":
 		d.wrongKey(key+".accounts", "a password needs TLS, unless the server is on loopback", "add upstream_tls: {ca: FILE}")
 	}
 }

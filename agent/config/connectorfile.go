@@ -12,7 +12,7 @@ import (
 
 	"github.com/curfew-proxy/curfew/internal/tunnel/dialout"
 	"github.com/curfew-proxy/curfew/internal/util/lazy"
-	"github.com/curfew-proxy/curfew/internal/util/spelling"
+	"github.com/curfew-proxy/curfew/internal/util/listing"
 )
 
 // Connector is the content of a connector's own file.
@@ -78,7 +78,7 @@ func IsConnectorFile(path string) bool {
 		if _, known := ofAgent[key]; known && key != "name" {
 			return false
 		}
-		looksLikeOne = looksLikeOne || min(spelling.Distance(key, "join"), spelling.Distance(key, "allow")) <= 1
+		looksLikeOne = looksLikeOne || min(listing.Distance(key, "join"), listing.Distance(key, "allow")) <= 1
 	}
 	return looksLikeOne
 }

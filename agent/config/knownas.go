@@ -5,12 +5,12 @@ package config
 import (
 	"fmt"
 
-	"github.com/curfew-proxy/curfew/internal/service/knownas"
+	"github.com/curfew-proxy/curfew/internal/service/servicename"
 )
 
 // checkKnownAs checks the addresses that users can redirect to services. Each can lead to only one.
 func (d *document) checkKnownAs(services []Service) {
-	owners := map[knownas.Address]string{}
+	owners := map[servicename.KnownAs]string{}
 	for i := range services {
 		s := &services[i]
 		key := fmt.Sprintf("services[%d].known_as", i)
@@ -20,7 +20,7 @@ func (d *document) checkKnownAs(services []Service) {
 
 		for j, text := range s.KnownAs {
 			entry := fmt.Sprintf("%s[%d]", key, j)
-			address, err := knownas.Parse(text)
+			address, err := servicename.ParseKnownAs(text)
 			owner, taken := owners[address]
 			switch {
 			case err != nil:
@@ -43,9 +43,9 @@ func (d *document) mayBeKnownAs(key string, s *Service) bool {
 			"delete the key; for clients that must see the server's own certificate, add a service with protocol: tcp")
 		return false
 	}
-	if len(s.KnownAs) > knownas.MaxPerService {
+	if len(s.KnownAs) > servicename.MaxKnownAs {
 		d.wrongKey(key, fmt.Sprintf("it has %d addresses", len(s.KnownAs)),
-			fmt.Sprintf("at most %d; make each server a service of its own", knownas.MaxPerService))
+			fmt.Sprintf("at most %d; make each server a service of its own", servicename.MaxKnownAs))
 		return false
 	}
 

@@ -11,7 +11,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/curfew-proxy/curfew/internal/service/loopback"
+	"github.com/curfew-proxy/curfew/internal/service/servicename"
 )
 
 // chooseProcesses turns on tracking for each sshd on this host whose service doesn't say otherwise. It leaves out the
@@ -84,7 +84,7 @@ func hasRoomForSockets(run string) bool {
 func IsOnThisHost(upstream string) bool {
 	host, _, _ := net.SplitHostPort(upstream) // empty after an error
 	name, err := os.Hostname()
-	if loopback.Is(upstream) || err == nil && strings.EqualFold(host, name) {
+	if servicename.IsLoopback(upstream) || err == nil && strings.EqualFold(host, name) {
 		return true
 	}
 

@@ -15,7 +15,7 @@ import (
 	"github.com/goccy/go-yaml/ast"
 	validator "github.com/santhosh-tekuri/jsonschema/v6"
 
-	"github.com/curfew-proxy/curfew/internal/util/spelling"
+	"github.com/curfew-proxy/curfew/internal/util/listing"
 )
 
 func packagedSchema(t *testing.T) *validator.Schema {
@@ -74,7 +74,7 @@ func resembles[T any](value any) bool {
 	section, _ := value.(map[string]any)
 	known := 0
 	for have := range section {
-		isClose := func(key string) bool { return spelling.Distance(have, key) <= 1 }
+		isClose := func(key string) bool { return listing.Distance(have, key) <= 1 }
 		if strings.HasPrefix(have, templatePrefix) || slices.ContainsFunc(keysOf(reflect.TypeFor[T]()), isClose) {
 			known++
 		}

@@ -7,7 +7,6 @@ import (
 
 	"github.com/curfew-proxy/curfew/agent/session"
 	"github.com/curfew-proxy/curfew/internal/report/orderreport"
-	"github.com/curfew-proxy/curfew/internal/report/proclist"
 )
 
 // The dashboard shows the same words about orders and processes as the command line. It asks for them with this header.
@@ -21,10 +20,10 @@ func wantsReport(r *http.Request) bool { return r.Header.Get(headerReport) != ""
 func (s *Server) reportKill(k orderreport.Kill, caller *session.Identity) any {
 	if k.Request.DryRun { // the dialog has its own words for the sessions and connections that would end
 		return struct {
-			proclist.KillResult
+			orderreport.KillResult
 			affected
 			Unseen string `json:"unseen,omitempty"`
-		}{proclist.DescribeDryRun(k.Result), s.affectedBy(k, caller), orderreport.Unseen(k.Result)}
+		}{orderreport.DescribeDryRun(k.Result), s.affectedBy(k, caller), orderreport.Unseen(k.Result)}
 	}
 	return k.ReportWithLock()
 }

@@ -8,9 +8,6 @@ import (
 	"strings"
 
 	"github.com/curfew-proxy/curfew/agent/identity/apptoken"
-	"github.com/curfew-proxy/curfew/agent/identity/internal/bar"
-	"github.com/curfew-proxy/curfew/agent/identity/internal/cookie"
-	"github.com/curfew-proxy/curfew/agent/identity/internal/navigate"
 	"github.com/curfew-proxy/curfew/agent/page"
 	"github.com/curfew-proxy/curfew/agent/session"
 	"github.com/curfew-proxy/curfew/internal/report/endtext"
@@ -62,7 +59,7 @@ func (a *Applications) SignIn(w http.ResponseWriter, r *http.Request, why error)
 	switch {
 	case r.Header.Get("Service-Worker") == "script":
 		// The old worker would stay, and could answer from its cache for ever. No request would lead to a sign-in.
-		bar.ServeWorker(w, r)
+		serveBarWorker(w, r)
 	case errors.Is(why, session.ErrSuspended): // the gateway would only send the browser back with the same session
 		link.URL = SignInPath(returnPath(pageOf(r.URL)))
 		title := "Try again later"
@@ -75,7 +72,7 @@ func (a *Applications) SignIn(w http.ResponseWriter, r *http.Request, why error)
 	case explained:
 		page.WriteStep(w, http.StatusUnauthorized, "Your session has ended", ended.End.Explain(), "", page.StepLink, link)
 	case isNavigation(r):
-		navigate.To(w, link.URL)
+		page.Navigate(w, link.URL)
 	default: // a service worker can show the answer to its own request
 		link.Text = "Sign in"
 		page.WriteStep(w, http.StatusUnauthorized, "Sign in", "this application needs a sign-in", "", page.StepLink, link)
@@ -194,7 +191,7 @@ func (a *Applications) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 // signOut leaves it to the gateway if this host has no live session. The browser can have one that began later.
 func (a *Applications) signOut(w http.ResponseWriter, r *http.Request) {
 	if home := a.handler.gatewayHost(); home != "" && !a.handler.applicationSessionOf(r).live() {
-		navigate.To(w, "https://"+home+pathSignOut)
+		page.Navigate(w, "https://"+home+pathSignOut)
 		return
 	}
 	serveProtected(w, r, a.shared)
@@ -217,8 +214,8 @@ func (a *Applications) signIn(w http.ResponseWriter, r *http.Request) (string, e
 	}
 	v := h.applicationSessionOf(r)
 	t.renew = !r.URL.Query().Has("keep") && v.live() && !v.outdated
-	binding := cookie.Binding(r)
-	cookie.SetBinding(w, binding)
-	t.site, t.binding, t.step = strings.ToLower(r.Host), cookie.Hash(binding), ""
+	binding := bindingCookie(r)
+	setBindingCookie(w, binding)
+	t.site, t.binding, t.step = strings.ToLower(r.Host), hashBinding(binding), ""
 	return t.at(home, pathEnter), nil
 }

@@ -12,7 +12,6 @@ import (
 	"time"
 
 	"github.com/curfew-proxy/curfew/agent/api"
-	"github.com/curfew-proxy/curfew/agent/identity/internal/cookie"
 	"github.com/curfew-proxy/curfew/agent/session"
 )
 
@@ -42,7 +41,7 @@ func TestCookieIsForOneHost(t *testing.T) {
 	for _, from := range []string{"wiki.test", "agent.example"} {
 		for host, link := range paths {
 			thief := b.browser()
-			thief.jar[host] = map[string]string{cookie.Session: b.sessionCookie(from)}
+			thief.jar[host] = map[string]string{sessionCookie: b.sessionCookie(from)}
 			if opens := thief.fetch(link) == http.StatusOK; opens != (host == from) {
 				t.Errorf("the cookie of %s opens %s: %t", from, host, opens)
 			}
@@ -55,9 +54,9 @@ func TestCookieCannotBeMadeFromTheSession(t *testing.T) {
 	b := newWebRig(t, 0).browser()
 	b.signIn(wiki+"/", "alice").is(t, wiki+"/")
 	s, _ := b.table.ByID(b.live("alice")[0])
-	forged, thief := cookie.NewSigner(s.Key), b.browser()
-	thief.jar["wiki.test"] = map[string]string{cookie.Session: forged.ValueFor("wiki.test")}
-	thief.jar["agent.example"] = map[string]string{cookie.Session: forged.Value()}
+	forged, thief := newCookieSigner(s.Key), b.browser()
+	thief.jar["wiki.test"] = map[string]string{sessionCookie: forged.ValueFor("wiki.test")}
+	thief.jar["agent.example"] = map[string]string{sessionCookie: forged.Value()}
 	if thief.fetch(wiki+"/") == http.StatusOK || thief.fetch(gatewayURL+"/v1/services") == http.StatusOK {
 		t.Error("a cookie with the session's key opens it")
 	}
@@ -217,7 +216,7 @@ func TestPageGetsTheCookieOfItsAPI(t *testing.T) {
 func TestCodeGoesOnlyToConfiguredHosts(t *testing.T) {
 	b := newWebRig(t, 0).browser()
 	b.signIn(wiki+"/", "alice").is(t, wiki+"/")
-	binding := "&binding=" + cookie.Hash("any")
+	binding := "&binding=" + hashBinding("any")
 	links := []string{"https://wiki.test:9999" + EnterPath("/"), "https://wiki.test" + EnterPath("/")}
 	for _, host := range []string{"evil.test", "wiki.test:9999", "wiki.test", "wiki.test:8443@evil.test",
 		"wiki.test:8443/x", "shop.test.evil.test", "shop.test:443:1"} {
@@ -272,7 +271,7 @@ func TestSessionOfAnEarlierReleaseGoesOn(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	b.jar["wiki.test"] = map[string]string{cookie.Session: secret}
+	b.jar["wiki.test"] = map[string]string{sessionCookie: secret}
 	b.jar["shop.test"] = b.jar["wiki.test"]
 	if id := b.open(wiki+"/").is(t, wiki+"/"); id != s.ID.String() || b.fetch(shop+"/") == http.StatusOK {
 		t.Errorf("the session is %s, and another host answers %d", id, b.fetch(shop+"/"))

@@ -10,7 +10,6 @@ import (
 	"path"
 
 	"github.com/curfew-proxy/curfew/agent/api"
-	"github.com/curfew-proxy/curfew/agent/identity/internal/cookie"
 	"github.com/curfew-proxy/curfew/agent/session"
 )
 
@@ -38,7 +37,7 @@ func (h *Handler) signedIn(w http.ResponseWriter, r *http.Request) (string, erro
 		return "", &api.Error{Code: api.CodeProviderFailed, Message: describeRefusal(code), Hint: hint}
 	}
 	lg, err := h.logins.takeCode(q.Get("code"), func(lg *login) bool {
-		return lg.redirect.trip != nil && lg.isAt(cookie.Bindings(r))
+		return lg.redirect.trip != nil && lg.isAt(bindingCookies(r))
 	})
 	if err != nil {
 		return "", err
@@ -48,14 +47,14 @@ func (h *Handler) signedIn(w http.ResponseWriter, r *http.Request) (string, erro
 	if err != nil {
 		return "", err
 	}
-	cookie.SetSession(w, signer.Value())
+	setSessionCookie(w, signer.Value())
 	return lg.redirect.trip.at("", pathEnter), nil
 }
 
 // createFor creates the session of a browser's sign-in. It takes the place of the browser's live session.
-func (h *Handler) createFor(r *http.Request, lg *login) (*cookie.Signer, error) {
+func (h *Handler) createFor(r *http.Request, lg *login) (*cookieSigner, error) {
 	// Tabs that finish at the same moment have no session cookie yet, but the same binding cookies.
-	lg.key = sha256.Sum256([]byte("curfew browser " + cookie.Bindings(r)[0] + " " + cookie.SessionOf(r)))
+	lg.key = sha256.Sum256([]byte("curfew browser " + bindingCookies(r)[0] + " " + sessionCookieOf(r)))
 	user, v := lg.signIn.Identity, h.cookieSessionOf(r)
 	isUser := func(s *session.Session) bool {
 		return s.Identity.Issuer == user.Issuer && s.Identity.Subject == user.Subject
@@ -77,7 +76,7 @@ func (h *Handler) createFor(r *http.Request, lg *login) (*cookie.Signer, error) 
 		// Only a renewal has asked the provider to authenticate the user.
 		lg.keepDeadline(&old)
 	}
-	signer := cookie.NewSigner(lg.key)
+	signer := newCookieSigner(lg.key)
 	lg.id = signer.ID
 	if _, err := h.logins.createSession(r.Context(), lg, session.MethodBrowser); err != nil {
 		return nil, err

@@ -7,8 +7,6 @@ import (
 	"slices"
 
 	"github.com/curfew-proxy/curfew/agent/api"
-	"github.com/curfew-proxy/curfew/agent/identity/internal/cookie"
-	"github.com/curfew-proxy/curfew/agent/identity/internal/navigate"
 	"github.com/curfew-proxy/curfew/agent/page"
 )
 
@@ -19,7 +17,7 @@ func (h *Handler) signIn(w http.ResponseWriter, r *http.Request) {
 	if returnPath(t.to) != t.to {
 		t.to = api.PathAdmin
 	}
-	navigate.To(w, t.at(h.gatewayHost(), pathEnter))
+	page.Navigate(w, t.at(h.gatewayHost(), pathEnter))
 }
 
 // enter serves the part of a trip that needs the gateway's cookie.
@@ -30,7 +28,7 @@ func (h *Handler) enter(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	if home := h.gatewayHost(); home != "" && !sameHost("https://"+home, r.Host) { // the cookies are there
-		navigate.To(w, t.at(home, pathEnter))
+		page.Navigate(w, t.at(home, pathEnter))
 		return
 	}
 	v := h.cookieSessionOf(r)
@@ -89,7 +87,7 @@ func (h *Handler) admit(w http.ResponseWriter, r *http.Request, v *cookieSession
 		page.WriteStep(w, http.StatusOK, "One moment", "your page comes next", "", page.StepReturn,
 			page.Link{Text: "Continue", URL: next})
 	} else {
-		navigate.To(w, next)
+		page.Navigate(w, next)
 	}
 	return nil
 }
@@ -145,11 +143,11 @@ func (h *Handler) leave(w http.ResponseWriter, r *http.Request, v *cookieSession
 	if v.live() || v != nil && t.to == pathDone {
 		t.further = h.hostsOf(v.Applications)
 	}
-	binding := cookie.Binding(r)
+	binding := bindingCookie(r)
 	to, err := h.logins.beginTrip(p, r, t, binding, required)
 	if err == nil {
-		cookie.SetBinding(w, binding)
-		navigate.To(w, to)
+		setBindingCookie(w, binding)
+		page.Navigate(w, to)
 	}
 	return err
 }

@@ -8,8 +8,6 @@ import (
 	"sync"
 	"time"
 
-	"github.com/curfew-proxy/curfew/agent/identity/internal/cookie"
-	"github.com/curfew-proxy/curfew/agent/identity/internal/navigate"
 	"github.com/curfew-proxy/curfew/agent/page"
 	"github.com/curfew-proxy/curfew/agent/quota"
 )
@@ -103,8 +101,8 @@ func (h *Handler) redeem(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	switch {
-	case given != nil && sameHost("https://"+given.host, r.Host) && cookie.IsBound(r, given.binding):
-		cookie.SetSession(w, given.cookie)
+	case given != nil && sameHost("https://"+given.host, r.Host) && isBound(r, given.binding):
+		setSessionCookie(w, given.cookie)
 	case h.applicationSessionOf(r).live(): // the user has gone back to this page, or another tab was faster
 	default:
 		event, e := EventCodeUnknown, errCodeInvalid
@@ -116,5 +114,5 @@ func (h *Handler) redeem(w http.ResponseWriter, r *http.Request) {
 			page.Link{Text: "Try again", URL: t.at("", pathSignIn) + "&keep=1"})
 		return
 	}
-	navigate.To(w, t.next(r.Host))
+	page.Navigate(w, t.next(r.Host))
 }

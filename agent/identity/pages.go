@@ -7,8 +7,6 @@ import (
 	"strings"
 
 	"github.com/curfew-proxy/curfew/agent/api"
-	"github.com/curfew-proxy/curfew/agent/identity/internal/cookie"
-	"github.com/curfew-proxy/curfew/agent/identity/internal/navigate"
 	"github.com/curfew-proxy/curfew/agent/identity/openid"
 	"github.com/curfew-proxy/curfew/agent/jose"
 	"github.com/curfew-proxy/curfew/agent/page"
@@ -53,7 +51,7 @@ func (h *Handler) redirects(next func(http.ResponseWriter, *http.Request) (strin
 			h.writeErrorPage(w, r, err)
 			return
 		}
-		navigate.To(w, to)
+		page.Navigate(w, to)
 	}
 }
 
@@ -82,10 +80,10 @@ func writeErrorPage(w http.ResponseWriter, r *http.Request, e *api.Error) {
 
 // start is the page that `curfew login` opens. It binds the sign-in to this browser, and sends the browser to the provider.
 func (h *Handler) start(w http.ResponseWriter, r *http.Request) (string, error) {
-	binding := cookie.Binding(r)
+	binding := bindingCookie(r)
 	to, err := h.logins.open(r.PathValue("token"), binding)
 	if err == nil {
-		cookie.SetBinding(w, binding)
+		setBindingCookie(w, binding)
 	}
 	return to, err
 }
@@ -100,7 +98,7 @@ func (h *Handler) callback(_ http.ResponseWriter, r *http.Request) (string, erro
 	}
 	return h.logins.callback(r.Context(), callbackRequest{provider: r.PathValue("provider"), code: q.Get("code"), state: q.Get("state"), iss: q.Get("iss"),
 		err: jose.Printable(q.Get("error")), description: jose.Printable(q.Get("error_description")),
-		browsers: cookie.Bindings(r)})
+		browsers: bindingCookies(r)})
 }
 
 // maxForm is the maximum length of an answer that a browser posts. One with 2000 groups fits.

@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"github.com/curfew-proxy/curfew/agent/api"
-	"github.com/curfew-proxy/curfew/agent/identity/internal/cookie"
 	"github.com/curfew-proxy/curfew/agent/page"
 	"github.com/curfew-proxy/curfew/agent/session"
 )
@@ -48,7 +47,7 @@ func (h *Handler) statusOf(v *cookieSession) api.BrowserStatus {
 	}
 	s.State, s.Left, s.DeadlineLeft = api.StateLive, api.Seconds(left), api.Seconds(left)
 	s.User = v.Identity.Label()
-	s.Person = cookie.Hash(v.Identity.Issuer + "\n" + v.Identity.Subject)
+	s.Person = hashBinding(v.Identity.Issuer + "\n" + v.Identity.Subject)
 	s.Extendable = !d.DailyEnd || v.outdated || d.Unconfirmed
 	before := min(session.WarnBefore, v.Deadline.Sub(v.Created)/2)
 	if left <= before {

@@ -11,7 +11,6 @@ import (
 	"strings"
 
 	"github.com/curfew-proxy/curfew/agent/api"
-	"github.com/curfew-proxy/curfew/agent/identity/internal/cookie"
 	"github.com/curfew-proxy/curfew/internal/util/lazy"
 )
 
@@ -102,7 +101,7 @@ func (h *Handler) tripOf(r *http.Request) (trip, error) {
 	t := trip{to: returnPath(q.Get("to")), site: q.Get("site"), binding: q.Get("binding"), origin: q.Get("origin"),
 		further: slices.Compact(q["further"]), provider: q.Get("provider"), renew: q.Has("renew"), step: q.Get("step")}
 	unknown := func(host string) bool { return h.siteAt(host) == nil }
-	if t.site != "" && (unknown(t.site) || !cookie.IsSecret(t.binding)) ||
+	if t.site != "" && (unknown(t.site) || !isCookieSecret(t.binding)) ||
 		t.origin != "" && !h.isGateway(t.origin) && unknown(t.origin) ||
 		len(t.further) > len(h.cfg.Sites()) || slices.ContainsFunc(t.further, unknown) {
 		return trip{}, errUnknownSite

@@ -5,8 +5,6 @@ package session
 import (
 	"sync"
 	"time"
-
-	"github.com/curfew-proxy/curfew/internal/net/bulk"
 )
 
 // A connection is watched if its client reports the input at the user's computer. Its traffic then keeps the session
@@ -26,7 +24,7 @@ type watched struct {
 	WatchedState
 	timed bool // a timer will call checkStatement
 
-	transfer bulk.Counter
+	transfer BulkCounter
 	judged   byteCounts // those that transfer has got, or must not get
 }
 
@@ -77,7 +75,7 @@ func (a *Activity) noteTransfer(previous, now Instant) bool {
 	defer w.mu.Unlock()
 
 	total := byteCounts{a.BytesFromClient.Load(), a.BytesFromUpstream.Load()}
-	if previous != 0 && now.Sub(previous) > bulk.Period {
+	if previous != 0 && now.Sub(previous) > BulkPeriod {
 		w.judged = total
 	}
 	added := (total.fromClient - w.judged.fromClient) + (total.fromUpstream - w.judged.fromUpstream)

@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/curfew-proxy/curfew/agent/session"
-	"github.com/curfew-proxy/curfew/internal/util/recheck"
+	"github.com/curfew-proxy/curfew/internal/util/wait"
 )
 
 // firstReport is the time that an old process gets to report the activity of its connections.
@@ -31,7 +31,7 @@ func (t *Terminator) cutWhenIdle(c *session.Connection, age time.Duration) (stop
 	}
 
 	first := min(timeout, max(timeout-age, firstReport))
-	return recheck.After(first, func() time.Duration {
+	return wait.Recheck(first, func() time.Duration {
 		now := t.Clock.Boot()
 		last := max(c.Activity.LatestTraffic(now, timeout), c.Since)
 		left := timeout - now.Sub(last) - t.Table.Missed(last)

@@ -15,7 +15,6 @@ import (
 	"time"
 
 	"github.com/curfew-proxy/curfew/agent/api"
-	"github.com/curfew-proxy/curfew/cmd/internal/laptop/rawsocket"
 	"github.com/curfew-proxy/curfew/internal/net/stall"
 	"github.com/curfew-proxy/curfew/internal/net/tcpstate"
 	"github.com/curfew-proxy/curfew/internal/ssh/sshpenalty"
@@ -68,7 +67,7 @@ type patientConn struct {
 }
 
 func newPatientConn(socket net.Conn) net.Conn {
-	records := newRecordConn(rawsocket.Wrap(socket))
+	records := newRecordConn(wrapRaw(socket))
 	return &patientConn{requireCloseNotify: requireCloseNotify{records}, records: records, began: time.Now()}
 }
 

@@ -19,8 +19,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/curfew-proxy/curfew/cmd/internal/cli/timeflag"
-	"github.com/curfew-proxy/curfew/cmd/internal/demo"
+	"github.com/curfew-proxy/curfew/cmd/internal/cli"
 )
 
 func main() {
@@ -33,7 +32,7 @@ func main() {
 }
 
 func newCommand() *cobra.Command {
-	var c demo.Config
+	var c Config
 	var output string
 	cmd := &cobra.Command{
 		Use:   "curfew-demo",
@@ -73,12 +72,12 @@ the end. It fails if a promise is broken.`,
 	cmd.Flags().BoolVar(&c.Keep, "keep", false, "leave everything running afterwards, to try things by hand")
 	cmd.Flags().StringVar(&c.Program, "curfew", "", "the curfew program (default: the one beside this program, or in PATH)")
 	cmd.Flags().StringVarP(&output, "output", "o", "text", "how to print: text or json")
-	timeflag.ExtendDurations(cmd)
+	cli.ExtendDurations(cmd)
 	return cmd
 }
 
 func newServeCommand() *cobra.Command {
-	var c demo.ServeConfig
+	var c ServeConfig
 	cmd := &cobra.Command{
 		Use:   "serve",
 		Short: "Run an OpenID provider and a service to try an installed agent with",
@@ -89,7 +88,7 @@ time every second. docs/guides/first-kill.md shows how to use them.`,
 		Args:    cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			c.Out = cmd.OutOrStdout()
-			return demo.Serve(cmd.Context(), c)
+			return Serve(cmd.Context(), c)
 		},
 	}
 	cmd.Flags().StringVar(&c.Provider, "provider", "127.0.0.1:9000", "the address of the provider")
@@ -105,7 +104,7 @@ func newBrowserCommand() *cobra.Command {
 		Long:    "Sign in as alice at the provider of curfew-demo serve. It replaces the browser of curfew login.",
 		Example: `  BROWSER="curfew-demo browser" curfew login localhost:8443`,
 		Args:    cobra.ExactArgs(1),
-		RunE:    func(cmd *cobra.Command, args []string) error { return demo.Browse(cmd.Context(), args[0]) },
+		RunE:    func(cmd *cobra.Command, args []string) error { return Browse(cmd.Context(), args[0]) },
 	}
 }
 
@@ -124,15 +123,15 @@ func findCurfew() (string, error) {
 	return filepath.Abs(path)
 }
 
-func run(ctx context.Context, c demo.Config, output string, out io.Writer) error {
+func run(ctx context.Context, c Config, output string, out io.Writer) error {
 	switch output {
 	case "text":
 		c.Out = out
-		_, err := demo.Run(ctx, c)
+		_, err := runDemo(ctx, c)
 		return err
 	case "json":
 		c.Out = io.Discard
-		results, err := demo.Run(ctx, c)
+		results, err := runDemo(ctx, c)
 		if len(results) == 0 {
 			return err
 		}

@@ -14,7 +14,6 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/curfew-proxy/curfew/cmd/internal/cli"
-	"github.com/curfew-proxy/curfew/cmd/internal/cli/timeflag"
 )
 
 // usesCurfew matches a curfew command in a line of a shell, up to the end of the command.
@@ -74,7 +73,7 @@ func checkCommand(t *testing.T, line string) error {
 		t.Fatalf("%s: %v", line, err)
 	}
 	root := (&app{App: &cli.App{}}).newRootCmd()
-	timeflag.ExtendDurations(root)
+	cli.ExtendDurations(root)
 	root.SetOut(io.Discard)
 	root.SetErr(io.Discard)
 	root.SetArgs(strings.Split(strings.TrimSuffix(string(words), "\n"), "\n"))

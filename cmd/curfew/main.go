@@ -16,7 +16,6 @@ import (
 	"syscall"
 
 	"github.com/curfew-proxy/curfew/cmd/internal/cli"
-	"github.com/curfew-proxy/curfew/cmd/internal/cli/timeflag"
 )
 
 func main() { os.Exit(run(os.Args[1:], os.Stdout, os.Stderr)) }
@@ -28,7 +27,7 @@ func run(args []string, out, errOut io.Writer) int {
 	a := &app{App: &cli.App{Out: out, Err: errOut}}
 	root := a.newRootCmd()
 	root.PersistentPreRunE = a.checkTarget
-	timeflag.ExtendDurations(root)
+	cli.ExtendDurations(root)
 	root.SetArgs(args)
 	root.SetOut(out)
 	root.SetErr(errOut)

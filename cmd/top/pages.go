@@ -9,8 +9,7 @@ import (
 	"time"
 
 	"github.com/curfew-proxy/curfew/agent/api"
-	"github.com/curfew-proxy/curfew/cmd/internal/cli/namesakes"
-	"github.com/curfew-proxy/curfew/cmd/internal/cli/nodehealth"
+	"github.com/curfew-proxy/curfew/cmd/internal/cli"
 	"github.com/curfew-proxy/curfew/cmd/text"
 	"github.com/curfew-proxy/curfew/internal/util/lazy"
 )
@@ -74,7 +73,7 @@ func (m *model) nodeTable() *table {
 			style, state = plain, "enforcing"
 		case n.State == api.NodeAlive && n.Ready:
 			style = warning
-			state = nodehealth.Enforcement(n)
+			state = cli.DescribeEnforcement(n)
 		case n.State == api.NodeAlive:
 			style, state = warning, "not ready"
 		case n.State == api.NodeLeft || n.State == api.NodeRemoved:
@@ -88,7 +87,7 @@ func (m *model) nodeTable() *table {
 // eventTable has the newest event first.
 func (m *model) eventTable() *table {
 	t := &table{width: m.width, empty: "nothing has happened yet", columns: []column{{"TIME", 9}, {"EVENT", 10}, {"WHO", 16}, {"WHAT", 0}}}
-	names := namesakes.Index{}
+	names := cli.Namesakes{}
 	for _, e := range m.events {
 		names.Add(e.User().Label(), e.Issuer)
 	}

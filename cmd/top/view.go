@@ -12,7 +12,7 @@ import (
 	"charm.land/lipgloss/v2"
 
 	"github.com/curfew-proxy/curfew/agent/api"
-	"github.com/curfew-proxy/curfew/cmd/internal/cli/nodehealth"
+	"github.com/curfew-proxy/curfew/cmd/internal/cli"
 	"github.com/curfew-proxy/curfew/cmd/text"
 )
 
@@ -116,9 +116,9 @@ func (m *model) header() []string {
 	}
 	lines := []string{spread(title, now, m.width), figures}
 	if d := m.status.Drill; d != nil && d.Passed {
-		lines = append(lines, " last drill: "+nodehealth.Drill(d))
+		lines = append(lines, " last drill: "+cli.DescribeDrill(d))
 	} else if d != nil {
-		lines = append(lines, " "+bad.Render("last drill: "+nodehealth.Drill(d)))
+		lines = append(lines, " "+bad.Render("last drill: "+cli.DescribeDrill(d)))
 	}
 	for _, p := range m.status.Problems {
 		lines = append(lines, " "+warning.Render(text.Clean(p.String())))

@@ -12,7 +12,6 @@ import (
 	"time"
 
 	"github.com/curfew-proxy/curfew/agent/session"
-	"github.com/curfew-proxy/curfew/internal/net/bulk"
 	"github.com/curfew-proxy/curfew/proxy/internal/heartbeat"
 )
 
@@ -155,7 +154,7 @@ func (m *meter) downloadByScript() func(n int) {
 	var file transfer
 	return func(n int) {
 		m.note(true)
-		if file.add(n) && time.Since(began) >= bulk.Period {
+		if file.add(n) && time.Since(began) >= session.BulkPeriod {
 			m.activity.NoteUse()
 		}
 	}
@@ -166,7 +165,7 @@ func (m *meter) downloadByScript() func(n int) {
 type transfer struct {
 	mu      sync.Mutex
 	began   time.Time
-	counter bulk.Counter
+	counter session.BulkCounter
 }
 
 // add notes n bytes, and reports whether they are part of a transfer.

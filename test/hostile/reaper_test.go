@@ -19,8 +19,8 @@ import (
 	"github.com/vishvananda/netlink"
 	"golang.org/x/sys/unix"
 
+	"github.com/curfew-proxy/curfew/agent/rundir"
 	"github.com/curfew-proxy/curfew/bpf"
-	"github.com/curfew-proxy/curfew/internal/net/childsocket"
 	"github.com/curfew-proxy/curfew/internal/ssh/reaper"
 	"github.com/curfew-proxy/curfew/test/kit"
 	"github.com/curfew-proxy/curfew/test/kit/fakemarks"
@@ -47,7 +47,7 @@ func newReaperRig(t *testing.T, admit func(*net.UnixConn) bool) *reaperRig {
 	r := &reaperRig{Client: reaper.NewClient(run), t: t, kernel: fakemarks.New(), socket: reaper.SocketPath(run)}
 	r.sshd = r.listen("127.0.0.1:0")
 
-	l, err := childsocket.Listen("unix", r.socket, nobody, nobody)
+	l, err := rundir.ListenForChild("unix", r.socket, nobody, nobody)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -237,7 +237,7 @@ func TestGarbageLeavesNoDescriptorInTheReaper(t *testing.T) {
 
 // Another agent on the host can have the same user.
 func TestReaperServesOnlyItsChildren(t *testing.T) {
-	r := newReaperRig(t, childsocket.IsChild)
+	r := newReaperRig(t, rundir.IsChild)
 	conn, err := net.Dial("unix", r.socket)
 	if err != nil {
 		t.Fatal(err)

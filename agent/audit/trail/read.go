@@ -14,8 +14,6 @@ import (
 	"os"
 	"path/filepath"
 	"time"
-
-	"github.com/curfew-proxy/curfew/agent/internal/trail/auditline"
 )
 
 // Report describes an intact trail.
@@ -104,7 +102,7 @@ func (c *chain) add(file string, number int, text []byte) error {
 		}
 	}
 
-	if _, written, ok := auditline.Time(text); ok { // a refused record has no time
+	if _, written, ok := TimeOfLine(text); ok { // a refused record has no time
 		c.report.Since = cmp.Or(c.report.Since, written)
 		c.report.Until = written
 	}

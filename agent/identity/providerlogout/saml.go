@@ -8,7 +8,6 @@ import (
 	"net/url"
 	"time"
 
-	"github.com/curfew-proxy/curfew/agent/identity/internal/navigate"
 	"github.com/curfew-proxy/curfew/agent/identity/saml"
 	"github.com/curfew-proxy/curfew/agent/page"
 )
@@ -50,7 +49,7 @@ func (h *Handler) samlMessage(w http.ResponseWriter, r *http.Request) {
 		page.Write(w, http.StatusBadRequest, "Not signed out", "the message of the identity provider is not valid", "the agent's log says why; to sign out here, run `curfew logout`")
 		return
 	}
-	navigate.To(w, to)
+	page.Navigate(w, to)
 }
 
 // endForSAML ends the sessions that a logout request names. It returns the provider's page for the answer.

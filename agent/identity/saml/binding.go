@@ -10,8 +10,8 @@ import (
 	"github.com/beevik/etree"
 	"github.com/crewjam/saml"
 
-	"github.com/curfew-proxy/curfew/agent/identity/internal/navigate"
 	"github.com/curfew-proxy/curfew/agent/jose"
+	"github.com/curfew-proxy/curfew/agent/page"
 )
 
 // endpoint returns the endpoint to which browsers take messages, or the zero value. It prefers HTTP-Redirect, which
@@ -58,7 +58,7 @@ func posted(to, field string, message *etree.Element, relayState string) (string
 	if relayState != "" {
 		form.Set("RelayState", relayState)
 	}
-	return navigate.Post(to, form), nil
+	return page.Post(to, form), nil
 }
 
 // redirected returns the target for a result of the library's functions for HTTP-Redirect.

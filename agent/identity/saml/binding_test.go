@@ -15,8 +15,8 @@ import (
 	"github.com/beevik/etree"
 	dsig "github.com/russellhaering/goxmldsig"
 
-	"github.com/curfew-proxy/curfew/agent/identity/internal/navigate"
 	"github.com/curfew-proxy/curfew/agent/identity/saml"
+	"github.com/curfew-proxy/curfew/agent/page"
 	"github.com/curfew-proxy/curfew/test/kit/fakesaml"
 	"github.com/curfew-proxy/curfew/test/kit/simplesaml"
 )
@@ -31,7 +31,7 @@ func postOnly(replacements ...string) func(*saml.Config) {
 func postedMessage(t *testing.T, target, action, field string) *etree.Element {
 	t.Helper()
 	w := httptest.NewRecorder()
-	navigate.To(w, target)
+	page.Navigate(w, target)
 	page := html.UnescapeString(w.Body.String())
 	value := regexp.MustCompile(`name="` + field + `" value="([^"]+)"`).FindStringSubmatch(page)
 	if value == nil || !strings.Contains(page, `action="`+action+`"`) ||

@@ -12,7 +12,7 @@ import (
 	"unicode"
 
 	"github.com/curfew-proxy/curfew/agent/session"
-	"github.com/curfew-proxy/curfew/internal/util/spelling"
+	"github.com/curfew-proxy/curfew/internal/util/listing"
 )
 
 const (
@@ -70,7 +70,7 @@ func compareNames(typed, known string) (mistakes int, resembles bool) {
 	case knownName == "":
 		return 0, false
 	case typedName == knownName:
-		return spelling.Distance(typedDomain, knownDomain), mayBeOneOrganization(typedDomain, knownDomain)
+		return listing.Distance(typedDomain, knownDomain), mayBeOneOrganization(typedDomain, knownDomain)
 	case len(typedName) < minTypo:
 		return 0, false
 	case typedDomain != "" && knownDomain != "" && typedDomain != knownDomain:
@@ -88,7 +88,7 @@ func compareNames(typed, known string) (mistakes int, resembles bool) {
 	if max(len(knownName)-len(typedName), len(typedName)-len(knownName)) > allowed {
 		return 0, false
 	}
-	mistakes = spelling.Distance(typedName, knownName)
+	mistakes = listing.Distance(typedName, knownName)
 	return mistakes, mistakes <= allowed
 }
 
@@ -96,7 +96,7 @@ func compareNames(typed, known string) (mistakes int, resembles bool) {
 func mayBeOneOrganization(a, b string) bool {
 	labelA, _, _ := strings.Cut(a, ".")
 	labelB, _, _ := strings.Cut(b, ".")
-	return strings.HasSuffix(a, b) || strings.HasSuffix(b, a) || labelA == labelB || spelling.Distance(a, b) <= 2
+	return strings.HasSuffix(a, b) || strings.HasSuffix(b, a) || labelA == labelB || listing.Distance(a, b) <= 2
 }
 
 func isSeparator(r rune) bool { return !unicode.IsLetter(r) && !unicode.IsDigit(r) }

@@ -8,7 +8,7 @@ import (
 	"net"
 	"time"
 
-	"github.com/curfew-proxy/curfew/internal/util/recheck"
+	"github.com/curfew-proxy/curfew/internal/util/wait"
 )
 
 // Limits on a pause of the network that a connection outlives.
@@ -33,7 +33,7 @@ func KeepAlive(tcp *net.TCPConn) error {
 // TCP_USER_TIMEOUT cannot do this: it also ends a connection whose peer answers but does not read, as in psql | less.
 func WatchPause(limit time.Duration, look func() []State, end func()) (stop func()) {
 	limit = cmp.Or(limit, DefaultPause) + 2*probeInterval // the silence begins before the pause, and ends after it
-	return recheck.After(limit, func() time.Duration {
+	return wait.Recheck(limit, func() time.Duration {
 		left := limit
 		for _, s := range look() {
 			if !s.Closed {

@@ -8,7 +8,6 @@ import (
 	"strings"
 
 	"github.com/curfew-proxy/curfew/agent/api"
-	"github.com/curfew-proxy/curfew/internal/report/proclist"
 	"github.com/curfew-proxy/curfew/internal/util/shell"
 )
 
@@ -62,7 +61,7 @@ func NameStatement(s api.RunningStatement) string {
 }
 
 // addProcesses names the programs that are left, spared or shared. With all, it also names the others.
-func (r *Report) addProcesses(processes proclist.Report, all bool) {
+func (r *Report) addProcesses(processes ProcessReport, all bool) {
 	if !all {
 		processes = processes.Remarkable()
 	}
@@ -82,6 +81,6 @@ func (r *Report) addPassed(nodes []api.KilledNode) {
 	}
 
 	if len(passed) > 0 {
-		r.Details = append(r.Details, "passed over, and serving nobody until caught up: "+proclist.Shorten(passed))
+		r.Details = append(r.Details, "passed over, and serving nobody until caught up: "+ShortenNames(passed))
 	}
 }

@@ -7,7 +7,6 @@ import (
 	"strings"
 
 	"github.com/curfew-proxy/curfew/agent/api"
-	"github.com/curfew-proxy/curfew/internal/report/proclist"
 )
 
 // Kill is a kill or a lock with its result.
@@ -23,7 +22,7 @@ type Kill struct {
 // Report puts the kill into words.
 func (k Kill) Report() Report {
 	res := k.Result
-	processes := proclist.Of(res)
+	processes := OfProcesses(res)
 
 	var r Report
 	if res.Noted {

@@ -7,7 +7,6 @@ import (
 	"slices"
 
 	"github.com/curfew-proxy/curfew/agent/api"
-	"github.com/curfew-proxy/curfew/internal/report/proclist"
 )
 
 // OfRevocation returns the report of the revocation of grants. Repeat is as in Words.
@@ -40,7 +39,7 @@ func OfUnlock(res api.UnlockResult, verdict api.Verdict, target func(*api.Lock) 
 	for _, l := range res.Lifted {
 		locks = append(locks, "lock "+l.ID+" on "+target(&l))
 	}
-	lifted := proclist.Shorten(locks)
+	lifted := ShortenNames(locks)
 
 	var r Report
 	r.addPassed(res.Nodes)

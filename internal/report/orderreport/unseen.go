@@ -6,7 +6,6 @@ import (
 	"strings"
 
 	"github.com/curfew-proxy/curfew/agent/api"
-	"github.com/curfew-proxy/curfew/internal/report/proclist"
 	"github.com/curfew-proxy/curfew/internal/util/listing"
 )
 
@@ -50,7 +49,7 @@ func describeUnseen(res api.KillResult, ssh []string) string {
 	var parts []string
 	add := func(what string, names []string) {
 		if len(names) > 0 {
-			parts = append(parts, what+" "+proclist.Shorten(names))
+			parts = append(parts, what+" "+ShortenNames(names))
 		}
 	}
 

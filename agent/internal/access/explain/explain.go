@@ -24,7 +24,6 @@ import (
 	"github.com/curfew-proxy/curfew/agent/session"
 	"github.com/curfew-proxy/curfew/internal/util/listing"
 	"github.com/curfew-proxy/curfew/internal/util/shell"
-	"github.com/curfew-proxy/curfew/internal/util/spelling"
 )
 
 const (
@@ -130,7 +129,7 @@ func (x *Explainer) find(wanted string) (api.ServiceInfo, error) {
 			return s, nil
 		case plain == name && s.Connector != "":
 			ofConnectors = append(ofConnectors, s.Name)
-		case spelling.Distance(name, plain) <= min(len(name)/4+1, 3):
+		case listing.Distance(name, plain) <= min(len(name)/4+1, 3):
 			near = append(near, s.Name)
 		}
 	}

@@ -12,7 +12,6 @@ import (
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/agent/session"
 	"github.com/curfew-proxy/curfew/internal/util/listing"
-	"github.com/curfew-proxy/curfew/internal/util/spelling"
 )
 
 // Revoke ends one grant on all nodes, or all that a person has of one name. An error means that nothing has changed.
@@ -153,7 +152,7 @@ func includes(people []session.Identity, user *session.Identity) bool {
 func unknownID(typed string, visible []api.Grant) error {
 	var meant []string
 	for _, g := range visible {
-		isNearID := strings.HasPrefix(g.ID, typed) || spelling.Distance(g.ID, typed) <= 2
+		isNearID := strings.HasPrefix(g.ID, typed) || listing.Distance(g.ID, typed) <= 2
 		switch {
 		case g.Name == typed || g.User.HasName(typed):
 			all := api.RevokeRequest{Who: safeName(&g.User), Name: g.Name}

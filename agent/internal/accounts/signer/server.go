@@ -22,8 +22,8 @@ import (
 
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/agent/config"
+	"github.com/curfew-proxy/curfew/agent/rundir"
 	"github.com/curfew-proxy/curfew/agent/session"
-	"github.com/curfew-proxy/curfew/internal/net/childsocket"
 	"github.com/curfew-proxy/curfew/internal/service/servicename"
 	"github.com/curfew-proxy/curfew/internal/trust/authority"
 	"github.com/curfew-proxy/curfew/internal/tunnel/dialout"
@@ -107,7 +107,7 @@ func (s *Server) Use(all Services) error {
 	if len(all) == 0 || s.stop != nil {
 		return nil
 	}
-	l, err := childsocket.Listen("unixpacket", SocketPath(s.cfg.RunDir), s.cfg.UID, s.cfg.GID)
+	l, err := rundir.ListenForChild("unixpacket", SocketPath(s.cfg.RunDir), s.cfg.UID, s.cfg.GID)
 	if err != nil { // so nobody can ask for these services
 		return fmt.Errorf("the socket for certificates: %w", err)
 	}
@@ -143,7 +143,7 @@ func (s *Server) serve(ctx context.Context, l *net.UnixListener) {
 
 func (s *Server) answer(conn *net.UnixConn) error {
 	defer conn.Close()
-	if !childsocket.IsChild(conn) {
+	if !rundir.IsChild(conn) {
 		return nil
 	}
 	_ = conn.SetDeadline(time.Now().Add(requestTimeout)) // fails on a closed connection only

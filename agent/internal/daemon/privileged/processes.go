@@ -16,8 +16,8 @@ import (
 
 	"github.com/curfew-proxy/curfew/agent/config"
 	"github.com/curfew-proxy/curfew/agent/enforcer"
+	"github.com/curfew-proxy/curfew/agent/rundir"
 	"github.com/curfew-proxy/curfew/bpf"
-	"github.com/curfew-proxy/curfew/internal/net/childsocket"
 	"github.com/curfew-proxy/curfew/internal/ssh/procmark"
 	"github.com/curfew-proxy/curfew/internal/ssh/reaper"
 )
@@ -160,7 +160,7 @@ func unlessForbidden(err error) error {
 
 // start runs a Keeper, which owns marks.
 func (t *processTracking) start(marks *procmark.Marks, tracked map[string]reaper.Service) error {
-	l, err := childsocket.Listen("unix", reaper.SocketPath(t.fixed.Run), t.fixed.UID, t.fixed.GID)
+	l, err := rundir.ListenForChild("unix", reaper.SocketPath(t.fixed.Run), t.fixed.UID, t.fixed.GID)
 	if err != nil {
 		return errors.Join(err, marks.Close())
 	}
@@ -170,7 +170,7 @@ func (t *processTracking) start(marks *procmark.Marks, tracked map[string]reaper
 
 	ctx, cancel := context.WithCancel(context.Background())
 	var running sync.WaitGroup
-	running.Go(func() { keeper.Serve(ctx, l, childsocket.IsChild) })
+	running.Go(func() { keeper.Serve(ctx, l, rundir.IsChild) })
 	running.Go(func() { _ = keeper.Run(ctx) }) // it fails only to close a descriptor
 
 	t.keeper = keeper

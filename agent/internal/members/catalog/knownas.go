@@ -8,7 +8,7 @@ import (
 	"slices"
 
 	"github.com/curfew-proxy/curfew/agent/api"
-	"github.com/curfew-proxy/curfew/internal/service/knownas"
+	"github.com/curfew-proxy/curfew/internal/service/servicename"
 	"github.com/curfew-proxy/curfew/internal/util/listing"
 )
 
@@ -34,7 +34,7 @@ func (c *Catalog) contestedAddresses() (list []api.Problem) {
 	for _, e := range c.entries {
 		for _, r := range e.replicas {
 			for _, text := range r.KnownAddresses() {
-				if address, err := knownas.Parse(text); err == nil {
+				if address, err := servicename.ParseKnownAs(text); err == nil {
 					services[address.String()] = append(services[address.String()], c.serverName(e, r))
 				}
 			}

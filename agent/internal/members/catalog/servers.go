@@ -10,7 +10,7 @@ import (
 	"strings"
 
 	"github.com/curfew-proxy/curfew/agent/api"
-	"github.com/curfew-proxy/curfew/internal/service/loopback"
+	"github.com/curfew-proxy/curfew/internal/service/servicename"
 	"github.com/curfew-proxy/curfew/internal/tunnel/tunnelhello"
 	"github.com/curfew-proxy/curfew/internal/util/listing"
 )
@@ -30,7 +30,7 @@ func (m *Member) server(s *Service, forConnectors bool) string {
 	}
 
 	upstream := strings.ToLower(s.Upstream)
-	onDialingHost := loopback.Is(upstream) || net.ParseIP(host).IsUnspecified()
+	onDialingHost := servicename.IsLoopback(upstream) || net.ParseIP(host).IsUnspecified()
 	if onDialingHost && !forConnectors {
 		return upstream + " on " + m.host()
 	}
@@ -40,7 +40,7 @@ func (m *Member) server(s *Service, forConnectors bool) string {
 // host tells the member's host from those of other members.
 func (m *Member) host() string {
 	for _, address := range []string{m.Direct, m.Address} {
-		if address != "" && !loopback.Is(address) {
+		if address != "" && !servicename.IsLoopback(address) {
 			host, _, _ := net.SplitHostPort(address) // decode has checked it
 			return strings.ToLower(host)
 		}

@@ -9,7 +9,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/curfew-proxy/curfew/agent/internal/trail/auditline"
+	"github.com/curfew-proxy/curfew/agent/audit/trail"
 	"github.com/curfew-proxy/curfew/agent/session"
 	"github.com/curfew-proxy/curfew/internal/service/servicename"
 )
@@ -149,7 +149,7 @@ func (x *index) replay(ctx context.Context, b block, wanted func(tag) bool) (tra
 		}
 
 		err := x.files[lines.file-x.expired].linesAt(ctx, slices.Compact(offsets), func(text []byte) bool {
-			if l, ok := auditline.Skim(text); ok {
+			if l, ok := trail.Skim(text); ok {
 				t.add(&l.Record, l.N, place{})
 			}
 			return true

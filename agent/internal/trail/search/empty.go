@@ -11,7 +11,7 @@ import (
 
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/internal/service/servicename"
-	"github.com/curfew-proxy/curfew/internal/util/spelling"
+	"github.com/curfew-proxy/curfew/internal/util/listing"
 )
 
 // coverage says what a node could have found. Earlier releases send only Services.
@@ -133,7 +133,7 @@ func nearNames(typed string, names map[string]bool) (near []string) {
 	typed = strings.ToLower(typed)
 	distance := map[string]int{}
 	for name := range names {
-		distance[name] = spelling.Distance(typed, name)
+		distance[name] = listing.Distance(typed, name)
 		isPart := strings.Contains(name, typed) || strings.Contains(typed, name)
 		if name != "" && (distance[name] <= maxDistance || isPart) {
 			near = append(near, name)

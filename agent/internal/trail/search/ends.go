@@ -7,7 +7,7 @@ import (
 	"slices"
 
 	"github.com/curfew-proxy/curfew/agent/api"
-	"github.com/curfew-proxy/curfew/agent/internal/trail/auditline"
+	"github.com/curfew-proxy/curfew/agent/audit/trail"
 	"github.com/curfew-proxy/curfew/agent/session"
 )
 
@@ -17,7 +17,7 @@ import (
 // The map is never nil, and has at most one entry for each line of the trail. After an error, it lacks some.
 func sessionsThatUsed(ctx context.Context, x *index, q *filter) (used map[session.ID]bool, err error) {
 	uses := api.AuditQuery{Service: q.Service, OwnService: q.OwnService, ServiceNode: q.ServiceNode}
-	canMatch := auditline.Prefilter(&uses)
+	canMatch := trail.Prefilter(&uses)
 	earliest := q.Since.Add(-session.MaxLifetime) // a session can end long after its last connection
 
 	used = map[session.ID]bool{}
@@ -32,7 +32,7 @@ func sessionsThatUsed(ctx context.Context, x *index, q *filter) (used map[sessio
 			}
 
 			// A session that has taken over a connection has only the record of its close.
-			l, ok := auditline.Skim(text)
+			l, ok := trail.Skim(text)
 			isUse := l.Record.Action == api.AuditConnection || l.Record.Action == api.AuditClose
 			if ok && isUse && uses.Matches(&l.Record) {
 				used[l.Record.Session] = true

@@ -17,7 +17,6 @@ import (
 
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/agent/audit/trail"
-	"github.com/curfew-proxy/curfew/agent/internal/trail/auditline"
 	"github.com/curfew-proxy/curfew/agent/session"
 	"github.com/curfew-proxy/curfew/internal/service/servicename"
 )
@@ -192,7 +191,7 @@ func (x *index) with(ctx context.Context, f *file) (*index, error) {
 
 	damaged := false // a line since the last record
 	err := f.eachLine(ctx, func(offset uint32, text []byte) {
-		l, ok := auditline.Skim(text)
+		l, ok := trail.Skim(text)
 		if !ok {
 			damaged = true
 			return
@@ -221,7 +220,7 @@ func (x *index) with(ctx context.Context, f *file) (*index, error) {
 }
 
 // add adds a line of the last file.
-func (x *index) add(l *auditline.Line, at place) {
+func (x *index) add(l *trail.Line, at place) {
 	r := &l.Record
 	f := x.files[at.file-x.expired]
 	x.lastLine = l.N

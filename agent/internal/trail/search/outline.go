@@ -6,7 +6,7 @@ import (
 	"context"
 	"time"
 
-	"github.com/curfew-proxy/curfew/agent/internal/trail/auditline"
+	"github.com/curfew-proxy/curfew/agent/audit/trail"
 )
 
 // longAgo is before all records. The zero time would make a span empty.
@@ -55,7 +55,7 @@ func (x *index) estimate(ctx context.Context, i int) span {
 
 	var began time.Time
 	_ = x.files[i].linesAt(ctx, []uint32{0}, func(text []byte) bool { // the file before must do after an error
-		_, began, _ = auditline.Time(text)
+		_, began, _ = trail.TimeOfLine(text)
 		return false
 	})
 

@@ -6,7 +6,7 @@ import (
 	"slices"
 
 	"github.com/curfew-proxy/curfew/agent/session"
-	"github.com/curfew-proxy/curfew/cmd/internal/cli/namesakes"
+	"github.com/curfew-proxy/curfew/cmd/internal/cli"
 )
 
 // auditedPeople has the users in the results of a search, by their labels.
@@ -34,7 +34,7 @@ func (p auditedPeople) has(name string) bool {
 // label returns the name of a user. If somebody else has that name, it adds the subject, and the provider if they
 // differ.
 func (p auditedPeople) label(user session.Identity) string {
-	providers := namesakes.Index{}
+	providers := cli.Namesakes{}
 	hasNamesake := false
 	for _, other := range p[user.Label()] {
 		providers.Add(other.Label(), other.Issuer)

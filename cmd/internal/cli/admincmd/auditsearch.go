@@ -14,11 +14,10 @@ import (
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/agent/session"
 	"github.com/curfew-proxy/curfew/cmd/internal/cli"
-	"github.com/curfew-proxy/curfew/cmd/internal/cli/timeflag"
 	"github.com/curfew-proxy/curfew/cmd/text"
 )
 
-const periodHelp = timeflag.SinceHelp + `
+const periodHelp = cli.SinceHelp + `
 --until takes the same, and is the first instant after the period. A date means 00:00 of
 that day, so the whole of 3 March is --since 2026-03-03 --until 2026-03-04.`
 
@@ -36,7 +35,7 @@ func (a *app) completeSearch(q *api.AuditSearch, period periodFlags) (err error)
 		return err
 	}
 
-	q.Until, err = timeflag.Since(period.until, time.Now())
+	q.Until, err = cli.Since(period.until, time.Now())
 	if err != nil {
 		return cli.Usage("--until %q: %w", period.until, err)
 	}

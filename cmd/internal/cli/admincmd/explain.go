@@ -15,7 +15,6 @@ import (
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/agent/config"
 	"github.com/curfew-proxy/curfew/cmd/internal/cli"
-	"github.com/curfew-proxy/curfew/cmd/internal/cli/timeflag"
 	"github.com/curfew-proxy/curfew/internal/service/servicename"
 	"github.com/curfew-proxy/curfew/internal/util/lazy"
 	"github.com/curfew-proxy/curfew/internal/util/listing"
@@ -149,7 +148,7 @@ func parseAt(text string, now time.Time) (time.Time, error) {
 		return now.Add(d), nil
 	}
 
-	at, err := timeflag.Since(text, now)
+	at, err := cli.Since(text, now)
 	for err == nil && timeOfDay().MatchString(text) && at.Before(now.Add(-time.Minute)) { // the present minute counts
 		at = at.AddDate(0, 0, 1)
 	}

@@ -13,7 +13,6 @@ import (
 
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/cmd/internal/cli"
-	"github.com/curfew-proxy/curfew/cmd/internal/cli/namesakes"
 	"github.com/curfew-proxy/curfew/cmd/text"
 	"github.com/curfew-proxy/curfew/internal/util/listing"
 )
@@ -169,7 +168,7 @@ func printPeople(w io.Writer, e *api.Explanation) error {
 	var rows []row
 	nodes := map[row][]string{}
 	sources := map[row]string{} // only the nodes with a connection know one
-	names := namesakes.Index{}
+	names := cli.Namesakes{}
 	subjects := map[[2]string][]string{} // by name and issuer
 
 	for _, n := range e.Nodes {

@@ -13,9 +13,8 @@ import (
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/agent/session"
 	"github.com/curfew-proxy/curfew/cmd/internal/cli"
-	"github.com/curfew-proxy/curfew/cmd/internal/cli/namesakes"
 	"github.com/curfew-proxy/curfew/cmd/text"
-	"github.com/curfew-proxy/curfew/internal/report/proclist"
+	"github.com/curfew-proxy/curfew/internal/report/orderreport"
 	"github.com/curfew-proxy/curfew/internal/util/listing"
 )
 
@@ -45,7 +44,7 @@ func (a *app) printEnded(res api.KillResult) error {
 	}
 	a.Say("check: " + check(res) + layers)
 	a.Say(res.Statements().String())
-	a.Say(proclist.Of(res).Summary())
+	a.Say(orderreport.OfProcesses(res).Summary())
 	return a.printKilledNodes(res.Nodes)
 }
 
@@ -56,7 +55,7 @@ func (a *app) printMatched(ctx context.Context, res api.KillResult, local bool) 
 		return nil
 	}
 
-	conns, users, names := map[session.ID]int{}, map[session.ID]session.Identity{}, namesakes.Index{}
+	conns, users, names := map[session.ID]int{}, map[session.ID]session.Identity{}, cli.Namesakes{}
 	for _, c := range res.Connections {
 		conns[c.Session]++
 		users[c.Session] = session.Identity{Issuer: c.Issuer, Subject: cmp.Or(c.User, c.Subject)}
@@ -91,7 +90,7 @@ func (a *app) printKilledConnections(res api.KillResult) error {
 	}
 
 	slices.SortStableFunc(list, func(x, y api.KilledConnection) int { return cmp.Compare(severity(x), severity(y)) })
-	names := namesakes.Index{}
+	names := cli.Namesakes{}
 	for _, c := range list {
 		names.AddConnection(c.ConnectionInfo)
 	}

@@ -13,7 +13,6 @@ import (
 
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/cmd/internal/cli"
-	"github.com/curfew-proxy/curfew/cmd/internal/cli/namesakes"
 	"github.com/curfew-proxy/curfew/cmd/text"
 	"github.com/curfew-proxy/curfew/internal/report/orderreport"
 	"github.com/curfew-proxy/curfew/internal/util/shell"
@@ -169,7 +168,7 @@ any name. A lock without them holds for its name or group.`,
 				return a.PrintJSON(list)
 			}
 			t := cli.NewTable(a.Out, "ID", "WHO", "SUBJECTS", "CREATED", "ENDS", "BY", "REASON")
-			names := namesakes.InLocks(list)
+			names := cli.NamesakesInLocks(list)
 			for _, l := range list {
 				ends := "when lifted"
 				if !l.Expires.IsZero() {
@@ -182,7 +181,7 @@ any name. A lock without them holds for its name or group.`,
 	}
 }
 
-func lockedSubjects(l *api.Lock, names namesakes.Index) string {
+func lockedSubjects(l *api.Lock, names cli.Namesakes) string {
 	subjects := make([]string, len(l.Users))
 	for i, u := range l.Users {
 		subjects[i] = u.Subject + names.Suffix(u.Label(), u.Issuer)
@@ -203,7 +202,7 @@ func (a *app) printLock(l *api.Lock) {
 // lockedWho returns the target of a lock, with its subjects if they differ from that.
 func lockedWho(l *api.Lock) string {
 	who := l.Target()
-	if subjects := lockedSubjects(l, namesakes.InLocks([]api.Lock{*l})); subjects != "" && subjects != who {
+	if subjects := lockedSubjects(l, cli.NamesakesInLocks([]api.Lock{*l})); subjects != "" && subjects != who {
 		who += " (" + subjects + ")"
 	}
 	return who

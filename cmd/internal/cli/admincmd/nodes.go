@@ -14,7 +14,6 @@ import (
 
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/cmd/internal/cli"
-	"github.com/curfew-proxy/curfew/cmd/internal/cli/nodehealth"
 	"github.com/curfew-proxy/curfew/cmd/text"
 	"github.com/curfew-proxy/curfew/internal/util/shell"
 )
@@ -84,10 +83,10 @@ func (a *app) printNodes(info api.ClusterInfo, links bool) error {
 		}
 	}
 	fmt.Fprintf(a.Out, "cluster %s: %s\n", text.Clean(info.ID[:min(shortID, len(info.ID))]), text.Clean(majority))
-	fmt.Fprintf(a.Out, "last drill: %s\n", nodehealth.Drill(info.Drill))
+	fmt.Fprintf(a.Out, "last drill: %s\n", cli.DescribeDrill(info.Drill))
 	for _, n := range info.Nodes {
 		for _, p := range n.Problems {
-			nodehealth.PrintMemberProblem(a.Out, api.NodeProblem{Node: n.Name, Problem: p})
+			cli.PrintMemberProblem(a.Out, api.NodeProblem{Node: n.Name, Problem: p})
 		}
 	}
 	for _, w := range info.Warnings {
@@ -107,7 +106,7 @@ func (a *app) showMembers(nodes []api.NodeInfo) error {
 			sessions, connections = "", ""
 		}
 		t.Row(nodeName(n), n.Address, nodeState(n), n.Role, sessions, connections, expires, n.Version,
-			nodehealth.Enforcement(n))
+			cli.DescribeEnforcement(n))
 	}
 	return t.Flush()
 }

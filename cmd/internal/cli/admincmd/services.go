@@ -11,7 +11,6 @@ import (
 
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/cmd/internal/cli"
-	"github.com/curfew-proxy/curfew/cmd/internal/cli/nodehealth"
 	"github.com/curfew-proxy/curfew/internal/util/listing"
 )
 
@@ -37,7 +36,7 @@ CONNECTIONS counts those at this node.`,
 				return a.PrintJSON(list)
 			}
 			err = a.printServiceInfos(list)
-			for _, warning := range nodehealth.ServiceWarnings(list) {
+			for _, warning := range cli.ServiceWarnings(list) {
 				a.Warnf("%s", warning)
 			}
 			return err

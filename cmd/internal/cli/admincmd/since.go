@@ -7,13 +7,12 @@ import (
 	"time"
 
 	"github.com/curfew-proxy/curfew/cmd/internal/cli"
-	"github.com/curfew-proxy/curfew/cmd/internal/cli/timeflag"
 )
 
 // parseSince reads the value of --since.
 func (a *app) parseSince(text string) (time.Time, error) {
 	now := time.Now()
-	t, err := timeflag.Since(text, now)
+	t, err := cli.Since(text, now)
 	if err != nil {
 		return t, cli.Usage("--since %q: %w", text, err)
 	}
@@ -36,7 +35,7 @@ func (s *eventsSince) Set(text string) error {
 		return nil
 	}
 	*s = eventsSince{time: text}
-	_, err := timeflag.Since(text, time.Now())
+	_, err := cli.Since(text, time.Now())
 	return err
 }
 

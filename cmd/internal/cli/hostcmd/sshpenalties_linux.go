@@ -14,8 +14,6 @@ import (
 	"github.com/curfew-proxy/curfew/agent"
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/agent/config"
-	"github.com/curfew-proxy/curfew/cmd/internal/host/localsshd"
-	"github.com/curfew-proxy/curfew/internal/service/loopback"
 	"github.com/curfew-proxy/curfew/internal/service/servicename"
 	"github.com/curfew-proxy/curfew/internal/ssh/sshpenalty"
 )
@@ -52,7 +50,7 @@ func examineLocalSSHD(ctx context.Context, f agent.Finding, upstream string) age
 		return f
 	}
 
-	spared, err := localsshd.Spares(ctx, to, from)
+	spared, err := sshdSpares(ctx, to, from)
 	switch {
 	case err != nil:
 		f.Detail += ": " + err.Error()
@@ -76,7 +74,7 @@ func (s *setup) penaltySteps() string {
 		}
 
 		script := sshpenalty.Script(sshpenalty.Loopback)
-		if !loopback.Is(f.upstream) {
+		if !servicename.IsLoopback(f.upstream) {
 			script = "# Write the addresses from which sshd sees the nodes in place of NODES, with commas.\n" +
 				sshpenalty.Script("NODES")
 		}

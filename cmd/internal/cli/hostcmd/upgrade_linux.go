@@ -15,7 +15,6 @@ import (
 	"github.com/curfew-proxy/curfew/agent/control"
 	"github.com/curfew-proxy/curfew/agent/rundir"
 	"github.com/curfew-proxy/curfew/cmd/internal/cli"
-	"github.com/curfew-proxy/curfew/cmd/internal/cli/nodehealth"
 	"github.com/curfew-proxy/curfew/cmd/text"
 )
 
@@ -49,7 +48,7 @@ func (a *app) upgrade(ctx context.Context, run string) error {
 		return err
 	}
 	if result.Outcome == rundir.Upgraded {
-		result.Warnings = append(result.Warnings, nodehealth.ServiceWarnings(servicesAfterUpgrade(ctx, run))...)
+		result.Warnings = append(result.Warnings, cli.ServiceWarnings(servicesAfterUpgrade(ctx, run))...)
 		result.Warnings = append(result.Warnings, gatewayWarnings(ctx, run)...)
 	}
 	for _, warning := range result.Warnings {

@@ -19,7 +19,6 @@ import (
 
 	"github.com/curfew-proxy/curfew/cmd/client"
 	"github.com/curfew-proxy/curfew/cmd/internal/cli"
-	"github.com/curfew-proxy/curfew/cmd/internal/laptop/sshterminal"
 )
 
 // connectFlags are the flags of connect.
@@ -108,7 +107,7 @@ func (a *app) connect(ctx context.Context, f connectFlags, service string, comma
 		return err
 	}
 	if f.stdio {
-		a.Err = sshterminal.Errors(a.Err, f.login)
+		a.Err = sshErrors(a.Err, f.login)
 	}
 	if f.login {
 		var err error

@@ -17,7 +17,6 @@ import (
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/cmd/client"
 	"github.com/curfew-proxy/curfew/cmd/internal/cli"
-	"github.com/curfew-proxy/curfew/cmd/internal/cli/nodehealth"
 	"github.com/curfew-proxy/curfew/cmd/text"
 	"github.com/curfew-proxy/curfew/internal/util/listing"
 	"github.com/curfew-proxy/curfew/internal/util/shell"
@@ -235,7 +234,7 @@ func (a *app) printAgent(st *api.Status) {
 	if f := st.AuthorityFingerprint; f != nil {
 		fmt.Fprintf(a.Out, "%-12s %s (for login --fingerprint; outlasts renewals under this CA)\n", "CA:", f)
 	}
-	fmt.Fprintf(a.Out, "%-12s %s\n", "last drill:", nodehealth.Drill(st.Drill))
+	fmt.Fprintf(a.Out, "%-12s %s\n", "last drill:", cli.DescribeDrill(st.Drill))
 	if st.Grants > 0 {
 		fmt.Fprintf(a.Out, "%-12s %d %s\n", "grants:", st.Grants, a.Aim("in force; list them with: curfew grants"))
 	}
@@ -247,7 +246,7 @@ func (a *app) printAgent(st *api.Status) {
 		fmt.Fprintf(a.Out, "%-12s %s\n%-12s hint: %s\n", "problem:", text.Clean(p.String()), "", text.Clean(a.Aim(p.Hint)))
 	}
 	for _, p := range st.MemberProblems {
-		nodehealth.PrintMemberProblem(a.Out, p)
+		cli.PrintMemberProblem(a.Out, p)
 	}
 	for _, p := range st.Limitations {
 		fmt.Fprintf(a.Out, "%-12s %s\n%-12s hint: %s\n", "warning:", text.Clean(p.String()), "", text.Clean(a.Aim(p.Hint)))

@@ -9,7 +9,7 @@ import (
 	"net/netip"
 	"slices"
 
-	"github.com/curfew-proxy/curfew/internal/service/knownas"
+	"github.com/curfew-proxy/curfew/internal/service/servicename"
 	"github.com/curfew-proxy/curfew/internal/util/lazy"
 )
 
@@ -34,8 +34,8 @@ type Redirect struct {
 }
 
 // address is valid for a checked redirect.
-func (r Redirect) address() knownas.Address {
-	address, _ := knownas.Parse(r.KnownAs)
+func (r Redirect) address() servicename.KnownAs {
+	address, _ := servicename.ParseKnownAs(r.KnownAs)
 	return address
 }
 
@@ -87,7 +87,7 @@ func (p Plan) check() error {
 }
 
 func (r Redirect) check() error {
-	address, err := knownas.Parse(r.KnownAs)
+	address, err := servicename.ParseKnownAs(r.KnownAs)
 	if err != nil {
 		return err
 	}
@@ -120,7 +120,7 @@ func checkReal(ips []netip.Addr) error {
 		return fmt.Errorf("the name has more than %d addresses", maxReal)
 	}
 	for _, ip := range ips {
-		if err := knownas.CheckIP(ip); err != nil {
+		if err := servicename.CheckIP(ip); err != nil {
 			return err
 		}
 	}

@@ -9,7 +9,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/curfew-proxy/curfew/internal/service/knownas"
+	"github.com/curfew-proxy/curfew/internal/service/servicename"
 	"github.com/curfew-proxy/curfew/internal/util/shell"
 )
 
@@ -42,7 +42,7 @@ func ManualSteps(goos string, p Plan) (string, error) {
 // ManualDestinations returns what programs connect to after ManualSteps, for the known_as of a service.
 func ManualDestinations(knownAs []string) (list []netip.AddrPort) {
 	for _, entry := range knownAs {
-		address, err := knownas.Parse(entry)
+		address, err := servicename.ParseKnownAs(entry)
 		if _, isIP := address.IP(); err == nil && !isIP {
 			list = append(list, netip.AddrPortFrom(freeAddress(address.Host, nil), address.Port))
 		}

@@ -14,7 +14,7 @@ import (
 	"strconv"
 	"time"
 
-	"github.com/curfew-proxy/curfew/internal/service/knownas"
+	"github.com/curfew-proxy/curfew/internal/service/servicename"
 	"github.com/curfew-proxy/curfew/internal/util/listing"
 )
 
@@ -127,7 +127,7 @@ func (sys System) newSurvey(uid uint32, c Catalog) (*survey, error) {
 func groupOffers(offers []Redirect) map[string][]Redirect {
 	groups := map[string][]Redirect{}
 	for _, o := range offers {
-		if address, err := knownas.Parse(o.KnownAs); err == nil {
+		if address, err := servicename.ParseKnownAs(o.KnownAs); err == nil {
 			o.KnownAs = address.String()
 		}
 
@@ -233,7 +233,7 @@ var errNoPort = errors.New("has no open port; `curfew up` or its log says why")
 // redirectFor returns the redirect for the offers of one address, or the reason why there can be none.
 func (s *survey) redirectFor(ctx context.Context, claims []Redirect) (Redirect, error) {
 	r := claims[0]
-	address, err := knownas.Parse(r.KnownAs)
+	address, err := servicename.ParseKnownAs(r.KnownAs)
 	if err != nil {
 		r.KnownAs = fmt.Sprintf("%.80q", r.KnownAs)
 		return r, err
@@ -267,13 +267,13 @@ func (s *survey) redirectFor(ctx context.Context, claims []Redirect) (Redirect, 
 
 // realAddresses returns Redirect.Real. A line in the hosts file takes all ports of its name. So the name of a gateway
 // keeps its addresses, and so does a name that has a line already.
-func (s *survey) realAddresses(ctx context.Context, address knownas.Address) (ips []netip.Addr, err error) {
+func (s *survey) realAddresses(ctx context.Context, address servicename.KnownAs) (ips []netip.Addr, err error) {
 	if ip, ok := address.IP(); ok {
 		return []netip.Addr{ip}, nil
 	}
 
 	for _, line := range s.hosts.others[address.Host] {
-		if knownas.CheckIP(line.ip) != nil {
+		if servicename.CheckIP(line.ip) != nil {
 			return nil, fmt.Errorf("line %d of %s gives the name the address %s; delete the name there",
 				line.number, hostsPath, line.ip)
 		}
@@ -291,7 +291,7 @@ func (s *survey) realAddresses(ctx context.Context, address knownas.Address) (ip
 	return ips, checkReal(ips)
 }
 
-func (s *survey) gatewayAddresses(ctx context.Context, address knownas.Address) ([]netip.Addr, error) {
+func (s *survey) gatewayAddresses(ctx context.Context, address servicename.KnownAs) ([]netip.Addr, error) {
 	if s.hosts.own[address.Host].IsValid() {
 		return nil, fmt.Errorf("an agent has this name now, and its line in %s hides that agent; install twice", hostsPath)
 	}
@@ -311,7 +311,7 @@ func (s *survey) gatewayAddresses(ctx context.Context, address knownas.Address) 
 }
 
 // isGateway reports whether a redirect would catch Curfew's own connections.
-func (s *survey) isGateway(ctx context.Context, address knownas.Address, ips []netip.Addr) bool {
+func (s *survey) isGateway(ctx context.Context, address servicename.KnownAs, ips []netip.Addr) bool {
 	if len(ips) == 0 {
 		return false
 	}

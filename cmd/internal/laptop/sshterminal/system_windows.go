@@ -1,9 +1,0 @@
-// SPDX-License-Identifier: Apache-2.0
-
-package sshterminal
-
-// OpenSSH for Windows has no ControlPersist.
-
-func leadsSession(int) bool { return false }
-
-func show(string, []byte) bool { return false }

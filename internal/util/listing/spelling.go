@@ -1,0 +1,32 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package listing
+
+// This file measures how similar two words are, for suggestions after a typing error.
+
+// Distance returns the number of insertions, deletions, replacements and swaps of neighbours between a and b.
+func Distance(a, b string) int {
+	const longest = 64 // limits the work
+	if len(a) > longest || len(b) > longest {
+		return len(a) + len(b)
+	}
+	before, last, row := make([]int, len(b)+1), make([]int, len(b)+1), make([]int, len(b)+1)
+	for j := range last {
+		last[j] = j
+	}
+	for i := 1; i <= len(a); i++ {
+		row[0] = i
+		for j := 1; j <= len(b); j++ {
+			change := 1
+			if a[i-1] == b[j-1] {
+				change = 0
+			}
+			row[j] = min(last[j]+1, row[j-1]+1, last[j-1]+change)
+			if i > 1 && j > 1 && a[i-1] == b[j-2] && a[i-2] == b[j-1] {
+				row[j] = min(row[j], before[j-2]+1)
+			}
+		}
+		before, last, row = last, row, before
+	}
+	return last[len(b)]
+}
