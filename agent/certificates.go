@@ -5,21 +5,32 @@
 package agent
 
 import (
+	"bytes"
 	"cmp"
 	"context"
+	"crypto/sha256"
 	"crypto/tls"
 	"crypto/x509"
+	"encoding/json"
 	"fmt"
+	"net"
 	"os"
 	"path/filepath"
+	"slices"
+	"syscall"
 	"time"
 
+	"github.com/curfew-proxy/curfew/agent/api"
+	"github.com/curfew-proxy/curfew/agent/atomicfile"
 	"github.com/curfew-proxy/curfew/agent/cluster"
 	"github.com/curfew-proxy/curfew/agent/internal/daemon/legacy"
 	"github.com/curfew-proxy/curfew/agent/internal/members/succession"
 	"github.com/curfew-proxy/curfew/agent/metrics"
 	"github.com/curfew-proxy/curfew/agent/servercert"
+	"github.com/curfew-proxy/curfew/agent/session"
 	"github.com/curfew-proxy/curfew/gossip/pki"
+	"github.com/curfew-proxy/curfew/internal/trust/keyhome"
+	"github.com/curfew-proxy/curfew/internal/util/shell"
 )
 
 // certificates has the certificates that this node shows to other nodes and to clients.
@@ -183,4 +194,181 @@ func (c *certificates) wouldShow(next *runtimeConfig) succession.Gateway {
 func gatewayOf(source *servercert.Source, c *runtimeConfig) succession.Gateway {
 	return succession.Gateway{Address: c.gateway(), Listen: c.Listen,
 		Chain: source.Chain(), Anchor: source.Anchor(c.GatewayHost())}
+}
+
+// problems reports certificates that clients or other nodes will refuse.
+func (c *certificates) problems() (list []api.Problem) {
+	const about, hint = "certificate", "start an authority; if all are lost for good, see: curfew nodes"
+	if c.gateway.Authorities() == nil && !c.usesIssued() { // an issued one lacks them only outside its lifetime
+		list = append(list, api.Problem{About: about,
+			Text: "the root CA of the gateway's certificate is not known, so psql and others cannot check it",
+			Hint: "append the root to the file in tls.certificate"})
+	}
+	list = append(list, c.renewalProblems()...)
+	host, _, _ := net.SplitHostPort(c.config.Load().gateway()) // empty without a gateway
+	if c.kept != nil && host != "" && c.gateway.Chain()[0].Equal(c.kept.Leaf) &&
+		c.kept.Leaf.VerifyHostname(host) != nil {
+		list = append(list, api.Problem{About: about, Text: "the certificate that the agent has kept is not valid for " + host,
+			Hint: "delete agent-key.pem in the state directory, and restart; users must then confirm a new fingerprint"})
+	}
+	s := c.node.Status()
+	if s.Expired && !s.Authority {
+		return list // no authority can renew them: see cluster.Node.Expired
+	}
+	if s.Overdue {
+		list = append(list, api.Problem{About: about, Hint: hint,
+			Text: fmt.Sprintf("this node's certificate has not been renewed for over a week, and expires on %s: no authority of the cluster answers", s.Expires.Format(time.DateOnly))})
+	}
+	if c.usesIssued() && !s.GatewayExpires.IsZero() && s.GatewayExpires.Sub(c.clock.Wall()) < gatewayWarning {
+		list = append(list, api.Problem{About: about, Hint: hint,
+			Text: fmt.Sprintf("the gateway's certificate expires on %s, and clients will refuse it then: no authority of the cluster answers", s.GatewayExpires.Format(time.DateTime))})
+	}
+	return list
+}
+
+// renewalProblems reports the operator's certificates that end soon, and changed files that cannot be used.
+func (c *certificates) renewalProblems() (list []api.Problem) {
+	now := c.config.Load()
+	for _, text := range now.Certificates().Problems {
+		list = append(list, api.Problem{About: "certificate", Text: text,
+			Hint: "correct the files; if they are right as they are, run: curfew reload"})
+	}
+	if c.usesIssued() {
+		return list
+	}
+	files, ends := now.AllCertificates(), c.gateway.Ending(c.clock.Wall())
+	for i := range max(len(files), 1) { // a certificate that the agent has kept has no files
+		name := "the gateway's certificate"
+		if i < len(files) {
+			name = files[i].Certificate
+		}
+		if end, near := ends[i]; near {
+			list = append(list, api.Problem{About: "certificate",
+				Text: name + " is valid only until " + end.Local().Format(time.DateTime),
+				Hint: "renew the certificate; the agent uses the new files within seconds"})
+		}
+	}
+	return list
+}
+
+// seenTokenFile has the hash of the token that cluster.token_file had at the last start.
+const seenTokenFile = "seen-token"
+
+// enrol joins a cluster if the node has a secret, or a token that it needs. Dir is the cluster's directory.
+func (c *certificates) enrol(ctx context.Context, dir string) error {
+	k := c.initial.Cluster
+	if !k.Enabled() {
+		return c.checkNoMember(dir)
+	}
+	if k.SecretFile != "" {
+		return cluster.Enrol(ctx, cluster.Enrolment{Identity: c.node, Dir: dir, Advertise: k.Advertise,
+			Host: c.initial.Host, Secret: c.initial.firstWord(k.SecretFile), Log: c.log})
+	}
+	if err := cluster.ExpectJoin(c.node, dir); err != nil {
+		return err
+	}
+
+	// The file stays in place, so its token counts only once. Otherwise it would undo a later join or reset.
+	fromFile, mark := c.initial.firstWord(k.TokenFile), filepath.Join(dir, seenTokenFile)
+	hash := fmt.Appendf(nil, "%x\n", sha256.Sum256([]byte(fromFile)))
+	seen, _ := os.ReadFile(mark)
+	token := c.initial.Join
+	used := token == fromFile && bytes.Equal(seen, hash) && c.node.Cluster() != ""
+	err := cluster.Enrol(ctx, cluster.Enrolment{Identity: c.node, Dir: dir, Advertise: k.Advertise,
+		Host: c.initial.Host, Token: token, TokenUsed: used, Log: c.log})
+	if err != nil || used || token == "" || fromFile == "" {
+		return err
+	}
+	if err := atomicfile.Write(mark, hash); err != nil { // the agent must start on a full disk
+		c.log.Warn("the use of cluster.token_file is not noted: delete that key from the configuration", "error", err)
+	}
+	return nil
+}
+
+// noteJoin must follow reportRestore: whatever the state directory has lost, a new key has promised none of it.
+func (c *certificates) noteJoin() error {
+	if !c.newKey {
+		return nil
+	}
+	return cluster.NoteJoined(filepath.Join(c.initial.State, clusterDir))
+}
+
+// checkNoMember keeps a member without the section cluster from serving beyond the reach of kills.
+func (c *certificates) checkNoMember(dir string) error {
+	knowsOthers, err := cluster.WasMember(dir)
+	if err != nil {
+		return err
+	}
+	joined := c.node.Cluster() != "" && !c.node.Status().Authority
+	if !knowsOthers && !joined {
+		return nil
+	}
+	return &api.Error{Code: api.CodeForbidden,
+		Message: "this node is a member of a cluster, but its configuration has no cluster section: kills would not reach it",
+		Hint: "put the section back; to leave for good, and without the cluster's sessions, run `curfew cluster remove " +
+			shell.Args(c.initial.Name) + "` on an authority, and here: rm -r " + shell.Quote(dir)}
+}
+
+// isOfLostCluster reports whether a stored session is from a cluster whose directory was deleted here. Kills in that
+// cluster no longer reach this node.
+func (c *certificates) isOfLostCluster(s *session.Session) bool {
+	return c.newRoot && s.Ended == nil && pki.IsID(s.Origin.Node)
+}
+
+// Users type a node's name as a part of its services' names, and their local ports depend on those. So a node takes
+// the host's name only once for each ID. The privileged process does not read the state, and so does not know of this.
+
+// nameFile is in the state directory.
+const nameFile = "name.json"
+
+// nameNote is the content of nameFile.
+type nameNote struct {
+	ID   string `json:"id"`
+	Name string `json:"name"`
+	// Home reveals the clone of a single agent. That of a member gets another ID.
+	Home keyhome.Home `json:"home"`
+}
+
+// chooseName returns the name of this node, and stores it. Running means that this process takes the place of another
+// one, while the agent goes on.
+func (c *certificates) chooseName(running bool) string {
+	path := filepath.Join(c.initial.State, nameFile)
+	var was nameNote
+	if data, err := os.ReadFile(path); err == nil {
+		_ = json.Unmarshal(data, &was) // a damaged file counts as none
+	}
+
+	now := nameNote{ID: c.node.ID(), Name: c.initial.Name,
+		Home: keyhome.Home{Host: keyhome.Host(c.initial.Host), Address: c.initial.Name}}
+	if info, err := os.Stat(c.initial.State); err == nil {
+		now.Home.Inode = info.Sys().(*syscall.Stat_t).Ino
+	}
+
+	isClone := !c.initial.Cluster.Enabled() && was.Home.WhyCopy(now.Home) != ""
+	keepsName := c.initial.ExplicitName == "" && !isClone
+	own, err := c.node.Certificate()
+	switch {
+	case was.ID == now.ID && was.Name != "" && (running || keepsName):
+		now.Name = was.Name
+	case was.ID == "" && err == nil && !running && keepsName: // earlier releases have the name only there
+		now.Name = own.Leaf.Subject.CommonName
+	}
+
+	if now != was {
+		data, _ := json.Marshal(now)                         // strings and numbers
+		if err := atomicfile.Write(path, data); err != nil { // the agent must start on a full disk
+			c.log.Warn("the name of this node is not stored", "error", err)
+		}
+	}
+	return now.Name
+}
+
+// useName gives a configuration the name that the node has. Only an explicit other name needs a restart.
+func (r *runtimeConfig) useName(name string) {
+	r.Name = name
+
+	r.Fixed = slices.DeleteFunc(r.Fixed, func(key string) bool { return key == "name" })
+	if r.ExplicitName != "" && r.ExplicitName != name {
+		r.Fixed = slices.Insert(r.Fixed, 0, "name")
+	}
 }

@@ -5,14 +5,23 @@
 package agent
 
 import (
+	"cmp"
 	"context"
+	"encoding/json"
+	"errors"
 	"fmt"
+	"io/fs"
+	"net"
 	"net/netip"
+	"os"
+	"path/filepath"
 	"slices"
+	"strconv"
 	"sync/atomic"
 	"time"
 
 	"github.com/curfew-proxy/curfew/agent/api"
+	"github.com/curfew-proxy/curfew/agent/atomicfile"
 	"github.com/curfew-proxy/curfew/agent/cluster"
 	"github.com/curfew-proxy/curfew/agent/config"
 	"github.com/curfew-proxy/curfew/agent/identity"
@@ -218,4 +227,128 @@ func (c comparedCluster) Nodes() api.ClusterInfo {
 		}
 	}
 	return info
+}
+
+// offer translates the configuration for package catalog. The addresses are those of the initial configuration.
+func (r *runtimeConfig) offer(initial *runtimeConfig) *catalog.Offer {
+	o := &catalog.Offer{Address: initial.gateway(), Direct: initial.directAddress()}
+	o.Settings = previousSettings(r.Config)
+	o.SettingsInEffect = sharedSettings(r.Config)
+	o.Groups, o.AnyGroup = r.policy().Groups()
+	o.ForbidKeepActive = r.Sessions.ForbidKeepActive
+	for _, p := range r.Providers {
+		o.Providers = append(o.Providers, catalog.Provider{Name: p.Name, Issuer: p.Issuer,
+			Every: api.Seconds(p.Revalidate.Every), Grace: api.Seconds(p.Revalidate.Grace)})
+	}
+	for _, g := range r.Grants {
+		o.Grants = append(o.Grants, catalog.Grant{Name: g.Name, OnlyRoot: g.Give == "" && g.Take == ""})
+	}
+	for _, m := range r.Machines {
+		o.Machines = append(o.Machines, m.Name)
+		if !slices.ContainsFunc(o.MachineIssuers, func(p catalog.Provider) bool { return p.Issuer == m.Issuer }) {
+			o.MachineIssuers = append(o.MachineIssuers, catalog.Provider{Name: m.Name, Issuer: m.Issuer})
+		}
+	}
+	for i := range r.Services {
+		s := &r.Services[i]
+		list := &o.Services
+		if s.Connectors != nil {
+			list = &o.ForConnectors
+		}
+
+		rule := previousRule(*s)
+		inEffect := ruleHash(*s)
+		if inEffect == rule {
+			inEffect = ""
+		}
+		*list = append(*list, catalog.Service{Service: userService(s), Local: s.Local, Connectors: s.Connectors,
+			Listen: s.Listen, PlainListen: s.PlainListen, Upstream: s.Upstream, Allow: s.Allow,
+			Rule: rule, RuleInEffect: inEffect,
+			Ports: initial.portsOf(s), TrustedOrigins: s.TrustedOrigins, ReplicaGroup: s.ReplicaGroup,
+			AccountRules: accountRules(s), Authority: r.authorityOf(s), Processes: s.Processes != ""})
+	}
+	return o
+}
+
+// authorityOf returns the fingerprint of a service's authority, or "".
+func (r *runtimeConfig) authorityOf(s *config.Service) string {
+	if r.ServiceOf(s.Name) == nil { // no namesake, so the settings can be those of an earlier release
+		return cmp.Or(r.Authorities[s.Key()], r.Authorities[s.Name])
+	}
+	return r.Authorities[s.Key()]
+}
+
+// directAddress returns the host:port at which clients reach this node and no other, or "" without a cluster.
+func (r *runtimeConfig) directAddress() string {
+	host, _, err := net.SplitHostPort(r.Cluster.Advertise)
+	if err != nil {
+		return ""
+	}
+	for _, a := range r.Listen {
+		switch {
+		case a.Addr().IsUnspecified():
+			return net.JoinHostPort(host, strconv.Itoa(int(a.Port())))
+		case !a.Addr().IsLoopback() && !a.Addr().IsLinkLocalUnicast():
+			return a.String()
+		}
+	}
+	return r.Listen[0].String()
+}
+
+// A restart makes a node forget who has used its SSH and Kubernetes services, so a kill names all of them. That misses a
+// service which the node no longer has. So the node stores when it last lost one, and publishes that time.
+
+const serviceHistoryFile = "service-history.json" // in the state directory
+
+// serviceHistory is about a node's SSH and Kubernetes services. Later releases read it. Only one goroutine may use it
+// at a time.
+type serviceHistory struct {
+	Keys      []string  `json:"keys,omitempty"`      // see catalog.Offer.SSHAndKubernetes
+	RemovedAt time.Time `json:"removed_at,omitzero"` // see catalog.Offer.ServiceRemovedAt
+
+	saved bool
+}
+
+// readServiceHistory assumes a removal just now if the history is damaged, or missing at a node that has run before.
+func readServiceHistory(state string, hasRunBefore bool, now time.Time) *serviceHistory {
+	content, err := os.ReadFile(filepath.Join(state, serviceHistoryFile))
+	if errors.Is(err, fs.ErrNotExist) && !hasRunBefore {
+		return &serviceHistory{}
+	}
+
+	h := &serviceHistory{saved: true}
+	if err != nil || json.Unmarshal(content, h) != nil {
+		return &serviceHistory{RemovedAt: now}
+	}
+	return h
+}
+
+// update takes the services of a new configuration. It does not touch the disk.
+func (h *serviceHistory) update(keys []string, now time.Time) {
+	if slices.Equal(h.Keys, keys) {
+		return
+	}
+
+	if slices.ContainsFunc(h.Keys, func(key string) bool { return !slices.Contains(keys, key) }) {
+		h.RemovedAt = now
+	}
+	h.Keys = keys
+	h.saved = false
+}
+
+// save writes the history if it has changed.
+func (h *serviceHistory) save(state string) error {
+	if h.saved {
+		return nil
+	}
+
+	path := filepath.Join(state, serviceHistoryFile)
+	content, _ := json.Marshal(h) // none of its types can fail
+	if err := atomicfile.Write(path, content); err != nil {
+		_ = os.Remove(path) // an outdated file could hide a removal
+		return err
+	}
+
+	h.saved = true
+	return nil
 }

@@ -7,15 +7,32 @@ package agent
 import (
 	"bytes"
 	"io"
+	"log/slog"
 	"reflect"
 	"slices"
 	"strings"
+	"sync/atomic"
+	"time"
 
+	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/agent/config"
+	"github.com/curfew-proxy/curfew/agent/hostclock"
+	"github.com/curfew-proxy/curfew/agent/identity/openid"
 	"github.com/curfew-proxy/curfew/agent/internal/access/cuts"
 	"github.com/curfew-proxy/curfew/agent/internal/daemon/settings"
+	"github.com/curfew-proxy/curfew/agent/internal/trail/configaudit"
 	"github.com/curfew-proxy/curfew/internal/ssh/logins"
 )
+
+// environment is what all features of the proxy process share.
+type environment struct {
+	version string
+	log     *slog.Logger
+	started time.Time
+	clock   hostclock.Clock
+	initial *runtimeConfig                // at the start
+	config  atomic.Pointer[runtimeConfig] // now
+}
 
 // runtimeConfig is the configuration of the proxy process. Its methods translate it for the parts.
 type runtimeConfig struct {
@@ -135,4 +152,83 @@ func readAtStart(c config.Cluster) config.Cluster {
 func limitsAtStart(l config.Limits) config.Limits {
 	l.OldProcessAge, l.DrainTimeout = 0, 0
 	return l
+}
+
+// emailTrust is session.TableConfig.EmailTrust. A node without the provider knows only the name of its issuer.
+func (r *runtimeConfig) emailTrust(issuer string) (vouched, doubted bool) {
+	needsVouching := openid.DoubtsEmail(issuer, "")
+
+	var entries, trusting int
+	note := func(trusts bool) {
+		entries++
+		if trusts {
+			trusting++
+		}
+	}
+	for i := range r.Providers {
+		if p := &r.Providers[i]; p.Issuer == issuer {
+			needsVouching = needsVouching || openid.DoubtsEmail(issuer, p.Profile)
+			note(p.TrustUnverifiedEmail)
+		}
+	}
+	for i := range r.Machines {
+		if m := &r.Machines[i]; m.Issuer == issuer {
+			note(m.TrustUnverifiedEmail)
+		}
+	}
+
+	isTrusted := entries > 0 && trusting == entries // the session may have come through any of them
+	return needsVouching && isTrusted, needsVouching && !isTrusted
+}
+
+// This file decides which services stop when this node has no majority. Package cluster counts the nodes.
+
+// strictServices returns the keys of the services with "partition: strict".
+func (r *runtimeConfig) strictServices() []string { return r.keysWithPartition(config.PartitionStrict) }
+
+// strictByDefault returns the keys of the services that are strict in a cluster of three or more. It takes the cluster
+// section that is in effect, because start_alone and serve_removed both ask this node to serve without the others.
+func (r *runtimeConfig) strictByDefault(inEffect config.Cluster) []string {
+	if inEffect.StartAlone || inEffect.ServeRemoved {
+		return nil
+	}
+	return r.keysWithPartition("")
+}
+
+// onlyStrict reports whether all services are strict in a cluster of three or more.
+func (r *runtimeConfig) onlyStrict(inEffect config.Cluster) bool {
+	strict := len(r.strictServices()) + len(r.strictByDefault(inEffect))
+	return strict > 0 && strict == len(r.Services)
+}
+
+func (r *runtimeConfig) keysWithPartition(value string) (keys []string) {
+	for i := range r.Services {
+		if s := &r.Services[i]; s.Partition == value {
+			keys = append(keys, s.Key())
+		}
+	}
+	return keys
+}
+
+// wouldSuspend reports whether a configuration has services that this node can't serve now, for lack of a majority.
+func (p *proxyProcess) wouldSuspend(next *runtimeConfig) bool {
+	if p.cluster == nil {
+		return false
+	}
+
+	hasStrict := len(next.strictServices()) > 0
+	hasStrictDefault := p.cluster.IsStrictByDefault() && len(next.strictByDefault(p.initial.Cluster)) > 0
+	return (hasStrict || hasStrictDefault) && !p.cluster.Nodes().Majority
+}
+
+// WasInUse returns a config.Hooks.WasInUse, with which a check accepts the same rules as the start of an agent.
+func WasInUse() func(state string, part *config.Config) bool { return configaudit.WasInUse() }
+
+// loopholeProblems reports the unsafe rules that the agent started with. A reload that succeeds has none.
+func (p *proxyProcess) loopholeProblems() (list []api.Problem) {
+	for _, text := range p.config.Load().Loopholes {
+		list = append(list, api.Problem{About: api.AboutConfiguration, Text: text,
+			Hint: "`curfew config check` shows a safe rule; fix the file, then run: curfew reload"})
+	}
+	return list
 }

@@ -28,7 +28,6 @@ import (
 	"github.com/curfew-proxy/curfew/agent/internal/accounts/signer"
 	"github.com/curfew-proxy/curfew/agent/internal/accounts/sshcerts"
 	"github.com/curfew-proxy/curfew/agent/internal/check/doctor"
-	"github.com/curfew-proxy/curfew/agent/internal/members/roster"
 	"github.com/curfew-proxy/curfew/agent/session"
 	"github.com/curfew-proxy/curfew/internal/util/shell"
 	"github.com/curfew-proxy/curfew/proxy"
@@ -41,14 +40,6 @@ type sshAccounts struct {
 	authorizer *authz.Authorizer
 	admit      func(service string) error // refuses while this node must not serve a service
 	records    *sshcerts.Exchange
-}
-
-func (p *proxyProcess) newSSHAccounts() sshAccounts {
-	records := sshcerts.New(sshcerts.Config{
-		Ledger: p.authorizer.SSHLedger(), Clock: p.clock, Fanout: p.fanout, HadSessions: p.table.Count() > 0,
-		Replicas: func(service string) []roster.ID { return p.fleet.Get().OtherReplicas(service) },
-	})
-	return sshAccounts{p.environment, p.signer, p.authorizer, p.cluster.Admit, records}
 }
 
 // Grants implements proxy.AccountPolicy. An SSH connection gets only the accounts for which its user holds a

@@ -7,6 +7,7 @@ package agent
 import (
 	"context"
 	"errors"
+	"net/netip"
 	"path/filepath"
 	"time"
 
@@ -14,10 +15,13 @@ import (
 	"github.com/curfew-proxy/curfew/agent/audit"
 	"github.com/curfew-proxy/curfew/agent/audit/forward"
 	"github.com/curfew-proxy/curfew/agent/audit/trail"
+	"github.com/curfew-proxy/curfew/agent/authz"
 	"github.com/curfew-proxy/curfew/agent/control"
 	"github.com/curfew-proxy/curfew/agent/enforcer"
+	"github.com/curfew-proxy/curfew/agent/identity"
 	"github.com/curfew-proxy/curfew/agent/internal/trail/search"
 	"github.com/curfew-proxy/curfew/agent/session"
+	"github.com/curfew-proxy/curfew/proxy"
 )
 
 // setUpAudit makes the parts of the proxy process that record what happens.
@@ -87,4 +91,30 @@ func (p *proxyProcess) setUpSearch() {
 func (p *proxyProcess) offerSearch(c *control.Config) {
 	c.Audit = p.auditSearch.Newest
 	c.Search = p.auditSearch
+}
+
+// recordRefusal is identity.Config.ServiceRefused.
+func (p *proxyProcess) recordRefusal(s session.Session, requested string, source netip.AddrPort, why error) {
+	check := identity.RefusalCheck{Services: p.fleet.Get().Services(), Catalog: p.fleet.CatalogFor(s, source).Services}
+	check.OwnRules = func(requested string) error {
+		service, name := p.config.Load().FindService(requested)
+		if service == nil {
+			return nil
+		}
+		return p.authorizer.CheckRules(s, name, source)
+	}
+
+	name, why := check.Confirm(requested, why)
+	if why != nil {
+		p.audit.Refused(proxy.Refused{Service: name, Source: source, Session: &s, Reason: session.ReasonOf(why), Err: why})
+	}
+}
+
+// recordRefusedRequest is authz.AuthorizerConfig.RequestRefused.
+func (p *proxyProcess) recordRefusedRequest(r *authz.OpenRequest, s session.Session, decision string, why error) {
+	if session.ReasonOf(why) == session.ReasonGrantRevoked {
+		p.orders.RequestRevoked(r, &s)
+	}
+	p.audit.RequestRefused(proxy.Refused{Service: r.Service, Source: r.Source, Session: &s,
+		Reason: session.ReasonOf(why), Err: why, Decision: decision}, r.Method, r.Path)
 }

@@ -5,20 +5,80 @@
 package agent
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"net/http"
 	"net/netip"
 	"strings"
+	"time"
 
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/agent/authz"
+	"github.com/curfew-proxy/curfew/agent/cluster"
 	"github.com/curfew-proxy/curfew/agent/control"
 	"github.com/curfew-proxy/curfew/agent/dashboard"
 	"github.com/curfew-proxy/curfew/agent/identity"
 	"github.com/curfew-proxy/curfew/agent/identity/registry"
+	"github.com/curfew-proxy/curfew/agent/internal/daemon/handover"
+	"github.com/curfew-proxy/curfew/agent/internal/members/fanout"
+	"github.com/curfew-proxy/curfew/agent/internal/members/roster"
+	"github.com/curfew-proxy/curfew/agent/internal/order"
+	"github.com/curfew-proxy/curfew/agent/revocation/signals"
 	"github.com/curfew-proxy/curfew/agent/session"
 )
+
+func (p *proxyProcess) setUpControl() error {
+	p.view = &control.TableView{Table: p.table, Clock: p.clock, AgentStatus: p.status,
+		ConfiguredServices: func() []api.ServiceInfo { return p.fleet.Get().Services() }}
+	streams := &signals.Admin{Signals: p.signals, URL: func() string { return p.config.Load().URL }}
+	c := control.Config{View: p.view, Actor: operator{p.orders, p.cluster, p.createSession},
+		Cluster: p.clusterControl(), Streams: streams, Owner: p.initial.Owner,
+		Trials: p.newTrials(), KeepAlive: p.keepAlive,
+		Locks: p.orders, Recorder: p.audit, Events: p.events, Metrics: p.metrics.Handler(), Log: p.log,
+		Drain: p.orderDrain, Checks: p.newDoctor().Checks, Grants: p.newGrantKeeper(),
+		Connectors: p.connectors(),
+		Processes:  p.orders.Processes, Keep: p.recordKeep, Drill: p.newLeader().Drill, ClearStatements: p.orders.Clear,
+		FindConnector: func(name, service string) (_, _ bool) { return p.fleet.Get().FindConnector(name, service) },
+		SharesName:    func(node, service string) bool { return p.fleet.Get().SharesName(node, service) },
+		HasNode:       func(name string) bool { return p.fleet.Get().Has(name) },
+		Around:        func(h http.Handler) http.Handler { return p.handover.Handler(handover.Control, h) }}
+	p.offerConnections(&c)
+	p.offerSearch(&c)
+	p.offerExplanations(&c)
+
+	p.control = control.New(c)
+	return nil
+}
+
+// operator implements control.Actor.
+type operator struct {
+	*order.Executor
+	cluster       *cluster.Node
+	createSession func(req api.CreateSessionRequest, by api.Caller) (api.CreateSessionResult, error)
+}
+
+// Kill implements control.Actor.
+func (o operator) Kill(ctx context.Context, req api.KillRequest, by api.Caller) (api.KillResult, error) {
+	if err := o.cluster.Waiting(); err != nil {
+		return api.KillResult{}, err
+	}
+	return o.Executor.Kill(ctx, req, by)
+}
+
+// CreateSession implements control.Actor.
+func (o operator) CreateSession(_ context.Context, req api.CreateSessionRequest, by api.Caller) (api.CreateSessionResult, error) {
+	return o.createSession(req, by)
+}
+
+func (p *proxyProcess) createSession(req api.CreateSessionRequest, by api.Caller) (api.CreateSessionResult, error) {
+	s, err := p.registry.CreateByOperator(req, by)
+	if err != nil {
+		return api.CreateSessionResult{}, err
+	}
+	return api.CreateSessionResult{Session: p.view.Session(s, nil), CA: string(p.certs.gateway.Authorities()),
+		Gateway: p.config.Load().gateway()}, nil
+}
 
 // administrators lets people who have signed in, and have a role, use the operators' API.
 type administrators struct {
@@ -109,4 +169,20 @@ func auditName(i session.Identity) string {
 		return i.Subject
 	}
 	return fmt.Sprintf("%s (%s)", i.Email, i.Subject)
+}
+
+// askAboutConnections carries the queries of package control. That package is also part of the users' program, so it
+// does not import the cluster's packages, and encodes the queries itself.
+var askAboutConnections = fanout.Raw{Kind: fanout.KindConnections, Timeout: 3 * time.Second,
+	WhileMoving: 8 * time.Second} // a command waits ten, and should still get the other nodes' lists
+
+// offerConnections lets operators list the connections of all nodes, and lets other nodes list those of this one.
+func (p *proxyProcess) offerConnections(c *control.Config) {
+	askAboutConnections.Handle(p.fanout, func(_ context.Context, _ roster.ID, query []byte) ([]byte, error) {
+		return control.AnswerConnections(p.view, query, fanout.MaxAnswer)
+	})
+
+	c.AskConnections = func(ctx context.Context, query []byte, use func(string, []byte) error) (silent, outdated []string) {
+		return fanout.AskByName(ctx, p.fanout, askAboutConnections, p.fanout.Members.Others(), query, use)
+	}
 }

@@ -14,10 +14,14 @@ import (
 	"slices"
 	"time"
 
+	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/agent/config"
 	"github.com/curfew-proxy/curfew/agent/control"
+	"github.com/curfew-proxy/curfew/agent/internal/daemon/handover"
 	"github.com/curfew-proxy/curfew/agent/internal/members/catalog"
 	"github.com/curfew-proxy/curfew/agent/internal/tunnel/hub"
+	"github.com/curfew-proxy/curfew/agent/internal/tunnel/tunnelends"
+	"github.com/curfew-proxy/curfew/agent/session"
 	"github.com/curfew-proxy/curfew/internal/net/tcpstate"
 	"github.com/curfew-proxy/curfew/internal/tunnel/dialout"
 	"github.com/curfew-proxy/curfew/proxy"
@@ -140,4 +144,46 @@ func (p *proxyProcess) awayConnectors() map[string]uint64 {
 		seconds[name] = uint64(max(0, p.clock.Wall().Sub(since).Seconds()))
 	}
 	return seconds
+}
+
+// tunnelObserver also notes why tunnels are refused.
+type tunnelObserver struct {
+	handover.Observer
+	ends *tunnelends.Log
+}
+
+// Refused implements proxy.Observer. Strangers get no place in the log.
+func (o tunnelObserver) Refused(r proxy.Refused) {
+	if r.Session != nil || errors.Is(r.Err, session.ErrSuspended) {
+		o.ends.Note(r.Tunnel, r.Service, r.Err)
+	}
+	o.Observer.Refused(r)
+}
+
+// noteCut is terminator.Config.Cutting.
+func (p *proxyProcess) noteCut(c *session.Connection, why error) {
+	p.tunnelEnds.Note(c.Tunnel, c.Service, why)
+	if c.Tunnel == 0 {
+		p.notices.NoteCut(p.fanout, c, why)
+	}
+}
+
+// explainTunnelEnd is identity.Config.TunnelEnd.
+func (p *proxyProcess) explainTunnelEnd(ctx context.Context, user session.Identity, r api.TunnelEndRequest) *api.Error {
+	return p.tunnelEnds.Explain(ctx, p.fanout, user, r)
+}
+
+// newLostTunnels makes the part that ends the connections which clients have lost.
+func (p *proxyProcess) newLostTunnels() *tunnelends.Cutter {
+	return tunnelends.NewCutter(tunnelends.CutterConfig{
+		Connections: func(id session.ID) []*session.Connection {
+			latest, _ := p.table.Latest(id)
+			_, conns, _ := p.table.Get(latest.ID.String()) // an unknown session has none
+			return conns
+		},
+		Cut: func(ctx context.Context, c *session.Connection, why error) {
+			_, _ = p.terminator.CutAndProve(ctx, c, why) // it logs a connection that has not ended
+		},
+		Fanout: p.fanout,
+	})
 }

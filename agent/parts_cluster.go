@@ -15,6 +15,7 @@ import (
 	"github.com/curfew-proxy/curfew/agent/control"
 	"github.com/curfew-proxy/curfew/agent/identity"
 	"github.com/curfew-proxy/curfew/agent/internal/check/health"
+	"github.com/curfew-proxy/curfew/agent/internal/members/pauses"
 	"github.com/curfew-proxy/curfew/agent/internal/order"
 	"github.com/curfew-proxy/curfew/agent/replication"
 	"github.com/curfew-proxy/curfew/agent/session"
@@ -148,4 +149,19 @@ func (p *sessionParts) cutServices(ctx context.Context, which func(service strin
 			}
 		}
 	}
+}
+
+// newPauseWatcher makes the part that counts the pauses of this host. Timebase is nil without a cluster.
+func (p *proxyProcess) newPauseWatcher(timebase *replication.Timebase, bootID string) *pauses.Watcher {
+	ledger := pauses.NewLedger(session.Origin{}, p.clock)
+	if timebase != nil {
+		ledger = timebase.Pauses()
+	}
+
+	return pauses.NewWatcher(pauses.Config{Ledger: ledger, Table: p.table, Dir: p.initial.State, BootID: bootID,
+		Log: p.log, WatchWall: pauses.WatchWall,
+		Changed: func(more time.Duration) {
+			p.terminator.CountPauses()
+			p.tokens.CountPause(more)
+		}})
 }

@@ -5,43 +5,36 @@
 package agent
 
 import (
+	"cmp"
 	"context"
+	"crypto/tls"
 	"fmt"
 	"net"
 	"net/http"
+	"net/netip"
+	"slices"
 	"strings"
 	"time"
 
 	"github.com/curfew-proxy/curfew/agent/api"
-	"github.com/curfew-proxy/curfew/agent/control"
+	"github.com/curfew-proxy/curfew/agent/authz"
+	"github.com/curfew-proxy/curfew/agent/config"
 	"github.com/curfew-proxy/curfew/agent/gateway"
 	"github.com/curfew-proxy/curfew/agent/identity"
 	"github.com/curfew-proxy/curfew/agent/identity/providerlogout"
 	"github.com/curfew-proxy/curfew/agent/identity/saml"
-	"github.com/curfew-proxy/curfew/agent/internal/check/health"
 	"github.com/curfew-proxy/curfew/agent/internal/daemon/handover"
 	"github.com/curfew-proxy/curfew/agent/internal/order"
 	"github.com/curfew-proxy/curfew/agent/revocation/signals"
 	"github.com/curfew-proxy/curfew/agent/session"
+	"github.com/curfew-proxy/curfew/internal/service/servicename"
+	"github.com/curfew-proxy/curfew/internal/tunnel/tunnelhello"
 	"github.com/curfew-proxy/curfew/proxy"
+	"github.com/curfew-proxy/curfew/proxy/web"
 )
 
 // metricsListener is the key of the metrics address among the listeners of a handover, before the address itself.
 const metricsListener = "metrics "
-
-// listeningParts serve clients and operators.
-type listeningParts struct {
-	handover *handover.Switch
-	view     *control.TableView
-	health   *health.Monitor
-	control  *control.Server
-	gateway  *gateway.Server
-	pages    *identity.Applications
-	proxy    *proxy.Proxy
-
-	metricsSocket  *net.TCPListener // or nil
-	metricsHandler http.Handler
-}
 
 // setUpProxy opens all TCP listeners. It keeps those of the old process whose addresses stay.
 func (p *proxyProcess) setUpProxy() error {
@@ -178,4 +171,124 @@ func (p *proxyProcess) serveControl(ctx context.Context) error {
 		return fmt.Errorf("control socket: %w", err)
 	}
 	return p.control.Serve(ctx, p.handover.Listener(l))
+}
+
+// declines is proxy.Config.Declines. The old process of an upgrade no longer knows the state of the node.
+func (p *proxyProcess) declines(hello *tls.ClientHelloInfo, service string) bool {
+	if p.wantsAnotherServer(hello, service) {
+		return true
+	}
+
+	if !slices.Contains(hello.SupportedProtos, api.ALPNIfReady) || p.handover.Moved() {
+		return false
+	}
+
+	connector := servicename.Host(service)
+	connectorAway := connector != "" && !p.hub.Ready(connector)
+	return p.health.WhyNotReady() != "" || p.cluster.Admit(service) != nil || p.table.Suspending() || connectorAway
+}
+
+// wantsAnotherServer checks the mark of a server, and api.ALPNReplicaOf.
+func (p *proxyProcess) wantsAnotherServer(hello *tls.ClientHelloInfo, service string) bool {
+	if mark := firstProtocol(hello, tunnelhello.MarkPrefix); mark != "" && p.fleet.Get().DiffersFromMark(mark, service) {
+		return true
+	}
+
+	node, ok := strings.CutPrefix(firstProtocol(hello, api.ALPNReplicaOf), api.ALPNReplicaOf)
+	return ok && p.fleet.Get().DiffersFrom(node, service)
+}
+
+// firstProtocol returns a name from ALPN with a prefix, or "". Only the first counts: a stranger can send thousands.
+func firstProtocol(hello *tls.ClientHelloInfo, prefix string) string {
+	for _, protocol := range hello.SupportedProtos {
+		if strings.HasPrefix(protocol, prefix) {
+			return protocol
+		}
+	}
+	return ""
+}
+
+func (p *proxyProcess) trustsProxy(a netip.Addr) bool { return p.config.Load().TrustsProxy(a) }
+
+// application translates the settings of a web application for package web.
+func application(s config.Service) web.Application {
+	port := s.PublicPort
+	if port == 0 && len(s.Listen) > 0 {
+		port = int(s.Listen[0].Port())
+	}
+	if s.Kubernetes != nil {
+		s.UpstreamHost = s.KubernetesHost()
+	}
+	return web.Application{
+		Name: s.Name, Port: port,
+		Host: s.Host, Token: s.IdentityToken, TrustedOrigins: s.TrustedOrigins, IdleIgnore: s.IdleIgnore,
+		WarningBar: s.WarningBar, UpstreamHost: s.UpstreamHost, Headers: s.Headers, PassGroups: s.PassGroups,
+		PercentEncode: s.HeaderEncoding == config.HeaderEncodingPercent, MaxHeaderSize: s.MaxHeaderSize,
+	}
+}
+
+// services returns the services of a configuration.
+func (p *proxyProcess) services(c *runtimeConfig) ([]proxy.Service, error) {
+	list, err := c.proxyServices()
+	for i, s := range list {
+		s.Application.Kubernetes = p.kubernetesOf(c, &c.Services[i])
+		if rule := c.Services[i]; rule.Connectors != nil {
+			list[i].At = p.serviceAt(rule, s)
+		} else {
+			list[i] = p.withApplication(s)
+		}
+	}
+	return list, err
+}
+
+// withApplication connects a web application with policy and the signer. It leaves other services as they are.
+func (p *proxyProcess) withApplication(s proxy.Service) proxy.Service {
+	if s.Protocol == proxy.ProtocolHTTP {
+		name, origin := s.Name, "https://"+s.Application.Host
+		s.Application.Admit = func(r web.Request) (func(), error) { return p.admitRequest(name, r) }
+		s.Application.Sign = func(user *session.Session, size int) (string, error) {
+			return p.appTokens.TokenWithin(user, origin, size)
+		}
+	}
+	return s
+}
+
+// admitRequest is web.Application.Admit.
+func (p *proxyProcess) admitRequest(service string, r web.Request) (finish func(), err error) {
+	open := &authz.OpenRequest{Request: authz.Request{Method: r.Method, Path: r.Path, Overridden: r.Overridden},
+		Key: r.Session.Key, Service: service, Source: r.Source, End: r.End, Upgrade: r.Upgrade}
+	if err := p.handover.BeginRequest(open); err != nil {
+		return nil, fmt.Errorf("%w: %w", session.ErrRequestDenied, err)
+	}
+	return func() { p.handover.FinishRequest(open) }, nil
+}
+
+// kubernetesOf translates the key kubernetes of a service for package web. It returns nil without that key.
+func (p *proxyProcess) kubernetesOf(c *runtimeConfig, s *config.Service) *web.Kubernetes {
+	if s.Kubernetes == nil {
+		return nil
+	}
+
+	path := s.Kubernetes.TokenFile
+	first := c.Password(path) // during a reload, the active configuration does not have the file yet
+	return &web.Kubernetes{
+		Service:  s.Name,
+		Token:    func() string { return cmp.Or(p.config.Load().Password(path), first) },
+		Provider: p.providerForKubernetes,
+	}
+}
+
+// providerForKubernetes is web.Kubernetes.Provider. No provider has a dot in its name, so people never share a prefix
+// with machines, or with the sessions that operators create.
+func (p *proxyProcess) providerForKubernetes(s *session.Session) string {
+	switch s.Method {
+	case session.MethodControl:
+		return "sessions.create"
+	case session.MethodToken:
+		if name := p.fleet.Get().MachineName(s.Identity.Issuer); name != "" {
+			return "machines." + name
+		}
+		return ""
+	}
+	return p.fleet.Get().ProviderName(s.Identity.Issuer)
 }

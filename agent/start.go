@@ -7,88 +7,35 @@ package agent
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
+	"io/fs"
 	"log/slog"
 	"net/url"
 	"os"
-	"sync/atomic"
+	"path/filepath"
+	"strings"
+	"syscall"
 	"time"
 
+	"golang.org/x/sys/unix"
+
+	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/agent/atomicfile"
 	"github.com/curfew-proxy/curfew/agent/audit/trail"
+	"github.com/curfew-proxy/curfew/agent/cluster"
 	"github.com/curfew-proxy/curfew/agent/config"
 	"github.com/curfew-proxy/curfew/agent/enforcer"
-	"github.com/curfew-proxy/curfew/agent/hostclock"
-	"github.com/curfew-proxy/curfew/agent/internal/access/notices"
 	"github.com/curfew-proxy/curfew/agent/internal/accounts/signer"
 	"github.com/curfew-proxy/curfew/agent/internal/daemon/settings"
 	"github.com/curfew-proxy/curfew/agent/internal/trail/configaudit"
-	"github.com/curfew-proxy/curfew/agent/internal/trail/search"
-	"github.com/curfew-proxy/curfew/agent/internal/tunnel/tunnelends"
 	"github.com/curfew-proxy/curfew/agent/memory"
 	"github.com/curfew-proxy/curfew/agent/rundir"
 	"github.com/curfew-proxy/curfew/agent/sandbox"
 	"github.com/curfew-proxy/curfew/agent/session"
+	"github.com/curfew-proxy/curfew/agent/terminator"
 	"github.com/curfew-proxy/curfew/bpf"
 )
-
-// stateFormat covers the journal of ends, and the notes of kill --local. The session file and the cluster's directory
-// have versions of their own.
-var stateFormat = atomicfile.Format{Name: "state", Version: 1}
-
-// proxyProcess holds the parts of the unprivileged process. The steps of RunProxy set the fields. They do not change
-// while the process runs. No part and no feature knows this struct.
-type proxyProcess struct {
-	*environment
-	inherited
-	old   *predecessor // nil unless an upgrade has started this process
-	tasks *tasks
-
-	stateEvents *os.File // for terminator.Config; nil: there are none
-	mark        *os.File // for store.Config; nil: there is none
-
-	sessionParts
-	signInParts
-	listeningParts
-
-	// Features that draw on several parts.
-	certs        certificates
-	revalidation revalidationReport
-	auditSearch  *search.Searcher
-	draining     drainState
-	sshAccounts  sshAccounts
-
-	serving  atomic.Bool // all parts exist and run
-	drained  atomic.Bool // the time for the last connections is over
-	released bool        // the session file and the cluster are closed: another process has them
-
-	tunnelEnds tunnelends.Log
-	notices    notices.Board
-
-	configHistory *configaudit.History       // run opens it; then only reloads use it
-	unused        atomic.Pointer[unusedKeys] // see the method unusedKeys
-}
-
-// environment is what all features of the proxy process share.
-type environment struct {
-	version string
-	log     *slog.Logger
-	started time.Time
-	clock   hostclock.Clock
-	initial *runtimeConfig                // at the start
-	config  atomic.Pointer[runtimeConfig] // now
-}
-
-// inherited comes from the privileged process.
-type inherited struct {
-	controlSocket *os.File
-	enforcer      *enforcer.Client
-	trail         *trail.Client
-	signer        *signer.Client
-	kernel        *bpf.Tagger // nil with enforcement in user space
-	testNumber    uint64      // of the session in tests of the gate; it is lower than all that the table uses
-	replacement   bool        // see enforcer.Inherited
-}
 
 // RunProxy is the unprivileged process. The privileged process must have started it. It serves until that one says drain, or ctx is
 // done.
@@ -129,38 +76,6 @@ func RunProxy(ctx context.Context, version string, log *slog.Logger) error {
 	return p.run()
 }
 
-// sandboxPaths returns the paths of c that the proxy process opens. The privileged process reads the others for it.
-func sandboxPaths(c *config.Config) sandbox.Paths {
-	paths := sandbox.Paths{Writable: c.State, Scratch: rundir.SlotDir(c.Run), Readable: c.Audit.Dir, Sockets: c.Run}
-	if u, err := url.Parse(c.Audit.Syslog); err == nil && u.Scheme == "unix" {
-		paths.Socket = u.Path
-	}
-	return paths
-}
-
-func (p *proxyProcess) enterSandbox() error {
-	paths := sandboxPaths(p.initial.Config)
-	if int(p.initial.Owner) == os.Geteuid() {
-		return sandbox.EnterSharingUser(paths)
-	}
-	return sandbox.EnterWith(paths)
-}
-
-// step is a step in the start of the process.
-type step struct {
-	name string
-	do   func() error
-}
-
-func (p *proxyProcess) take(steps []step) error {
-	for _, step := range steps {
-		if err := step.do(); err != nil {
-			return fmt.Errorf("%s: %w", step.name, p.explainOwner(err))
-		}
-	}
-	return nil
-}
-
 // lastSteps returns the steps that need the state directory or the network. In an upgrade, all that the configuration
 // can make fail comes before the commit.
 func (p *proxyProcess) lastSteps(ctx context.Context) []step {
@@ -181,6 +96,21 @@ func (p *proxyProcess) lastSteps(ctx context.Context) []step {
 		{"load the connectors", p.loadConnectors},
 		{"take over the connections", p.takeOver},
 	}
+}
+
+// step is a step in the start of the process.
+type step struct {
+	name string
+	do   func() error
+}
+
+func (p *proxyProcess) take(steps []step) error {
+	for _, step := range steps {
+		if err := step.do(); err != nil {
+			return fmt.Errorf("%s: %w", step.name, p.explainOwner(err))
+		}
+	}
+	return nil
 }
 
 // inherit takes over what the privileged process hands to this one.
@@ -222,6 +152,101 @@ func (p *proxyProcess) inherit() error {
 	p.testNumber = session.FirstNumber(p.clock.Boot())
 	return p.kernel.SelfTest(p.testNumber) // without a gate the proxy must not serve
 }
+
+func (p *proxyProcess) enterSandbox() error {
+	paths := sandboxPaths(p.initial.Config)
+	if int(p.initial.Owner) == os.Geteuid() {
+		return sandbox.EnterSharingUser(paths)
+	}
+	return sandbox.EnterWith(paths)
+}
+
+// sandboxPaths returns the paths of c that the proxy process opens. The privileged process reads the others for it.
+func sandboxPaths(c *config.Config) sandbox.Paths {
+	paths := sandbox.Paths{Writable: c.State, Scratch: rundir.SlotDir(c.Run), Readable: c.Audit.Dir, Sockets: c.Run}
+	if u, err := url.Parse(c.Audit.Syslog); err == nil && u.Scheme == "unix" {
+		paths.Socket = u.Path
+	}
+	return paths
+}
+
+// stateFormat covers the journal of ends, and the notes of kill --local. The session file and the cluster's directory
+// have versions of their own.
+var stateFormat = atomicfile.Format{Name: "state", Version: 1}
+
+// This file has what the agent knows about where its state directory comes from: a backup, another host, another user.
+
+// openMark opens the mark. The sandbox would not allow that later.
+func (p *proxyProcess) openMark() error {
+	p.mark, _ = os.OpenFile(settings.MarkPath(p.initial.State), os.O_RDWR|syscall.O_NOFOLLOW, 0) // prepareMark has warned
+	return nil
+}
+
+// isMountPoint reports whether a directory is a mount of its own, like a container's volume. The files beside such a
+// directory disappear with the container.
+func isMountPoint(dir string) bool {
+	var own, parent unix.Statx_t
+	if unix.Statx(unix.AT_FDCWD, dir, 0, 0, &own) != nil {
+		return false
+	}
+	if own.Attributes_mask&unix.STATX_ATTR_MOUNT_ROOT != 0 {
+		return own.Attributes&unix.STATX_ATTR_MOUNT_ROOT != 0
+	}
+
+	// Before Linux 5.8, only a mount of another file system can be recognized.
+	if unix.Statx(unix.AT_FDCWD, dir+"/..", 0, 0, &parent) != nil {
+		return false
+	}
+	return own.Dev_major != parent.Dev_major || own.Dev_minor != parent.Dev_minor
+}
+
+// watchState lets the terminator wait for the notes of "curfew kill --local". After an error it polls for them.
+func (p *proxyProcess) watchState() (err error) {
+	if p.stateEvents, err = terminator.WatchState(p.initial.State); err != nil {
+		p.log.Info("the state directory is polled for local kills", "error", err)
+	}
+	return nil
+}
+
+// reportRestore tells operators and the cluster if the store has deleted the sessions of a backup.
+func (p *proxyProcess) reportRestore() error {
+	if !p.store.Restored() {
+		return nil
+	}
+	const what = "the state directory is from a backup, or its session file or its mark was removed: " +
+		"its sessions are deleted, and later locks are missing"
+	p.log.Warn(what, "state", p.initial.State, "hint", "see docs/guides/backup.md")
+	p.audit.ConfigurationChanged(api.Caller{Name: "restore"}, what)
+	var err error
+	if p.cluster == nil { // nobody has the lost kills, so this counts as a kill of everybody
+		end := session.End{Reason: session.ReasonKilled, By: session.ByRestore, At: p.clock.Wall()}
+		_, _, err = p.table.Raise(session.Cutoff{Before: session.OriginTime(p.clock.Boot()), End: end})
+	} else { // the other nodes may be lost, or restored too
+		err = errors.Join(p.table.RequireAuthentication(), cluster.NoteBehind(filepath.Join(p.initial.State, clusterDir)))
+	}
+	if err := errors.Join(err, configaudit.Forget(p.initial.State)); err != nil {
+		return err
+	}
+	return p.store.FinishRestore()
+}
+
+// explainOwner returns an error that says what to do if err is about a file in the state directory that the proxy's user
+// may not open. That is usual after a restore. It returns other errors as they are.
+func (p *proxyProcess) explainOwner(err error) error {
+	denied, ok := errors.AsType[*fs.PathError](err)
+	if !ok || !errors.Is(denied, fs.ErrPermission) || p.initial == nil {
+		return err
+	}
+	state := filepath.Clean(p.initial.State)
+	if !strings.HasPrefix(denied.Path, state+"/") {
+		return err
+	}
+	return &api.Error{Code: api.CodeForbidden, Cause: err,
+		Message: fmt.Sprintf("%v: the files in the state directory must belong to the user %s", denied, p.initial.User),
+		Hint:    fmt.Sprintf("run: chown -R %d:%d %s/", os.Geteuid(), os.Getegid(), shellQuote(state))}
+}
+
+func shellQuote(s string) string { return "'" + strings.ReplaceAll(s, "'", `'\''`) + "'" }
 
 // close closes the parts that were opened, in reverse order.
 func (p *proxyProcess) close() {
