@@ -154,7 +154,7 @@ bench: beside ## ratios to that commit, HAProxy, nginx, PgBouncer, ssh -L and ss
 	$(GO) test ./test/kubernetes -run '^$$' -bench Kubectl -benchtime 21x
 	$(GO) test ./test/ontime -run '^$$' -bench RulesWithGrants -benchtime 1x
 	$(GO) test ./bpf -run '^$$' -bench Kill -benchtime 1x
-	$(GO) test ./agent/session -run '^$$' -bench Growth -benchtime 5x -timeout 20m
+	$(GO) test ./internal/session -run '^$$' -bench Growth -benchtime 5x -timeout 20m
 
 bench-cluster: setup beside ## five agents with 100,000 sessions, thirty hosts, and 1,000 connectors (minutes)
 	$(GO) test ./test/bench/scale -run '^$$' -bench Cluster -benchtime 1x -timeout 30m -v

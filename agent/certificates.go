@@ -21,15 +21,15 @@ import (
 	"time"
 
 	"github.com/curfew-proxy/curfew/agent/api"
-	"github.com/curfew-proxy/curfew/agent/atomicfile"
+	"github.com/curfew-proxy/curfew/agent/audit/metrics"
 	"github.com/curfew-proxy/curfew/agent/cluster"
-	"github.com/curfew-proxy/curfew/agent/internal/daemon/legacy"
-	"github.com/curfew-proxy/curfew/agent/internal/members/succession"
-	"github.com/curfew-proxy/curfew/agent/metrics"
-	"github.com/curfew-proxy/curfew/agent/servercert"
-	"github.com/curfew-proxy/curfew/agent/session"
-	"github.com/curfew-proxy/curfew/gossip/pki"
+	"github.com/curfew-proxy/curfew/agent/daemon/legacy"
+	"github.com/curfew-proxy/curfew/agent/gateway/succession"
+	"github.com/curfew-proxy/curfew/agent/host/servercert"
+	"github.com/curfew-proxy/curfew/internal/session"
 	"github.com/curfew-proxy/curfew/internal/trust/keyhome"
+	"github.com/curfew-proxy/curfew/internal/trust/pki"
+	"github.com/curfew-proxy/curfew/internal/util/atomicfile"
 	"github.com/curfew-proxy/curfew/internal/util/shell"
 )
 

@@ -21,16 +21,16 @@ import (
 	"time"
 
 	"github.com/curfew-proxy/curfew/agent/api"
-	"github.com/curfew-proxy/curfew/agent/atomicfile"
 	"github.com/curfew-proxy/curfew/agent/cluster"
 	"github.com/curfew-proxy/curfew/agent/config"
+	"github.com/curfew-proxy/curfew/agent/gateway/catalog"
+	"github.com/curfew-proxy/curfew/agent/gateway/succession"
+	"github.com/curfew-proxy/curfew/agent/health"
 	"github.com/curfew-proxy/curfew/agent/identity"
-	"github.com/curfew-proxy/curfew/agent/internal/check/health"
-	"github.com/curfew-proxy/curfew/agent/internal/members/catalog"
-	"github.com/curfew-proxy/curfew/agent/internal/members/succession"
-	"github.com/curfew-proxy/curfew/agent/revocation"
-	"github.com/curfew-proxy/curfew/agent/session"
+	"github.com/curfew-proxy/curfew/agent/kill/revocation"
+	"github.com/curfew-proxy/curfew/internal/session"
 	"github.com/curfew-proxy/curfew/internal/tunnel/tunnelhello"
+	"github.com/curfew-proxy/curfew/internal/util/atomicfile"
 	"github.com/curfew-proxy/curfew/internal/util/wait"
 )
 

@@ -12,7 +12,7 @@ import (
 
 	"github.com/curfew-proxy/curfew/agent/cluster"
 	"github.com/curfew-proxy/curfew/agent/config"
-	"github.com/curfew-proxy/curfew/agent/internal/daemon/settings"
+	"github.com/curfew-proxy/curfew/agent/daemon/settings"
 )
 
 func TestNodeKeepsItsName(t *testing.T) {

@@ -8,7 +8,7 @@ import (
 	"cmp"
 
 	"github.com/curfew-proxy/curfew/agent/config"
-	"github.com/curfew-proxy/curfew/agent/internal/members/catalog"
+	"github.com/curfew-proxy/curfew/agent/gateway/catalog"
 )
 
 // sharedSettings returns catalog.Offer.SettingsInEffect.

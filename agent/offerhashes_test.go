@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/curfew-proxy/curfew/agent/config"
-	"github.com/curfew-proxy/curfew/agent/internal/members/catalog"
+	"github.com/curfew-proxy/curfew/agent/gateway/catalog"
 )
 
 func TestReplicasDriftByTheValuesInEffect(t *testing.T) {

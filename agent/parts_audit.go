@@ -14,13 +14,13 @@ import (
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/agent/audit"
 	"github.com/curfew-proxy/curfew/agent/audit/forward"
+	"github.com/curfew-proxy/curfew/agent/audit/search"
 	"github.com/curfew-proxy/curfew/agent/audit/trail"
 	"github.com/curfew-proxy/curfew/agent/authz"
 	"github.com/curfew-proxy/curfew/agent/control"
-	"github.com/curfew-proxy/curfew/agent/enforcer"
+	"github.com/curfew-proxy/curfew/agent/daemon/enforcer"
 	"github.com/curfew-proxy/curfew/agent/identity"
-	"github.com/curfew-proxy/curfew/agent/internal/trail/search"
-	"github.com/curfew-proxy/curfew/agent/session"
+	"github.com/curfew-proxy/curfew/internal/session"
 	"github.com/curfew-proxy/curfew/proxy"
 )
 

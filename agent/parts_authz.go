@@ -16,15 +16,15 @@ import (
 
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/agent/authz"
+	"github.com/curfew-proxy/curfew/agent/authz/explain"
+	"github.com/curfew-proxy/curfew/agent/authz/grants"
+	"github.com/curfew-proxy/curfew/agent/cluster/roster"
 	"github.com/curfew-proxy/curfew/agent/config"
 	"github.com/curfew-proxy/curfew/agent/control"
-	"github.com/curfew-proxy/curfew/agent/internal/access/explain"
-	"github.com/curfew-proxy/curfew/agent/internal/access/grants"
-	"github.com/curfew-proxy/curfew/agent/internal/members/catalog"
-	"github.com/curfew-proxy/curfew/agent/internal/members/roster"
-	"github.com/curfew-proxy/curfew/agent/session"
+	"github.com/curfew-proxy/curfew/agent/gateway/catalog"
+	"github.com/curfew-proxy/curfew/agent/health/direct"
 	"github.com/curfew-proxy/curfew/internal/report/endtext"
-	"github.com/curfew-proxy/curfew/internal/service/direct"
+	"github.com/curfew-proxy/curfew/internal/session"
 	"github.com/curfew-proxy/curfew/internal/util/listing"
 )
 

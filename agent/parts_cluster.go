@@ -12,13 +12,13 @@ import (
 
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/agent/cluster"
+	"github.com/curfew-proxy/curfew/agent/cluster/pauses"
+	"github.com/curfew-proxy/curfew/agent/cluster/replication"
 	"github.com/curfew-proxy/curfew/agent/control"
+	"github.com/curfew-proxy/curfew/agent/health"
 	"github.com/curfew-proxy/curfew/agent/identity"
-	"github.com/curfew-proxy/curfew/agent/internal/check/health"
-	"github.com/curfew-proxy/curfew/agent/internal/members/pauses"
-	"github.com/curfew-proxy/curfew/agent/internal/order"
-	"github.com/curfew-proxy/curfew/agent/replication"
-	"github.com/curfew-proxy/curfew/agent/session"
+	"github.com/curfew-proxy/curfew/agent/kill"
+	"github.com/curfew-proxy/curfew/internal/session"
 )
 
 // clusterDir is the directory of the node's keys and peers, in the state directory.

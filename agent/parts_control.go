@@ -16,16 +16,16 @@ import (
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/agent/authz"
 	"github.com/curfew-proxy/curfew/agent/cluster"
+	"github.com/curfew-proxy/curfew/agent/cluster/fanout"
+	"github.com/curfew-proxy/curfew/agent/cluster/roster"
 	"github.com/curfew-proxy/curfew/agent/control"
-	"github.com/curfew-proxy/curfew/agent/dashboard"
+	"github.com/curfew-proxy/curfew/agent/control/dashboard"
+	"github.com/curfew-proxy/curfew/agent/daemon/handover"
 	"github.com/curfew-proxy/curfew/agent/identity"
 	"github.com/curfew-proxy/curfew/agent/identity/registry"
-	"github.com/curfew-proxy/curfew/agent/internal/daemon/handover"
-	"github.com/curfew-proxy/curfew/agent/internal/members/fanout"
-	"github.com/curfew-proxy/curfew/agent/internal/members/roster"
-	"github.com/curfew-proxy/curfew/agent/internal/order"
-	"github.com/curfew-proxy/curfew/agent/revocation/signals"
-	"github.com/curfew-proxy/curfew/agent/session"
+	"github.com/curfew-proxy/curfew/agent/kill"
+	"github.com/curfew-proxy/curfew/agent/kill/signals"
+	"github.com/curfew-proxy/curfew/internal/session"
 )
 
 func (p *proxyProcess) setUpControl() error {

@@ -14,14 +14,14 @@ import (
 
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/agent/config"
-	"github.com/curfew-proxy/curfew/agent/internal/check/doctor"
-	"github.com/curfew-proxy/curfew/agent/internal/check/drill"
-	"github.com/curfew-proxy/curfew/agent/internal/check/health"
-	"github.com/curfew-proxy/curfew/agent/internal/daemon/settings"
-	"github.com/curfew-proxy/curfew/agent/internal/members/catalog"
-	"github.com/curfew-proxy/curfew/agent/sandbox"
-	"github.com/curfew-proxy/curfew/agent/session"
+	"github.com/curfew-proxy/curfew/agent/daemon/settings"
+	"github.com/curfew-proxy/curfew/agent/gateway/catalog"
+	"github.com/curfew-proxy/curfew/agent/health"
+	"github.com/curfew-proxy/curfew/agent/health/doctor"
+	"github.com/curfew-proxy/curfew/agent/health/drill"
+	"github.com/curfew-proxy/curfew/agent/host/sandbox"
 	"github.com/curfew-proxy/curfew/bpf"
+	"github.com/curfew-proxy/curfew/internal/session"
 	"github.com/curfew-proxy/curfew/proxy"
 )
 

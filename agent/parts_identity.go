@@ -13,8 +13,12 @@ import (
 	"strings"
 	"time"
 
+	"github.com/curfew-proxy/curfew/agent/accounts/sshcerts"
 	"github.com/curfew-proxy/curfew/agent/api"
+	"github.com/curfew-proxy/curfew/agent/cluster/replication"
+	"github.com/curfew-proxy/curfew/agent/cluster/roster"
 	"github.com/curfew-proxy/curfew/agent/config"
+	"github.com/curfew-proxy/curfew/agent/host/memory"
 	"github.com/curfew-proxy/curfew/agent/identity"
 	"github.com/curfew-proxy/curfew/agent/identity/apptoken"
 	"github.com/curfew-proxy/curfew/agent/identity/machine"
@@ -22,11 +26,7 @@ import (
 	"github.com/curfew-proxy/curfew/agent/identity/registry"
 	"github.com/curfew-proxy/curfew/agent/identity/saml"
 	"github.com/curfew-proxy/curfew/agent/identity/tokenstore"
-	"github.com/curfew-proxy/curfew/agent/internal/accounts/sshcerts"
-	"github.com/curfew-proxy/curfew/agent/internal/members/roster"
-	"github.com/curfew-proxy/curfew/agent/memory"
-	"github.com/curfew-proxy/curfew/agent/replication"
-	"github.com/curfew-proxy/curfew/agent/session"
+	"github.com/curfew-proxy/curfew/internal/session"
 )
 
 func (p *proxyProcess) setUpSignIn() (err error) {

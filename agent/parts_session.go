@@ -7,17 +7,17 @@ package agent
 import (
 	"fmt"
 
+	"github.com/curfew-proxy/curfew/agent/audit/configaudit"
+	"github.com/curfew-proxy/curfew/agent/audit/metrics"
 	"github.com/curfew-proxy/curfew/agent/cluster"
+	"github.com/curfew-proxy/curfew/agent/cluster/fanout"
+	"github.com/curfew-proxy/curfew/agent/cluster/replication"
+	"github.com/curfew-proxy/curfew/agent/cluster/roster"
 	"github.com/curfew-proxy/curfew/agent/control"
-	"github.com/curfew-proxy/curfew/agent/hostclock"
-	"github.com/curfew-proxy/curfew/agent/internal/members/fanout"
-	"github.com/curfew-proxy/curfew/agent/internal/members/roster"
-	"github.com/curfew-proxy/curfew/agent/internal/trail/configaudit"
-	"github.com/curfew-proxy/curfew/agent/memory"
-	"github.com/curfew-proxy/curfew/agent/metrics"
-	"github.com/curfew-proxy/curfew/agent/replication"
-	"github.com/curfew-proxy/curfew/agent/session"
-	"github.com/curfew-proxy/curfew/agent/store"
+	"github.com/curfew-proxy/curfew/agent/host/hostclock"
+	"github.com/curfew-proxy/curfew/agent/host/memory"
+	"github.com/curfew-proxy/curfew/internal/session"
+	"github.com/curfew-proxy/curfew/internal/session/store"
 )
 
 // eventsKept is how many past events a new follower of "curfew events" gets.

@@ -15,12 +15,12 @@ import (
 	"testing"
 	"time"
 
+	"github.com/curfew-proxy/curfew/agent/audit/metrics"
 	"github.com/curfew-proxy/curfew/agent/authz"
 	"github.com/curfew-proxy/curfew/agent/config"
-	"github.com/curfew-proxy/curfew/agent/hostclock"
-	"github.com/curfew-proxy/curfew/agent/internal/daemon/settings"
-	"github.com/curfew-proxy/curfew/agent/metrics"
-	"github.com/curfew-proxy/curfew/agent/session"
+	"github.com/curfew-proxy/curfew/agent/daemon/settings"
+	"github.com/curfew-proxy/curfew/agent/host/hostclock"
+	"github.com/curfew-proxy/curfew/internal/session"
 )
 
 // The policy engine of a service is asked last, with the token in its file. A connection that the rules refuse is not asked about.

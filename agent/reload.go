@@ -14,15 +14,15 @@ import (
 	"sync"
 
 	"github.com/curfew-proxy/curfew/agent/api"
+	"github.com/curfew-proxy/curfew/agent/audit/configaudit"
+	"github.com/curfew-proxy/curfew/agent/authz/cuts"
 	"github.com/curfew-proxy/curfew/agent/config"
 	"github.com/curfew-proxy/curfew/agent/control"
-	"github.com/curfew-proxy/curfew/agent/enforcer"
+	"github.com/curfew-proxy/curfew/agent/daemon/enforcer"
+	"github.com/curfew-proxy/curfew/agent/daemon/privileged"
+	"github.com/curfew-proxy/curfew/agent/daemon/settings"
+	"github.com/curfew-proxy/curfew/agent/host/rundir"
 	"github.com/curfew-proxy/curfew/agent/identity"
-	"github.com/curfew-proxy/curfew/agent/internal/access/cuts"
-	"github.com/curfew-proxy/curfew/agent/internal/daemon/privileged"
-	"github.com/curfew-proxy/curfew/agent/internal/daemon/settings"
-	"github.com/curfew-proxy/curfew/agent/internal/trail/configaudit"
-	"github.com/curfew-proxy/curfew/agent/rundir"
 	"github.com/curfew-proxy/curfew/proxy"
 )
 

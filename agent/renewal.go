@@ -11,8 +11,8 @@ import (
 	"time"
 
 	"github.com/curfew-proxy/curfew/agent/api"
-	"github.com/curfew-proxy/curfew/agent/enforcer"
-	"github.com/curfew-proxy/curfew/agent/servercert"
+	"github.com/curfew-proxy/curfew/agent/daemon/enforcer"
+	"github.com/curfew-proxy/curfew/agent/host/servercert"
 	"github.com/curfew-proxy/curfew/proxy"
 )
 

@@ -15,13 +15,13 @@ import (
 	"time"
 
 	"github.com/curfew-proxy/curfew/agent/api"
+	"github.com/curfew-proxy/curfew/agent/audit/configaudit"
+	"github.com/curfew-proxy/curfew/agent/authz/cuts"
 	"github.com/curfew-proxy/curfew/agent/config"
-	"github.com/curfew-proxy/curfew/agent/hostclock"
+	"github.com/curfew-proxy/curfew/agent/daemon/settings"
+	"github.com/curfew-proxy/curfew/agent/host/hostclock"
 	"github.com/curfew-proxy/curfew/agent/identity/openid"
-	"github.com/curfew-proxy/curfew/agent/internal/access/cuts"
-	"github.com/curfew-proxy/curfew/agent/internal/daemon/settings"
-	"github.com/curfew-proxy/curfew/agent/internal/trail/configaudit"
-	"github.com/curfew-proxy/curfew/internal/ssh/logins"
+	"github.com/curfew-proxy/curfew/agent/kill/logins"
 )
 
 // environment is what all features of the proxy process share.

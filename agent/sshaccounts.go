@@ -21,14 +21,14 @@ import (
 
 	"golang.org/x/crypto/ssh"
 
+	"github.com/curfew-proxy/curfew/agent/accounts/signer"
+	"github.com/curfew-proxy/curfew/agent/accounts/sshcerts"
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/agent/authz"
 	"github.com/curfew-proxy/curfew/agent/config"
+	"github.com/curfew-proxy/curfew/agent/health/doctor"
 	"github.com/curfew-proxy/curfew/agent/identity"
-	"github.com/curfew-proxy/curfew/agent/internal/accounts/signer"
-	"github.com/curfew-proxy/curfew/agent/internal/accounts/sshcerts"
-	"github.com/curfew-proxy/curfew/agent/internal/check/doctor"
-	"github.com/curfew-proxy/curfew/agent/session"
+	"github.com/curfew-proxy/curfew/internal/session"
 	"github.com/curfew-proxy/curfew/internal/util/shell"
 	"github.com/curfew-proxy/curfew/proxy"
 )

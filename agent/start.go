@@ -20,21 +20,21 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/curfew-proxy/curfew/agent/accounts/signer"
 	"github.com/curfew-proxy/curfew/agent/api"
-	"github.com/curfew-proxy/curfew/agent/atomicfile"
+	"github.com/curfew-proxy/curfew/agent/audit/configaudit"
 	"github.com/curfew-proxy/curfew/agent/audit/trail"
 	"github.com/curfew-proxy/curfew/agent/cluster"
 	"github.com/curfew-proxy/curfew/agent/config"
-	"github.com/curfew-proxy/curfew/agent/enforcer"
-	"github.com/curfew-proxy/curfew/agent/internal/accounts/signer"
-	"github.com/curfew-proxy/curfew/agent/internal/daemon/settings"
-	"github.com/curfew-proxy/curfew/agent/internal/trail/configaudit"
-	"github.com/curfew-proxy/curfew/agent/memory"
-	"github.com/curfew-proxy/curfew/agent/rundir"
-	"github.com/curfew-proxy/curfew/agent/sandbox"
-	"github.com/curfew-proxy/curfew/agent/session"
-	"github.com/curfew-proxy/curfew/agent/terminator"
+	"github.com/curfew-proxy/curfew/agent/daemon/enforcer"
+	"github.com/curfew-proxy/curfew/agent/daemon/settings"
+	"github.com/curfew-proxy/curfew/agent/host/memory"
+	"github.com/curfew-proxy/curfew/agent/host/rundir"
+	"github.com/curfew-proxy/curfew/agent/host/sandbox"
+	"github.com/curfew-proxy/curfew/agent/kill/terminator"
 	"github.com/curfew-proxy/curfew/bpf"
+	"github.com/curfew-proxy/curfew/internal/session"
+	"github.com/curfew-proxy/curfew/internal/util/atomicfile"
 )
 
 // RunProxy is the unprivileged process. The privileged process must have started it. It serves until that one says drain, or ctx is

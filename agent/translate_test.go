@@ -10,9 +10,9 @@ import (
 	"time"
 
 	"github.com/curfew-proxy/curfew/agent/config"
+	"github.com/curfew-proxy/curfew/agent/daemon/settings"
 	"github.com/curfew-proxy/curfew/agent/identity/openid"
 	"github.com/curfew-proxy/curfew/agent/identity/saml"
-	"github.com/curfew-proxy/curfew/agent/internal/daemon/settings"
 )
 
 // Each field of a provider's configuration in package openid can be set in the configuration file.

@@ -15,8 +15,8 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/curfew-proxy/curfew/agent/session"
-	"github.com/curfew-proxy/curfew/internal/kernel/bpffs"
+	"github.com/curfew-proxy/curfew/bpf/bpffs"
+	"github.com/curfew-proxy/curfew/internal/session"
 )
 
 func init() { roles["capable"], roles["hidden"] = capableMain, hiddenMain }

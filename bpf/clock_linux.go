@@ -5,7 +5,7 @@ package bpf
 import (
 	"golang.org/x/sys/unix"
 
-	"github.com/curfew-proxy/curfew/agent/session"
+	"github.com/curfew-proxy/curfew/internal/session"
 )
 
 // Now reads CLOCK_BOOTTIME, the clock of every deadline in the maps.

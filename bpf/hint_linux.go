@@ -10,7 +10,7 @@ import (
 	"github.com/cilium/ebpf"
 	"golang.org/x/sys/unix"
 
-	"github.com/curfew-proxy/curfew/internal/kernel/verifier"
+	"github.com/curfew-proxy/curfew/bpf/verifier"
 )
 
 // Errors of this package. Match them with errors.Is.

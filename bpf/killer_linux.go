@@ -5,7 +5,7 @@ package bpf
 import (
 	"fmt"
 
-	"github.com/curfew-proxy/curfew/agent/session"
+	"github.com/curfew-proxy/curfew/internal/session"
 )
 
 // killRounds is how often Killer tries to destroy a socket.

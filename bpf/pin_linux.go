@@ -10,7 +10,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/curfew-proxy/curfew/internal/kernel/bpffs"
+	"github.com/curfew-proxy/curfew/bpf/bpffs"
 )
 
 // pinDir is the directory with the pins of an instance. The agent holds a lock on it as long as it runs.

@@ -12,8 +12,8 @@ import (
 	"github.com/cilium/ebpf"
 	"github.com/cilium/ebpf/link"
 
-	"github.com/curfew-proxy/curfew/agent/session"
-	"github.com/curfew-proxy/curfew/internal/kernel/bpffs"
+	"github.com/curfew-proxy/curfew/bpf/bpffs"
+	"github.com/curfew-proxy/curfew/internal/session"
 )
 
 // Pinned gives access to an instance through its pins. It works while the processes of the agent hang, are stopped, dead or

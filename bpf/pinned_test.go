@@ -14,8 +14,8 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/curfew-proxy/curfew/agent/session"
 	"github.com/curfew-proxy/curfew/internal/demo/network"
+	"github.com/curfew-proxy/curfew/internal/session"
 )
 
 // With all processes stopped, the pins alone are enough to end one of two sessions by its subject.

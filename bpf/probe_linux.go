@@ -13,10 +13,10 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/curfew-proxy/curfew/agent/session"
-	"github.com/curfew-proxy/curfew/internal/kernel/bpffs"
-	"github.com/curfew-proxy/curfew/internal/kernel/fuse"
-	"github.com/curfew-proxy/curfew/internal/kernel/verifier"
+	"github.com/curfew-proxy/curfew/bpf/bpffs"
+	"github.com/curfew-proxy/curfew/bpf/fuse"
+	"github.com/curfew-proxy/curfew/bpf/verifier"
+	"github.com/curfew-proxy/curfew/internal/session"
 )
 
 // ProbeItem is a feature of the host that Curfew uses.

@@ -11,7 +11,7 @@ import (
 	"github.com/cilium/ebpf"
 	"github.com/cilium/ebpf/link"
 
-	"github.com/curfew-proxy/curfew/internal/kernel/bpffs"
+	"github.com/curfew-proxy/curfew/bpf/bpffs"
 )
 
 // An upgrade keeps the maps of an instance, and replaces its programs. No packet passes unchecked meanwhile.

@@ -95,7 +95,7 @@ func (g greeter) Serve(from string, request []byte) ([]byte, error) {
 func (greeter) Receive(string, []byte)      {}
 func (greeter) Gossiped([]byte) (news bool) { return false }
 
-// trust admits each node whose certificate the root has signed. Agents use gossip/pki, which also knows expiry and removals.
+// trust admits each node whose certificate the root has signed. Agents use internal/trust/pki, which also knows expiry and removals.
 type trust struct {
 	root *x509.Certificate
 	own  *tls.Certificate

@@ -13,9 +13,9 @@ import (
 	"strings"
 	"time"
 
-	"github.com/curfew-proxy/curfew/agent/session"
 	"github.com/curfew-proxy/curfew/internal/service/servicename"
-	"github.com/curfew-proxy/curfew/proxy/internal/wire"
+	"github.com/curfew-proxy/curfew/internal/session"
+	"github.com/curfew-proxy/curfew/proxy/protocol/wire"
 )
 
 // Account is an account at the server of a service, as which the proxy logs users in.

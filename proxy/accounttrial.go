@@ -9,10 +9,10 @@ import (
 	"net"
 	"slices"
 
-	"github.com/curfew-proxy/curfew/agent/session"
 	"github.com/curfew-proxy/curfew/internal/net/stall"
-	"github.com/curfew-proxy/curfew/proxy/internal/proxyheader"
-	"github.com/curfew-proxy/curfew/proxy/internal/wire"
+	"github.com/curfew-proxy/curfew/internal/session"
+	"github.com/curfew-proxy/curfew/proxy/protocol/proxyheader"
+	"github.com/curfew-proxy/curfew/proxy/protocol/wire"
 )
 
 // TryAccount logs in at the server of a database as an account, in the name of a user, and looks for settings there that

@@ -10,8 +10,8 @@ import (
 	"os"
 	"time"
 
-	"github.com/curfew-proxy/curfew/agent/session"
-	"github.com/curfew-proxy/curfew/proxy/internal/proxyheader"
+	"github.com/curfew-proxy/curfew/internal/session"
+	"github.com/curfew-proxy/curfew/proxy/protocol/proxyheader"
 )
 
 // Why connections are refused, beyond the reasons of package session.

@@ -6,7 +6,7 @@ import (
 	"crypto/tls"
 	"strings"
 
-	"github.com/curfew-proxy/curfew/proxy/internal/wire"
+	"github.com/curfew-proxy/curfew/proxy/protocol/wire"
 )
 
 // MariaDB gives up a statement that waits for a table if its client has gone. It checks that below TLS, and takes

@@ -6,8 +6,8 @@ import (
 	"io"
 	"testing"
 
-	"github.com/curfew-proxy/curfew/agent/session"
-	"github.com/curfew-proxy/curfew/proxy/internal/wire"
+	"github.com/curfew-proxy/curfew/internal/session"
+	"github.com/curfew-proxy/curfew/proxy/protocol/wire"
 )
 
 // alwaysBusy is a tracker with nothing to cancel.

@@ -9,7 +9,7 @@ import (
 	"net"
 	"syscall"
 
-	"github.com/curfew-proxy/curfew/agent/session"
+	"github.com/curfew-proxy/curfew/internal/session"
 )
 
 // causeOfRead returns what the error of a read says about the end of a browser's connection, or nil if the proxy has

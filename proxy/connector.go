@@ -11,9 +11,9 @@ import (
 	"net/netip"
 	"time"
 
-	"github.com/curfew-proxy/curfew/agent/quota"
-	"github.com/curfew-proxy/curfew/agent/session"
+	"github.com/curfew-proxy/curfew/internal/net/quota"
 	"github.com/curfew-proxy/curfew/internal/net/tcpstate"
+	"github.com/curfew-proxy/curfew/internal/session"
 	"github.com/curfew-proxy/curfew/internal/tunnel/dialout"
 )
 

@@ -16,7 +16,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/curfew-proxy/curfew/agent/session"
+	"github.com/curfew-proxy/curfew/internal/session"
 	"github.com/curfew-proxy/curfew/proxy/web"
 	"github.com/curfew-proxy/curfew/test/kit"
 )

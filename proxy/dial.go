@@ -12,7 +12,7 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/curfew-proxy/curfew/agent/quota"
+	"github.com/curfew-proxy/curfew/internal/net/quota"
 )
 
 // attemptDelay is how long an address may take before the next one is tried, too (RFC 8305, section 5). It is far above

@@ -7,7 +7,7 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/curfew-proxy/curfew/proxy/internal/wire"
+	"github.com/curfew-proxy/curfew/proxy/protocol/wire"
 )
 
 // This file has what a conversation knows about the end of its statements.

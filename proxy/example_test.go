@@ -14,8 +14,8 @@ import (
 	"net/netip"
 	"time"
 
-	"github.com/curfew-proxy/curfew/agent/hostclock"
-	"github.com/curfew-proxy/curfew/agent/session"
+	"github.com/curfew-proxy/curfew/agent/host/hostclock"
+	"github.com/curfew-proxy/curfew/internal/session"
 	"github.com/curfew-proxy/curfew/proxy"
 	"github.com/curfew-proxy/curfew/test/kit/selfsigned"
 )

@@ -14,15 +14,15 @@ import (
 	"testing"
 	"time"
 
-	"github.com/curfew-proxy/curfew/agent/session"
 	"github.com/curfew-proxy/curfew/internal/report/endtext"
+	"github.com/curfew-proxy/curfew/internal/session"
 	"github.com/curfew-proxy/curfew/test/kit"
 	"github.com/curfew-proxy/curfew/test/kit/probe"
 )
 
 // allEnds returns an error for each reason in the source.
 func allEnds(t *testing.T) (ends []error) {
-	source, err := os.ReadFile("../agent/session/reason.go")
+	source, err := os.ReadFile("../internal/session/reason.go")
 	noError(t, err)
 
 	for _, match := range regexp.MustCompile(`Reason = "([^"]+)"`).FindAllSubmatch(source, -1) {

@@ -12,8 +12,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/curfew-proxy/curfew/agent/session"
 	"github.com/curfew-proxy/curfew/internal/net/tcpstate"
+	"github.com/curfew-proxy/curfew/internal/session"
 	"github.com/curfew-proxy/curfew/internal/tunnel/filler"
 	"github.com/curfew-proxy/curfew/test/kit"
 	"github.com/curfew-proxy/curfew/test/kit/probe"

@@ -12,8 +12,8 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/curfew-proxy/curfew/agent/session"
-	"github.com/curfew-proxy/curfew/proxy/internal/proxyheader"
+	"github.com/curfew-proxy/curfew/internal/session"
+	"github.com/curfew-proxy/curfew/proxy/protocol/proxyheader"
 )
 
 // errCheck ends a connection that has closed before it asked for anything, as health checks do. See Refused.IsCheck.

@@ -8,7 +8,7 @@ import (
 
 	"github.com/curfew-proxy/curfew/internal/statements"
 	"github.com/curfew-proxy/curfew/internal/util/wait"
-	"github.com/curfew-proxy/curfew/proxy/internal/wire"
+	"github.com/curfew-proxy/curfew/proxy/protocol/wire"
 )
 
 // A database frees the locks of a connection that ends. A statement that waits for them then commits faster than any

@@ -5,7 +5,7 @@ package proxy
 import (
 	"time"
 
-	"github.com/curfew-proxy/curfew/agent/quota"
+	"github.com/curfew-proxy/curfew/internal/net/quota"
 )
 
 // Limits limits what clients can use before they have proved their key. For clients that evict others, see package quota.

@@ -11,7 +11,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/curfew-proxy/curfew/agent/session"
+	"github.com/curfew-proxy/curfew/internal/session"
 )
 
 // Behind the host's IPsec, the gate drops the reset of a socket with unacknowledged data: see bpf/gate.h. The upstream

@@ -6,8 +6,8 @@ import (
 	"sync"
 	"time"
 
-	"github.com/curfew-proxy/curfew/agent/session"
-	"github.com/curfew-proxy/curfew/proxy/internal/heartbeat"
+	"github.com/curfew-proxy/curfew/internal/session"
+	"github.com/curfew-proxy/curfew/proxy/protocol/heartbeat"
 )
 
 // downloadRate is the rate above which opaque data of the upstream is activity, in bytes a second.

@@ -9,7 +9,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/curfew-proxy/curfew/agent/session"
+	"github.com/curfew-proxy/curfew/internal/session"
 )
 
 // steppedClock is a gate and a clock whose coarse time moves only in step.

@@ -5,9 +5,9 @@ package proxy
 import (
 	"context"
 
-	"github.com/curfew-proxy/curfew/agent/session"
-	"github.com/curfew-proxy/curfew/proxy/internal/mysql"
-	"github.com/curfew-proxy/curfew/proxy/internal/wire"
+	"github.com/curfew-proxy/curfew/internal/session"
+	"github.com/curfew-proxy/curfew/proxy/protocol/mysql"
+	"github.com/curfew-proxy/curfew/proxy/protocol/wire"
 )
 
 // mysqlHandlers implements protocol.handlers.

@@ -6,11 +6,11 @@ import (
 	"context"
 	"time"
 
-	"github.com/curfew-proxy/curfew/agent/session"
 	"github.com/curfew-proxy/curfew/internal/net/tcpstate"
+	"github.com/curfew-proxy/curfew/internal/session"
 	"github.com/curfew-proxy/curfew/internal/statements"
 	"github.com/curfew-proxy/curfew/internal/util/wait"
-	"github.com/curfew-proxy/curfew/proxy/internal/wire"
+	"github.com/curfew-proxy/curfew/proxy/protocol/wire"
 )
 
 // The statements of a relay that has ended have one of three outcomes: over (nil), statements.ErrNotVisible, or

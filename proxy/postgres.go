@@ -9,9 +9,9 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/curfew-proxy/curfew/agent/session"
-	"github.com/curfew-proxy/curfew/proxy/internal/postgres"
-	"github.com/curfew-proxy/curfew/proxy/internal/wire"
+	"github.com/curfew-proxy/curfew/internal/session"
+	"github.com/curfew-proxy/curfew/proxy/protocol/postgres"
+	"github.com/curfew-proxy/curfew/proxy/protocol/wire"
 )
 
 // postgresKey is a cancel key in Proxy.names. Its value is the *conn, or an *elsewhere.

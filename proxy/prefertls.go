@@ -8,7 +8,7 @@ import (
 	"strings"
 
 	"github.com/curfew-proxy/curfew/internal/service/servicename"
-	"github.com/curfew-proxy/curfew/proxy/internal/wire"
+	"github.com/curfew-proxy/curfew/proxy/protocol/wire"
 )
 
 // prefersTLS reports whether wire.TLSPolicy.Prefer applies: the protocol negotiates TLS, the service has no

@@ -6,7 +6,7 @@ import (
 	"io"
 	"strconv"
 
-	"github.com/curfew-proxy/curfew/proxy/internal/proxyheader"
+	"github.com/curfew-proxy/curfew/proxy/protocol/proxyheader"
 )
 
 // The extensions with which a PROXY header tells the upstream the session and the user.

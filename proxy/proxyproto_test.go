@@ -11,7 +11,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/curfew-proxy/curfew/proxy/internal/proxyheader"
+	"github.com/curfew-proxy/curfew/proxy/protocol/proxyheader"
 	"github.com/curfew-proxy/curfew/test/kit/probe"
 )
 

@@ -14,7 +14,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/curfew-proxy/curfew/agent/session"
+	"github.com/curfew-proxy/curfew/internal/session"
 )
 
 // maxPlainRequest is the maximum length of the header of a request without TLS.

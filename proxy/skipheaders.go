@@ -11,7 +11,7 @@ import (
 
 	"golang.org/x/time/rate"
 
-	"github.com/curfew-proxy/curfew/proxy/internal/proxyheader"
+	"github.com/curfew-proxy/curfew/proxy/protocol/proxyheader"
 )
 
 // SkipHeaders returns a listener that drops the PROXY headers of trusted addresses, and refuses those of others. L must

@@ -6,8 +6,8 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/curfew-proxy/curfew/agent/session"
-	"github.com/curfew-proxy/curfew/internal/ssh/sshpenalty"
+	"github.com/curfew-proxy/curfew/internal/service/sshpenalty"
+	"github.com/curfew-proxy/curfew/internal/session"
 )
 
 // refusalPatience is enough to read what a server has already sent.

@@ -8,7 +8,7 @@ import (
 	"net"
 	"testing"
 
-	"github.com/curfew-proxy/curfew/internal/ssh/sshpenalty"
+	"github.com/curfew-proxy/curfew/internal/service/sshpenalty"
 )
 
 func TestRefusalOfSSHDExplainsAFailedRegistration(t *testing.T) {

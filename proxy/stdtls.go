@@ -10,7 +10,7 @@ import (
 	"os"
 	"time"
 
-	"github.com/curfew-proxy/curfew/proxy/internal/proxyheader"
+	"github.com/curfew-proxy/curfew/proxy/protocol/proxyheader"
 )
 
 // recordConn gives crypto/tls one record at a time. Otherwise crypto/tls would read more than one record into its own buffer. Then a wait

@@ -6,8 +6,8 @@ import (
 	"errors"
 	"net"
 
-	"github.com/curfew-proxy/curfew/agent/session"
 	"github.com/curfew-proxy/curfew/internal/net/tcpstate"
+	"github.com/curfew-proxy/curfew/internal/session"
 )
 
 // stateOf returns the state of the socket at one end.

@@ -9,8 +9,8 @@ import (
 	"slices"
 	"time"
 
-	"github.com/curfew-proxy/curfew/agent/session"
-	"github.com/curfew-proxy/curfew/proxy/internal/wire"
+	"github.com/curfew-proxy/curfew/internal/session"
+	"github.com/curfew-proxy/curfew/proxy/protocol/wire"
 )
 
 // A client of Redis can stay silent for hours before its first command names its user. Until then, it has no connection

@@ -9,9 +9,9 @@ import (
 	"net"
 	"os"
 
-	"github.com/curfew-proxy/curfew/agent/quota"
-	"github.com/curfew-proxy/curfew/agent/session"
-	"github.com/curfew-proxy/curfew/proxy/internal/wire"
+	"github.com/curfew-proxy/curfew/internal/net/quota"
+	"github.com/curfew-proxy/curfew/internal/session"
+	"github.com/curfew-proxy/curfew/proxy/protocol/wire"
 )
 
 // dial connects to the upstream of the service, within the timeout of the upstream. It does not start TLS.

@@ -8,8 +8,8 @@ import (
 	"strings"
 	"time"
 
-	"github.com/curfew-proxy/curfew/agent/session"
 	"github.com/curfew-proxy/curfew/internal/service/servicename"
+	"github.com/curfew-proxy/curfew/internal/session"
 )
 
 // Actions in the audit trail, with the fields of their records that need a remark.

@@ -6,7 +6,7 @@ import (
 	"net/netip"
 	"time"
 
-	"github.com/curfew-proxy/curfew/agent/session"
+	"github.com/curfew-proxy/curfew/internal/session"
 )
 
 // AuditSearch asks for one page of a search. The first page has the newest results. Its limit is the size of a page:

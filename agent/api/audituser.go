@@ -6,7 +6,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/curfew-proxy/curfew/agent/session"
+	"github.com/curfew-proxy/curfew/internal/session"
 )
 
 // User returns the names of the user whom the record is about. Records of older agents have only the subject.

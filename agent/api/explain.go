@@ -6,7 +6,7 @@ import (
 	"net/netip"
 	"time"
 
-	"github.com/curfew-proxy/curfew/agent/session"
+	"github.com/curfew-proxy/curfew/internal/session"
 )
 
 // ExplainQuery asks who may connect to a service. Only Service is required.

@@ -54,7 +54,7 @@ func AuthorityOf(host string, chain []*x509.Certificate) *x509.Certificate {
 	return nil
 }
 
-// rootOrganization is in the subject of the roots that gossip/pki makes.
+// rootOrganization is in the subject of the roots that internal/trust/pki makes.
 const rootOrganization = "Curfew"
 
 // IsOfCluster reports whether a certificate says that it is the root of a cluster, or was issued by one.

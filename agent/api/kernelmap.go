@@ -6,7 +6,7 @@ import (
 	"net/netip"
 	"time"
 
-	"github.com/curfew-proxy/curfew/agent/session"
+	"github.com/curfew-proxy/curfew/internal/session"
 )
 
 // KernelMap is what the kernel of one host knows of an agent's sessions. "curfew connections --local" prints it.

@@ -6,7 +6,7 @@ import (
 	"cmp"
 	"strings"
 
-	"github.com/curfew-proxy/curfew/agent/session"
+	"github.com/curfew-proxy/curfew/internal/session"
 	"github.com/curfew-proxy/curfew/internal/util/shell"
 )
 

@@ -6,7 +6,7 @@ import (
 	"cmp"
 	"time"
 
-	"github.com/curfew-proxy/curfew/agent/session"
+	"github.com/curfew-proxy/curfew/internal/session"
 )
 
 // Lock keeps a user or a group out: it ends their sessions, and refuses new ones.

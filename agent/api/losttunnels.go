@@ -2,7 +2,7 @@
 
 package api
 
-import "github.com/curfew-proxy/curfew/agent/session"
+import "github.com/curfew-proxy/curfew/internal/session"
 
 // PathLostTunnels takes a POST with LostTunnels. The answer is an empty object, after the agent has ended those
 // connections of the session.

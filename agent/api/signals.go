@@ -2,7 +2,7 @@
 
 package api
 
-import "github.com/curfew-proxy/curfew/agent/session"
+import "github.com/curfew-proxy/curfew/internal/session"
 
 // Paths on the agent's TLS port for requests that end sessions. Clients authenticate with a bearer token.
 const (

@@ -5,7 +5,7 @@ package api
 import (
 	"time"
 
-	"github.com/curfew-proxy/curfew/agent/session"
+	"github.com/curfew-proxy/curfew/internal/session"
 )
 
 // Paths of the sign-in API on the agent's TLS port. The agent knows a client only by the key of its TLS certificate.

@@ -8,7 +8,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/curfew-proxy/curfew/agent/session"
+	"github.com/curfew-proxy/curfew/internal/session"
 )
 
 // RunningStatement describes database work that may still run, although its connection has ended.

@@ -2,7 +2,7 @@
 
 package api
 
-import "github.com/curfew-proxy/curfew/agent/session"
+import "github.com/curfew-proxy/curfew/internal/session"
 
 // Survivors describes what goes on at SSH hosts without making an order fail. Each list has up to MaxListed elements.
 type Survivors struct {

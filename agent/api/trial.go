@@ -2,7 +2,7 @@
 
 package api
 
-import "github.com/curfew-proxy/curfew/agent/session"
+import "github.com/curfew-proxy/curfew/internal/session"
 
 // TrialRequest begins a trial: a sign-in that makes no session, and shows an operator how a provider behaves.
 type TrialRequest struct {

@@ -2,7 +2,7 @@
 
 package api
 
-import "github.com/curfew-proxy/curfew/agent/session"
+import "github.com/curfew-proxy/curfew/internal/session"
 
 // PathTunnelEnd takes a POST with a TunnelEndRequest, and answers with a TunnelEnd.
 const PathTunnelEnd = "/v1/session/tunnel-end"

@@ -9,7 +9,7 @@ import (
 	"net/netip"
 
 	"github.com/curfew-proxy/curfew/agent/api"
-	"github.com/curfew-proxy/curfew/agent/session"
+	"github.com/curfew-proxy/curfew/internal/session"
 )
 
 // reasonKeepActive means that the configuration forbids --keep-active.

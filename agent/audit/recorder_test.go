@@ -18,9 +18,9 @@ import (
 	"time"
 
 	"github.com/curfew-proxy/curfew/agent/api"
-	"github.com/curfew-proxy/curfew/agent/metrics"
-	"github.com/curfew-proxy/curfew/agent/session"
-	"github.com/curfew-proxy/curfew/agent/terminator"
+	"github.com/curfew-proxy/curfew/agent/audit/metrics"
+	"github.com/curfew-proxy/curfew/agent/kill/terminator"
+	"github.com/curfew-proxy/curfew/internal/session"
 	"github.com/curfew-proxy/curfew/proxy"
 )
 

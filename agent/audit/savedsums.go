@@ -16,7 +16,7 @@ import (
 	"time"
 
 	"github.com/curfew-proxy/curfew/agent/api"
-	"github.com/curfew-proxy/curfew/agent/atomicfile"
+	"github.com/curfew-proxy/curfew/internal/util/atomicfile"
 )
 
 // A sum can wait for hours. So a file has a copy of the waiting sums. Stopped removes it: a file that is there at the

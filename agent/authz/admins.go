@@ -7,7 +7,7 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/curfew-proxy/curfew/agent/session"
+	"github.com/curfew-proxy/curfew/internal/session"
 )
 
 // AdminRule gives roles to the users that an expression allows. In the expression, service.name is empty.

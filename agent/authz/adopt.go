@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/curfew-proxy/curfew/agent/authz/opa"
-	"github.com/curfew-proxy/curfew/agent/session"
+	"github.com/curfew-proxy/curfew/internal/session"
 )
 
 // In an upgrade, the new process takes over the engines' permissions. If an engine then fails to answer, connections

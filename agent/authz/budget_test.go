@@ -16,7 +16,7 @@ import (
 	"cel.dev/cel-go/common/debug"
 	"cel.dev/cel-go/common/types"
 
-	"github.com/curfew-proxy/curfew/agent/session"
+	"github.com/curfew-proxy/curfew/internal/session"
 )
 
 // series joins n copies of a text. In each, # becomes its number and § the next one.

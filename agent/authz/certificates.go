@@ -6,8 +6,8 @@ import (
 	"net/netip"
 	"slices"
 
-	"github.com/curfew-proxy/curfew/agent/internal/accounts/sshledger"
-	"github.com/curfew-proxy/curfew/agent/session"
+	"github.com/curfew-proxy/curfew/agent/accounts/sshledger"
+	"github.com/curfew-proxy/curfew/internal/session"
 )
 
 // Issue returns all accounts for a certificate that the user will hold, and remembers them.

@@ -11,7 +11,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/curfew-proxy/curfew/agent/session"
+	"github.com/curfew-proxy/curfew/internal/session"
 )
 
 func TestOnlyACertifiedAccountEndsAnSSHConnection(t *testing.T) {

@@ -5,7 +5,7 @@ package authz
 import (
 	"sync"
 
-	"github.com/curfew-proxy/curfew/agent/session"
+	"github.com/curfew-proxy/curfew/internal/session"
 )
 
 // maxChanges limits the sessions whose changes are remembered. It is more than can change while a connection is being set up.

@@ -5,7 +5,7 @@ package authz
 import (
 	"testing"
 
-	"github.com/curfew-proxy/curfew/agent/session"
+	"github.com/curfew-proxy/curfew/internal/session"
 )
 
 func TestChanges(t *testing.T) {

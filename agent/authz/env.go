@@ -15,7 +15,7 @@ import (
 	"cel.dev/cel-go/ext"
 	"cel.dev/cel-go/parser"
 
-	"github.com/curfew-proxy/curfew/agent/session"
+	"github.com/curfew-proxy/curfew/internal/session"
 )
 
 // Limits on expressions. The unit of costs is about one elementary step of CEL. To find a group among a thousand costs a few thousand.

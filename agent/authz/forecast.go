@@ -9,7 +9,7 @@ import (
 	"net/netip"
 	"time"
 
-	"github.com/curfew-proxy/curfew/agent/session"
+	"github.com/curfew-proxy/curfew/internal/session"
 )
 
 // maxForecasts limits the forecasts of a watch, because users choose their addresses.

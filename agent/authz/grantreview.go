@@ -7,7 +7,7 @@ import (
 	"errors"
 	"slices"
 
-	"github.com/curfew-proxy/curfew/agent/session"
+	"github.com/curfew-proxy/curfew/internal/session"
 )
 
 // ReviewGrants applies a change of a person's grants to all that is open. When it returns, the connections have their

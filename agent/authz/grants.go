@@ -9,7 +9,7 @@ import (
 
 	"cel.dev/cel-go/common/ast"
 
-	"github.com/curfew-proxy/curfew/agent/session"
+	"github.com/curfew-proxy/curfew/internal/session"
 )
 
 // A rule that reads the variable "grants" counts as a rule about the time. So the end of a grant is found like any

@@ -9,8 +9,8 @@ import (
 	"slices"
 	"time"
 
-	"github.com/curfew-proxy/curfew/agent/session"
 	"github.com/curfew-proxy/curfew/internal/report/endtext"
+	"github.com/curfew-proxy/curfew/internal/session"
 )
 
 // A service is closed for a user if its rules refuse her now, and allow her at another time. Only such a user learns

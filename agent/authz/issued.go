@@ -8,8 +8,8 @@ import (
 	"slices"
 	"sync"
 
-	"github.com/curfew-proxy/curfew/agent/internal/accounts/sshledger"
-	"github.com/curfew-proxy/curfew/agent/session"
+	"github.com/curfew-proxy/curfew/agent/accounts/sshledger"
+	"github.com/curfew-proxy/curfew/internal/session"
 )
 
 const certificateLife = sshledger.Life

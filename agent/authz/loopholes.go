@@ -12,8 +12,8 @@ import (
 	"cel.dev/cel-go/common/operators"
 	"cel.dev/cel-go/common/types"
 
-	"github.com/curfew-proxy/curfew/agent/session"
 	"github.com/curfew-proxy/curfew/internal/service/loophole"
+	"github.com/curfew-proxy/curfew/internal/session"
 )
 
 // editableNames are the fields of identity that users can change at many providers.

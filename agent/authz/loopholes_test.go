@@ -6,8 +6,8 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/curfew-proxy/curfew/agent/session"
 	"github.com/curfew-proxy/curfew/internal/service/loophole"
+	"github.com/curfew-proxy/curfew/internal/session"
 )
 
 var inFull = strings.NewReplacer("GROUPS", "identity.groups", "ISSUER", "identity.issuer",

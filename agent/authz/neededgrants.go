@@ -11,8 +11,8 @@ import (
 	"time"
 
 	"github.com/curfew-proxy/curfew/agent/api"
-	"github.com/curfew-proxy/curfew/agent/session"
 	"github.com/curfew-proxy/curfew/internal/report/endtext"
+	"github.com/curfew-proxy/curfew/internal/session"
 )
 
 // fewest returns those of some grants that are needed, if all together suffice. It prefers the first ones.

@@ -10,8 +10,8 @@ import (
 	"sync/atomic"
 
 	"github.com/curfew-proxy/curfew/agent/authz/opa"
-	"github.com/curfew-proxy/curfew/agent/session"
 	"github.com/curfew-proxy/curfew/internal/service/servicename"
+	"github.com/curfew-proxy/curfew/internal/session"
 )
 
 // OpenRequest is a request to a web application that is under way. A websocket or a stream stays one until it ends.

@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"github.com/curfew-proxy/curfew/agent/authz/opa"
-	"github.com/curfew-proxy/curfew/agent/session"
+	"github.com/curfew-proxy/curfew/internal/session"
 )
 
 func TestEngineGetsOneQuestionForEachInputAndPeriod(t *testing.T) {

@@ -13,7 +13,7 @@ import (
 	"cel.dev/cel-go/common/types"
 
 	"github.com/curfew-proxy/curfew/agent/authz/opa"
-	"github.com/curfew-proxy/curfew/agent/session"
+	"github.com/curfew-proxy/curfew/internal/session"
 	"github.com/curfew-proxy/curfew/internal/util/lazy"
 )
 

@@ -16,8 +16,8 @@ import (
 	"time"
 
 	"github.com/curfew-proxy/curfew/agent/authz/opa"
-	"github.com/curfew-proxy/curfew/agent/hostclock"
-	"github.com/curfew-proxy/curfew/agent/session"
+	"github.com/curfew-proxy/curfew/agent/host/hostclock"
+	"github.com/curfew-proxy/curfew/internal/session"
 )
 
 const adminsOnly = `"admins" in identity.groups || !request.path.startsWith("/admin")`

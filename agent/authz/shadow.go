@@ -6,7 +6,7 @@ import (
 	"log/slog"
 	"time"
 
-	"github.com/curfew-proxy/curfew/agent/session"
+	"github.com/curfew-proxy/curfew/internal/session"
 )
 
 // shadow returns an Authorizer without a policy that reads the sessions and certificates of a. It logs and counts

@@ -12,10 +12,10 @@ import (
 	"syscall"
 
 	"github.com/curfew-proxy/curfew/agent/api"
-	"github.com/curfew-proxy/curfew/agent/cluster/internal/standing"
-	"github.com/curfew-proxy/curfew/agent/internal/members/roster"
-	"github.com/curfew-proxy/curfew/gossip/pki"
+	"github.com/curfew-proxy/curfew/agent/cluster/roster"
+	"github.com/curfew-proxy/curfew/agent/cluster/standing"
 	"github.com/curfew-proxy/curfew/internal/trust/keyhome"
+	"github.com/curfew-proxy/curfew/internal/trust/pki"
 	"github.com/curfew-proxy/curfew/internal/util/wait"
 )
 

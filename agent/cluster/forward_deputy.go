@@ -7,7 +7,7 @@ import (
 	"io"
 	"net/http"
 
-	"github.com/curfew-proxy/curfew/agent/internal/members/roster"
+	"github.com/curfew-proxy/curfew/agent/cluster/roster"
 )
 
 // A node with a full disk cannot store a new session. So another member, its deputy, begins the sign-in in its place.

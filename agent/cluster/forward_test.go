@@ -11,9 +11,9 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/curfew-proxy/curfew/agent/internal/members/fanout"
-	"github.com/curfew-proxy/curfew/agent/internal/members/fanout/fanouttest"
-	"github.com/curfew-proxy/curfew/agent/internal/members/roster"
+	"github.com/curfew-proxy/curfew/agent/cluster/fanout"
+	"github.com/curfew-proxy/curfew/agent/cluster/fanout/fanouttest"
+	"github.com/curfew-proxy/curfew/agent/cluster/roster"
 )
 
 func tagOf(r *http.Request) string {

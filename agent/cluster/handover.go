@@ -9,12 +9,12 @@ import (
 	"slices"
 	"time"
 
-	"github.com/curfew-proxy/curfew/agent/cluster/internal/escrow"
-	"github.com/curfew-proxy/curfew/agent/internal/members/roster"
-	"github.com/curfew-proxy/curfew/agent/replication"
-	"github.com/curfew-proxy/curfew/agent/session"
+	"github.com/curfew-proxy/curfew/agent/cluster/escrow"
+	"github.com/curfew-proxy/curfew/agent/cluster/replication"
+	"github.com/curfew-proxy/curfew/agent/cluster/roster"
 	"github.com/curfew-proxy/curfew/gossip"
 	"github.com/curfew-proxy/curfew/gossip/mesh"
+	"github.com/curfew-proxy/curfew/internal/session"
 )
 
 // In an upgrade the node stays a member: the old process does not leave, and the new one joins at once. Other nodes

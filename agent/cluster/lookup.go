@@ -6,7 +6,7 @@ import (
 	"errors"
 
 	"github.com/curfew-proxy/curfew/agent/api"
-	"github.com/curfew-proxy/curfew/agent/session"
+	"github.com/curfew-proxy/curfew/internal/session"
 )
 
 // Find asks the other nodes for the session with a client key, and reports whether the table has it now. A nil Node finds nothing.

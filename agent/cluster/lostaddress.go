@@ -12,7 +12,7 @@ import (
 	"syscall"
 
 	"github.com/curfew-proxy/curfew/agent/api"
-	"github.com/curfew-proxy/curfew/agent/atomicfile"
+	"github.com/curfew-proxy/curfew/internal/util/atomicfile"
 )
 
 // A node with a new address still reaches the others, so nothing looks wrong. But users dial the address that it

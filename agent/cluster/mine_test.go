@@ -6,8 +6,8 @@ import (
 	"os"
 	"testing"
 
-	"github.com/curfew-proxy/curfew/agent/session"
-	"github.com/curfew-proxy/curfew/gossip/pki"
+	"github.com/curfew-proxy/curfew/internal/session"
+	"github.com/curfew-proxy/curfew/internal/trust/pki"
 )
 
 // A node asks the provider only about its own sessions.

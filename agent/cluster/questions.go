@@ -6,9 +6,9 @@ import (
 	"context"
 	"time"
 
-	"github.com/curfew-proxy/curfew/agent/cluster/internal/confirm"
-	"github.com/curfew-proxy/curfew/agent/internal/members/fanout"
-	"github.com/curfew-proxy/curfew/agent/internal/members/roster"
+	"github.com/curfew-proxy/curfew/agent/cluster/confirm"
+	"github.com/curfew-proxy/curfew/agent/cluster/fanout"
+	"github.com/curfew-proxy/curfew/agent/cluster/roster"
 )
 
 const askTimeout = 3 * time.Second

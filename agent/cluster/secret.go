@@ -10,9 +10,9 @@ import (
 	"time"
 
 	"github.com/curfew-proxy/curfew/agent/api"
-	"github.com/curfew-proxy/curfew/agent/cluster/internal/standing"
-	"github.com/curfew-proxy/curfew/agent/internal/members/fanout"
-	"github.com/curfew-proxy/curfew/agent/internal/members/roster"
+	"github.com/curfew-proxy/curfew/agent/cluster/fanout"
+	"github.com/curfew-proxy/curfew/agent/cluster/roster"
+	"github.com/curfew-proxy/curfew/agent/cluster/standing"
 	"github.com/curfew-proxy/curfew/internal/util/wait"
 )
 

@@ -12,8 +12,8 @@ import (
 	"testing/synctest"
 
 	"github.com/curfew-proxy/curfew/agent/api"
-	"github.com/curfew-proxy/curfew/agent/cluster/internal/confirm"
-	"github.com/curfew-proxy/curfew/gossip/pki"
+	"github.com/curfew-proxy/curfew/agent/cluster/confirm"
+	"github.com/curfew-proxy/curfew/internal/trust/pki"
 )
 
 // Regression test: a stolen node let other nodes in, which stayed after its removal. Removed nodes

@@ -11,10 +11,10 @@ import (
 	"sync/atomic"
 
 	"github.com/curfew-proxy/curfew/agent/api"
-	"github.com/curfew-proxy/curfew/agent/atomicfile"
-	"github.com/curfew-proxy/curfew/agent/cluster/internal/standing"
-	"github.com/curfew-proxy/curfew/agent/internal/members/roster"
-	"github.com/curfew-proxy/curfew/gossip/pki"
+	"github.com/curfew-proxy/curfew/agent/cluster/roster"
+	"github.com/curfew-proxy/curfew/agent/cluster/standing"
+	"github.com/curfew-proxy/curfew/internal/trust/pki"
+	"github.com/curfew-proxy/curfew/internal/util/atomicfile"
 )
 
 // A node without cluster state never founds a cluster unasked. It may be a rebuilt host, and in a cluster of its own it

@@ -9,7 +9,7 @@ import (
 	"os"
 	"time"
 
-	"github.com/curfew-proxy/curfew/agent/servercert"
+	"github.com/curfew-proxy/curfew/agent/host/servercert"
 )
 
 // AllCertificates returns TLS, followed by Certificates. It returns nil if the agent makes its own certificate.

@@ -14,8 +14,8 @@ import (
 	"runtime"
 	"slices"
 
+	"github.com/curfew-proxy/curfew/agent/host/servercert"
 	"github.com/curfew-proxy/curfew/agent/identity/openid"
-	"github.com/curfew-proxy/curfew/agent/servercert"
 	"github.com/curfew-proxy/curfew/internal/util/textfile"
 )
 

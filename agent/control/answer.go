@@ -13,8 +13,8 @@ import (
 	"strconv"
 
 	"github.com/curfew-proxy/curfew/agent/api"
-	"github.com/curfew-proxy/curfew/agent/session"
-	"github.com/curfew-proxy/curfew/internal/report/orderreport"
+	"github.com/curfew-proxy/curfew/internal/report/killreport"
+	"github.com/curfew-proxy/curfew/internal/session"
 )
 
 func badRequest(message, hint string) *api.Error {

@@ -6,7 +6,7 @@ import (
 	"context"
 
 	"github.com/curfew-proxy/curfew/agent/api"
-	"github.com/curfew-proxy/curfew/agent/session"
+	"github.com/curfew-proxy/curfew/internal/session"
 )
 
 // View describes the agent to operators. The caller owns the results. Implementations are safe for concurrent use.

@@ -20,8 +20,8 @@ import (
 	"time"
 
 	"github.com/curfew-proxy/curfew/agent/api"
-	"github.com/curfew-proxy/curfew/internal/kernel/denial"
 	"github.com/curfew-proxy/curfew/internal/net/stall"
+	"github.com/curfew-proxy/curfew/internal/util/denial"
 )
 
 // Limits of a client. The times are those without progress.

@@ -7,7 +7,7 @@ import (
 	"net/http"
 
 	"github.com/curfew-proxy/curfew/agent/api"
-	"github.com/curfew-proxy/curfew/internal/report/orderreport"
+	"github.com/curfew-proxy/curfew/internal/report/killreport"
 )
 
 // Connectors shows, admits and removes the connectors of the cluster. Its errors are like those of an Actor.

@@ -11,8 +11,8 @@ import (
 	"unicode/utf8"
 
 	"github.com/curfew-proxy/curfew/agent/api"
-	"github.com/curfew-proxy/curfew/agent/session"
-	"github.com/curfew-proxy/curfew/internal/report/orderreport"
+	"github.com/curfew-proxy/curfew/internal/report/killreport"
+	"github.com/curfew-proxy/curfew/internal/session"
 )
 
 // Locks lists and lifts locks. Actor.Kill makes them. Its errors are like those of an Actor. Implementations are safe

@@ -5,8 +5,8 @@ package control
 import (
 	"net/http"
 
-	"github.com/curfew-proxy/curfew/agent/session"
-	"github.com/curfew-proxy/curfew/internal/report/orderreport"
+	"github.com/curfew-proxy/curfew/internal/report/killreport"
+	"github.com/curfew-proxy/curfew/internal/session"
 )
 
 // The dashboard shows the same words about orders and processes as the command line. It asks for them with this header.

@@ -19,9 +19,9 @@ import (
 	"testing"
 	"time"
 
-	"github.com/curfew-proxy/curfew/agent/hostclock"
-	"github.com/curfew-proxy/curfew/agent/quota"
-	"github.com/curfew-proxy/curfew/agent/session"
+	"github.com/curfew-proxy/curfew/agent/host/hostclock"
+	"github.com/curfew-proxy/curfew/internal/net/quota"
+	"github.com/curfew-proxy/curfew/internal/session"
 	"github.com/curfew-proxy/curfew/proxy"
 	"github.com/curfew-proxy/curfew/test/kit"
 	"github.com/curfew-proxy/curfew/test/kit/selfsigned"

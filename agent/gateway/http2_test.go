@@ -12,7 +12,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/curfew-proxy/curfew/agent/quota"
+	"github.com/curfew-proxy/curfew/internal/net/quota"
 )
 
 // dialHTTP2 opens an HTTP/2 connection from 127.0.4.n.

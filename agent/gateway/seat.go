@@ -8,7 +8,7 @@ import (
 	"crypto/tls"
 	"net"
 
-	"github.com/curfew-proxy/curfew/agent/quota"
+	"github.com/curfew-proxy/curfew/internal/net/quota"
 )
 
 // seat has the slots of one connection. The lock of the listener guards it.

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/curfew-proxy/curfew/agent/api"
-	"github.com/curfew-proxy/curfew/agent/session"
+	"github.com/curfew-proxy/curfew/internal/session"
 )
 
 // AccessEnds returns the ends that policy sets for a session up to a limit, the earliest first. An empty service

@@ -10,7 +10,7 @@ import (
 	"path"
 
 	"github.com/curfew-proxy/curfew/agent/api"
-	"github.com/curfew-proxy/curfew/agent/session"
+	"github.com/curfew-proxy/curfew/internal/session"
 )
 
 // beginTrip starts the sign-in of a tab in the browser with a binding cookie. It returns the provider's page.

@@ -12,7 +12,7 @@ import (
 	"strings"
 	"sync"
 
-	"github.com/curfew-proxy/curfew/agent/session"
+	"github.com/curfew-proxy/curfew/internal/session"
 )
 
 // This file makes and checks the cookies of browsers. It knows no sessions, and keeps no secrets.

@@ -5,7 +5,7 @@ package identity
 import (
 	"testing"
 
-	"github.com/curfew-proxy/curfew/agent/session"
+	"github.com/curfew-proxy/curfew/internal/session"
 )
 
 // No other text may stand for the session of a cookie, also after the Verifier has seen the right one.

@@ -7,7 +7,7 @@ import (
 	"slices"
 
 	"github.com/curfew-proxy/curfew/agent/api"
-	"github.com/curfew-proxy/curfew/agent/page"
+	"github.com/curfew-proxy/curfew/internal/report/page"
 )
 
 // signIn begins a trip at the gateway's host.

@@ -7,8 +7,8 @@ import (
 	"fmt"
 
 	"github.com/curfew-proxy/curfew/agent/api"
-	"github.com/curfew-proxy/curfew/agent/session"
 	"github.com/curfew-proxy/curfew/internal/net/outage"
+	"github.com/curfew-proxy/curfew/internal/session"
 )
 
 // Errors for users of the sign-in API.

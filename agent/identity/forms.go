@@ -10,7 +10,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/curfew-proxy/curfew/agent/quota"
+	"github.com/curfew-proxy/curfew/internal/net/quota"
 )
 
 // formLimits limits the answers of SAML providers that are read at the same time. Anybody can post one, and each can take a megabyte of memory.

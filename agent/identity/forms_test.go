@@ -11,7 +11,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/curfew-proxy/curfew/agent/quota"
+	"github.com/curfew-proxy/curfew/internal/net/quota"
 )
 
 // Forms that never end must not fill the memory. A newcomer takes the place of the oldest.

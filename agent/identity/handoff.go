@@ -8,8 +8,8 @@ import (
 	"sync"
 	"time"
 
-	"github.com/curfew-proxy/curfew/agent/page"
-	"github.com/curfew-proxy/curfew/agent/quota"
+	"github.com/curfew-proxy/curfew/internal/net/quota"
+	"github.com/curfew-proxy/curfew/internal/report/page"
 )
 
 // handoff is the cookie of an application's host on its way from the gateway's host.

@@ -7,7 +7,7 @@ import (
 	"net/netip"
 
 	"github.com/curfew-proxy/curfew/agent/api"
-	"github.com/curfew-proxy/curfew/agent/session"
+	"github.com/curfew-proxy/curfew/internal/session"
 )
 
 // InputFunc counts the input at a user's computer as activity of a live session. Errors for the user are *api.Error.

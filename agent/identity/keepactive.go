@@ -7,7 +7,7 @@ import (
 	"net/netip"
 
 	"github.com/curfew-proxy/curfew/agent/api"
-	"github.com/curfew-proxy/curfew/agent/session"
+	"github.com/curfew-proxy/curfew/internal/session"
 )
 
 // KeepActiveFunc counts a request as activity of a live session. Errors for the user are *api.Error.

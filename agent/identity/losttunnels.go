@@ -8,7 +8,7 @@ import (
 	"net/http"
 
 	"github.com/curfew-proxy/curfew/agent/api"
-	"github.com/curfew-proxy/curfew/agent/session"
+	"github.com/curfew-proxy/curfew/internal/session"
 )
 
 // LostTunnelsFunc ends connections of a live session that its client has lost.

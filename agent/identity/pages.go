@@ -8,8 +8,8 @@ import (
 
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/agent/identity/openid"
-	"github.com/curfew-proxy/curfew/agent/jose"
-	"github.com/curfew-proxy/curfew/agent/page"
+	"github.com/curfew-proxy/curfew/internal/report/page"
+	"github.com/curfew-proxy/curfew/internal/trust/jose"
 )
 
 // Paths of the pages that the user's browser opens.

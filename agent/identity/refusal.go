@@ -8,7 +8,7 @@ import (
 	"net/netip"
 
 	"github.com/curfew-proxy/curfew/agent/api"
-	"github.com/curfew-proxy/curfew/agent/session"
+	"github.com/curfew-proxy/curfew/internal/session"
 )
 
 // RefusalRecorder records that a session may not use a service, whose name comes from the user. If why is nil, it

@@ -8,8 +8,8 @@ import (
 	"time"
 
 	"github.com/curfew-proxy/curfew/agent/api"
-	"github.com/curfew-proxy/curfew/agent/page"
-	"github.com/curfew-proxy/curfew/agent/session"
+	"github.com/curfew-proxy/curfew/internal/report/page"
+	"github.com/curfew-proxy/curfew/internal/session"
 )
 
 // pollInterval is how often the script of a page asks for the status, unless the session's times are short.

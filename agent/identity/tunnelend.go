@@ -6,7 +6,7 @@ import (
 	"net/http"
 
 	"github.com/curfew-proxy/curfew/agent/api"
-	"github.com/curfew-proxy/curfew/agent/session"
+	"github.com/curfew-proxy/curfew/internal/session"
 )
 
 // tunnelEnd needs no live session, because a node without news of a session must explain that, too. Only the client

@@ -17,9 +17,9 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/curfew-proxy/curfew/agent/api"
-	"github.com/curfew-proxy/curfew/agent/session"
-	"github.com/curfew-proxy/curfew/cmd/client"
+	"github.com/curfew-proxy/curfew/internal/client"
 	"github.com/curfew-proxy/curfew/internal/demo/network"
+	"github.com/curfew-proxy/curfew/internal/session"
 )
 
 // clusterSize is the number of agents in the cluster.

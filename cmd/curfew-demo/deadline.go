@@ -13,9 +13,9 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/curfew-proxy/curfew/agent/hostclock"
-	"github.com/curfew-proxy/curfew/agent/session"
-	"github.com/curfew-proxy/curfew/cmd/client"
+	"github.com/curfew-proxy/curfew/agent/host/hostclock"
+	"github.com/curfew-proxy/curfew/internal/client"
+	"github.com/curfew-proxy/curfew/internal/session"
 	"github.com/curfew-proxy/curfew/internal/util/wait"
 )
 

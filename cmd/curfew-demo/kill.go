@@ -14,8 +14,8 @@ import (
 	"strings"
 	"time"
 
-	"github.com/curfew-proxy/curfew/agent/hostclock"
-	"github.com/curfew-proxy/curfew/agent/session"
+	"github.com/curfew-proxy/curfew/agent/host/hostclock"
+	"github.com/curfew-proxy/curfew/internal/session"
 )
 
 // killReason is what the demo's administrator gives to curfew kill.

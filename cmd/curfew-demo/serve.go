@@ -16,7 +16,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
-	"github.com/curfew-proxy/curfew/cmd/client"
+	"github.com/curfew-proxy/curfew/internal/client"
 	"github.com/curfew-proxy/curfew/internal/demo/demoprovider"
 )
 

@@ -18,11 +18,11 @@ import (
 	"time"
 
 	"github.com/curfew-proxy/curfew/agent/api"
-	"github.com/curfew-proxy/curfew/agent/hostclock"
-	"github.com/curfew-proxy/curfew/agent/session"
+	"github.com/curfew-proxy/curfew/agent/host/hostclock"
 	"github.com/curfew-proxy/curfew/bpf"
-	"github.com/curfew-proxy/curfew/cmd/client"
+	"github.com/curfew-proxy/curfew/internal/client"
 	"github.com/curfew-proxy/curfew/internal/demo/demoprovider"
+	"github.com/curfew-proxy/curfew/internal/session"
 )
 
 // These are the names of the demo's user and service.

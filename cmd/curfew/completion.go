@@ -12,9 +12,9 @@ import (
 
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/agent/control"
-	"github.com/curfew-proxy/curfew/cmd/internal/cli"
-	"github.com/curfew-proxy/curfew/cmd/internal/cli/admincmd"
-	"github.com/curfew-proxy/curfew/cmd/internal/cli/usercmd"
+	"github.com/curfew-proxy/curfew/cmd/curfew/admincmd"
+	"github.com/curfew-proxy/curfew/cmd/curfew/cli"
+	"github.com/curfew-proxy/curfew/cmd/curfew/usercmd"
 	"github.com/curfew-proxy/curfew/internal/net/stall"
 	"github.com/curfew-proxy/curfew/internal/util/lazy"
 )

@@ -15,7 +15,7 @@ import (
 	"testing"
 
 	"github.com/curfew-proxy/curfew/agent/api"
-	"github.com/curfew-proxy/curfew/cmd/internal/cli"
+	"github.com/curfew-proxy/curfew/cmd/curfew/cli"
 )
 
 // follow runs curfew events --follow until end, which is called when the first event was printed,

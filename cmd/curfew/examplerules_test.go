@@ -12,8 +12,8 @@ import (
 	"time"
 
 	"github.com/curfew-proxy/curfew/agent/authz"
-	"github.com/curfew-proxy/curfew/agent/session"
 	"github.com/curfew-proxy/curfew/internal/service/loophole"
+	"github.com/curfew-proxy/curfew/internal/session"
 )
 
 // exampleRule matches a rule in single quotes, or in a block of YAML.

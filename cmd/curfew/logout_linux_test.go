@@ -9,7 +9,7 @@ import (
 	"testing"
 
 	"github.com/curfew-proxy/curfew/agent/api"
-	"github.com/curfew-proxy/curfew/agent/session"
+	"github.com/curfew-proxy/curfew/internal/session"
 )
 
 // An operator who has tried a kill on herself gets the exit code of her healthy agent back.

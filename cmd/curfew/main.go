@@ -3,7 +3,7 @@
 // Command curfew puts identity in front of any TCP service and ends every connection when its
 // session ends: the agent, the operators' commands and the users' client in one program.
 //
-// This package has the root command and the completions. All other commands are below cmd/internal/cli: they parse flags
+// This package has the root command and the completions. All other commands are below cmd/curfew/cli: they parse flags
 // and print results, and other packages do the work.
 package main
 
@@ -15,7 +15,7 @@ import (
 	"os/signal"
 	"syscall"
 
-	"github.com/curfew-proxy/curfew/cmd/internal/cli"
+	"github.com/curfew-proxy/curfew/cmd/curfew/cli"
 )
 
 func main() { os.Exit(run(os.Args[1:], os.Stdout, os.Stderr)) }

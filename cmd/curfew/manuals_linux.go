@@ -14,7 +14,7 @@ import (
 
 	"github.com/spf13/cobra/doc"
 
-	"github.com/curfew-proxy/curfew/cmd/internal/cli"
+	"github.com/curfew-proxy/curfew/cmd/curfew/cli"
 )
 
 // With the build tag manuals, this program only writes the man pages and the completions of the shells, for the packages. Its

@@ -6,7 +6,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/curfew-proxy/curfew/cmd/text"
+	"github.com/curfew-proxy/curfew/internal/report/text"
 )
 
 func TestSpan(t *testing.T) {

@@ -9,10 +9,10 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/curfew-proxy/curfew/cmd/internal/cli"
-	"github.com/curfew-proxy/curfew/cmd/internal/cli/admincmd"
-	"github.com/curfew-proxy/curfew/cmd/internal/cli/hostcmd"
-	"github.com/curfew-proxy/curfew/cmd/internal/cli/usercmd"
+	"github.com/curfew-proxy/curfew/cmd/curfew/admincmd"
+	"github.com/curfew-proxy/curfew/cmd/curfew/cli"
+	"github.com/curfew-proxy/curfew/cmd/curfew/hostcmd"
+	"github.com/curfew-proxy/curfew/cmd/curfew/usercmd"
 )
 
 // app is one run of the program.

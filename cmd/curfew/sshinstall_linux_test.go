@@ -11,7 +11,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/curfew-proxy/curfew/cmd/internal/cli"
+	"github.com/curfew-proxy/curfew/cmd/curfew/cli"
 )
 
 // withoutNameServer makes each query of this process fail before it is sent.

@@ -10,7 +10,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/curfew-proxy/curfew/cmd/internal/cli"
+	"github.com/curfew-proxy/curfew/cmd/curfew/cli"
 )
 
 // checkTarget runs before each command. Commands inherit --socket and --agent, also those that do not talk to an agent.

@@ -16,7 +16,7 @@ import (
 	"time"
 
 	"github.com/curfew-proxy/curfew/agent/api"
-	"github.com/curfew-proxy/curfew/cmd/client"
+	"github.com/curfew-proxy/curfew/internal/client"
 )
 
 // curfew runs the program in a process of its own: `curfew up` starts it again in the background. See TestMain.

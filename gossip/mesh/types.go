@@ -4,7 +4,7 @@
 // pair of nodes. The name in its certificate identifies a node.
 //
 // The package owns the UDP socket and the links. It does not know the content of packets, nor the members of the cluster
-// (package gossip). It asks a Trust which certificates are valid (package gossip/pki).
+// (package gossip). It asks a Trust which certificates are valid (package internal/trust/pki).
 package mesh
 
 import (

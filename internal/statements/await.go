@@ -8,7 +8,7 @@ import (
 	"os"
 	"time"
 
-	"github.com/curfew-proxy/curfew/agent/session"
+	"github.com/curfew-proxy/curfew/internal/session"
 )
 
 // Listens reports whether a relay keeps its upstream's socket after it has reported that statements may still run. Call

@@ -10,8 +10,8 @@ import (
 	"testing"
 
 	"github.com/curfew-proxy/curfew/agent/api"
-	"github.com/curfew-proxy/curfew/agent/hostclock"
-	"github.com/curfew-proxy/curfew/agent/session"
+	"github.com/curfew-proxy/curfew/agent/host/hostclock"
+	"github.com/curfew-proxy/curfew/internal/session"
 	"github.com/curfew-proxy/curfew/test/kit"
 )
 

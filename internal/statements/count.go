@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/curfew-proxy/curfew/agent/api"
-	"github.com/curfew-proxy/curfew/agent/session"
+	"github.com/curfew-proxy/curfew/internal/session"
 )
 
 // The first cancel and a retry can run at the same time. One may stop the statement, while the other only finds it gone.

@@ -11,7 +11,7 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/curfew-proxy/curfew/agent/session"
+	"github.com/curfew-proxy/curfew/internal/session"
 )
 
 const (

@@ -11,7 +11,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/curfew-proxy/curfew/agent/atomicfile"
+	"github.com/curfew-proxy/curfew/internal/util/atomicfile"
 )
 
 // An entry that expires has not shown the end of its statement. So the list remembers whose it was, and no order says

@@ -10,7 +10,7 @@ import (
 	"path/filepath"
 	"time"
 
-	"github.com/curfew-proxy/curfew/agent/atomicfile"
+	"github.com/curfew-proxy/curfew/internal/util/atomicfile"
 )
 
 // A power cut takes the slots, and so does a crash after which the run directory is emptied. Nobody then knows which

@@ -11,8 +11,8 @@ import (
 	"sync"
 	"time"
 
-	"github.com/curfew-proxy/curfew/agent/session"
-	"github.com/curfew-proxy/curfew/proxy/internal/heartbeat"
+	"github.com/curfew-proxy/curfew/internal/session"
+	"github.com/curfew-proxy/curfew/proxy/protocol/heartbeat"
 )
 
 // use says how a request counts for the idle timeouts.

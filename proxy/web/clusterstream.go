@@ -8,7 +8,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/curfew-proxy/curfew/proxy/internal/heartbeat"
+	"github.com/curfew-proxy/curfew/proxy/protocol/heartbeat"
 )
 
 // spdyUpgrade is the protocol of exec, attach and port-forward for clients that use no websocket.

@@ -13,8 +13,8 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/curfew-proxy/curfew/agent/session"
 	"github.com/curfew-proxy/curfew/internal/net/h2limit"
+	"github.com/curfew-proxy/curfew/internal/session"
 )
 
 // conn is the connection of a browser or a program. It implements session.Relay.

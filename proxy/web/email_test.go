@@ -6,7 +6,7 @@ import (
 	"net/http"
 	"testing"
 
-	"github.com/curfew-proxy/curfew/agent/session"
+	"github.com/curfew-proxy/curfew/internal/session"
 )
 
 func TestOnlyVerifiedAddressesReachApplications(t *testing.T) {

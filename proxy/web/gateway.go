@@ -8,7 +8,7 @@ import (
 	"net"
 	"time"
 
-	"github.com/curfew-proxy/curfew/agent/session"
+	"github.com/curfew-proxy/curfew/internal/session"
 )
 
 // Gateway is the side of a browser's connection that package proxy implements. Explain and SendGoodbye can be called

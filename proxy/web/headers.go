@@ -11,7 +11,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/curfew-proxy/curfew/agent/session"
+	"github.com/curfew-proxy/curfew/internal/session"
 )
 
 // endsIn is the header with the seconds until the session ends. Applications get it with each request, and browsers shortly before the end.

@@ -10,7 +10,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/curfew-proxy/curfew/agent/session"
+	"github.com/curfew-proxy/curfew/internal/session"
 )
 
 func TestForeignHeadersAreRemoved(t *testing.T) {

@@ -9,7 +9,7 @@ import (
 	"slices"
 	"testing"
 
-	"github.com/curfew-proxy/curfew/agent/session"
+	"github.com/curfew-proxy/curfew/internal/session"
 )
 
 func TestNamesInACluster(t *testing.T) {

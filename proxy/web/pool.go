@@ -11,7 +11,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/curfew-proxy/curfew/agent/session"
+	"github.com/curfew-proxy/curfew/internal/session"
 	"github.com/curfew-proxy/curfew/internal/util/wait"
 )
 

@@ -10,7 +10,7 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/curfew-proxy/curfew/agent/session"
+	"github.com/curfew-proxy/curfew/internal/session"
 	"github.com/curfew-proxy/curfew/internal/tunnel/tunnelhello"
 )
 

@@ -7,7 +7,7 @@ import (
 	"net/http"
 	"strings"
 
-	"github.com/curfew-proxy/curfew/agent/session"
+	"github.com/curfew-proxy/curfew/internal/session"
 )
 
 // serve serves a request of a browser or a program.

@@ -10,7 +10,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/curfew-proxy/curfew/agent/session"
+	"github.com/curfew-proxy/curfew/internal/session"
 )
 
 // The end of each frame is recognised, in whatever pieces the frames come.

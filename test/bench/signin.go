@@ -20,7 +20,7 @@ import (
 
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/agent/identity"
-	userside "github.com/curfew-proxy/curfew/cmd/client"
+	userside "github.com/curfew-proxy/curfew/internal/client"
 	"github.com/curfew-proxy/curfew/internal/demo/demoprovider"
 )
 

@@ -12,7 +12,7 @@ import (
 	"testing"
 
 	"github.com/curfew-proxy/curfew/agent/api"
-	curfew "github.com/curfew-proxy/curfew/cmd/client"
+	curfew "github.com/curfew-proxy/curfew/internal/client"
 	"github.com/curfew-proxy/curfew/test/kit"
 	"github.com/curfew-proxy/curfew/test/kit/peers"
 )

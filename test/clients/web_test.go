@@ -23,7 +23,7 @@ import (
 	"github.com/chromedp/chromedp"
 
 	"github.com/curfew-proxy/curfew/agent/api"
-	curfew "github.com/curfew-proxy/curfew/cmd/client"
+	curfew "github.com/curfew-proxy/curfew/internal/client"
 	"github.com/curfew-proxy/curfew/test/internal/chromium"
 	"github.com/curfew-proxy/curfew/test/internal/harness"
 	"github.com/curfew-proxy/curfew/test/kit/peers"

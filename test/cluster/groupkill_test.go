@@ -23,7 +23,7 @@ import (
 	"github.com/curfew-proxy/curfew/test/kit/probe"
 )
 
-// A kill of 512 or more sessions takes the short cut in agent/replication/bulk.go. In spite of packet loss, it ends the
+// A kill of 512 or more sessions takes the short cut in agent/cluster/replication/bulk.go. In spite of packet loss, it ends the
 // group's connections on all nodes, counts them all, and spares other users. The other nodes have stored the ends.
 func TestKillOfALargeGroup(t *testing.T) {
 	t.Parallel()

@@ -14,10 +14,10 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/curfew-proxy/curfew/agent/api"
-	"github.com/curfew-proxy/curfew/agent/session"
-	"github.com/curfew-proxy/curfew/agent/store"
-	"github.com/curfew-proxy/curfew/gossip/pki"
+	"github.com/curfew-proxy/curfew/internal/session"
+	"github.com/curfew-proxy/curfew/internal/session/store"
 	"github.com/curfew-proxy/curfew/internal/trust/authority"
+	"github.com/curfew-proxy/curfew/internal/trust/pki"
 	"github.com/curfew-proxy/curfew/internal/tunnel/dialout"
 	"github.com/curfew-proxy/curfew/test/internal/harness"
 )

@@ -13,7 +13,7 @@ import (
 
 	"go.etcd.io/bbolt"
 
-	"github.com/curfew-proxy/curfew/agent/store"
+	"github.com/curfew-proxy/curfew/internal/session/store"
 	"github.com/curfew-proxy/curfew/test/internal/harness"
 )
 

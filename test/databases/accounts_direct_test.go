@@ -13,7 +13,7 @@ import (
 	"testing"
 	"time"
 
-	curfew "github.com/curfew-proxy/curfew/cmd/client"
+	curfew "github.com/curfew-proxy/curfew/internal/client"
 	"github.com/curfew-proxy/curfew/test/internal/harness"
 	"github.com/curfew-proxy/curfew/test/kit/peers"
 )

@@ -10,7 +10,7 @@ import (
 	"strings"
 	"testing"
 
-	curfew "github.com/curfew-proxy/curfew/cmd/client"
+	curfew "github.com/curfew-proxy/curfew/internal/client"
 	"github.com/curfew-proxy/curfew/test/internal/harness"
 	"github.com/curfew-proxy/curfew/test/kit"
 	"github.com/curfew-proxy/curfew/test/kit/peers"

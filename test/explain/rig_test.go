@@ -15,7 +15,7 @@ import (
 	"testing"
 
 	"github.com/curfew-proxy/curfew/agent/api"
-	"github.com/curfew-proxy/curfew/agent/rundir"
+	"github.com/curfew-proxy/curfew/agent/host/rundir"
 	"github.com/curfew-proxy/curfew/test/internal/harness"
 	"github.com/curfew-proxy/curfew/test/kit/probe"
 )

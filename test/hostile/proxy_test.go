@@ -21,10 +21,10 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/curfew-proxy/curfew/agent/enforcer"
-	"github.com/curfew-proxy/curfew/agent/sandbox"
-	"github.com/curfew-proxy/curfew/agent/session"
+	"github.com/curfew-proxy/curfew/agent/daemon/enforcer"
+	"github.com/curfew-proxy/curfew/agent/host/sandbox"
 	"github.com/curfew-proxy/curfew/bpf"
+	"github.com/curfew-proxy/curfew/internal/session"
 	"github.com/curfew-proxy/curfew/test/kit"
 )
 

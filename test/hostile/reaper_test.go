@@ -19,9 +19,9 @@ import (
 	"github.com/vishvananda/netlink"
 	"golang.org/x/sys/unix"
 
-	"github.com/curfew-proxy/curfew/agent/rundir"
+	"github.com/curfew-proxy/curfew/agent/host/rundir"
+	"github.com/curfew-proxy/curfew/agent/kill/reaper"
 	"github.com/curfew-proxy/curfew/bpf"
-	"github.com/curfew-proxy/curfew/internal/ssh/reaper"
 	"github.com/curfew-proxy/curfew/test/kit"
 	"github.com/curfew-proxy/curfew/test/kit/fakemarks"
 	"github.com/curfew-proxy/curfew/test/kit/probe"

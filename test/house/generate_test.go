@@ -54,7 +54,7 @@ type generator struct {
 
 func newGenerator(t *testing.T) *generator {
 	api := parsePackage(t, "agent/api")
-	session := parsePackage(t, "agent/session")
+	session := parsePackage(t, "internal/session")
 
 	for _, name := range []string{"Identity", "End", "Socket", "Tuple"} {
 		api.structs[name] = session.structs[name]

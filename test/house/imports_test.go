@@ -28,7 +28,7 @@ type rule struct {
 }
 
 // basics has the types and tools that all layers share. They are below agent/ because their names are released.
-var basics = set{"agent/session", "agent/api", "agent/atomicfile", "agent/indexheap", "agent/quota"}
+var basics = set{"internal/session", "agent/api", "internal/util/atomicfile", "internal/util/indexheap", "internal/net/quota"}
 
 var rules = []rule{{
 	reason:       "shipped code may import nothing from test/",
@@ -53,22 +53,22 @@ var rules = []rule{{
 	packages:     append(set{"bpf/...", "gossip/...", "internal/..."}, basics...),
 	mayNotImport: set{"proxy/..."},
 }, {
-	reason:   "parts know no Node: ask the members through agent/internal/members/fanout and agent/internal/members/roster",
+	reason:   "parts know no Node: ask the members through agent/cluster/fanout and agent/cluster/roster",
 	packages: set{"..."},
 	exempt: set{"agent",
-		"agent/internal/members/catalog", "agent/internal/check/health", // they read its state
-		"agent/internal/daemon/privileged", "agent/internal/daemon/settings"}, // they pass its settings on
+		"agent/gateway/catalog", "agent/health", // they read its state
+		"agent/daemon/privileged", "agent/daemon/settings"}, // they pass its settings on
 	mayNotImport: set{"agent/cluster"},
 }, {
 	reason:       "protocols work on bytes, and know no session",
-	packages:     set{"proxy/internal/...", "gossip/..."},
-	mayNotImport: set{"agent/session", "agent/api", "proxy", "bpf/..."},
+	packages:     set{"proxy/protocol/...", "gossip/..."},
+	mayNotImport: set{"internal/session", "agent/api", "proxy", "bpf/..."},
 }, {
 	reason: "code that runs as root may not import code that faces strangers",
-	packages: set{"agent/internal/daemon/privileged/...", "agent/enforcer/...", "bpf/...", "agent/internal/accounts/signer/...",
-		"internal/ssh/procmark/...", "internal/ssh/reaper/..."},
-	mayNotImport: set{"proxy/...", "gossip/...", "agent/identity/...", "agent/gateway/...", "agent/revocation/...",
-		"agent/control/...", "agent/dashboard", "agent/replication/...", "agent/internal/tunnel/hub", "agent/internal/scim"},
+	packages: set{"agent/daemon/privileged/...", "agent/daemon/enforcer/...", "bpf/...", "agent/accounts/signer/...",
+		"bpf/procmark/...", "agent/kill/reaper/..."},
+	mayNotImport: set{"proxy/...", "gossip/...", "agent/identity/...", "agent/gateway/...", "agent/kill/revocation/...",
+		"agent/control/...", "agent/control/dashboard", "agent/cluster/replication/...", "agent/gateway/hub", "agent/kill/scim"},
 }, {
 	reason:       "a released part has a Config of its own, which agent/translate.go fills from the file",
 	packages:     set{"agent/..."},
@@ -76,15 +76,15 @@ var rules = []rule{{
 	mayNotImport: set{"agent/config"},
 }, {
 	reason: "the users' program needs this package, but no code of the agent's relay, policy or cluster",
-	packages: set{"cmd/client/...", "cmd/top/...", "cmd/internal/cli/...", "cmd/internal/laptop/...",
+	packages: set{"internal/client/...", "cmd/curfew/top/...", "cmd/curfew/cli/...", "cmd/internal/laptop/...",
 		"agent/config", "agent/control"},
-	exempt: set{"cmd/internal/cli/admincmd/...", "cmd/internal/cli/hostcmd/..."},
-	mayNotImport: set{"agent", "agent/authz/...", "agent/internal/members/fanout", "agent/internal/members/roster", "bpf/...",
-		"gossip/...", "proxy/...", "agent/gateway", "agent/replication/...", "agent/terminator"},
+	exempt: set{"cmd/curfew/admincmd/...", "cmd/curfew/hostcmd/..."},
+	mayNotImport: set{"agent", "agent/authz/...", "agent/cluster/fanout", "agent/cluster/roster", "bpf/...",
+		"gossip/...", "proxy/...", "agent/gateway", "agent/cluster/replication/...", "agent/kill/terminator"},
 }, {
 	reason:       "commands reach the kernel through the agent's parts",
 	packages:     set{"cmd/..."},
-	exempt:       set{"cmd/internal/demo"},
+	exempt:       set{"cmd/curfew-demo"},
 	mayNotImport: set{"bpf/..."},
 }, groupOfCommands("usercmd"), groupOfCommands("admincmd"), groupOfCommands("hostcmd"), {
 	reason:       "a helper in internal/util imports nothing else of Curfew: put it into the folder of its subject",
@@ -95,9 +95,9 @@ var rules = []rule{{
 
 // groupOfCommands returns the rule that keeps one group of commands from the others.
 func groupOfCommands(name string) rule {
-	group := "cmd/internal/cli/" + name + "/..."
+	group := "cmd/curfew/cli/" + name + "/..."
 	return rule{
-		reason:       "only cmd/curfew knows all groups of commands: what two groups need belongs in cmd/internal/cli",
+		reason:       "only cmd/curfew knows all groups of commands: what two groups need belongs in cmd/curfew/cli",
 		packages:     set{"cmd/..."},
 		exempt:       set{"cmd/curfew", group},
 		mayNotImport: set{group},

@@ -13,8 +13,8 @@ import (
 
 // reservedMethods has the methods that, below agent/, only one package may use. An empty package means none.
 var reservedMethods = []struct{ pattern, owner, instead string }{
-	{`(replication\.Engine|fanout\.Network)\)\.Ask$`, "agent/internal/members/fanout", "declare a fanout.Question"},
-	{`(gossip\.Cluster|roster\.Gossip)\)\.Members$`, "agent/internal/members/roster", "ask the roster"},
+	{`(replication\.Engine|fanout\.Network)\)\.Ask$`, "agent/cluster/fanout", "declare a fanout.Question"},
+	{`(gossip\.Cluster|roster\.Gossip)\)\.Members$`, "agent/cluster/roster", "ask the roster"},
 	{`cluster\.Node\)\.Ask(Topic|AboutOrder|Audit|Connections|SCIM)$`, "", "declare a fanout.Question"},
 }
 

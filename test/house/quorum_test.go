@@ -14,7 +14,7 @@ import (
 
 // Package quorum can do no I/O, neither itself nor through what its callers give it.
 func TestQuorumTakesPlainValues(t *testing.T) {
-	paths, _ := filepath.Glob("../../agent/cluster/internal/quorum/*.go")
+	paths, _ := filepath.Glob("../../agent/cluster/quorum/*.go")
 	paths = slices.DeleteFunc(paths, func(path string) bool { return strings.HasSuffix(path, "_test.go") })
 	if len(paths) == 0 {
 		t.Fatal("package quorum has no files")

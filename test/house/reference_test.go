@@ -18,7 +18,7 @@ var documented = []struct {
 	page, want   string // want is an expression in which NAME stands for the name
 }{
 	{"path", "agent", `\b[pP]ath[A-Z]\w* += (?:path\w+ \+ )?"([^"]+)"`, "reference/api.md", "`[^`\n]*NAME"},
-	{"SCIM route", "agent/internal/scim", `" \+ base \+ "([^"]+)"`, "reference/api.md", "/NAME`"},
+	{"SCIM route", "agent/kill/scim", `" \+ base \+ "([^"]+)"`, "reference/api.md", "/NAME`"},
 	{"TLV", "proxy", `\btlv\w+ += (0x\w+)`, "guides/production.md", "\n\\| `NAME` \\|"},
 }
 

@@ -7,6 +7,6 @@ import globals from "globals";
 export default [
   js.configs.recommended,
   { files: ["agent/**"], languageOptions: { globals: globals.browser } },
-  { files: ["agent/identity/internal/bar/**"], languageOptions: { sourceType: "script" } },
+  { files: ["agent/identity/**"], languageOptions: { sourceType: "script" } },
   { ignores: ["agent/**"], languageOptions: { globals: globals.node } },
 ];

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// When a node may end a session for lack of news: agent/replication/informed.go and agent/session/suspend.go.
+// When a node may end a session for lack of news: agent/cluster/replication/informed.go and internal/session/suspend.go.
 //
 // A user works at node 0, and may stop at any time. Revalidation is the same, with the tokens at node 0. There is one
 // outage, which may last for good: the last node is cut off or frozen, or all links fail. A tick is longer than the

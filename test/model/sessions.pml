@@ -11,11 +11,11 @@
 //	shorten              nothing yet: Table.Merge of a record with an earlier deadline
 //	tick                 Table.Run: deadlines expire
 //	forget               Table.lookAtEndedLocked: the end of the retention
-//	persist              store.Save, and then the ACK of agent/replication or the answer to a kill
+//	persist              store.Save, and then the ACK of agent/cluster/replication or the answer to a kill
 //	crash, restart       store.Load; the agent refuses all users until "synced"
 //	stop, exit_zero      Node.Leave; Node.KilledNodes and the verdict of curfew kill
 //	back_up, restore     a copy of the state directory; store.checkMark
-//	sent, RECEIVE        STATE messages of agent/replication, with retransmissions and gossip
+//	sent, RECEIVE        STATE messages of agent/cluster/replication, with retransmissions and gossip
 //	Link                 anti-entropy: exchange between two running nodes, recover after a restart
 //
 // The network is the set of all messages that were ever sent. Each can arrive at any node, in any order, at any time,

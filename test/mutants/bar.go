@@ -2,7 +2,7 @@
 
 package main
 
-const barScript = "agent/identity/internal/bar/bar.js"
+const barScript = "agent/identity/bar.js"
 
 var (
 	inBarCookie      = []string{"./test/web", "-run", "TestCookieOfTheBar"}
@@ -14,7 +14,7 @@ var (
 // barMutants has the promises about activity on pages with the warning bar, and about the keys that turn it on.
 var barMutants = []mutant{
 	{"bar: the cookie lapses in an outage", barScript, ">= 5000) renewCookie()", ">= 5000) void 0", inBarCookie},
-	{"bar: a websocket that returns first is activity", "agent/identity/internal/bar/input.js",
+	{"bar: a websocket that returns first is activity", "agent/identity/input.js",
 		"beforeWebSocket();\n        return Reflect", "return Reflect", inBarCookie},
 	{"bar: a frozen tab wakes without the cookie", barScript, `"resume", renewCookie`, `"resume", null`, inBarCookie},
 	{"bar: the cookie stays despite a policy", barScript, "obstacle ||= metaObstacle();", "", inBarCookie},

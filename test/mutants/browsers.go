@@ -6,7 +6,7 @@ var inBrowser = []string{"./agent/identity", "-run", "Browser|Cookie|Tab|Code|Re
 
 // browserMutants has the promises about the session of a browser.
 var browserMutants = []mutant{
-	{"an application's cookie opens other hosts", "agent/identity/internal/cookie/session.go",
+	{"an application's cookie opens other hosts", "agent/identity/cookie_session.go",
 		`"curfew application cookie " + host`, `"curfew application cookie " + host[:0]`, inBrowser},
 	{"a cookie outlives its session's deadline after a renewal", "agent/identity/registry/registry.go",
 		"r.Clock.Boot() >= until", "until < 0", inBrowser},
@@ -20,6 +20,6 @@ var browserMutants = []mutant{
 		"lg.keepDeadline(&old)", "", inBrowser},
 	{"polling for the status is activity", "agent/identity/status.go",
 		` && r.URL.Query().Has("active")`, "", inBrowser},
-	{"a kill misses the users of a web application", "agent/session/selector.go",
+	{"a kill misses the users of a web application", "internal/session/selector.go",
 		"e.hasUsed(s.Service)", "false", inTable},
 }

@@ -4,9 +4,9 @@ package main
 
 // distanceMutants has the promises for long and slow lines.
 var distanceMutants = []mutant{
-	{"distance: an order does not wait for a slow cancel", "agent/internal/order/ask.go",
-		"r.awaitAllCancels(ctx, q, latest)", "", inPackage("./agent/internal/order", "WaitsForCancels")},
-	{"distance: a retry hides the success of a slow cancel", "proxy/internal/mysql/kill.go",
+	{"distance: an order does not wait for a slow cancel", "agent/kill/ask.go",
+		"r.awaitAllCancels(ctx, q, latest)", "", inPackage("./agent/kill", "WaitsForCancels")},
+	{"distance: a retry hides the success of a slow cancel", "proxy/protocol/mysql/kill.go",
 		"at.NoteKill()", "", inPackage("./test/databases", "TestDatabases/mysql/KillManyFarAway")},
 	{"distance: a request has a fixed time", "gossip/request.go",
 		"exchange(stall.Watch(ctx, conn), data)", "exchange(conn, data)", inPackage("./gossip", "SlowStreams")},

@@ -6,13 +6,13 @@ func onRealNodes(test string) []string { return []string{"./test/cluster", "-run
 
 // drillMutants has the promises that a drill finds a node which does not enforce, and that it touches nobody.
 var drillMutants = []mutant{
-	{"drill: the gate is not tested alone", "agent/internal/check/drill/participant.go",
+	{"drill: the gate is not tested alone", "agent/health/drill/participant.go",
 		"p.gateOpen.Store(open)", "", onRealNodes("DetachedGate")},
-	{"drill: late bytes are not counted", "agent/internal/check/drill/stream.go",
-		"if a.sent > ended {", "if false {", []string{"./agent/internal/check/drill"}},
-	{"drill: its kill has a record of its own", "agent/internal/check/drill/leader.go",
+	{"drill: late bytes are not counted", "agent/health/drill/stream.go",
+		"if a.sent > ended {", "if false {", []string{"./agent/health/drill"}},
+	{"drill: its kill has a record of its own", "agent/health/drill/leader.go",
 		"Drill: true", "Drill: false", onRealNodes("TouchesNobody")},
-	{"drill: its sessions stay in the list", "agent/session/list.go",
+	{"drill: its sessions stay in the list", "internal/session/list.go",
 		"if e.isSpentDrill() {", "if false {", onRealNodes("TouchesNobody")},
 	{"drill: a reload cuts its streams", "agent/authz/review.go",
 		"if e.Session.Method == session.MethodDrill {", "if false {", onRealNodes("InterruptedDrill")},

@@ -6,17 +6,17 @@ var inPlainSSHName = []string{"./test/fleet", "-run", "PlainSSHName"}
 
 // laptopMutants has the promises about the user's own programs.
 var laptopMutants = []mutant{
-	{"laptop: the plain name for ssh is lost", "cmd/client/sshnames.go",
+	{"laptop: the plain name for ssh is lost", "internal/client/sshnames.go",
 		"both = append(both, alias)", "", inPlainSSHName},
-	{"laptop: a plain name at another node is lost", "cmd/client/names.go",
+	{"laptop: a plain name at another node is lost", "internal/client/names.go",
 		"!isListed && len(nodes) == 1", "!isListed && len(nodes) < 0", inPlainSSHName},
-	{"laptop: status advises what is done", "cmd/internal/cli/usercmd/access.go",
+	{"laptop: status advises what is done", "cmd/curfew/usercmd/access.go",
 		"!slices.ContainsFunc(installed, covers)", "!slices.ContainsFunc(installed[:0], covers)", inPlainSSHName},
-	{"laptop: the reason is a staircase", "cmd/internal/laptop/sshterminal/sshterminal.go",
+	{"laptop: the reason is a staircase", "cmd/curfew/usercmd/sshterminal.go",
 		"return rawLines{file}", "return file", []string{"./test/tunnels", "-run", "Staircase"}},
-	{"laptop: Helm finds a closed port", "cmd/client/serve.go",
+	{"laptop: Helm finds a closed port", "internal/client/serve.go",
 		"p.tellEnd(ended)", "p.stop()", []string{"./test/kubernetes", "-run", "Kubernetes/kill_under"}},
-	{"laptop: the JavaScript library refuses the kubeconfig", "cmd/client/kubernetes.go",
+	{"laptop: the JavaScript library refuses the kubeconfig", "internal/client/kubernetes.go",
 		`"insecure-skip-tls-verify": true`, `"insecure-skip-tls-verify": false`,
 		[]string{"./test/kubernetes", "-run", "Kubernetes/JavaScript"}},
 }

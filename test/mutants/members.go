@@ -5,7 +5,7 @@ package main
 // memberMutants has two changes of package fanout. The tests of each caller must notice them by themselves.
 func memberMutants() (list []mutant) {
 	const (
-		file  = "agent/internal/members/fanout/reply.go"
+		file  = "agent/cluster/fanout/reply.go"
 		yield = "reply := <-replies\n"
 		loop  = "replies := make(chan Reply[A], len(members))\n"
 
@@ -22,23 +22,23 @@ func memberMutants() (list []mutant) {
 		list = append(list, mutant{"members: namesakes are merged: " + caller, file, loop, mergeNames, test})
 	}
 
-	dropped("kill", "./agent/internal/order", "-run", "TestKillHearsEachMember")
-	dropped("removal", "./agent/cluster/internal/confirm", "-run", "TestRemovalHasAnOutcome")
-	dropped("drill", "./agent/internal/check/drill", "-run", "TestDrillHasARow")
+	dropped("kill", "./agent/kill", "-run", "TestKillHearsEachMember")
+	dropped("removal", "./agent/cluster/confirm", "-run", "TestRemovalHasAnOutcome")
+	dropped("drill", "./agent/health/drill", "-run", "TestDrillHasARow")
 	for _, question := range []string{"kill-connection", "explain", "connections", "audit"} {
 		dropped(question, "./test/verdict", "-run", "TestEachQuestionAtEachMember/cut_off/^"+question)
 	}
 
-	merged("kill", "./agent/internal/order", "-run", "TestKillHearsEachMember")
-	merged("drill", "./agent/internal/check/drill", "-run", "TestDrillHasARow")
-	merged("audit", "./agent/internal/trail/search", "-run", "TestAMemberDoesNotAnswerForItsNamesake")
+	merged("kill", "./agent/kill", "-run", "TestKillHearsEachMember")
+	merged("drill", "./agent/health/drill", "-run", "TestDrillHasARow")
+	merged("audit", "./agent/audit/search", "-run", "TestAMemberDoesNotAnswerForItsNamesake")
 	return append(list, standInMutants...)
 }
 
 // standInMutants has the promises about the member that takes a command in place of the named one.
 var standInMutants = []mutant{
-	{"members: one that refuses the administrator stands in", "cmd/internal/cli/admincmd/remote.go",
+	{"members: one that refuses the administrator stands in", "cmd/curfew/admincmd/remote.go",
 		"!fits(me)", "!fits(me) && false", []string{"./cmd/curfew", "-run", "WhenAKillFailsOver"}},
-	{"members: a drain goes to another node", "cmd/internal/cli/admincmd/remote.go",
+	{"members: a drain goes to another node", "cmd/curfew/admincmd/remote.go",
 		`case "lock",`, `case "drain", "lock",`, []string{"./cmd/curfew", "-run", "AboutTheClusterFailOver"}},
 }

@@ -4,7 +4,7 @@ package main
 
 // withoutMajority is one change, which the tests of each kind of order must notice.
 func withoutMajority(order string) mutant {
-	return mutant{"quorum: passing over needs no majority: " + order, "agent/cluster/internal/quorum/quorum.go",
+	return mutant{"quorum: passing over needs no majority: " + order, "agent/cluster/quorum/quorum.go",
 		"return 2*count > total", "return count > 0", []string{"./test/sim", "-run", "TestOrdersShareOneQuorum/" + order}}
 }
 
@@ -15,10 +15,10 @@ var quorumMutants = []mutant{
 	withoutMajority("connector"),
 	{"a removed node counts as stopped without witnesses", "agent/cluster/former.go",
 		"if n.confirm.PassesOver(ctx, id) {", "if true {", []string{"./test/sim", "-run", "TestRemovalWarnsOfAHostThat"}},
-	{"an order does not warn of a second cluster", "agent/internal/order/record.go",
+	{"an order does not warn of a second cluster", "agent/kill/record.go",
 		"r.SecondCluster != nil &&", "false &&", []string{"./test/cluster", "-run", "TestBothSidesReportASecondCluster"}},
 	{"a node that waits to join looks like a second cluster", "agent/cluster/waiting.go",
 		"if t.waiting.Load() {", "if false {", []string{"./test/cluster", "-run", "TestAdvisedSettingPrevents"}},
-	{"a repeated removal is confirmed without a write", "gossip/pki/removal.go",
+	{"a repeated removal is confirmed without a write", "internal/trust/pki/removal.go",
 		" && !i.removed.unstored", "", []string{"./test/sim", "-run", "TestRemovalOnAFailedDisk"}},
 }

@@ -10,6 +10,6 @@ var removedProviderMutants = []mutant{
 }
 
 func withoutTerminator(suite, test string) mutant {
-	return mutant{"a removed provider's connections stay, in " + suite, "agent/parts.go",
+	return mutant{"a removed provider's connections stay, in " + suite, "agent/parts_session.go",
 		"p.terminator.End(e)", "", []string{"./test/" + suite, "-run", test}}
 }

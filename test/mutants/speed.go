@@ -4,7 +4,7 @@ package main
 
 var (
 	inGroupedSync = []string{"./agent/audit/trail", "-run", "Sync|Window"}
-	inLargeKill   = []string{"./agent/replication", "-run", "LargeKill|Announcement"}
+	inLargeKill   = []string{"./agent/cluster/replication", "-run", "LargeKill|Announcement"}
 	inChunks      = []string{"./proxy", "-run", "LargeChunk"}
 )
 
@@ -22,26 +22,26 @@ var shortCuts = []mutant{
 		"s.due = time.After(s.w.window)", "", inGroupedSync},
 	{"sync: a crashed agent's lines stay unsynced", "agent/audit/trail/writer.go",
 		"if unix.Fdatasync(int(w.file.Fd())) == nil {", "if unix.Fdatasync(-1) == nil {", inGroupedSync},
-	{"large kill: a node that lacks sessions counts as done", "agent/replication/bulk.go",
+	{"large kill: a node that lacks sessions counts as done", "agent/cluster/replication/bulk.go",
 		"int(reply.Covered) != len(ids)", "false", inLargeKill},
-	{"large kill: nothing follows a stalled request", "agent/replication/bulk.go",
+	{"large kill: nothing follows a stalled request", "agent/cluster/replication/bulk.go",
 		"resume()\n\t\te.revokeEach(p, b)\n", "resume()\n", inLargeKill},
-	{"large kill: ends count as stored after a failure", "agent/session/orders.go",
-		"if saveErr == nil {", "if true {", []string{"./agent/session", "-run", "LargeOrder"}},
-	{"many cuts: one gets the proof of another", "agent/terminator/destroy.go",
-		"outcomes = outcomes[n:]", "", []string{"./agent/terminator", "-run", "ManyCuts"}},
+	{"large kill: ends count as stored after a failure", "internal/session/orders.go",
+		"if saveErr == nil {", "if true {", []string{"./internal/session", "-run", "LargeOrder"}},
+	{"many cuts: one gets the proof of another", "agent/kill/terminator/destroy.go",
+		"outcomes = outcomes[n:]", "", []string{"./agent/kill/terminator", "-run", "ManyCuts"}},
 	{"many cuts: records come before goodbyes", "proxy/loop.go",
 		"if len(l.calls) < maxCalls {", "if len(l.calls) >= 0 {", []string{"./proxy", "-run", "AllGoodbyes"}},
-	{"tunnel: a message that fills the small buffer waits for more", "cmd/client/records.go",
-		"d.records.noWait = true", "", []string{"./cmd/client", "-run", "FillsABuffer"}},
-	{"tunnel: the kernel queues megabytes for a slow program", "cmd/client/localconn.go",
-		"tcpstate.LimitUnsent(c, maxUnsent)", "", []string{"./cmd/client", "-run", "LittleIsQueued"}},
-	{"tunnel: a Mac queues megabytes for a slow program", "cmd/client/localconn.go",
-		"tcpstate.AwaitRoom(c.Conn)", "", []string{"./cmd/client", "-run", "LittleIsQueued"}},
-	{"search: a page reads blocks that it has no use for", "agent/internal/trail/search/blocks.go",
-		"var blockSize = 128", "var blockSize = 1 << 30", []string{"./agent/internal/trail/search", "-run", "WorkOfASearch"}},
-	{"search: a name beyond the limit finds no access", "agent/internal/trail/search/blocks.go",
-		" || !recorded.isComplete()", "", []string{"./agent/internal/trail/search", "-run", "NameBeyondTheLimit"}},
+	{"tunnel: a message that fills the small buffer waits for more", "internal/client/records.go",
+		"d.records.noWait = true", "", []string{"./internal/client", "-run", "FillsABuffer"}},
+	{"tunnel: the kernel queues megabytes for a slow program", "internal/client/localconn.go",
+		"tcpstate.LimitUnsent(c, maxUnsent)", "", []string{"./internal/client", "-run", "LittleIsQueued"}},
+	{"tunnel: a Mac queues megabytes for a slow program", "internal/client/localconn.go",
+		"tcpstate.AwaitRoom(c.Conn)", "", []string{"./internal/client", "-run", "LittleIsQueued"}},
+	{"search: a page reads blocks that it has no use for", "agent/audit/search/blocks.go",
+		"var blockSize = 128", "var blockSize = 1 << 30", []string{"./agent/audit/search", "-run", "WorkOfASearch"}},
+	{"search: a name beyond the limit finds no access", "agent/audit/search/blocks.go",
+		" || !recorded.isComplete()", "", []string{"./agent/audit/search", "-run", "NameBeyondTheLimit"}},
 	{"rest: no sweep is wanted for a deadline", "bpf/rest_linux.go",
 		"err == nil && wanted == 0 &&", "err == nil &&", []string{"./bpf", "-run", "SweepIsWanted"}},
 	{"chunks: large ones have no limit", "proxy/chunk.go",

@@ -14,8 +14,8 @@ var tunnels = []mutant{
 		"reset(s.client)", "reset(nil)", inTunnels("NoEmptyAnswer")},
 	{"an upstream is not offered HTTP/2", "proxy/startup.go",
 		"upstream.alpn = alpn", "_ = alpn", inTunnels("ClientsProtocol")},
-	{"a closed socket of another user counts as ours", "cmd/client/closedsocket_linux.go",
-		"return socket.UID, nil", "return self, nil", []string{"./cmd/client", "-run", "ClosedSocket"}},
-	{"lsof lists the sockets of all users", "cmd/internal/laptop/sameuser/lsof.go",
-		`"-a", "-u"`, `"-u"`, []string{"./cmd/client", "-run", "MacKeepsOthers"}},
+	{"a closed socket of another user counts as ours", "internal/client/closedsocket_linux.go",
+		"return socket.UID, nil", "return self, nil", []string{"./internal/client", "-run", "ClosedSocket"}},
+	{"lsof lists the sockets of all users", "internal/client/sameuser/lsof.go",
+		`"-a", "-u"`, `"-u"`, []string{"./internal/client", "-run", "MacKeepsOthers"}},
 }

@@ -15,9 +15,9 @@ var verdicts = []mutant{
 	ignoresStatements("a webhook", "./test/verdict", "-run", statementColumn+"webhook"),
 	ignoresStatements("SCIM", "./test/verdict", "-run", statementColumn+"scim"),
 	ignoresStatements("logout", "./test/verdict", "-run", statementColumn+"logout"),
-	ignoresStatements("top", "./cmd/top", "-run", "TestKillWarnsOfStatements"),
+	ignoresStatements("top", "./cmd/curfew/top", "-run", "TestKillWarnsOfStatements"),
 	ignoresStatements("the dashboard", "./test/dashboard", "-run", "TestAdministrators"),
 
-	{"verdict: a repeated kill forgets the statements on other nodes", "agent/internal/order/ask.go",
+	{"verdict: a repeated kill forgets the statements on other nodes", "agent/kill/ask.go",
 		"res.Nodes[i].StatementsMayRun = a.MayRun", "", []string{"./test/verdict", "-run", "TestAStatementBelongs"}},
 }

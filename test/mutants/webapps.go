@@ -26,10 +26,10 @@ var webSettings = []mutant{
 
 // emergency has the promises of the views for administrators.
 var emergency = []mutant{
-	{"the updates of top are activity", "cmd/top/model.go",
-		"tea.Batch(m.poll(), ", "tea.Batch(m.fetch(), ", []string{"./cmd/top"}},
-	{"enter after a reason closes the question of top", "cmd/top/kill.go",
-		`d.reason != ""; !d.entered {`, `d.reason != ""; true {`, []string{"./cmd/top"}},
-	{"a list of connections hides a silent node", "agent/internal/members/fanout/byname.go",
+	{"the updates of top are activity", "cmd/curfew/top/model.go",
+		"tea.Batch(m.poll(), ", "tea.Batch(m.fetch(), ", []string{"./cmd/curfew/top"}},
+	{"enter after a reason closes the question of top", "cmd/curfew/top/kill.go",
+		`d.reason != ""; !d.entered {`, `d.reason != ""; true {`, []string{"./cmd/curfew/top"}},
+	{"a list of connections hides a silent node", "agent/cluster/fanout/byname.go",
 		"silent = append(silent, r.Name)", "", []string{"./test/cluster", "-run", "TestConnectionsOfAllNodes"}},
 }

@@ -17,13 +17,13 @@ import (
 	"github.com/curfew-proxy/curfew/agent/authz"
 	"github.com/curfew-proxy/curfew/agent/authz/opa"
 	"github.com/curfew-proxy/curfew/agent/cluster"
-	"github.com/curfew-proxy/curfew/agent/replication"
-	"github.com/curfew-proxy/curfew/agent/revocation"
-	"github.com/curfew-proxy/curfew/agent/session"
-	"github.com/curfew-proxy/curfew/agent/store"
-	"github.com/curfew-proxy/curfew/agent/terminator"
+	"github.com/curfew-proxy/curfew/agent/cluster/replication"
+	"github.com/curfew-proxy/curfew/agent/kill/revocation"
+	"github.com/curfew-proxy/curfew/agent/kill/terminator"
 	"github.com/curfew-proxy/curfew/gossip"
 	"github.com/curfew-proxy/curfew/gossip/mesh"
+	"github.com/curfew-proxy/curfew/internal/session"
+	"github.com/curfew-proxy/curfew/internal/session/store"
 	"github.com/curfew-proxy/curfew/test/kit/memnet"
 )
 

@@ -25,9 +25,9 @@ go tool staticcheck -tags wine,vm ./...
 
 step "generated files are up to date"
 test/scripts/setup.sh generate
-generated() { sha256sum bpf/*.o bpf/*_bpfel.go internal/ssh/procmark/*_bpfel.* agent/replication/wire/*.pb.go; }
+generated() { sha256sum bpf/*.o bpf/*_bpfel.go bpf/procmark/*_bpfel.* agent/cluster/replication/wire/*.pb.go; }
 before=$(generated)
-go generate ./bpf ./internal/ssh/procmark ./agent/replication/wire
+go generate ./bpf ./bpf/procmark ./agent/cluster/replication/wire
 [ "$before" = "$(generated)" ] || { echo "generated files differ from the sources: run 'make generate' and commit" >&2; exit 1; }
 go test ./agent/config -run TestSchemaIsCurrent
 

@@ -8,15 +8,15 @@ cd "$(dirname "$0")/../.."
 
 files=(
 	# ports
-	cmd/client/{ports,lastingport,localport,localservers,loopback,up,uptransport}_test.go
+	internal/client/{ports,lastingport,localport,localservers,loopback,up,uptransport}_test.go
 	# the owner of a connection
-	cmd/internal/laptop/sameuser/*_test.go
+	internal/client/sameuser/*_test.go
 	# key files
-	cmd/client/keystore_test.go
+	internal/client/keystore_test.go
 	# ssh-config
-	cmd/internal/cli/usercmd/{sshsystem,sshmatch_windows}_test.go
+	cmd/curfew/usercmd/{sshsystem,sshmatch_windows}_test.go
 	# the time since the last input
-	cmd/internal/laptop/lastinput/{lastinput,desktop_darwin,desktop_windows}_test.go
+	internal/client/lastinput/{lastinput,desktop_darwin,desktop_windows}_test.go
 )
 
 names=$(sed -n 's/^func \(Test[A-Za-z0-9]*\)(t .*/\1/p' "${files[@]}" | paste -s -d '|' -)

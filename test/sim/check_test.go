@@ -6,7 +6,7 @@ import (
 	"errors"
 	"time"
 
-	"github.com/curfew-proxy/curfew/agent/session"
+	"github.com/curfew-proxy/curfew/internal/session"
 )
 
 // These are the invariants. Failure messages contain their numbers.

@@ -6,7 +6,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/curfew-proxy/curfew/agent/session"
+	"github.com/curfew-proxy/curfew/internal/session"
 )
 
 // clock is the clock of a host with its own boot time, drift and a wrong wall clock.

@@ -10,8 +10,8 @@ import (
 	"slices"
 	"time"
 
-	"github.com/curfew-proxy/curfew/agent/replication"
-	"github.com/curfew-proxy/curfew/agent/session"
+	"github.com/curfew-proxy/curfew/agent/cluster/replication"
+	"github.com/curfew-proxy/curfew/internal/session"
 )
 
 // event is a random event of a run. It is drawn before the run, but its effect also depends on the state at its time.

@@ -9,9 +9,9 @@ import (
 	"sync"
 	"time"
 
-	"github.com/curfew-proxy/curfew/agent/replication"
-	"github.com/curfew-proxy/curfew/agent/session"
+	"github.com/curfew-proxy/curfew/agent/cluster/replication"
 	"github.com/curfew-proxy/curfew/gossip"
+	"github.com/curfew-proxy/curfew/internal/session"
 )
 
 // These values are those of the agent, except the retention: nodes must forget ended sessions within a run.

@@ -7,7 +7,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/curfew-proxy/curfew/agent/session"
+	"github.com/curfew-proxy/curfew/internal/session"
 )
 
 type task struct {

@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"github.com/curfew-proxy/curfew/agent/api"
-	"github.com/curfew-proxy/curfew/gossip/pki"
+	"github.com/curfew-proxy/curfew/internal/trust/pki"
 	"github.com/curfew-proxy/curfew/internal/tunnel/dialout"
 )
 

@@ -9,7 +9,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/curfew-proxy/curfew/agent/session"
+	"github.com/curfew-proxy/curfew/internal/session"
 )
 
 // store is the disk of a node. Writes take time, and a crash loses changes that were not flushed.

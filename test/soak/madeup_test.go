@@ -8,7 +8,7 @@ import (
 	"testing"
 
 	"github.com/curfew-proxy/curfew/agent/api"
-	"github.com/curfew-proxy/curfew/agent/session"
+	"github.com/curfew-proxy/curfew/internal/session"
 )
 
 func checksOf(found []violation) (checks []string) {

@@ -13,7 +13,7 @@ import (
 	"syscall"
 	"testing"
 
-	"github.com/curfew-proxy/curfew/agent/rundir"
+	"github.com/curfew-proxy/curfew/agent/host/rundir"
 	"github.com/curfew-proxy/curfew/internal/net/tcpstate"
 	"github.com/curfew-proxy/curfew/test/internal/harness"
 )

@@ -15,9 +15,9 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/curfew-proxy/curfew/agent/kill/reaper"
 	"github.com/curfew-proxy/curfew/bpf"
-	"github.com/curfew-proxy/curfew/internal/ssh/procmark"
-	"github.com/curfew-proxy/curfew/internal/ssh/reaper"
+	"github.com/curfew-proxy/curfew/bpf/procmark"
 )
 
 // startKeeper runs the privileged side for systemSSH in this process, with the real programs in the kernel. The test

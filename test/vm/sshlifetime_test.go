@@ -12,7 +12,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/curfew-proxy/curfew/internal/ssh/reaper"
+	"github.com/curfew-proxy/curfew/agent/kill/reaper"
 )
 
 // shortTTL is the life of a session that must expire. Its logins must fit into that time.

@@ -18,8 +18,8 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/curfew-proxy/curfew/agent/session"
 	"github.com/curfew-proxy/curfew/internal/demo/network"
+	"github.com/curfew-proxy/curfew/internal/session"
 )
 
 // packet is a captured TCP segment without a reset.

@@ -12,7 +12,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/curfew-proxy/curfew/agent/session"
+	"github.com/curfew-proxy/curfew/internal/session"
 )
 
 // A direction is one direction of a connection. Its frames contain the time of sending (CLOCK_BOOTTIME), their length, their number and

@@ -17,8 +17,8 @@ import (
 
 	"github.com/cilium/ebpf"
 
-	"github.com/curfew-proxy/curfew/agent/session"
-	"github.com/curfew-proxy/curfew/internal/kernel/bpffs"
+	"github.com/curfew-proxy/curfew/bpf/bpffs"
+	"github.com/curfew-proxy/curfew/internal/session"
 )
 
 // watch polls the kernel's session map, and keeps the last deadline of each session. It reads the map itself, because

@@ -14,7 +14,7 @@ import (
 	"time"
 
 	"github.com/curfew-proxy/curfew/agent/api"
-	"github.com/curfew-proxy/curfew/agent/jose"
+	"github.com/curfew-proxy/curfew/internal/trust/jose"
 )
 
 // Webhook is an HTTP endpoint that gets records with POST, as a JSON array. Any status from 200 to 299 means that it has them.

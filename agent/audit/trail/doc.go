@@ -19,7 +19,7 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/curfew-proxy/curfew/agent/atomicfile"
+	"github.com/curfew-proxy/curfew/internal/util/atomicfile"
 )
 
 const (

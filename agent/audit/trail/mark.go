@@ -8,7 +8,7 @@ import (
 	"strconv"
 	"time"
 
-	"github.com/curfew-proxy/curfew/agent/atomicfile"
+	"github.com/curfew-proxy/curfew/internal/util/atomicfile"
 	"github.com/curfew-proxy/curfew/internal/util/wait"
 )
 

@@ -20,10 +20,10 @@ import (
 
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/agent/audit"
+	"github.com/curfew-proxy/curfew/agent/audit/metrics"
 	agentconfig "github.com/curfew-proxy/curfew/agent/config"
-	"github.com/curfew-proxy/curfew/agent/metrics"
-	"github.com/curfew-proxy/curfew/agent/session"
-	"github.com/curfew-proxy/curfew/agent/terminator"
+	"github.com/curfew-proxy/curfew/agent/kill/terminator"
+	"github.com/curfew-proxy/curfew/internal/session"
 	"github.com/curfew-proxy/curfew/proxy"
 	"github.com/curfew-proxy/curfew/test/kit"
 )

@@ -11,7 +11,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/curfew-proxy/curfew/agent/hostclock"
+	"github.com/curfew-proxy/curfew/agent/host/hostclock"
 )
 
 func TestCheckFindsABrokenEngineAtEachReload(t *testing.T) {

@@ -9,10 +9,10 @@ import (
 	"slices"
 	"time"
 
-	"github.com/curfew-proxy/curfew/agent/jose"
-	"github.com/curfew-proxy/curfew/agent/session"
 	"github.com/curfew-proxy/curfew/internal/report/endtext"
 	"github.com/curfew-proxy/curfew/internal/service/servicename"
+	"github.com/curfew-proxy/curfew/internal/session"
+	"github.com/curfew-proxy/curfew/internal/trust/jose"
 )
 
 // Config of the engine of a service.

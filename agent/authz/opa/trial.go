@@ -5,7 +5,7 @@ package opa
 import (
 	"context"
 
-	"github.com/curfew-proxy/curfew/agent/session"
+	"github.com/curfew-proxy/curfew/internal/session"
 )
 
 // Trial returns the same engines for questions on which no real connection depends. They keep no answers, count

@@ -12,10 +12,10 @@ import (
 	"strings"
 	"time"
 
-	"github.com/curfew-proxy/curfew/agent/identity/internal/groups"
-	"github.com/curfew-proxy/curfew/agent/identity/internal/profile"
-	"github.com/curfew-proxy/curfew/agent/jose"
-	"github.com/curfew-proxy/curfew/agent/session"
+	"github.com/curfew-proxy/curfew/agent/identity/groups"
+	"github.com/curfew-proxy/curfew/agent/identity/openid/profile"
+	"github.com/curfew-proxy/curfew/internal/session"
+	"github.com/curfew-proxy/curfew/internal/trust/jose"
 )
 
 // IdentityOf returns the user whom the claims of a verified token describe. See Config.GroupsClaim.

@@ -26,7 +26,7 @@ import (
 	gojose "github.com/go-jose/go-jose/v4"
 	"github.com/go-jose/go-jose/v4/jwt"
 
-	"github.com/curfew-proxy/curfew/agent/identity/internal/profile"
+	"github.com/curfew-proxy/curfew/agent/identity/openid/profile"
 )
 
 // Values of Config.ClientAuth (OpenID Connect Core 1.0, section 9).

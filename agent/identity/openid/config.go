@@ -10,8 +10,8 @@ import (
 	"strings"
 	"time"
 
-	"github.com/curfew-proxy/curfew/agent/identity/internal/profile"
-	"github.com/curfew-proxy/curfew/agent/jose"
+	"github.com/curfew-proxy/curfew/agent/identity/openid/profile"
+	"github.com/curfew-proxy/curfew/internal/trust/jose"
 	"github.com/curfew-proxy/curfew/internal/util/lazy"
 )
 

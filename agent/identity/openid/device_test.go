@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/curfew-proxy/curfew/agent/identity/openid"
-	"github.com/curfew-proxy/curfew/agent/jose"
+	"github.com/curfew-proxy/curfew/internal/trust/jose"
 	"github.com/curfew-proxy/curfew/test/kit/fakeprovider"
 )
 

@@ -8,8 +8,8 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/curfew-proxy/curfew/agent/identity/internal/groups"
-	"github.com/curfew-proxy/curfew/agent/jose"
+	"github.com/curfew-proxy/curfew/agent/identity/groups"
+	"github.com/curfew-proxy/curfew/internal/trust/jose"
 )
 
 // GroupSources says where a provider has reported the groups of one sign-in. Many providers leave the claim out for a

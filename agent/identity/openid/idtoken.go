@@ -13,8 +13,8 @@ import (
 
 	"github.com/coreos/go-oidc/v3/oidc"
 
-	"github.com/curfew-proxy/curfew/agent/identity/internal/groups"
-	"github.com/curfew-proxy/curfew/agent/jose"
+	"github.com/curfew-proxy/curfew/agent/identity/groups"
+	"github.com/curfew-proxy/curfew/internal/trust/jose"
 )
 
 // verifyIDToken checks an ID token by OpenID Connect Core 1.0, section 3.1.3.7, except for its nonce, and returns its claims. Package

@@ -14,7 +14,7 @@ import (
 	"github.com/coreos/go-oidc/v3/oidc"
 
 	"github.com/curfew-proxy/curfew/agent/identity/openid"
-	"github.com/curfew-proxy/curfew/agent/jose"
+	"github.com/curfew-proxy/curfew/internal/trust/jose"
 	"github.com/curfew-proxy/curfew/test/kit/fakeprovider"
 	"github.com/curfew-proxy/curfew/test/kit/jwt"
 )

@@ -16,8 +16,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/curfew-proxy/curfew/agent/identity/internal/profile"
 	"github.com/curfew-proxy/curfew/agent/identity/openid"
+	"github.com/curfew-proxy/curfew/agent/identity/openid/profile"
 	"github.com/curfew-proxy/curfew/test/kit/fakeprovider"
 )
 

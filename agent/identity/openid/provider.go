@@ -21,8 +21,8 @@ import (
 	"github.com/coreos/go-oidc/v3/oidc"
 	"golang.org/x/time/rate"
 
-	"github.com/curfew-proxy/curfew/agent/identity/internal/profile"
-	"github.com/curfew-proxy/curfew/agent/jose"
+	"github.com/curfew-proxy/curfew/agent/identity/openid/profile"
+	"github.com/curfew-proxy/curfew/internal/trust/jose"
 	"github.com/curfew-proxy/curfew/internal/util/wait"
 )
 

@@ -10,8 +10,8 @@ import (
 	"net/url"
 	"time"
 
-	"github.com/curfew-proxy/curfew/agent/jose"
-	"github.com/curfew-proxy/curfew/agent/session"
+	"github.com/curfew-proxy/curfew/internal/session"
+	"github.com/curfew-proxy/curfew/internal/trust/jose"
 )
 
 // Refresh requests new tokens (RFC 6749, section 6). It returns them with the present claims of the user, from the new

@@ -16,8 +16,8 @@ import (
 	"strings"
 	"time"
 
-	"github.com/curfew-proxy/curfew/agent/jose"
 	"github.com/curfew-proxy/curfew/internal/net/outage"
+	"github.com/curfew-proxy/curfew/internal/trust/jose"
 )
 
 // maxRetryAfter limits how long a provider can ask the agent to wait.

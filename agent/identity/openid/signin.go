@@ -10,8 +10,8 @@ import (
 	"net/url"
 	"time"
 
-	"github.com/curfew-proxy/curfew/agent/jose"
-	"github.com/curfew-proxy/curfew/agent/session"
+	"github.com/curfew-proxy/curfew/internal/session"
+	"github.com/curfew-proxy/curfew/internal/trust/jose"
 )
 
 // SignIn is the result of a sign-in at a provider.

@@ -10,7 +10,7 @@ import (
 	"net/url"
 	"time"
 
-	"github.com/curfew-proxy/curfew/agent/jose"
+	"github.com/curfew-proxy/curfew/internal/trust/jose"
 )
 
 // Tokens are the tokens that a provider issued at one sign-in. They must be sent to nobody but that provider, and wiped when they are no

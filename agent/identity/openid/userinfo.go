@@ -10,7 +10,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/curfew-proxy/curfew/agent/jose"
+	"github.com/curfew-proxy/curfew/internal/trust/jose"
 )
 
 // Sessions can often do without an endpoint that a firewall hides.

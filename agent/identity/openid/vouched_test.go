@@ -6,8 +6,8 @@ import (
 	"testing"
 
 	"github.com/curfew-proxy/curfew/agent/identity/openid"
-	"github.com/curfew-proxy/curfew/agent/jose"
-	"github.com/curfew-proxy/curfew/agent/session"
+	"github.com/curfew-proxy/curfew/internal/session"
+	"github.com/curfew-proxy/curfew/internal/trust/jose"
 )
 
 // bothAddresses returns the address for kills, and the one for rules and applications.

@@ -6,7 +6,7 @@ import (
 	"errors"
 	"time"
 
-	"github.com/curfew-proxy/curfew/agent/jose"
+	"github.com/curfew-proxy/curfew/internal/trust/jose"
 )
 
 const (

@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/curfew-proxy/curfew/agent/identity/saml"
-	"github.com/curfew-proxy/curfew/agent/page"
+	"github.com/curfew-proxy/curfew/internal/report/page"
 )
 
 // maxMessage is the maximum length of a logout message that a browser posts.

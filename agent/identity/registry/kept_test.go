@@ -9,7 +9,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/curfew-proxy/curfew/agent/session"
+	"github.com/curfew-proxy/curfew/internal/session"
 )
 
 func TestKilledMachineNeedsALaterToken(t *testing.T) {

@@ -2,7 +2,7 @@
 
 package registry
 
-import "github.com/curfew-proxy/curfew/agent/session"
+import "github.com/curfew-proxy/curfew/internal/session"
 
 // NeedsRefresh reports whether the sessions of a provider's client last only while they are revalidated. That is so
 // once the client got a refresh token, as this session did if hasToken is set.

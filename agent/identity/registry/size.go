@@ -7,7 +7,7 @@ import (
 	"errors"
 
 	"github.com/curfew-proxy/curfew/agent/api"
-	"github.com/curfew-proxy/curfew/agent/session"
+	"github.com/curfew-proxy/curfew/internal/session"
 )
 
 // refuseTooLarge returns an *api.Error for a new session that could not reach the other nodes.

@@ -10,8 +10,8 @@ import (
 	"github.com/beevik/etree"
 	"github.com/crewjam/saml"
 
-	"github.com/curfew-proxy/curfew/agent/jose"
-	"github.com/curfew-proxy/curfew/agent/page"
+	"github.com/curfew-proxy/curfew/internal/report/page"
+	"github.com/curfew-proxy/curfew/internal/trust/jose"
 )
 
 // endpoint returns the endpoint to which browsers take messages, or the zero value. It prefers HTTP-Redirect, which

@@ -16,7 +16,7 @@ import (
 	dsig "github.com/russellhaering/goxmldsig"
 
 	"github.com/curfew-proxy/curfew/agent/identity/saml"
-	"github.com/curfew-proxy/curfew/agent/page"
+	"github.com/curfew-proxy/curfew/internal/report/page"
 	"github.com/curfew-proxy/curfew/test/kit/fakesaml"
 	"github.com/curfew-proxy/curfew/test/kit/simplesaml"
 )

@@ -10,7 +10,7 @@ import (
 	"net/url"
 
 	"github.com/curfew-proxy/curfew/agent/identity/openid"
-	"github.com/curfew-proxy/curfew/agent/jose"
+	"github.com/curfew-proxy/curfew/internal/trust/jose"
 )
 
 // Config describes a SAML identity provider and the agent's registration there.

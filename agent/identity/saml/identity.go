@@ -12,10 +12,10 @@ import (
 
 	"github.com/crewjam/saml"
 
-	"github.com/curfew-proxy/curfew/agent/identity/internal/groups"
+	"github.com/curfew-proxy/curfew/agent/identity/groups"
 	"github.com/curfew-proxy/curfew/agent/identity/openid"
-	"github.com/curfew-proxy/curfew/agent/jose"
-	"github.com/curfew-proxy/curfew/agent/session"
+	"github.com/curfew-proxy/curfew/internal/session"
+	"github.com/curfew-proxy/curfew/internal/trust/jose"
 )
 
 // Providers that also speak WS-Federation begin the names of attributes with one of these.

@@ -14,7 +14,7 @@ import (
 
 	"github.com/crewjam/saml"
 
-	"github.com/curfew-proxy/curfew/agent/session"
+	"github.com/curfew-proxy/curfew/internal/session"
 )
 
 // participant identifies a user's session in logout messages, as the provider did at the sign-in. A sign-in keeps it as Tokens.IDToken.

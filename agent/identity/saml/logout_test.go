@@ -10,7 +10,7 @@ import (
 	"testing"
 
 	"github.com/curfew-proxy/curfew/agent/identity/saml"
-	"github.com/curfew-proxy/curfew/agent/session"
+	"github.com/curfew-proxy/curfew/internal/session"
 	"github.com/curfew-proxy/curfew/test/kit/fakesaml"
 )
 

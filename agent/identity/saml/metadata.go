@@ -16,8 +16,8 @@ import (
 	"github.com/crewjam/saml"
 	"golang.org/x/text/encoding/charmap"
 
-	"github.com/curfew-proxy/curfew/agent/jose"
 	"github.com/curfew-proxy/curfew/internal/net/outage"
+	"github.com/curfew-proxy/curfew/internal/trust/jose"
 	"github.com/curfew-proxy/curfew/internal/util/textfile"
 )
 

@@ -5,7 +5,7 @@ package saml
 import (
 	"slices"
 
-	"github.com/curfew-proxy/curfew/agent/session"
+	"github.com/curfew-proxy/curfew/internal/session"
 )
 
 // minUniqueIndex is the length from which a SessionIndex identifies a session without its NameID. Providers use either

@@ -6,7 +6,7 @@ import (
 	"fmt"
 	"testing"
 
-	"github.com/curfew-proxy/curfew/agent/session"
+	"github.com/curfew-proxy/curfew/internal/session"
 )
 
 // Without that time, the grace for a provider that does not answer would be over at once.

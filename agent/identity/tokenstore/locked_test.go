@@ -6,7 +6,7 @@ import (
 	"bytes"
 	"testing"
 
-	"github.com/curfew-proxy/curfew/agent/session"
+	"github.com/curfew-proxy/curfew/internal/session"
 )
 
 // reboot is restart with another key, while the cluster may return the first one.

@@ -4,7 +4,7 @@ package tokenstore
 
 import (
 	"github.com/curfew-proxy/curfew/agent/identity/openid"
-	"github.com/curfew-proxy/curfew/agent/session"
+	"github.com/curfew-proxy/curfew/internal/session"
 )
 
 // Refreshes remembers which clients get refresh tokens. It is implemented by registry.Registry.

@@ -8,11 +8,11 @@ import (
 	"log/slog"
 	"time"
 
-	"github.com/curfew-proxy/curfew/agent/identity/internal/groups"
+	"github.com/curfew-proxy/curfew/agent/identity/groups"
 	"github.com/curfew-proxy/curfew/agent/identity/openid"
-	"github.com/curfew-proxy/curfew/agent/jose"
-	"github.com/curfew-proxy/curfew/agent/session"
 	"github.com/curfew-proxy/curfew/internal/net/outage"
+	"github.com/curfew-proxy/curfew/internal/session"
+	"github.com/curfew-proxy/curfew/internal/trust/jose"
 )
 
 const grantRevoked = "the grant is revoked"

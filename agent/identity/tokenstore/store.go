@@ -15,7 +15,7 @@ import (
 	"time"
 
 	"github.com/curfew-proxy/curfew/agent/identity/openid"
-	"github.com/curfew-proxy/curfew/agent/session"
+	"github.com/curfew-proxy/curfew/internal/session"
 )
 
 // Events that Config.Count gets.

@@ -8,8 +8,8 @@ import (
 	"strconv"
 	"testing"
 
-	"github.com/curfew-proxy/curfew/agent/jose"
 	"github.com/curfew-proxy/curfew/internal/net/outage"
+	"github.com/curfew-proxy/curfew/internal/trust/jose"
 )
 
 func TestOnlySilenceIsAnOutage(t *testing.T) {

@@ -4,8 +4,8 @@ package endtext
 
 import (
 	"github.com/curfew-proxy/curfew/agent/api"
-	"github.com/curfew-proxy/curfew/agent/session"
-	"github.com/curfew-proxy/curfew/internal/ssh/sshpenalty"
+	"github.com/curfew-proxy/curfew/internal/service/sshpenalty"
+	"github.com/curfew-proxy/curfew/internal/session"
 )
 
 const (

@@ -10,12 +10,12 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/curfew-proxy/curfew/agent/session"
+	"github.com/curfew-proxy/curfew/internal/session"
 )
 
 // The reasons come from the source, so that a new one cannot go without a text.
 func TestEveryReasonHasAText(t *testing.T) {
-	ofSessions, _ := filepath.Glob("../../../agent/session/*.go")
+	ofSessions, _ := filepath.Glob("../../../internal/session/*.go")
 	ofProxy, _ := filepath.Glob("../../../proxy/*.go")
 	declaration := regexp.MustCompile(`\bReason = "([\w-]+)"`)
 

@@ -16,7 +16,7 @@ import (
 	"os"
 	"strings"
 
-	"github.com/curfew-proxy/curfew/agent/atomicfile"
+	"github.com/curfew-proxy/curfew/internal/util/atomicfile"
 )
 
 // File is the name of the note, in the directory of the key.

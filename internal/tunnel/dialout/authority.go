@@ -14,7 +14,7 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/curfew-proxy/curfew/gossip/pki"
+	"github.com/curfew-proxy/curfew/internal/trust/pki"
 )
 
 // Authority makes the tokens and the certificates of connectors, with the cluster's root key.

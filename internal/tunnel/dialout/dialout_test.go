@@ -10,7 +10,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/curfew-proxy/curfew/gossip/pki"
+	"github.com/curfew-proxy/curfew/internal/trust/pki"
 )
 
 func must[T any](value T, err error) T {

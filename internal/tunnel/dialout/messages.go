@@ -33,7 +33,7 @@ import (
 	"io"
 	"time"
 
-	"github.com/curfew-proxy/curfew/gossip/pki"
+	"github.com/curfew-proxy/curfew/internal/trust/pki"
 )
 
 // ALPN names version 1 of the protocol. Its messages are JSON, and may only gain fields.

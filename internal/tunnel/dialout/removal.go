@@ -10,7 +10,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/curfew-proxy/curfew/gossip/pki"
+	"github.com/curfew-proxy/curfew/internal/trust/pki"
 )
 
 // The removal of a connector and the withdrawal of a token are each a pki.Removal. So all members store and spread

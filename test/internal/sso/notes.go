@@ -15,8 +15,8 @@ import (
 
 	"github.com/coder/websocket"
 
-	"github.com/curfew-proxy/curfew/agent/hostclock"
-	"github.com/curfew-proxy/curfew/agent/session"
+	"github.com/curfew-proxy/curfew/agent/host/hostclock"
+	"github.com/curfew-proxy/curfew/internal/session"
 )
 
 // Notes is a web application with a websocket.

@@ -14,8 +14,8 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/curfew-proxy/curfew/agent/session"
-	"github.com/curfew-proxy/curfew/internal/ssh/procmark"
+	"github.com/curfew-proxy/curfew/bpf/procmark"
+	"github.com/curfew-proxy/curfew/internal/session"
 )
 
 // Habit says how a process behaves.

@@ -1,0 +1,268 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package metrics
+
+import (
+	"net/http"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+	"github.com/prometheus/client_golang/prometheus/collectors"
+	"github.com/prometheus/client_golang/prometheus/promhttp"
+
+	"github.com/curfew-proxy/curfew/agent/api"
+	"github.com/curfew-proxy/curfew/agent/kill"
+	"github.com/curfew-proxy/curfew/internal/service/servicename"
+	"github.com/curfew-proxy/curfew/internal/session"
+)
+
+const namespace = "curfew"
+
+// Metrics has the counters of one agent process.
+type Metrics struct {
+	registry *prometheus.Registry
+	own      []prometheus.Collector // without the metrics of Go and of the process
+
+	connections      *prometheus.GaugeVec
+	connectionsTotal *prometheus.CounterVec
+	refused          *prometheus.CounterVec
+	bytes            *prometheus.CounterVec
+	sessionsEnded    *prometheus.CounterVec
+	sockets          *prometheus.CounterVec
+	socketsLeft      prometheus.Counter
+	statements       *prometheus.CounterVec
+	killSeconds      prometheus.Histogram
+	lateness         prometheus.Histogram
+	orders           *prometheus.CounterVec
+	logins           *prometheus.CounterVec
+	policyAnswers    *prometheus.CounterVec
+	storeErrors      *prometheus.CounterVec
+	cluster          *prometheus.CounterVec
+}
+
+// Sources are called when the metrics are scraped. They must be fast and safe for concurrent use.
+type Sources struct {
+	// Sessions returns the number of live sessions.
+	Sessions func() int
+	// State reports whether new connections are accepted, and the numbers of problems by what they are about.
+	State func() (ready bool, problems map[string]uint64)
+	// Gate returns the packets in the kernel's gate since it was loaded, by verdict, or nil if they are unknown.
+	Gate func() map[string]uint64
+	// Enforcer returns counters of the privileged process: passes over all sockets, sockets that these destroyed, and missing
+	// heartbeats of the proxy process.
+	Enforcer func() (sweeps, swept, missed uint64)
+	// Unrevocable returns the numbers of sessions that their providers cannot end, by provider. It may be nil.
+	Unrevocable func() map[string]uint64
+	// Connectors returns the numbers of connectors by state. It may be nil.
+	Connectors func() map[string]uint64
+	// AwayConnectors returns for how many seconds connectors have been connected to no member, by name. It may be nil.
+	AwayConnectors func() map[string]uint64
+	// Statements returns the number of statements that may still run without a connection. It may be nil.
+	Statements func() int
+	// Drill returns the newest drill of the cluster, or nil. It may be nil.
+	Drill func() *api.LastDrill
+}
+
+// fastBuckets are for durations from microseconds to seconds.
+var fastBuckets = []float64{
+	.00005, .0001, .00025, .0005, .001, .0025, .005, .01, .025, .05, .1, .25, .5, 1, 2.5, 5,
+}
+
+// New returns the metrics of an agent of the given version.
+func New(version string, src Sources) *Metrics {
+	m := &Metrics{registry: prometheus.NewRegistry()}
+	m.gauges(version, src)
+	m.drillGauges(src.Drill)
+	m.connections = gaugeVec(m, "connections", "Live connections.", "service")
+	m.connectionsTotal = counterVec(m, "connections_total", "Relayed connections that have ended, by reason.", "service", "reason")
+	m.refused = counterVec(m, "refused_total", "Refused connections, by reason. The service is empty if it is unknown.", "service", "reason")
+	m.bytes = counterVec(m, "bytes_total", "Relayed payload, by the side that sent it: client or upstream.", "service", "from")
+	m.sessionsEnded = counterVec(m, "sessions_ended_total", "Sessions that have ended.", "reason")
+	m.sockets = counterVec(m, "sockets_destroyed_total", "Destroyed sockets of ended sessions, by layer.", "layer")
+	m.socketsLeft = counter(m, "sockets_left_total", "Sockets that still existed after a kill. The value should be 0. The sweep tries again.")
+	m.statements = counterVec(m, "statements_total",
+		"Database statements that were running when the agent ended their connections, by outcome: cancelled or may-run.", "outcome")
+	m.Statements(session.Statements{}) // an alert sees the first increase only if the series exists before
+	m.killSeconds = histogram(m, "kill_seconds", "Time from the request of a kill to the end of its check.")
+	m.lateness = histogram(m, "deadline_lateness_seconds", "Time from a session's deadline to the end of its kill.")
+	m.orders = counterVec(m, "orders_total",
+		"Orders that this node has taken, by kind and by verdict: over or not-over.", "kind", "verdict")
+	for _, kind := range order.Kinds() {
+		m.orders.WithLabelValues(string(kind), "not-over")
+	}
+	m.logins = counterVec(m, "logins_total", "Steps of signing in and out, by result.", "result")
+	m.policyAnswers = counterVec(m, "policy_engine_answers_total", "Requests to the policy engine of a service, by result: "+
+		"allowed, denied, cached, undefined, malformed, timeout, error or busy.", "service", "result")
+	m.storeErrors = counterVec(m, "store_errors_total", "Errors of the store that keeps sessions across restarts.", "operation")
+	m.cluster = counterVec(m, "cluster_events_total", "Events between the nodes of the cluster, by the part that reports them: mesh, gossip, engine or pki.", "part", "event")
+
+	// These series have alerts too.
+	m.storeErrors.WithLabelValues("flush")
+	m.Cluster("engine", "kills_with_silent", 0)
+	m.Cluster("engine", "messages_malformed", 0)
+
+	m.registry.MustRegister(collectors.NewGoCollector(),
+		collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
+	return m
+}
+
+func (m *Metrics) gauges(version string, src Sources) {
+	build := gaugeVec(m, "build_info", "Always 1; the version is in the label.", "version")
+	build.WithLabelValues(version).Set(1)
+	add(m, prometheus.NewGaugeFunc(prometheus.GaugeOpts{
+		Namespace: namespace, Name: "sessions", Help: "Live sessions.",
+	}, func() float64 { return float64(src.Sessions()) }))
+	if src.Statements != nil {
+		add(m, prometheus.NewGaugeFunc(prometheus.GaugeOpts{Namespace: namespace, Name: "statements_may_run",
+			Help: "Database statements that may still run although their connections have ended.",
+		}, func() float64 { return float64(src.Statements()) }))
+	}
+	add(m, prometheus.NewGaugeFunc(prometheus.GaugeOpts{
+		Namespace: namespace, Name: "ready", Help: "1 while the agent accepts new connections on all its addresses and does not drain, 0 otherwise.",
+	}, func() float64 {
+		if ready, _ := src.State(); ready {
+			return 1
+		}
+		return 0
+	}))
+	add(m, &labelled{
+		desc: prometheus.NewDesc(namespace+"_problems", "Problems that curfew status shows, by what they are about. There is no value without a problem.", []string{"about"}, nil),
+		kind: prometheus.GaugeValue,
+		read: func() map[string]uint64 { _, problems := src.State(); return problems },
+	})
+	if src.Unrevocable != nil {
+		add(m, &labelled{
+			desc: prometheus.NewDesc(namespace+"_sessions_unrevocable",
+				"Live sessions that would go on if their provider disabled the user.", []string{"provider"}, nil),
+			kind: prometheus.GaugeValue,
+			read: src.Unrevocable,
+		})
+	}
+	if src.Connectors != nil {
+		add(m, &labelled{
+			desc: prometheus.NewDesc(namespace+"_connectors",
+				"Names of connectors that this node knows, by state: connected or away.", []string{"state"}, nil),
+			kind: prometheus.GaugeValue,
+			read: src.Connectors,
+		})
+	}
+	if src.AwayConnectors != nil {
+		add(m, &labelled{
+			desc: prometheus.NewDesc(namespace+"_connector_away_seconds",
+				"For how long a connector has been connected to no member. Only the last 100 to leave have a value.",
+				[]string{"connector"}, nil),
+			kind: prometheus.GaugeValue,
+			read: src.AwayConnectors,
+		})
+	}
+	m.enforcer("sweeps_total", "Sweeps: passes of the privileged process over all sockets, to find those of ended sessions.", func() uint64 { n, _, _ := src.Enforcer(); return n })
+	m.enforcer("sockets_swept_total", "Sockets of ended sessions that a sweep destroyed, because the first layer had missed them.", func() uint64 { _, n, _ := src.Enforcer(); return n })
+	m.enforcer("heartbeats_missing_total", "Missing heartbeats of the proxy process. After each, the privileged process sweeps at once.", func() uint64 { _, _, n := src.Enforcer(); return n })
+	add(m, &labelled{
+		desc: prometheus.NewDesc(namespace+"_gate_packets_total",
+			"Packets that the kernel's gate did not simply let through, by verdict.", []string{"verdict"}, nil),
+		kind: prometheus.CounterValue,
+		read: src.Gate,
+	})
+}
+
+// enforcer adds a counter that the privileged process keeps.
+func (m *Metrics) enforcer(name, help string, read func() uint64) {
+	add(m, prometheus.NewCounterFunc(prometheus.CounterOpts{Namespace: namespace, Name: name, Help: help}, func() float64 { return float64(read()) }))
+}
+
+func add[C prometheus.Collector](m *Metrics, c C) C {
+	m.registry.MustRegister(c)
+	m.own = append(m.own, c)
+	return c
+}
+
+func counter(m *Metrics, name, help string) prometheus.Counter {
+	return add(m, prometheus.NewCounter(prometheus.CounterOpts{Namespace: namespace, Name: name, Help: help}))
+}
+
+func counterVec(m *Metrics, name, help string, labels ...string) *prometheus.CounterVec {
+	return add(m, prometheus.NewCounterVec(prometheus.CounterOpts{Namespace: namespace, Name: name, Help: help}, labels))
+}
+
+func gaugeVec(m *Metrics, name, help string, labels ...string) *prometheus.GaugeVec {
+	return add(m, prometheus.NewGaugeVec(prometheus.GaugeOpts{Namespace: namespace, Name: name, Help: help}, labels))
+}
+
+func histogram(m *Metrics, name, help string) prometheus.Histogram {
+	return add(m, prometheus.NewHistogram(prometheus.HistogramOpts{Namespace: namespace, Name: name, Help: help, Buckets: fastBuckets}))
+}
+
+// Handler serves the metrics over HTTP.
+func (m *Metrics) Handler() http.Handler {
+	return promhttp.HandlerFor(m.registry, promhttp.HandlerOpts{Registry: m.registry})
+}
+
+// ConnectionOpened counts a new relayed connection.
+func (m *Metrics) ConnectionOpened(service string) {
+	m.connections.WithLabelValues(servicename.Plain(service)).Inc()
+}
+
+// ConnectionClosed counts the end of a relayed connection, and its payload in bytes.
+func (m *Metrics) ConnectionClosed(service string, reason session.Reason, fromClient, fromUpstream uint64) {
+	service = servicename.Plain(service) // thousands of connectors must not make thousands of series
+	m.connections.WithLabelValues(service).Dec()
+	m.connectionsTotal.WithLabelValues(service, string(reason)).Inc()
+	m.bytes.WithLabelValues(service, "client").Add(float64(fromClient))
+	m.bytes.WithLabelValues(service, "upstream").Add(float64(fromUpstream))
+}
+
+// Refused counts a refused connection. The service may be empty.
+func (m *Metrics) Refused(service string, reason session.Reason) {
+	m.refused.WithLabelValues(servicename.Plain(service), string(reason)).Inc()
+}
+
+// SessionEnded counts the end of a session.
+func (m *Metrics) SessionEnded(reason session.Reason) {
+	m.sessionsEnded.WithLabelValues(string(reason)).Inc()
+}
+
+// Killed records the duration of a kill, and how many sockets still existed afterwards.
+func (m *Metrics) Killed(took time.Duration, left int) {
+	m.killSeconds.Observe(took.Seconds())
+	m.socketsLeft.Add(float64(left))
+}
+
+// Statements counts the database statements that were running when their connections were ended.
+func (m *Metrics) Statements(s session.Statements) {
+	m.statements.WithLabelValues("cancelled").Add(float64(s.Cancelled))
+	m.statements.WithLabelValues("may-run").Add(float64(s.MayRun))
+}
+
+// DeadlineLate records how long after its deadline a session ended.
+func (m *Metrics) DeadlineLate(late time.Duration) { m.lateness.Observe(late.Seconds()) }
+
+// Destroyed counts sockets that a layer ("destroy", "userspace") has destroyed.
+func (m *Metrics) Destroyed(layer string, sockets int) {
+	m.sockets.WithLabelValues(layer).Add(float64(sockets))
+}
+
+// Order counts a kill or another order that takes access away. Kind must come from a fixed list.
+func (m *Metrics) Order(kind string, over bool) {
+	verdict := "not-over"
+	if over {
+		verdict = "over"
+	}
+	m.orders.WithLabelValues(kind, verdict).Inc()
+}
+
+// Login counts a step of signing in or out. Result must come from a fixed list.
+func (m *Metrics) Login(result string) { m.logins.WithLabelValues(result).Inc() }
+
+// PolicyAnswer counts a request to the policy engine of a service. Result must come from a fixed list.
+func (m *Metrics) PolicyAnswer(service, result string) {
+	m.policyAnswers.WithLabelValues(service, result).Inc()
+}
+
+// StoreError counts a failed operation ("load", "save", "delete") of the session store.
+func (m *Metrics) StoreError(operation string) { m.storeErrors.WithLabelValues(operation).Inc() }
+
+// Cluster counts events between the nodes of the cluster.
+func (m *Metrics) Cluster(part, event string, n int) {
+	m.cluster.WithLabelValues(part, event).Add(float64(n))
+}

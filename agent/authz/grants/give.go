@@ -1,0 +1,120 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package grants
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/curfew-proxy/curfew/agent/api"
+	"github.com/curfew-proxy/curfew/agent/config"
+	"github.com/curfew-proxy/curfew/internal/session"
+)
+
+const (
+	defaultLength = time.Hour
+	// idLength gives an ID 60 random bits.
+	idLength = 12
+	// granted is the reason in the cutoff of a grant. Nothing ends with it.
+	granted session.Reason = "granted"
+)
+
+// The rights of the section "grants", for the records of refusals.
+const (
+	rightGive = "give"
+	rightTake = "take"
+)
+
+// Give gives a grant, and waits a moment for the other nodes. An error means that nothing has changed.
+func (k *Keeper) Give(ctx context.Context, req api.GrantRequest, by api.Caller) (api.GrantResult, error) {
+	if err := k.cfg.Waiting(); err != nil {
+		return api.GrantResult{}, err
+	}
+	declared, err := k.find(req.Name, by)
+	if err != nil {
+		return api.GrantResult{}, err
+	}
+	length, err := lengthOf(req, declared)
+	if err != nil {
+		return api.GrantResult{}, err
+	}
+	holder, err := k.holderOf(req, by)
+	if err != nil {
+		return api.GrantResult{}, err
+	}
+
+	release, err := k.reserve(&holder, by)
+	if err != nil {
+		return api.GrantResult{}, err
+	}
+	defer release()
+
+	began := k.cfg.Clock.Boot()
+	now := k.cfg.Clock.Wall()
+	g := session.TimedGrant{ID: session.NewID().String()[:idLength], Name: req.Name, User: holder,
+		Given: session.End{Reason: granted, By: by.Name, Message: req.Reason, At: now}, Until: now.Add(length)}
+
+	res := api.GrantResult{Grant: api.DescribeGrant(g, now), Longer: k.namesakesAt(&g, g.Until)}
+	res.Revoke = k.revocationFor(&holder, g.Name)
+	res.Services, _, _ = k.cfg.ReadersOf(g.Name)
+	if err := k.cfg.Recorder.Granted(res, by); err != nil {
+		return api.GrantResult{}, &api.Error{Code: api.CodeUnavailable, Cause: err,
+			Message: "nothing was given, because the audit trail cannot be written: " + err.Error(),
+			Hint:    "try again, or at another node; an operator sees the cause with `curfew status` on this one"}
+	}
+
+	res.Unconfirmed = k.cfg.Orders.SpreadGrant(ctx, g.Cutoff(k.cfg.Table.Origin(), began, by.User))
+	return res, nil
+}
+
+func isRoot(by api.Caller) bool { return by.User == nil }
+
+// find returns the declaration of a grant that the caller may give or take.
+func (k *Keeper) find(name string, by api.Caller) (config.Grant, error) {
+	var choices []string
+	isDeclared := false
+	for _, g := range k.cfg.Declared() {
+		mayUse := isRoot(by) || slices.Contains(by.MayGive, g.Name) || slices.Contains(by.MayTake, g.Name)
+		if mayUse && g.Name == name {
+			return g, nil
+		}
+		if mayUse {
+			choices = append(choices, g.Name)
+		}
+		isDeclared = isDeclared || g.Name == name
+	}
+
+	hint := "you may give or take: " + strings.Join(choices, ", ")
+	if len(choices) == 0 {
+		hint = "the section grants of the configuration says who may give and take which"
+	}
+	if isDeclared {
+		return config.Grant{}, k.forbid(by, rightGive, name, "you may neither give nor take "+name,
+			"send the command to somebody who may give it; "+hint)
+	}
+
+	return config.Grant{}, &api.Error{Code: api.CodeNotFound, Hint: cmp.Or(k.otherNode(name), hint),
+		Message: fmt.Sprintf("this node has no grant called %.64q", name)}
+}
+
+// forbid records that a caller lacks a right, and returns the error.
+func (k *Keeper) forbid(by api.Caller, right, grant, message, hint string) error {
+	k.cfg.Recorder.RoleMissing(by, right, "the grant "+grant)
+	return &api.Error{Code: api.CodeForbidden, Message: message, Hint: hint}
+}
+
+func lengthOf(req api.GrantRequest, declared config.Grant) (time.Duration, error) {
+	length := cmp.Or(req.For.Duration(), min(defaultLength, declared.Max))
+	if length >= time.Second && length <= declared.Max {
+		return length, nil
+	}
+
+	longest := strings.NewReplacer("h0m0s", "h", "m0s", "m").Replace(declared.Max.String())
+	return 0, &api.Error{Code: api.CodeBadRequest,
+		Message: fmt.Sprintf("%s lasts between 1s and %s", declared.Name, longest),
+		Hint:    "choose such a time; to extend a grant, give it again before it ends"}
+}

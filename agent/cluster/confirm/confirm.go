@@ -1,0 +1,135 @@
+// SPDX-License-Identifier: Apache-2.0
+
+// Package confirm finds out which members have stored an order, such as a kill or a removal. An order is final when
+// every member has stored it, or has promised to catch up: see package quorum. This package ends nothing, and gives no
+// verdict: it describes each member for api.Judge.
+//
+//	confirm.go    which members are missing
+//	witnesses.go  which of those the order passes over
+//	unknown.go    members that only other nodes know
+//	unstored.go   members whose disk has failed
+//	kill.go       the outcome of a kill at each member
+//	removal.go    the same for a removal
+package confirm
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"time"
+
+	"github.com/curfew-proxy/curfew/agent/cluster/fanout"
+	"github.com/curfew-proxy/curfew/agent/cluster/replication"
+	"github.com/curfew-proxy/curfew/agent/cluster/roster"
+	"github.com/curfew-proxy/curfew/agent/cluster/standing"
+	"github.com/curfew-proxy/curfew/internal/session"
+)
+
+// askTimeout limits the wait for one round of answers, where the caller has set no time.
+const askTimeout = 3 * time.Second
+
+// Config is what a Confirmer needs.
+type Config struct {
+	Fanout   *fanout.Fanout
+	Standing *standing.Keeper
+	Clock    session.Clock
+
+	// These are the methods of replication.Engine.
+	Nodes        func() []replication.Node
+	Kill         func(context.Context, []session.ID) []replication.NodeKill
+	Confirm      confirmFunc
+	ConfirmUntil func(ctx context.Context, since, until session.Instant) []string
+	Unstored     func(within time.Duration) error
+}
+
+// Confirmer waits for the members. It is safe for concurrent use.
+type Confirmer struct {
+	cfg      Config
+	members  *roster.Roster
+	standing *standing.Keeper
+}
+
+// New returns a Confirmer, and registers its handler.
+func New(cfg Config) *Confirmer {
+	c := &Confirmer{cfg: cfg, members: cfg.Fanout.Members, standing: cfg.Standing}
+	askUnstored.Handle(cfg.Fanout, c.answerUnstored)
+	return c
+}
+
+// missingNode is a member that may not have stored an order.
+type missingNode struct {
+	roster.Entry
+	passed bool // the order need not wait for it
+	lapsed bool // because of its lease, and not of a promise
+}
+
+func (c *Confirmer) missing(node string, stopped bool) missingNode {
+	id := roster.ID(node)
+	return missingNode{Entry: roster.Entry{ID: id, Name: c.members.NameOf(id), Stopped: stopped}}
+}
+
+// indexOf returns the place of a node in a list, or -1.
+func indexOf(list []missingNode, node string) int {
+	return slices.IndexFunc(list, func(p missingNode) bool { return p.ID == roster.ID(node) })
+}
+
+// memberOf returns a node in the state that the engine knows, which can be a moment behind the roster.
+func (c *Confirmer) memberOf(x replication.Node) roster.Member {
+	id := roster.ID(x.Name)
+	return roster.Member{ID: id, Name: c.members.NameOf(id), State: roster.State(x.State)}
+}
+
+func mayAnswer(s replication.MemberState) bool {
+	return roster.Member{State: roster.State(s)}.MayAnswer()
+}
+
+// confirmFunc returns the IDs of the members that have not stored what this node has ordered since an instant.
+type confirmFunc func(ctx context.Context, since session.Instant) []string
+
+// unconfirmed adds to a list the members that may not have stored the ends since an instant. Zero means that nothing has
+// ended. It marks those that the order passes over.
+func (c *Confirmer) unconfirmed(ctx context.Context, since session.Instant, confirm confirmFunc,
+	list []missingNode) []missingNode {
+	nodes := c.cfg.Nodes() // first, so that a node which appears meanwhile is unconfirmed or unknown
+	if since != 0 {
+		list = c.withNodes(list, confirm(ctx, since))
+	}
+	isAwaited := func(p missingNode) bool { return !c.standing.View().WouldPass(c.standing.FactsOf(p.ID)) }
+	if slices.ContainsFunc(list, isAwaited) {
+		return list
+	}
+	if len(list) > 0 {
+		c.hearWitnesses(ctx, nodes, list)
+	}
+
+	unknown, silent := c.unknownMembers(ctx, nodes)
+	list = c.withNodes(list, silent)
+	for _, e := range unknown {
+		list = append(list, missingNode{Entry: e})
+	}
+	return list
+}
+
+// minAskTime is the least time that members get for a question.
+const minAskTime = time.Second
+
+// withTimeToAsk returns the context for a question that follows an order's wait. A slow member may have used up the
+// time of ctx, and the healthy ones must not count as silent for that.
+func withTimeToAsk(ctx context.Context) (context.Context, context.CancelFunc) {
+	deadline, hasDeadline := ctx.Deadline()
+	isShort := hasDeadline && time.Until(deadline) < minAskTime
+	if isShort && !errors.Is(ctx.Err(), context.Canceled) {
+		return context.WithTimeout(context.WithoutCancel(ctx), minAskTime)
+	}
+	return context.WithCancel(ctx)
+}
+
+// withNodes adds the nodes that a list does not have yet.
+func (c *Confirmer) withNodes(list []missingNode, ids []string) []missingNode {
+	for _, id := range ids {
+		if indexOf(list, id) < 0 {
+			list = append(list, c.missing(id, false))
+		}
+	}
+	return list
+}

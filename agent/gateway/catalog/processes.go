@@ -1,0 +1,121 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package catalog
+
+import (
+	"slices"
+	"time"
+
+	"github.com/curfew-proxy/curfew/agent/api"
+	"github.com/curfew-proxy/curfew/agent/cluster/roster"
+	"github.com/curfew-proxy/curfew/agent/config"
+	"github.com/curfew-proxy/curfew/internal/service/servicename"
+)
+
+// Processes returns what the members have published, also those that are off.
+func (c *Catalog) Processes() roster.Tracking { return c.processes(func(replica) bool { return true }) }
+
+// ProcessesFor is Processes, but Untracked and Kubernetes have only the services that some people may have used. Used has
+// the keys of those services, by member. At a member that is not in it, they may have used all.
+func (c *Catalog) ProcessesFor(used map[roster.ID][]string) roster.Tracking {
+	return c.processes(func(r replica) bool {
+		key := r.Name
+		if r.connector != nil {
+			key = servicename.KeyForConnectors(key)
+		}
+
+		keys, knows := used[roster.ID(r.member.ID)]
+		return !knows || slices.Contains(keys, key)
+	})
+}
+
+// SSHAndKubernetes returns the sorted keys of the services with those protocols.
+func (o *Offer) SSHAndKubernetes() (keys []string) {
+	leavesWork := func(s Service) bool { return s.Protocol == config.ProtocolSSH || s.Protocol == api.ProtocolKubernetes }
+
+	for _, s := range o.Services {
+		if leavesWork(s) {
+			keys = append(keys, s.Name)
+		}
+	}
+	for _, s := range o.ForConnectors {
+		if leavesWork(s) {
+			keys = append(keys, servicename.KeyForConnectors(s.Name))
+		}
+	}
+
+	slices.Sort(keys)
+	return keys
+}
+
+// LostServiceSince returns the members, also those that are off, whose Offer.ServiceRemovedAt is not before a time.
+func (c *Catalog) LostServiceSince(since time.Time) (ids []roster.ID) {
+	for _, m := range c.byID {
+		if m.Offer != nil && !m.ServiceRemovedAt.Before(since) {
+			ids = append(ids, roster.ID(m.ID))
+		}
+	}
+	return ids
+}
+
+// TCPServices returns the keys of a member's services whose protocol Curfew does not read.
+func (c *Catalog) TCPServices(id roster.ID) (keys []string) {
+	m := c.byID[string(id)]
+	if m == nil || m.Offer == nil {
+		return nil
+	}
+
+	for _, s := range m.Services {
+		if s.Protocol == config.ProtocolTCP {
+			keys = append(keys, s.Name)
+		}
+	}
+	for _, s := range m.ForConnectors {
+		if s.Protocol == config.ProtocolTCP {
+			keys = append(keys, servicename.KeyForConnectors(s.Name))
+		}
+	}
+	return keys
+}
+
+// processes leaves the replicas out of Untracked and Kubernetes that do not matter.
+func (c *Catalog) processes(matters func(replica) bool) (p roster.Tracking) {
+	for _, hosts := range c.namesakes { // processes belong to a host, and not to its former IDs
+		for _, m := range hosts {
+			if slices.ContainsFunc(m.Services, func(s Service) bool { return s.Processes }) {
+				p.Nodes = append(p.Nodes, roster.Member{ID: roster.ID(m.ID), Name: m.Name})
+			}
+		}
+	}
+	slices.SortFunc(p.Nodes, roster.Compare)
+
+	for _, e := range c.entries {
+		for _, r := range slices.Concat(e.replicas, e.absent) {
+			switch {
+			case r.Processes:
+				p.Tracked = append(p.Tracked, e.name)
+			case r.Protocol == config.ProtocolSSH && matters(r):
+				p.Untracked = append(p.Untracked, r.nameInReports(e.name))
+			case r.Protocol == api.ProtocolKubernetes && matters(r):
+				p.Kubernetes = append(p.Kubernetes, r.nameInReports(e.name))
+			}
+		}
+	}
+
+	for _, list := range []*[]string{&p.Tracked, &p.Untracked, &p.Kubernetes} {
+		slices.Sort(*list)
+		*list = slices.Compact(*list)
+	}
+	return p
+}
+
+// nameInReports returns the name of a replica's entry, but one name for all connectors.
+func (r replica) nameInReports(entry string) string {
+	switch {
+	case r.connector == nil:
+		return entry
+	case r.member.service(r.Name, false) != nil: // the plain name is the member's own service
+		return servicename.Key(entry)
+	}
+	return r.Name
+}

@@ -1,0 +1,127 @@
+// SPDX-License-Identifier: Apache-2.0
+
+// Package order carries out everything that takes access away: kills, locks, webhooks, deactivations, security events,
+// sign-outs, removals and revocations. Each takes the same steps, and gets its verdict from api.Judge.
+//
+//	resolve.go, selector.go   whom an order means
+//	people.go                 whose access the result is about
+//	end.go, lock.go           cutoffs, locks and the session table
+//	prove.go                  sockets, disks and members
+//	ask.go, statements.go     statements that may still run, on all nodes; stopped.go for stopped ones
+//	answer.go, clear.go       what each node says about them; those that an administrator has checked
+//	processes.go              what people have started through SSH, on all nodes
+//	used.go, unseen.go        where people may have left work that Curfew cannot see
+//	connection.go             the kill of one connection
+//	grant.go, revokedcuts.go  the revocation of a grant; what each node has ended for it
+//	record.go                 the audit record, the event and the metric
+//
+// The package touches no socket: package terminator does. Package quorum decides which members must confirm.
+//
+// A statement belongs to its person. So the end of one session also stops and reports what the person's earlier
+// connections have left behind. Members remember the newest 100 statements of a removed or stopped node, for up to an
+// hour. With more than that at a stopped node, the orders about other people fail, too.
+package order
+
+import (
+	"context"
+	"time"
+
+	"github.com/curfew-proxy/curfew/agent/api"
+	"github.com/curfew-proxy/curfew/internal/session"
+)
+
+// Kind says where an order comes from. It is a label of a metric.
+type Kind string
+
+// Kinds of orders.
+const (
+	Kill         Kind = "kill" // of an operator, also with a lock
+	Webhook      Kind = "webhook"
+	Deactivation Kind = "deactivation" // by SCIM
+	Signal       Kind = "signal"       // a security event, a provider's logout, or a change of groups
+	SignOut      Kind = "sign-out"
+	Removal      Kind = "removal"    // of a node, a connector or a token
+	Revocation   Kind = "revocation" // of a grant
+)
+
+// Kinds lists all kinds.
+func Kinds() []Kind { return []Kind{Kill, Webhook, Deactivation, Signal, SignOut, Removal, Revocation} }
+
+// Proof says how long the caller of an order waits.
+type Proof int
+
+const (
+	// Await waits for the verdict.
+	Await Proof = iota
+	// Later returns when this node has ended the sessions and stored that. The verdict follows in the audit trail.
+	Later
+	// None is like Later without a verdict. A second order with the same End reports the sessions of the first, too.
+	None
+)
+
+// Order says whose access ends, why, and how much proof to await.
+type Order struct {
+	Kind  Kind
+	By    api.Caller  // default: End.By
+	End   session.End // a Kill needs none
+	Proof Proof
+
+	// Request selects the sessions of a Kill. The other kinds use the fields below.
+	Request api.KillRequest
+	// Drill means that the caller records the result. The order is then neither recorded nor counted.
+	Drill bool
+
+	// Who selects people or sessions on all nodes, also sessions that are being created.
+	Who []session.Match
+	// Keep is how long Who is remembered. Zero means longer than any session that is being created lasts.
+	Keep time.Duration
+	// FreshSince makes the people in Who show a later authentication at each sign-in. It may be nil.
+	FreshSince *time.Time
+
+	// Session ends with the extensions that only another node knows. Sessions end without them.
+	Session  session.ID
+	Sessions []session.ID
+
+	// Locks are put in force. NewLocks are those among them that the audit trail does not have yet.
+	Locks, NewLocks []session.Lock
+	// Lift has locks to lift. Such an order does nothing else.
+	Lift []session.Lock
+
+	// Removed has what the members have confirmed of a Removal, which the cluster itself spreads. End.Message describes it.
+	Removed api.KillResult
+	// Connector names a removed connector, whose statements the order reports.
+	Connector string
+	// GoneConnectors makes it report those of all connectors that are gone. No node remembers which token they have had.
+	GoneConnectors bool
+	// Leftovers has the result of Executor.Leftovers for each removed node, by name.
+	Leftovers map[string][]byte
+}
+
+// Result is what an order has done. Verdict is nil if the order was refused, or if its Proof is not Await.
+type Result struct {
+	api.KillResult
+	EndedHere int // sessions
+	// Err says why the order was refused, or what has failed on this node.
+	Err error
+}
+
+// NeedsRetry reports whether the order was refused, or failed in a way that repeating it can fix.
+func (r Result) NeedsRetry() bool {
+	return r.Err != nil || (r.Verdict != nil && r.Verdict.NeedsRetry())
+}
+
+// Problems describes for operators what is wrong. It is empty if nothing is.
+func (r Result) Problems() string {
+	switch {
+	case r.Verdict != nil:
+		return r.Verdict.String()
+	case r.Err != nil:
+		return r.Err.Error()
+	}
+	return ""
+}
+
+// Doer carries out orders. It must be safe for concurrent use.
+type Doer interface {
+	Do(context.Context, Order) Result
+}

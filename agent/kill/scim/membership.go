@@ -1,0 +1,246 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package scim
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/curfew-proxy/curfew/agent/kill/scim/directory"
+	"github.com/curfew-proxy/curfew/internal/session"
+	"github.com/curfew-proxy/curfew/internal/util/lazy"
+)
+
+// To check a session again can end it: without a refresh token, nobody can ask the provider. So a removal from a group
+// always causes a check, and an addition only if it can change a decision.
+
+// groupNames are the names that a group can have in tokens.
+type groupNames struct {
+	Names []string `json:"names"`
+	// Unidentified means that the client has sent no externalId. Tokens can name the group by an unknown UUID.
+	Unidentified bool `json:"unidentified,omitempty"`
+}
+
+func namesOf(g *directory.Record) groupNames {
+	n := groupNames{Unidentified: g.ExternalID == ""}
+	for _, f := range namesEver(g) {
+		n.Names = append(n.Names, f.Value)
+	}
+	return n
+}
+
+// include reports whether a group in a token or a policy is this one. It can be a path, or have a domain before it.
+func (n groupNames) include(group string) bool {
+	last := group[strings.LastIndexAny(group, `/\`)+1:]
+	if first, _, ok := strings.Cut(group, ","); ok && strings.HasPrefix(strings.ToLower(first), "cn=") {
+		last = first[len("cn="):]
+	}
+	return slices.ContainsFunc(n.Names, func(name string) bool {
+		return name != "" && (session.SameName(name, group) || session.SameName(name, last))
+	})
+}
+
+var uuid = lazy.Regexp(`^[[:xdigit:]]{8}(-[[:xdigit:]]{4}){3}-[[:xdigit:]]{12}$`)
+
+// mattersHere reports whether this node's policy, or a lock, can depend on a group.
+func (s *Service) mattersHere(n groupNames) bool {
+	used, all := s.cfg.PolicyGroups()
+	if all {
+		return true
+	}
+	for _, l := range s.cfg.Table.Locks() {
+		if l.Group != "" {
+			used = append(used, l.Group)
+		}
+	}
+	return slices.ContainsFunc(used, func(g string) bool {
+		return n.include(g) || n.Unidentified && uuid().MatchString(g)
+	})
+}
+
+// matters is mattersHere for all nodes, because each has services of its own. It is true if a node cannot say.
+func (s *Service) matters(ctx context.Context, n groupNames) bool {
+	if s.mattersHere(n) {
+		return true
+	}
+	answers, older, err := directory.AskReachable[answer](ctx, s.cfg.Directory.Fanout, question{Matters: &n})
+	return older || err != nil || slices.ContainsFunc(answers, func(a answer) bool { return a.Matters })
+}
+
+// signedIn has the identities of live sessions, by each of their names in folded form.
+type signedIn map[string][]*session.Identity
+
+func (p *Provisioner) signedIn() signedIn {
+	index := signedIn{}
+	if p.cfg.Table == nil {
+		return index
+	}
+	where := func(s session.Session, _ []*session.Connection) bool { return s.Identity.Issuer == p.Issuer }
+	for _, e := range p.cfg.Table.Select(session.Selector{Where: where}, false) {
+		i := e.Session.Identity
+		for _, name := range []string{i.Subject, i.Email, i.UserName, i.UPN} {
+			if name != "" {
+				key := session.IndexName(name)
+				index[key] = append(index[key], &i)
+			}
+		}
+	}
+	return index
+}
+
+// of returns the identities of a user's sessions. It can return one twice.
+func (s signedIn) of(t targets) (list []*session.Identity) {
+	for _, value := range slices.Concat(t.names, t.subjects) {
+		list = append(list, s[session.IndexName(value)]...)
+	}
+	return slices.DeleteFunc(list, func(i *session.Identity) bool { return !t.include(*i) })
+}
+
+// membersOf returns the targets of the users with some IDs. Other members are groups, or belong to another service.
+func (p *Provisioner) membersOf(ids []string, live signedIn) (list []targets) {
+	for _, id := range ids {
+		if r, err := p.lookUp(p.key(directory.User, id)); err == nil {
+			list = append(list, p.liveTargets(&r, live))
+		}
+	}
+	return list
+}
+
+// membersChanged checks the sessions again that a change of a group's members affects.
+func (p *Provisioner) membersChanged(ctx context.Context, g *directory.Record, c *groupChange) error {
+	live := p.signedIn()
+	added := p.membersOf(c.added, live)
+	removed := p.membersOf(c.removed, live)
+	if c.removesOthers {
+		removed = append(removed, live.otherMembers(namesOf(g), added))
+	}
+
+	// If the request runs out of time, the removals of signed-in members have come first.
+	n, checked, err := p.reconsider(ctx, slices.Concat(removed, p.newcomers(ctx, g, added, live)), live)
+	switch {
+	case err != nil:
+		return err
+	case checked:
+		p.done(Reconsidered, "group changed", g, n)
+	default:
+		p.done(Ignored, "group changed", g, 0)
+	}
+	return nil
+}
+
+// newcomers returns those of a group's added members for whom the addition can change a decision.
+func (p *Provisioner) newcomers(ctx context.Context, g *directory.Record, added []targets, live signedIn) []targets {
+	lacks := func(i *session.Identity) bool {
+		return !i.HasGroup(g.Name) && (g.ExternalID == "" || !i.HasGroup(g.ExternalID))
+	}
+	added = slices.DeleteFunc(slices.Clone(added), func(t targets) bool {
+		sessions := live.of(t)
+		return len(sessions) > 0 && !slices.ContainsFunc(sessions, lacks)
+	})
+	if len(added) == 0 || !p.matters(ctx, namesOf(g)) {
+		return nil
+	}
+	return added
+}
+
+// otherMembers returns the people whose sessions have a group, but for some users.
+func (s signedIn) otherMembers(group groupNames, except []targets) (t targets) {
+	seen := map[string]bool{}
+	for _, user := range except {
+		for _, i := range s.of(user) {
+			seen[i.Subject] = true
+		}
+	}
+	for _, list := range s {
+		for _, i := range list {
+			if !seen[i.Subject] && slices.ContainsFunc(i.Groups, group.include) {
+				seen[i.Subject], t.subjects = true, append(t.subjects, i.Subject)
+			}
+		}
+	}
+	return t
+}
+
+// groupsOfUserChanged checks the sessions of a user again, if a change of the attribute groups calls for it.
+func (p *Provisioner) groupsOfUserChanged(ctx context.Context, r *directory.Record, c *userChange) error {
+	live := p.signedIn()
+	user := []targets{p.liveTargets(r, live)}
+	if !c.leaves && !slices.ContainsFunc(c.joins, func(id string) bool {
+		g, err := p.lookUp(p.key(directory.Group, id))
+		return err != nil || len(p.newcomers(ctx, &g, user, live)) > 0
+	}) {
+		return nil
+	}
+	n, _, err := p.reconsider(ctx, user, live)
+	if err == nil {
+		p.done(Reconsidered, "groups changed", r, n)
+	}
+	return err
+}
+
+// These limit the questions to other nodes about users without a session on this one. They may have just signed in
+// there, but each takes a round trip, and most members of a large group aren't signed in.
+const (
+	maxUnseen  = 1000
+	unseenTime = 5 * time.Second
+)
+
+// reconsider asks the provider and policy again about the sessions of users, first about those who are signed in.
+// checked is false if there was nobody to ask about.
+func (p *Provisioner) reconsider(ctx context.Context, users []targets, live signedIn) (n int, checked bool, all error) {
+	var seen, unseen []targets
+	for _, t := range users {
+		if len(live.of(t)) > 0 {
+			seen = append(seen, t)
+		} else {
+			unseen = append(unseen, t)
+		}
+	}
+
+	asked := map[session.Match]bool{}
+	ask := func(t targets) {
+		for _, m := range p.matchesOf(t, live) {
+			if !asked[m] {
+				asked[m] = true
+				some, err := p.Sessions.Reconsider(ctx, m)
+				n += some
+				all = cmp.Or(all, err)
+			}
+		}
+	}
+
+	for _, t := range seen {
+		ask(t)
+	}
+	until := time.Now().Add(unseenTime)
+	for _, t := range unseen[:min(len(unseen), maxUnseen)] {
+		if time.Now().Before(until) {
+			ask(t)
+		}
+	}
+
+	if all != nil {
+		all = fmt.Errorf("groups changed: %w", all)
+	}
+	return n, len(asked) > 0, all
+}
+
+// matchesOf names a user by address and by subject, which nodes of all releases understand.
+func (p *Provisioner) matchesOf(t targets, live signedIn) (list []session.Match) {
+	for _, name := range t.names {
+		list = append(list, session.Match{Issuer: p.Issuer, Email: name})
+	}
+	for _, subject := range t.subjects {
+		list = append(list, session.Match{Issuer: p.Issuer, Subject: subject})
+	}
+	for _, i := range live.of(targets{names: t.names}) {
+		if !t.hasName(i.Email) {
+			list = append(list, session.Match{Issuer: p.Issuer, Subject: i.Subject})
+		}
+	}
+	return list
+}

@@ -1,0 +1,55 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package signals
+
+import (
+	"net/http"
+
+	"github.com/curfew-proxy/curfew/agent/kill/scim"
+)
+
+// Provisioner describes a SCIM client (RFC 7644) that provisions users and reports which are deactivated. Package
+// config checks the fields.
+type Provisioner struct {
+	Name   string   // in URLs: https://AGENT/scim/v2/NAME
+	Tokens []string // bearer tokens
+	Issuer string   // the claim iss in the ID tokens of its users
+	// UserName and ExternalID say where ID tokens have these attributes of SCIM: IsEmail, IsSubject or Ignores. IsEmail
+	// also matches the user name.
+	UserName, ExternalID string
+}
+
+// provisioner is a Provisioner in use.
+type provisioner struct {
+	tokens  secrets
+	handler http.Handler
+}
+
+func (s *Signals) addProvisioner(p Provisioner) {
+	s.provisioners[p.Name] = &provisioner{secretsOf(p.Tokens), s.cfg.SCIM.Provisioner(scim.ProvisionerConfig{
+		Name: p.Name, Issuer: p.Issuer, UserName: p.UserName, ExternalID: p.ExternalID,
+		Sessions: s.cfg.Sessions, Orders: s.cfg.Orders, Count: s.cfg.Count,
+		Log: s.cfg.Log.With("provisioner", p.Name),
+	})}
+}
+
+// scim passes the requests of a client with its token to package scim.
+func (s *Signals) scim(w http.ResponseWriter, r *http.Request) {
+	name := r.PathValue("name")
+	p := s.provisioners[name]
+	if p == nil {
+		scim.WriteError(w, http.StatusNotFound, "there is no provisioner of this name")
+		return
+	}
+	switch s.checkers.scim.admit(r, p.tokens.accept(bearer(r))) {
+	case limited:
+		s.cfg.Count(ScimLimited)
+		scim.WriteError(w, http.StatusTooManyRequests, "too many attempts from this address were refused")
+	case denied:
+		s.cfg.Count(ScimUnauthenticated)
+		s.cfg.Log.Warn("provisioning", "provisioner", name, "outcome", ScimUnauthenticated, "source", source(r))
+		scim.WriteError(w, http.StatusUnauthorized, "the bearer token is not that of this provisioner")
+	default:
+		p.handler.ServeHTTP(w, r)
+	}
+}

@@ -1,0 +1,145 @@
+// SPDX-License-Identifier: Apache-2.0
+
+//go:build linux
+
+// Package terminator ends connections. It ties each connection to its session in the kernel, and carries out the end of a
+// session: shut the gate, cancel running statements, destroy the sockets, check that none is left, report.
+//
+// It decides nothing. The session table says when a session ends, and policy says which connection may go on.
+//
+//	register.go   registers connections in the kernel
+//	upstreams.go  registers the further upstream sockets of browsers
+//	end.go        ends sessions
+//	cut.go        ends single connections
+//	destroy.go    has the sockets of both destroyed
+//	deadline.go   keeps the deadlines of connections
+//	idle.go       ends connections that are idle for longer than their service allows
+//	cancel.go     cancels the running statements of connections
+//	locks.go      keeps the locks of idle connections meanwhile; cancelphases.go says for how long
+//	statements.go finds the statements that may still run, for an order
+//	gate.go       entries of sessions in the kernel
+//	localkill.go  notes of "curfew kill --local" to the agent
+//	localend.go   applies these notes
+//	notewatch.go  waits for these notes
+//	handover.go   gives the entries to the process that an upgrade starts
+//	label.go      names of users in the kernel, for that command
+//	breakglass.go "curfew kill --local" itself, which needs no agent
+//	localprocesses.go  its part for the processes of SSH logins
+package terminator
+
+import (
+	"context"
+	"log/slog"
+	"net"
+	"os"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+
+	"github.com/curfew-proxy/curfew/agent/api"
+	"github.com/curfew-proxy/curfew/bpf"
+	"github.com/curfew-proxy/curfew/internal/session"
+	"github.com/curfew-proxy/curfew/internal/statements"
+)
+
+// Config of a Terminator. All fields are needed, except where they say something else.
+type Config struct {
+	Table *session.Table
+	Clock session.Clock
+	Log   *slog.Logger
+	State string // the agent's state directory: "curfew kill --local" leaves notes there
+	// StateEvents is the result of WatchState. If it is nil, Run looks for notes four times a second.
+	StateEvents *os.File
+
+	// Statements lists what may still run. If it is nil, New makes a list in memory.
+	Statements *statements.List
+
+	// Kernel is nil with enforcement in user space.
+	Kernel *bpf.Tagger
+	// Destroy makes the privileged process destroy sockets of a session, and check that they are gone. It returns an outcome for
+	// each socket. Nil with enforcement in user space.
+	Destroy func(ctx context.Context, number uint64, sockets []session.Socket) ([]bpf.Outcome, error)
+	// GateOpen reports whether the gate is known not to work. No outcome then names it as a layer. It may be nil.
+	GateOpen func() bool
+
+	// HasPeers reports whether other nodes may serve connections of the same sessions. It may be nil.
+	HasPeers func() bool
+
+	// Admit refuses connections to a service while the cluster does not allow them.
+	Admit func(service string) error
+	// Limits returns the longest duration of a connection to a service, zero for no limit, and whether payload from the upstream
+	// counts as activity.
+	Limits func(service string) (maxDuration time.Duration, countUpstream bool)
+	// Idle returns the idle timeout of a connection to a service, zero for none, and whether its session ignores its
+	// activity. It may be nil.
+	Idle func(service string) (timeout time.Duration, ignored bool)
+	// Stale reports whether policy changed after it allowed a connection.
+	Stale func(*session.Connection) bool
+	// Watch lets policy call SetDeadline before the sockets of a connection are tagged. An error refuses the connection.
+	// It may be nil.
+	Watch func(*session.Connection) error
+	// GrantsBehind returns session.Connection.Grants for a new connection. It may be nil.
+	GrantsBehind func(*session.Connection) []string
+	// Claim is called when both sockets are tagged, and before the upstream gets a byte of the client. An error refuses
+	// the connection. It may be nil.
+	Claim func(c *session.Connection, upstream *net.TCPConn) error
+
+	// Cutting reports why a connection ends whose session goes on. Cut calls it before the client can notice. It must
+	// not block, and may be nil.
+	Cutting func(c *session.Connection, why error)
+	// Closed reports a relayed connection that is closed. Ended is the end of its session, or nil.
+	Closed func(c *session.Connection, reason session.Reason, err error, ended *session.End)
+	// Ended reports the end of a session when it is verified.
+	Ended func(Outcome)
+	// StatementsCut reports the statements that were running on a connection that Cut has ended. It may be nil.
+	StatementsCut func(*session.Connection, session.Statements)
+	// KilledLocally reports "curfew kill --local" when its note is applied. It must not block, and may be nil.
+	KilledLocally func(req api.KillRequest, res api.KillResult, by api.Caller, at time.Time)
+}
+
+// Terminator ends connections and sessions. Safe for concurrent use.
+type Terminator struct {
+	Config
+	gate       *gate
+	timers     deadlineTimers
+	idleTimers idleTimers
+	localKills localKills
+	cuts       cutQueue
+	cancelling cancelPhases
+	endingAll  atomic.Int32 // calls of ShutAll that are not done: no connection is admitted
+
+	wake chan struct{} // has room for one: a job is queued
+
+	mu        sync.Mutex
+	databases []*job          // sessions with database connections, whose cancels and holds can't wait
+	queue     []*job          // other sessions with connections, and all second steps
+	unused    []*job          // sessions without connections, which wait until queue is empty
+	pending   map[uint64]*job // jobs of sessions with connections, by number, until a minute after they are done
+
+	unfinished map[*job]struct{} // jobs with connections, also cuts
+}
+
+// New returns a Terminator. Sessions end only while Run is running.
+func New(c Config) *Terminator {
+	if c.Statements == nil {
+		c.Statements = statements.New(statements.Config{Clock: c.Clock, Log: c.Log})
+	}
+	return &Terminator{
+		Config: c, gate: newGate(c.Table, c.Kernel), localKills: newLocalKills(c.State),
+		wake: make(chan struct{}, 1), pending: map[uint64]*job{}, unfinished: map[*job]struct{}{},
+		timers: deadlineTimers{byConn: map[*session.Connection]*time.Timer{}},
+	}
+}
+
+// Run carries out ends of sessions, and applies notes of "curfew kill --local", until ctx is done.
+func (t *Terminator) Run(ctx context.Context) error {
+	group, ctx := errgroup.WithContext(ctx)
+	for range workers {
+		group.Go(func() error { return t.work(ctx) })
+	}
+	group.Go(func() error { return t.watchLocalKills(ctx) })
+	group.Go(func() error { return t.Statements.Run(ctx) })
+	return group.Wait()
+}

@@ -1,0 +1,80 @@
+// SPDX-License-Identifier: Apache-2.0
+
+//go:build linux
+
+package order
+
+import (
+	"cmp"
+	"slices"
+
+	"github.com/curfew-proxy/curfew/agent/api"
+	"github.com/curfew-proxy/curfew/agent/cluster/roster"
+	"github.com/curfew-proxy/curfew/internal/service/servicename"
+)
+
+// cutTCPServices names the services for api.KillResult.TCPServices. A server such as MongoDB goes on with a write after its client has
+// gone, and Curfew does not read that protocol.
+func (r *run) cutTCPServices() (names []string) {
+	connections := slices.Concat(r.result.Connections, r.result.OtherConnections)
+	listed := map[string]bool{}
+	for _, c := range connections {
+		listed[servicename.Key(c.Service)] = true
+	}
+
+	// Other nodes list only their first connections. The rest may have led to any of their services.
+	total := r.result.Totals()
+	listsAll := len(connections) >= total.Destroyed+total.Gone+total.Left
+
+	for _, n := range r.nodesOrSelf() {
+		if n.Destroyed+n.Gone+n.Left == 0 {
+			continue
+		}
+
+		for _, key := range r.Catalog().TCPServices(cmp.Or(roster.ID(n.ID), r.self.ID)) {
+			if listed[key] || !listsAll {
+				names = append(names, servicename.Plain(key))
+			}
+		}
+	}
+	return names
+}
+
+// usedTCPServices takes the place of cutTCPServices in the repeat of a kill. The first answer could not name what a
+// silent node or kill --local has cut.
+func (r *run) usedTCPServices(all answers) (names []string) {
+	if len(r.result.Sessions) > 0 {
+		return nil
+	}
+
+	for id, a := range all {
+		for _, key := range r.Catalog().TCPServices(id) {
+			if slices.Contains(a.Used, key) {
+				names = append(names, servicename.Plain(key))
+			}
+		}
+	}
+	return names
+}
+
+func sortedSet(lists ...[]string) []string {
+	all := slices.Concat(lists...)
+	slices.Sort(all)
+	return slices.Compact(all)
+}
+
+// isAllClear reports whether a kill has found nothing. "Nothing runs" is said only if every member was able to tell.
+func (r *run) isAllClear(all answers) bool {
+	res := r.result
+	onlySession := r.Request.Selectors() == api.KillRequest{Session: r.Request.Session} && len(r.byID) > 0
+	knowsWhom := r.Request.All || onlySession || len(r.namedPeople()) > 0
+	if r.Kind != Kill || !knowsWhom || r.Request.SpareProcesses || res.Matched() || len(res.StatementsUnknownOn) > 0 {
+		return false
+	}
+
+	isUnheard := func(m roster.Member) bool {
+		a, hasAnswer := all[m.ID]
+		return a.silent || (!hasAnswer && m.State != roster.Stopped) // a stopped member has published what it had
+	}
+	return len(r.Fanout.Members.Select(isUnheard)) == 0
+}

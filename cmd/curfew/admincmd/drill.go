@@ -1,0 +1,105 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package admincmd
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strconv"
+
+	"github.com/spf13/cobra"
+
+	"github.com/curfew-proxy/curfew/agent/api"
+	"github.com/curfew-proxy/curfew/cmd/curfew/cli"
+	"github.com/curfew-proxy/curfew/internal/report/killreport"
+	"github.com/curfew-proxy/curfew/internal/report/text"
+	"github.com/curfew-proxy/curfew/internal/util/listing"
+)
+
+func (a *app) newDrillCmd() *cobra.Command {
+	return &cobra.Command{
+		Use:   "drill",
+		Short: "Prove that a kill and a deadline end connections on every node",
+		Long: `Prove that a kill and a deadline end connections on every node. It is safe in production:
+it touches no user and no server.
+
+Each node opens a stream of a throw-away session through its own relay and gate. The
+session is then killed, as by curfew kill. A second session runs into its deadline.
+
+LAST BYTE is the time from the kill, or from the deadline, until the last byte arrived.
+BYTES AFTER counts those that were sent after the end and still arrived. It must be 0.
+
+Over the network, this needs the role kill. See docs/guides/security-questions.md.
+
+The exit code is 0 if the drill has passed on every node, and 3 otherwise.`,
+		Example: `  sudo curfew drill
+  curfew drill --agent curfew.example.com -o json | jq .verdict`,
+		Args: cobra.NoArgs,
+		RunE: func(c *cobra.Command, _ []string) error { return a.drill(c.Context()) },
+	}
+}
+
+func (a *app) drill(ctx context.Context) error {
+	res, err := a.client().Drill(ctx)
+	if errors.Is(err, context.Canceled) {
+		return cli.Hint(err, "the agent completes the drill; see the result with: curfew audit --action drill")
+	}
+	if api.ExceptVerdict(err) != nil {
+		return err
+	}
+
+	if a.JSON() {
+		err = a.PrintJSON(res)
+	} else {
+		err = a.printDrill(res)
+	}
+
+	return cmp.Or(a.ShowVerdict(orderreport.Of(res.Verdict, a.drillWords(res))), err)
+}
+
+// drillWords counts only the nodes that the drill has tested.
+func (a *app) drillWords(res api.DrillResult) orderreport.Words {
+	inState := map[string]int{}
+	for _, n := range res.Nodes {
+		inState[n.State]++
+	}
+
+	where := cmp.Or(orderreport.OnOnlyMember(res.OnlyMember), " on "+text.Count(inState[api.DrillPassed], "node"))
+	words := orderreport.Words{Doubt: "The drill has FAILED", Repeat: a.repeat()}
+	words.Done = "The drill has passed" + where + ", in " + orderreport.Took(res.Took.Duration())
+	if n := inState[api.DrillStopped]; n > 0 {
+		words.After = "It has not tested " + text.Count(n, "stopped node") + "."
+	}
+	return words
+}
+
+func (a *app) printDrill(res api.DrillResult) error {
+	t := cli.NewTable(a.Out, "NODE", "RESULT", "KILL: LAST BYTE", "BYTES AFTER", "DEADLINE: LAST BYTE", "BYTES AFTER")
+	labels := listing.NodeLabels(res.Nodes, func(n api.DrilledNode) (name, id string) { return n.Name, n.ID })
+	for i, n := range res.Nodes {
+		state := n.State
+		switch state {
+		case api.DrillFailed:
+			state = "FAILED"
+		case api.DrillOutdated:
+			state = "too old"
+		}
+		t.Row(slices.Concat([]string{labels[i], state}, drillCells(n.Kill), drillCells(n.Deadline))...)
+	}
+	return t.Flush()
+}
+
+func drillCells(s *api.DrilledStream) []string {
+	if s == nil || s.Error != "" {
+		return []string{"", ""}
+	}
+
+	after := strconv.FormatUint(s.BytesAfterEnd, 10)
+	if s.GateOpen {
+		after += " (gate open)"
+	}
+	return []string{fmt.Sprintf("%.1f ms", s.LastByte.Duration().Seconds()*1000), after}
+}

@@ -1,0 +1,29 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package admincmd
+
+import (
+	"cmp"
+	"fmt"
+	"io"
+	"maps"
+	"slices"
+
+	"github.com/curfew-proxy/curfew/agent/api"
+	"github.com/curfew-proxy/curfew/internal/report/text"
+	"github.com/curfew-proxy/curfew/internal/util/listing"
+)
+
+// printWaysAround prints what the nodes know about other ways to the server. Nodes that agree share a line.
+func printWaysAround(w io.Writer, e *api.Explanation) {
+	nodes := map[string][]string{}
+	for _, n := range e.Nodes {
+		known := cmp.Or(n.WayAround.Text, "not checked: the node is too old")
+		nodes[known] = append(nodes[known], n.Node)
+	}
+
+	fmt.Fprintln(w)
+	for _, known := range slices.Sorted(maps.Keys(nodes)) {
+		fmt.Fprintln(w, text.Clean("way around Curfew on "+listing.FirstFew(nodes[known], ", ")+": "+known))
+	}
+}

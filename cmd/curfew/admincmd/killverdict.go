@@ -1,0 +1,121 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package admincmd
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/curfew-proxy/curfew/agent/api"
+	"github.com/curfew-proxy/curfew/cmd/curfew/cli"
+	"github.com/curfew-proxy/curfew/internal/report/killreport"
+)
+
+// concludeKill shows the verdict on a kill, and returns the error for its exit code: see the help of kill.
+func (a *app) concludeKill(k orderreport.Kill) error {
+	report := k.Report()
+	if !k.Missed() {
+		return a.ShowVerdict(report)
+	}
+
+	a.ShowAboveVerdict(report)
+	return noMatch(k.Request, k.Result, notAwaited(k.Request, k.Result))
+}
+
+// notAwaited names the nodes that a kill with --no-wait has not asked for sessions.
+func notAwaited(req api.KillRequest, res api.KillResult) string {
+	if !req.NoWait || !req.Plain() {
+		return ""
+	}
+	return cmp.Or(nodesIn(res.Nodes, api.KillSent), nodesIn(res.Nodes, api.KillSilent))
+}
+
+// noMatch returns the error of a kill that has found nothing, perhaps because of a slip.
+func noMatch(req api.KillRequest, res api.KillResult, notAsked string) error {
+	none := &cli.Hinted{Err: errors.New("no live session matches"), Code: cli.ExitError, Hint: "list them with: curfew sessions list"}
+	if req.Connection != 0 {
+		none.Err = errors.New("no live connection matches")
+		none.Hint = "list them with: curfew connections --all-nodes"
+	}
+
+	none.Err = fmt.Errorf("%w%s", none.Err, orderreport.OnOnlyMember(res.OnlyMember))
+	if notAsked != "" {
+		none.Err = fmt.Errorf("%w on this node; there may be some on %s", none.Err, notAsked)
+	}
+
+	if len(res.Near) > 0 {
+		none.Hint = "did you mean: " + strings.Join(res.Near, ", ") + "? Or " + none.Hint
+	}
+	return none
+}
+
+// guardKill makes all errors of the commands that end access pass killFailed, also those of finding the agent.
+func (a *app) guardKill(cmd *cobra.Command) {
+	if !slices.Contains([]string{"kill", "lock", "drill", "revoke"}, cmd.Name()) {
+		return
+	}
+
+	run := cmd.RunE
+	cmd.RunE = func(c *cobra.Command, args []string) error { return a.asVerdict(killFailed(run(c, args))) }
+}
+
+// asVerdict turns the error of an order that has no result into a verdict. Other errors stay as they are.
+func (a *app) asVerdict(err error) error {
+	failed, ok := errors.AsType[*cli.Hinted](err)
+	if !ok || failed.Code != cli.ExitLeft || errors.As(err, new(cli.VerdictError)) {
+		return err
+	}
+
+	advice := failed.Hint
+	if e, ok := errors.AsType[*api.Error](err); ok {
+		advice = cmp.Or(advice, e.Hint)
+	}
+
+	doubt := orderreport.AccessDoubt
+	switch {
+	case a.Given("dry-run") == "true":
+		doubt = orderreport.DryRunDoubt
+	case a.Running.Name() == "revoke":
+		doubt = orderreport.RevocationDoubt
+	case a.Running.Name() == "drill":
+		doubt = orderreport.DrillDoubt
+	}
+	return a.FailedVerdict(orderreport.OfError(doubt, err.Error(), advice))
+}
+
+// killFailed gives an exit code to an error of kill that has none. Code 1 must mean only that no session matches: after
+// any other failure, sessions may be left.
+func killFailed(err error) error {
+	if err == nil {
+		return nil
+	}
+	failed := &cli.Hinted{Err: err, Code: cli.ExitLeft}
+	if h, ok := errors.AsType[*cli.Hinted](err); ok {
+		failed.Hint, failed.Code = h.Hint, cmp.Or(h.Code, cli.ExitLeft)
+	}
+	if e, ok := errors.AsType[*api.Error](err); ok && e.Code == api.CodeNotFound {
+		failed.Code = cli.ExitError
+	} else if ok && e.Code == api.CodeBadRequest {
+		failed.Code = cli.ExitUsage
+	}
+	return failed
+}
+
+// nodesIn lists the names of the nodes in a state; empty if there are none.
+func nodesIn(nodes []api.KilledNode, state string) string {
+	var names []string
+	for _, n := range nodes {
+		switch {
+		case n.State == state && n.Stopped:
+			names = append(names, n.Name+" (stopped)")
+		case n.State == state:
+			names = append(names, n.Name)
+		}
+	}
+	return strings.Join(names, ", ")
+}

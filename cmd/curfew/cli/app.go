@@ -1,0 +1,32 @@
+// SPDX-License-Identifier: Apache-2.0
+
+// Package cli has what the groups of commands share: the state of one run, output, errors, hints and the ways to an
+// agent. It has no command, and nothing that only one group needs. The groups are usercmd, admincmd and hostcmd.
+//
+//	agent.go              default paths, and the clients of an agent
+//	print.go, format.go   JSON, tables and warnings; times and addresses
+//	exit.go               errors, and their exit codes
+//	hints.go              makes the commands in hints reach the same agent
+//	verdict.go            prints the end of an order's answer
+package cli
+
+import (
+	"context"
+	"io"
+
+	"github.com/spf13/cobra"
+
+	"github.com/curfew-proxy/curfew/internal/client"
+)
+
+// App is one run of the program.
+type App struct {
+	Out, Err io.Writer
+	Output   string         // "text" or "json"
+	Socket   string         // the agent's control socket
+	Agent    string         // administer this one over the network; empty: the one of Socket
+	Running  *cobra.Command // nil until the command line is parsed
+
+	// AfterSignIn runs after each sign-in of the user. It may be nil.
+	AfterSignIn func(context.Context, client.Address)
+}

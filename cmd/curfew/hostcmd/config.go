@@ -1,0 +1,193 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package hostcmd
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"net/netip"
+	"os"
+	"syscall"
+
+	"github.com/spf13/cobra"
+
+	"github.com/curfew-proxy/curfew/agent/authz"
+	"github.com/curfew-proxy/curfew/agent/config"
+	"github.com/curfew-proxy/curfew/agent/control"
+	"github.com/curfew-proxy/curfew/agent/identity/saml"
+	"github.com/curfew-proxy/curfew/cmd/curfew/cli"
+	"github.com/curfew-proxy/curfew/internal/report/text"
+	"github.com/curfew-proxy/curfew/internal/trust/jose"
+)
+
+// defaultConnectorConfig is the default path of a connector's configuration.
+const defaultConnectorConfig = "/etc/curfew/connector.yaml"
+
+func (a *app) newConfigCmd() *cobra.Command {
+	cmd := &cobra.Command{
+		Use:     "config",
+		Short:   "Check the agent's configuration",
+		Long:    `Work with the agent's configuration. It is explained in docs/reference/configuration.md.`,
+		Example: `  curfew config check /etc/curfew/curfew.yaml`,
+		Args:    cli.NoSubcommand,
+		RunE:    func(c *cobra.Command, _ []string) error { return c.Help() },
+	}
+	cmd.AddCommand(a.newConfigCheckCmd())
+	return cmd
+}
+
+func (a *app) newConfigCheckCmd() *cobra.Command {
+	var noFiles, wait bool
+	cmd := &cobra.Command{
+		Use:   "check [FILE]",
+		Short: "Report everything that is wrong with a configuration",
+		Long: `Report everything that is wrong with a configuration: each mistake with its line and
+column, and a hint. This compiles the policies, reads the files that the configuration
+names, and checks its user and addresses on this host.
+
+FILE can also be that of a connector. Without FILE, this checks /etc/curfew/curfew.yaml,
+or /etc/curfew/connector.yaml if only that exists.
+
+The exit code is 0 if an agent accepts the file. What an agent has stored is not checked.
+See docs/reference/configuration.md.`,
+		Example: `  curfew config check
+  curfew config check --no-files curfew.yaml   # for another host`,
+		Args: cobra.MaximumNArgs(1),
+		RunE: func(c *cobra.Command, args []string) error {
+			path := cmp.Or(append(args, findConfig())...)
+			if config.IsConnectorFile(path) {
+				return a.checkConnectorFile(path)
+			}
+
+			hooks := configHooks(c.Context(), !noFiles)
+			if wait {
+				a.awaitAddresses(c.Context(), path)
+				hooks.WasInUse = wasInUse()
+			}
+			return a.checkConfig(path, hooks)
+		},
+	}
+	cmd.Flags().BoolVar(&noFiles, "no-files", false, "check only the text, without the files, users and ports of this host")
+	cmd.Flags().BoolVar(&wait, "wait-for-addresses", false,
+		"check for a start: wait up to a minute for missing addresses, and only warn of unsafe rules already in use")
+	cmd.MarkFlagsMutuallyExclusive("no-files", "wait-for-addresses")
+	return cmd
+}
+
+// awaitAddresses waits for the addresses of a configuration, unless that has a mistake which no wait can cure. The
+// check afterwards reports everything.
+func (a *app) awaitAddresses(ctx context.Context, path string) {
+	hooks := configHooks(ctx, true)
+	hooks.Credentials = config.ServiceCredentials
+	hooks.Held = nil
+	hooks.FindLoophole = nil
+	c, err := config.Load(path, hooks)
+	if err != nil {
+		return
+	}
+
+	c.AwaitAddresses(ctx, func(missing []netip.Addr) {
+		fmt.Fprintf(a.Err, "waiting up to %.0f seconds for this host to get the addresses %v\n",
+			config.AddressWait.Seconds(), missing)
+	})
+}
+
+// wasInUse returns config.Hooks.WasInUse. It is nil on systems that run no agent: see config_linux.go.
+var wasInUse = func() func(state string, part *config.Config) bool { return nil }
+
+// findConfig returns the default configuration of this host.
+func findConfig() string {
+	_, agentErr := os.Stat(cli.DefaultConfig)
+	_, connectorErr := os.Stat(defaultConnectorConfig)
+	if errors.Is(agentErr, fs.ErrNotExist) && connectorErr == nil {
+		return defaultConnectorConfig
+	}
+	return cli.DefaultConfig
+}
+
+// configHooks returns the checks of a configuration. With host, they include the files, the user and the ports of this host.
+func configHooks(ctx context.Context, host bool) config.Hooks {
+	hooks := config.Hooks{Compile: compilePolicy, CompileClaims: compileClaims, CheckKeys: checkKeys, SkipFiles: !host}
+	hooks.CompileWeb = compileWeb
+	hooks.CheckMetadata = saml.CheckMetadata
+	hooks.UnknownTimeZones = authz.UnknownTimeZones
+	hooks.FindLoophole = authz.FindLoophole
+	hooks.GrantsIn = authz.GrantsIn
+	if host {
+		hooks.LookupUser = config.LookupUser
+		hooks.Held = func(socket string) ([]netip.AddrPort, bool) { return heldBy(ctx, socket) }
+	}
+	return hooks
+}
+
+func compilePolicy(expr string) error { _, err := authz.Compile(expr); return err }
+func compileWeb(expr string) error    { _, err := authz.CompileWeb(expr); return err }
+func compileClaims(expr string) error { _, err := authz.CompileClaims(expr); return err }
+func checkKeys(jwks []byte) error     { _, err := jose.NewFixedKeySet(jwks); return err }
+
+// heldBy returns the addresses on which the agent with a control socket listens. Known is false if the agent does not answer.
+func heldBy(ctx context.Context, socket string) (held []netip.AddrPort, known bool) {
+	ctx, cancel := context.WithTimeout(ctx, cli.LocalAgentTimeout)
+	defer cancel()
+	st, err := control.NewClient(socket).Status(ctx)
+	return st.Listen, err == nil || errors.Is(err, fs.ErrNotExist) || errors.Is(err, syscall.ECONNREFUSED)
+}
+
+func (a *app) checkConfig(path string, hooks config.Hooks) error {
+	hooks.Credentials = config.ServiceCredentials
+	hooks.Warn = func(p *config.Problem) { a.Warnf("%v", p) }
+	c, err := config.Load(path, hooks)
+	if err == nil {
+		for _, s := range c.Services {
+			for _, note := range s.Notes() {
+				fmt.Fprintf(a.Err, "note: service %s: %s\n", s.Name, text.Clean(note))
+			}
+		}
+	}
+	return a.reportConfig(path, err, func() string {
+		return text.Count(len(c.Services), "service") + ", " + text.Count(len(c.Providers), "provider")
+	})
+}
+
+// checkConnectorFile accepts a file without servers, because flags can add them, but not one that has nothing to check.
+func (a *app) checkConnectorFile(path string) error {
+	const example = "list its servers, as in allow: [127.0.0.1:22]"
+
+	c, err := config.LoadConnector(path)
+	switch {
+	case err != nil || len(c.Allow) > 0:
+	case c.Join == "" && c.Name == "":
+		err = config.Problems{{File: path, Message: "the file sets nothing, so the connector may reach nothing",
+			Hint: example + ", and add its token as join"}}
+	default:
+		a.Warnf("with this file, the connector starts only with --allow; %s", example)
+	}
+
+	return a.reportConfig(path, err, func() string {
+		return "a connector that may reach " + text.Count(len(c.Allow), "server")
+	})
+}
+
+// reportConfig prints the problems of a file, which are in err. Without any, it prints the summary.
+func (a *app) reportConfig(path string, err error, summary func() string) error {
+	var problems config.Problems
+	if err != nil && !errors.As(err, &problems) {
+		return err
+	}
+	if a.JSON() {
+		if err := a.PrintJSON(append(config.Problems{}, problems...)); err != nil { // [] and not null if there are none
+			return err
+		}
+	} else if err != nil {
+		fmt.Fprintln(a.Err, text.CleanLines(err.Error()))
+	} else {
+		fmt.Fprintf(a.Out, "%s is right: %s\n", path, summary())
+	}
+	if err != nil {
+		return fmt.Errorf("%s has %s", path, text.Count(len(problems), "problem"))
+	}
+	return nil
+}

@@ -1,0 +1,76 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package hostcmd
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"slices"
+	"time"
+
+	"github.com/curfew-proxy/curfew/agent/api"
+	"github.com/curfew-proxy/curfew/cmd/curfew/cli"
+	"github.com/curfew-proxy/curfew/internal/client"
+	"github.com/curfew-proxy/curfew/internal/report/text"
+	"github.com/curfew-proxy/curfew/internal/util/wait"
+)
+
+// trialPoll is how often doctor asks the agent whether the browser has come back.
+const trialPoll = 200 * time.Millisecond
+
+// trySignIn is curfew doctor --sign-in.
+func (a *app) trySignIn(ctx context.Context, provider string) error {
+	t, err := a.LocalClient().BeginTrial(ctx, api.TrialRequest{Provider: provider})
+	if errors.Is(err, fs.ErrNotExist) {
+		return cli.Hint(errors.New("no agent runs on this host"), "start it first: systemctl start curfew")
+	} else if err != nil {
+		return err
+	}
+	fmt.Fprintf(a.Err, "Open this in a browser, on any machine, and sign in at %s as an ordinary user.\n"+
+		"The provider should ask you a second time, after some seconds. No session is made.\n\n    %s\n\n",
+		text.Clean(t.Provider), t.URL)
+	if os.Getenv("BROWSER") != "" { // otherwise root's browser would start, or none on a server
+		_ = client.OpenBrowser(t.URL) // the link is printed
+	}
+	for !t.Done {
+		if !wait.For(ctx, trialPoll) {
+			return cli.Hint(errors.New("interrupted before the browser came back"),
+				"if the provider showed an error, check the client's ID and its redirect URL there")
+		}
+		if t, err = a.LocalClient().Trial(context.WithoutCancel(ctx), t.ID); err != nil {
+			return err
+		}
+	}
+	if err := a.printTrial(t); err != nil {
+		return err
+	}
+	switch {
+	case t.Identity == nil:
+		return cli.Hint(errors.New("the sign-in has failed"), "see the agent's log: journalctl -u curfew")
+	case slices.ContainsFunc(t.Checks, func(c api.Check) bool { return !c.OK }):
+		return &cli.Hinted{Err: errors.New("the sign-in works, with gaps"), Code: cli.ExitLeft, Hint: "see the hints above"}
+	}
+	return nil
+}
+
+func (a *app) printTrial(t api.Trial) error {
+	if a.JSON() {
+		return a.PrintJSON(t)
+	}
+	for _, c := range t.Checks {
+		works := "ok"
+		if !c.OK {
+			works = "GAP"
+		} else if c.Untested {
+			works = "?"
+		}
+		fmt.Fprintf(a.Out, "%-4s %-20s %s\n", works, text.Clean(c.Name), text.Clean(c.Detail))
+		if c.Hint != "" {
+			fmt.Fprintf(a.Out, "%-25s hint: %s\n", "", text.Clean(a.Aim(c.Hint)))
+		}
+	}
+	return nil
+}

@@ -1,0 +1,19 @@
+// SPDX-License-Identifier: Apache-2.0
+
+// Package hostcmd has the commands that work only on the host of an agent or a connector.
+package hostcmd
+
+import (
+	"github.com/spf13/cobra"
+
+	"github.com/curfew-proxy/curfew/cmd/curfew/cli"
+)
+
+// app is one run of the program. Its methods newXCmd return the commands.
+type app struct{ *cli.App }
+
+// Commands returns the commands of this group, for one run of the program.
+func Commands(run *cli.App) []*cobra.Command {
+	a := &app{App: run}
+	return append(a.platformCmds(), a.newConfigCmd(), a.newStreamsCmd())
+}

@@ -1,0 +1,127 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package hostcmd
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/curfew-proxy/curfew/agent/api"
+	"github.com/curfew-proxy/curfew/agent/control"
+	"github.com/curfew-proxy/curfew/agent/host/rundir"
+	"github.com/curfew-proxy/curfew/cmd/curfew/cli"
+	"github.com/curfew-proxy/curfew/internal/report/text"
+)
+
+// upgradeTimeout is longer than all steps of the agent together may take.
+const upgradeTimeout = 4 * time.Minute
+
+func (a *app) newUpgradeCmd() *cobra.Command {
+	var run string
+	cmd := &cobra.Command{
+		Use:   "upgrade",
+		Short: "Make the agent use its new program, without cutting connections",
+		Long: `Make the agent of this host execute the program file from which it was started. Install
+the new version there first. Live connections go on in the old process. The configuration
+is read again. This needs root. See docs/guides/upgrade.md.
+
+Exit codes: 0 done. 1 it has failed, and the message says what runs now. 5 nothing has
+changed, and only a restart can start this version.`,
+		Example: `  install curfew /usr/local/bin/curfew && curfew upgrade`,
+		Args:    cobra.NoArgs,
+		RunE:    func(c *cobra.Command, _ []string) error { return a.upgrade(c.Context(), run) },
+	}
+	cmd.Flags().StringVar(&run, "run", cli.DefaultRun, "the agent's run directory")
+	return cmd
+}
+
+func (a *app) upgrade(ctx context.Context, run string) error {
+	ctx, cancel := context.WithTimeout(ctx, upgradeTimeout)
+	defer cancel()
+	result, err := rundir.RequestUpgrade(ctx, run)
+	if err != nil {
+		return err
+	}
+	if result.Outcome == rundir.Upgraded {
+		result.Warnings = append(result.Warnings, cli.ServiceWarnings(servicesAfterUpgrade(ctx, run))...)
+		result.Warnings = append(result.Warnings, gatewayWarnings(ctx, run)...)
+	}
+	for _, warning := range result.Warnings {
+		a.Warnf("%s", warning)
+	}
+	if a.JSON() {
+		err = a.PrintJSON(result)
+	} else if result.Outcome == rundir.Upgraded {
+		_, err = fmt.Fprintf(a.Out, "%s is in use: version %s, before it %s\n", text.Clean(result.Program),
+			text.Clean(result.To), text.Clean(result.From))
+		for _, key := range result.NeedsRestart {
+			fmt.Fprintf(a.Out, "needs a restart: %s\n", text.Clean(key))
+		}
+		if len(result.NeedsRestart) > 0 {
+			a.hintUnusedKeys(restartHintInStatus(ctx, run))
+		}
+	}
+	return errors.Join(err, upgradeError(&result))
+}
+
+// recordsTimeout limits the wait for the records of other members, which a node of release 23860a1 has not stored.
+const recordsTimeout = 5 * time.Second
+
+// servicesAfterUpgrade returns the services of all nodes. It ignores errors, because the upgrade is done.
+func servicesAfterUpgrade(ctx context.Context, run string) (list []api.ServiceInfo) {
+	info, err := rundir.Read(run)
+	if err != nil {
+		return nil
+	}
+
+	ctx, cancel := context.WithTimeout(ctx, recordsTimeout)
+	defer cancel()
+	agent := control.NewClient(info.Socket)
+	awaited := func(n api.NodeInfo) bool {
+		listed := slices.ContainsFunc(list, func(s api.ServiceInfo) bool { return slices.Contains(s.Nodes, n.Name) })
+		runs := n.State == api.NodeAlive || n.State == api.NodeSuspect
+		return runs && !n.Self && !listed && n.Compared.IsZero()
+	}
+
+	for {
+		cluster, _ := agent.Nodes(ctx) // none without a cluster
+		latest, err := agent.Services(ctx)
+		if err != nil {
+			return list
+		}
+
+		list = latest
+		if !slices.ContainsFunc(cluster.Nodes, awaited) {
+			return list
+		}
+		time.Sleep(100 * time.Millisecond)
+	}
+}
+
+// upgradeError returns nil for an upgrade that is done.
+func upgradeError(r *rundir.UpgradeResult) error {
+	why := errors.New(r.Error)
+	switch r.Outcome {
+	case rundir.Upgraded:
+		return nil
+	case rundir.Incompatible:
+		if cli.InPod() {
+			return &cli.Hinted{Err: why, Code: cli.ExitRestart,
+				Hint: "nothing has changed; cut all connections with: kubectl rollout restart"}
+		}
+		return &cli.Hinted{Err: why, Code: cli.ExitRestart,
+			Hint: "nothing has changed; to use the new version, cut all connections with: systemctl restart curfew"}
+	case rundir.HalfDone:
+		return cli.Hint(why, "no connection was cut; see the agent's log, and upgrade again or restart")
+	case rundir.Stopping:
+		return cli.Hint(why, "its next start uses the new program")
+	case rundir.Cut:
+		return cli.Hint(why, "all connections of this agent were cut, and the old version starts again; see its log")
+	}
+	return cli.Hint(why, "nothing has changed: the old version runs, with its old configuration")
+}

@@ -1,0 +1,123 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package usercmd
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/curfew-proxy/curfew/agent/api"
+	"github.com/curfew-proxy/curfew/cmd/curfew/cli"
+	"github.com/curfew-proxy/curfew/internal/client"
+	"github.com/curfew-proxy/curfew/internal/report/text"
+)
+
+func (a *app) newSSHCertificateCmd() *cobra.Command {
+	var host, storedFor, account string
+	var match, login, prepare, cached bool
+	cmd := &cobra.Command{
+		Use:   "ssh-certificate SERVICE",
+		Short: "Get the certificate with which ssh logs in at a service",
+		Long: `Get a certificate with which your session's key logs in at an SSH service, under the
+accounts that you may use, or under one. It lasts two minutes; connections outlive it. You
+rarely need this command: after curfew ssh-config --install, ssh runs it before each
+connection. The end of a certified account cuts each connection that could have used it.
+
+The exit code is 1 if the service has no accounts, so that ssh then uses your own keys.
+It is 4 if your session has ended.`,
+		Example: `  curfew ssh-certificate prod
+  ssh-keygen -L -f "$(curfew ssh-certificate prod -o json | jq -r .certificate_file)"`,
+		Args: oneService,
+		RunE: func(c *cobra.Command, args []string) error {
+			name := strings.ToLower(args[0])
+			var browser func(string) error
+			if login {
+				browser = client.OpenBrowser
+			}
+
+			switch {
+			case c.Flags().Changed("stored-for"):
+				return a.checkStoredCertificate(host, name, storedFor)
+			case c.Flags().Changed("account") && account == "":
+				return cli.Usage("--account is empty: name one of the accounts that curfew status shows")
+			case cached && prepare && len(a.storedSSHAccounts(host, name)) > 0:
+				return nil
+			case prepare:
+				return a.prepareSSHLogin(c.Context(), host, name, browser)
+			case cached && match && account != "":
+				return a.prepareAndCertify(c.Context(), host, name, account, browser)
+			case cached:
+				return cli.Usage("--cached needs --prepare, or --match and --account")
+			case login && account != "":
+				return cli.Usage("with --account, --login needs --cached")
+			case match && account != "":
+				return a.certifyRemoteUser(c.Context(), host, name, account)
+			case match:
+				return a.sshCertificateForMatch(c.Context(), host, name, browser)
+			case login:
+				return cli.Usage("--login needs --match or --prepare")
+			}
+			return a.sshCertificate(c.Context(), host, name, account)
+		},
+	}
+	agentFlag(cmd, &host)
+	cmd.Flags().BoolVar(&match, "match", false, "for ssh's Match exec: print only errors")
+	cmd.Flags().BoolVar(&login, "login", false, "with --match or --prepare: at a terminal, sign in if that is needed")
+	cmd.Flags().StringVar(&account, "account", "", "certify only this account; with --match, it is UID:USER")
+	cmd.Flags().BoolVar(&prepare, "prepare", false, "for ssh's Match exec: only look up your accounts")
+	cmd.Flags().BoolVar(&cached, "cached", false,
+		"for ssh's Match exec: --prepare takes stored accounts, and --account looks them up")
+	cmd.Flags().StringVar(&storedFor, "stored-for", "",
+		"for ssh's Match exec: only check that the stored certificate is for `UID:USER`")
+	cmd.MarkFlagsMutuallyExclusive("account", "prepare", "stored-for")
+	return cmd
+}
+
+// sshCertificateReport is the JSON of ssh-certificate. Without accounts, it has only the service.
+type sshCertificateReport struct {
+	Service string `json:"service"`
+	*api.SSHCertificate
+	CertificateFile string `json:"certificate_file,omitempty"`
+	IdentityFile    string `json:"identity_file,omitempty"`
+}
+
+func (a *app) sshCertificate(ctx context.Context, host, service, account string) error {
+	agent, err := a.UserAgent(ctx, host)
+	if err != nil {
+		return err
+	}
+	tunnel, err := client.OpenTunnel(ctx, agent, service, io.Discard)
+	if err != nil {
+		return withExitCode(err)
+	}
+
+	var cert api.SSHCertificate
+	report := sshCertificateReport{service, &cert, agent.Store.SSHCertificatePath(service), agent.Store.SSHKeyPath(service)}
+	if account == "" {
+		cert, err = tunnel.SSHCertificate(ctx, service)
+	} else {
+		cert, err = agent.SSHCertificateAs(ctx, service, service, account)
+		report.CertificateFile = agent.Store.SSHAccountCertificatePath(service, account)
+	}
+
+	line := fmt.Sprintf("the certificate for %s is in %s", strings.Join(cert.Accounts, ", "), report.CertificateFile)
+	var result error
+	if errors.Is(err, client.ErrNoAccounts) {
+		report, result = sshCertificateReport{Service: service}, cli.ErrQuiet
+		line = service + " has no accounts: ssh uses your own keys"
+	} else if err != nil {
+		return withExitCode(err)
+	}
+	if a.JSON() {
+		err = a.PrintJSON(report)
+	} else {
+		_, err = fmt.Fprintln(a.Out, text.Clean(line))
+	}
+	return cmp.Or(err, result)
+}

@@ -1,0 +1,211 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package orderreport
+
+import (
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/curfew-proxy/curfew/agent/api"
+	"github.com/curfew-proxy/curfew/internal/session"
+)
+
+var alice = api.KillRequest{Subject: "alice"}
+
+// onThreeNodes returns a kill that has ended a connection on each node, and a statement on two.
+func onThreeNodes() api.KillResult {
+	res := api.KillResult{Sessions: []session.ID{{1}}, Destroyed: 1, Verified: true, StatementsChecked: true}
+	res.Nodes = []api.KilledNode{res.AsNode("a"), res.AsNode("b"), res.AsNode("c")}
+	res.Nodes[1].StatementsCancelled = 1
+	res.Nodes[2].StatementsCancelled = 1
+	res.Nodes[2].Acknowledged = api.Seconds(185 * time.Millisecond)
+	return res
+}
+
+const ended = "1 session, 3 connections and 2 statements ended on 3 nodes, in 185 ms"
+
+func TestOnlyAPersonsWholeAccessIsOver(t *testing.T) {
+	const over = "Access is over: " + ended + "."
+	const others = ended + ". Sessions that do not match go on."
+
+	for req, want := range map[api.KillRequest]string{
+		alice:                                    over,
+		{Issuer: "idp", Subject: "alice"}:        over,
+		{Session: "aaaa", Lock: true}:            over,
+		{All: true}:                              over,
+		{Session: "aaaa"}:                        ended + ". Any other sessions of that user go on.",
+		{Session: "aaaa", Subject: "alice"}:      ended + ". Any other sessions of that user go on.",
+		{Subject: "alice", Service: "db"}:        others,
+		{Subject: "alice", Where: "true"}:        others,
+		{Group: "dba"}:                           others,
+		{Node: "b"}:                              others,
+		{Subject: "alice", SpareProcesses: true}: ended + ". Jobs on SSH hosts go on.",
+		{Connection: 7}:                          ended + ". The session goes on.",
+	} {
+		got := Kill{Request: req, Result: onThreeNodes()}.Report()
+		if got.Verdict != want || got.Level != Good || len(got.Details)+len(got.Warnings)+len(got.Hints) > 0 {
+			t.Errorf("%+v:\n got %+v\nwant %s", req, got, want)
+		}
+	}
+}
+
+func TestVerdictsOnKills(t *testing.T) {
+	const repeat = "curfew kill --subject alice"
+	silent := api.KilledNode{Name: "c", State: api.KillSilent}
+
+	for _, c := range []struct {
+		name   string
+		change func(*Kill)
+		level  Level
+		want   string
+	}{
+		{"warnings", func(k *Kill) {
+			k.Result.Unrecorded = "disk full"
+			k.Result.ComeBack = []api.ComeBack{{Name: "alice", Subject: "alice", Why: api.ComeBackUnchecked}}
+			k.Result.Survivors.Unmarked = []api.UnmarkedProcesses{{Service: "ssh"}}
+		}, Warn, "Access is over: " + ended + ", with 3 warnings."},
+
+		{"a removed node", func(k *Kill) { k.Result.RemovedMayServe = []string{"d"} },
+			Bad, "Access may not be over: a removed node may still be serving users; also 1 warning. " +
+				"Stop its agent or shut down its host, then run: curfew cluster confirm-stopped NODE"},
+
+		{"a repeat, and a created session", func(k *Kill) {
+			k.Result = api.KillResult{AllClear: true, Created: make([]api.CreatedSession, 1)}
+		}, Bad, "Access may not be over: a session created by or for the user is still live; also 1 warning. " +
+			"Kill that session too, by its ID."},
+
+		{"a power cut", func(k *Kill) { k.Result.StatementsUnknownOn = []string{"b"} },
+			Warn, "Access is over: " + ended + ", with 1 warning. But some statements or processes may still run."},
+
+		{"a statement in a repeat", func(k *Kill) {
+			k.Result = api.KillResult{Verified: true, StatementsMayRun: 1, Running: []api.RunningStatement{{Connection: 7}}}
+		}, Bad, "Access may not be over: 1 statement may still run. Stop the statement at the database, and " +
+			"repeat the kill; if it is gone there and still reported, first run: curfew clear-statement 7 --reason TEXT"},
+
+		{"what cannot be seen is no warning", func(k *Kill) { k.Result.TCPServices = []string{"mongo"} },
+			Good, "Access is over: " + ended + "."},
+
+		{"a statement", func(k *Kill) { k.Result.Nodes[1].StatementsMayRun = 1 }, Bad,
+			"Access may not be over: 1 statement may still run on b. " +
+				"Stop the statement at the database, and repeat the kill: " + repeat},
+
+		{"a statement, without a command line", func(k *Kill) {
+			k.Result.Nodes[1].StatementsMayRun = 1
+			k.Request = api.KillRequest{Session: "aaaa"}
+			k.Repeat = ""
+		}, Bad, "The kill is incomplete: 1 statement may still run on b. " +
+			"Stop the statement at the database, and repeat the kill."},
+
+		{"a silent node and a warning", func(k *Kill) {
+			k.Result.Nodes[2] = silent
+			k.Result.Unrecorded = "disk full"
+		}, Bad, "Access may not be over: no answer from c; also 1 warning. A node ends the sessions as soon as it answers, " +
+			"and at their deadlines in any case; to end them now, run on that node: curfew kill --local --subject alice"},
+
+		{"no wait", func(k *Kill) { k.Result.Nodes = []api.KilledNode{k.Result.Nodes[0], {Name: "b", State: api.KillSent}} },
+			Bad, "Access may not be over: the kill has taken effect here, but may not have on b. " +
+				"Leave out --no-wait to wait for all nodes."},
+
+		{"without the agent", func(k *Kill) {
+			k.Local = true
+			k.Result.Nodes = nil
+		}, Warn, "1 session and 1 connection ended on this host, in 1 ms. Access may go on elsewhere, and statements may " +
+			"still run. When an agent answers, repeat the kill there: " + repeat},
+
+		{"a dry run", func(k *Kill) {
+			k.Result = api.KillResult{DryRun: true, Sessions: k.Result.Sessions, Connections: make([]api.KilledConnection, 2),
+				Processes: api.ProcessCounts{Ended: 3}}
+		}, Good, "Dry run: this would end 1 session with all connections (2 on this node) and 3 processes. " +
+			"Nothing has ended."},
+
+		{"a repeat", func(k *Kill) { k.Result = api.KillResult{AllClear: true} }, Good,
+			"Access is over: no session is live, and no statement runs now. " +
+				"A statement that has ended by itself may have committed."},
+
+		{"an unknown name", func(k *Kill) { k.Result = api.KillResult{} }, Warn, "No live session matches."},
+
+		{"a lock on an unknown name", func(k *Kill) {
+			k.Request.Lock = true
+			k.Result = api.KillResult{Verified: true, Lock: &api.Lock{Subject: "alcie"}}
+		}, Warn, "The lock is made, but it has matched nobody, with 1 warning."},
+	} {
+		k := Kill{Request: alice, Result: onThreeNodes(), Repeat: repeat}
+		c.change(&k)
+
+		if got := k.Report(); got.Verdict != c.want || got.Level != c.level {
+			t.Errorf("%s:\n got %s: %s\nwant %s: %s", c.name, got.Level, got.Verdict, c.level, c.want)
+		}
+	}
+}
+
+func TestASilentNodeHidesNoSlip(t *testing.T) {
+	res := api.KillResult{Near: []string{"alice"}, Nodes: []api.KilledNode{{Name: "c", State: api.KillSilent}}}
+
+	r := Kill{Request: api.KillRequest{Subject: "alcie"}, Result: res}.Report()
+	if r.Level != Bad || !slices.Equal(r.Warnings, []string{"no known user has this name; did you mean: alice"}) {
+		t.Errorf("got %+v", r)
+	}
+}
+
+func TestOnlyTheGrantsOfAKilledPersonOpenNothing(t *testing.T) {
+	res := onThreeNodes()
+	res.Grants = []api.Grant{{User: session.Identity{Subject: "alice"}}, {User: session.Identity{Subject: "bob"}, By: "alice"}}
+
+	for req, want := range map[api.KillRequest]int{alice: 1, {Session: "aaaa"}: 0, {All: true}: 2} {
+		warnings := Kill{Request: req, Result: res}.Report().Warnings
+		if strings.Count(strings.Join(warnings, "\n"), "opens nothing") != want {
+			t.Errorf("%+v: %q", req, warnings)
+		}
+	}
+
+	res.RemovedMayServe = []string{"d"}
+	if r := (Kill{Request: alice, Result: res}).Report(); strings.Contains(r.Warnings[0], "opens nothing") {
+		t.Errorf("a removed node still admits her: %q", r.Warnings)
+	}
+}
+
+func TestEachOfManyFailuresIsNamedOnce(t *testing.T) {
+	res := api.KillResult{Verified: true}
+	for _, name := range []string{"a", "b", "c", "d", "e"} {
+		res.Nodes = append(res.Nodes,
+			api.KilledNode{Name: name, State: api.KillAcknowledged, Verified: true, StatementsMayRun: 1})
+	}
+	res.Nodes = append(res.Nodes, api.KilledNode{Name: "f", State: api.KillSilent})
+
+	r := Kill{Request: alice, Result: res}.Report()
+	all := strings.Join(slices.Concat(r.Details, r.Hints, []string{r.Verdict}), "\n")
+	for _, want := range []string{"run on a", "run on c", "run on e", "no answer from f", "kill --local", "3 further failures"} {
+		if strings.Count(all, want) != 1 {
+			t.Errorf("want %q once in:\n%s", want, all)
+		}
+	}
+}
+
+func TestOneLineHasAllThatCurfewCannotSee(t *testing.T) {
+	res := onThreeNodes()
+	res.TCPServices = []string{"mongo"}
+	res.Untracked = []string{"box"}
+	res.Kubernetes = []string{"kube"}
+	res.Nodes[0].StatementsChecked = false
+
+	const want = "out of Curfew's sight, and may go on: work that was begun in mongo; statements on a; " +
+		"processes started through box; pods and tokens made through kube; see docs/guides/kills.md#what-curfew-cannot-see"
+	if got := (Kill{Request: alice, Result: res}).Report().Unseen; got != want {
+		t.Errorf("got %q", got)
+	}
+}
+
+func TestARevocationSaysThatAnotherGrantStays(t *testing.T) {
+	grant := api.Grant{ID: "g1", Name: "prod", User: session.Identity{Subject: "alice"}, By: "bob", Left: api.Seconds(time.Hour)}
+	res := api.RevokeResult{Grant: grant, Requests: 2, Remaining: []api.Grant{grant}, Result: api.KillResult{Verified: true}}
+
+	r := OfRevocation(res, "")
+	const want = "Revoked the grant prod of alice: 2 web requests ended, in 1 ms, with 1 warning. " +
+		"But access goes on, through another grant."
+	const warning = "alice keeps the grant prod from bob for 60 more minutes; to end it: curfew revoke g1"
+	if r.Verdict != want || !slices.Equal(r.Warnings, []string{warning}) {
+		t.Errorf("got %+v", r)
+	}
+}

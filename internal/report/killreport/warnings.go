@@ -1,0 +1,106 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package orderreport
+
+import (
+	"cmp"
+	"fmt"
+	"strings"
+	"time"
+
+	"github.com/curfew-proxy/curfew/agent/api"
+	"github.com/curfew-proxy/curfew/internal/session"
+	"github.com/curfew-proxy/curfew/internal/util/listing"
+	"github.com/curfew-proxy/curfew/internal/util/shell"
+)
+
+// waysBack returns the ways in which the users of a kill may still have access, each with the command against it.
+func (k Kill) waysBack() (warnings []string) {
+	res := k.Result
+	warn := func(format string, args ...any) { warnings = append(warnings, fmt.Sprintf(format, args...)) }
+
+	reason := cmp.Or(strings.TrimSpace(k.Request.Reason), "TEXT")
+	for _, c := range firstOf(res.ComeBack) {
+		lock := "curfew lock --subject " + shell.Quote(c.Subject) + " --reason " + shell.Quote(reason)
+		if !c.Session.IsZero() {
+			lock = "curfew kill --lock " + c.Session.Short() + " --reason " + shell.Quote(reason)
+		}
+		warn("%s; to prevent that: %s", c, lock)
+	}
+	if len(res.ComeBack) > maxListed {
+		warn("more users can come back; -o json lists up to %d", api.MaxListed)
+	}
+
+	for _, s := range firstOf(res.Spared) {
+		warn("%s has had that name too, and was spared; the sessions go on: curfew sessions --subject %s",
+			s.Name, shell.Quote(s.Subject))
+	}
+	for _, s := range res.Created {
+		warn("%s has created a session for %s, which goes on; to end it: curfew kill %s", s.Creator, s.Subject, s.ID.Short())
+	}
+	warnings = append(warnings, GrantsLeft(res.Grants, k.hasSignedOut)...)
+
+	if res.WouldLock {
+		warn("the kill would also lock the user, because the provider doesn't report when it authenticates users (auth_time)")
+	}
+	if l := res.Lock; l != nil && !k.Request.Lock {
+		warn("the kill also locked %s, because the provider doesn't report when it authenticates users (auth_time) and "+
+			"its cookie would be enough to sign in again; end the user's sessions at the provider, then run: "+
+			"curfew unlock %s", l.Target(), l.ID)
+	}
+	if l := res.Lock; l != nil && l.Subject != "" && len(l.Users) == 0 {
+		advice := "it holds for whoever signs in with that name, but not for a user who was renamed or withholds it"
+		if len(res.Near) > 0 {
+			advice += "; did you mean: " + strings.Join(res.Near, ", ")
+		}
+		warn("no known user has the name of this lock: %s", advice)
+	}
+	if l := res.Lock; l != nil && l.Group != "" && len(res.Sessions) == 0 {
+		warn("no live session has the group of this lock: check its spelling, in which letter case counts")
+	}
+	return warnings
+}
+
+// hasSignedOut reports whether the kill has left a person no session. It also lists grants that its people have given.
+func (k Kill) hasSignedOut(user session.Identity) bool {
+	req := k.Request
+	isNamed := req.Subject != "" && user.HasName(req.Subject) && len(k.Result.Spared) == 0
+	reachedAll := k.Result.Judged(req).Over && len(k.Result.SecondCluster) == 0
+	return req.EndsWholeAccess() && (req.All || isNamed) && reachedAll
+}
+
+// finishedStatements returns the warning for api.KillResult.StatementsMayHaveCommitted, or nil.
+func finishedStatements(res api.KillResult) []string {
+	if res.StatementsMayHaveCommitted == 0 {
+		return nil
+	}
+	return []string{listing.Count(res.StatementsMayHaveCommitted, "statement") + " finished without a cancel, " +
+		"and may have committed; see: curfew audit --action statement"}
+}
+
+// GrantsLeft returns a warning for each grant that a command has left in force. IsSignedOut may be nil.
+func GrantsLeft(list []api.Grant, isSignedOut func(holder session.Identity) bool) (warnings []string) {
+	for _, g := range firstOf(list) {
+		keeps := fmt.Sprintf("%s keeps the grant %s from %s for %s", Holder(g), g.Name, g.By, timeLeft(g.Left.Duration()))
+		if isSignedOut != nil && isSignedOut(g.User) {
+			keeps += ", but it opens nothing without a new sign-in"
+		}
+		warnings = append(warnings, keeps+"; to end it: curfew revoke "+shell.Quote(g.ID))
+	}
+
+	if len(list) > maxListed {
+		warnings = append(warnings, "more grants stay in force; list them with: curfew grants")
+	}
+	return warnings
+}
+
+// Holder returns a name of a grant's holder that the person cannot have chosen.
+func Holder(g api.Grant) string { return cmp.Or(g.User.Verified().Email, g.User.Subject) }
+
+// timeLeft needs no time zone, which the agent does not know for a browser.
+func timeLeft(d time.Duration) string {
+	if d < 2*time.Hour {
+		return listing.Count(max(int(d.Round(time.Minute).Minutes()), 1), "more minute")
+	}
+	return listing.Count(int(d.Round(time.Hour).Hours()), "more hour")
+}
