@@ -13,7 +13,7 @@
 //	winddown.go                           serving until the last connection has ended
 //	handover.go                           sharing the services with another process after an upgrade
 //	handshake.go, keys.go                 TLS with any client key
-//	protocol.go, postgres.go, mysql.go    connect the packages below internal, which speak the protocols
+//	protocol.go, postgres.go, mysql.go    connect the packages in protocol/, which speak the protocols
 //	link.go                               a leg as a stream, for their start-up
 //	account.go, accounttrial.go           the accounts as which the proxy logs users in
 //	conversation.go                       shows them the payload, and reports activity

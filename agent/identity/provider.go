@@ -21,7 +21,7 @@ type Provider interface {
 	RedirectURL() string // where the provider sends browsers back to
 }
 
-// authenticator is the part of a Provider that browsers visit. Its pages are targets for package navigate.
+// authenticator is the part of a Provider that browsers visit. Its pages are targets for page.Navigate.
 type authenticator interface {
 	// AuthURL returns the provider's page for a sign-in.
 	AuthURL(r openid.AuthRequest) (string, error)

@@ -18,7 +18,7 @@ import (
 	"time"
 
 	"github.com/curfew-proxy/curfew/agent/api"
-	"github.com/curfew-proxy/curfew/agent/config"
+	"github.com/curfew-proxy/curfew/internal/util/textfile"
 )
 
 // Services get one of portCount local ports from firstPort on. Systems give higher ones to outgoing connections.
@@ -88,7 +88,7 @@ func (t *portTable) readFile(name string, into any) error {
 		return err
 	}
 
-	if err := json.Unmarshal(config.DecodeText(b), into); err != nil {
+	if err := json.Unmarshal(textfile.Decode(b), into); err != nil {
 		return &api.Error{Code: api.CodeBadRequest, Cause: err, Message: fmt.Sprintf("%s is damaged: %v", path, err),
 			Hint: "correct it, or delete it; ports can change then"}
 	}

@@ -14,7 +14,7 @@ import (
 	"strings"
 
 	"github.com/curfew-proxy/curfew/agent/api"
-	"github.com/curfew-proxy/curfew/agent/config"
+	"github.com/curfew-proxy/curfew/internal/util/textfile"
 )
 
 // maxToken is the maximum length of a token at the agent, in bytes.
@@ -35,7 +35,7 @@ func TokenFile(path string) TokenSource {
 		if err != nil {
 			return "", badToken(path, reasonOf(err))
 		}
-		return checkToken(path, string(config.DecodeText(b)))
+		return checkToken(path, string(textfile.Decode(b)))
 	}
 }
 

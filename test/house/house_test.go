@@ -41,7 +41,7 @@ var libraries = map[string][]string{
 	"cel.dev/":                        {"agent/authz"},
 	"github.com/goccy/go-yaml":        {"agent/config"},
 	"github.com/prometheus/":          {"agent/audit/metrics"},
-	"github.com/spf13/": {"cmd/curfew", "cmd/curfew-demo", "cmd/curfew/cli",
+	"github.com/spf13/": {"cmd/curfew", "cmd/curfew-demo",
 		"cmd/curfew/cli", "cmd/curfew/usercmd", "cmd/curfew/admincmd", "cmd/curfew/hostcmd"},
 	"github.com/scim2/":                 {"agent/kill/scim"},
 	"go.etcd.io/bbolt":                  {"internal/session/store"},
@@ -157,7 +157,7 @@ func TestBreaks(t *testing.T) {
 		{"agent/daemon/privileged", module + "agent/identity", false},
 		{"proxy", "github.com/rogpeppe/go-internal/testscript", false},
 		{"agent/audit", module + "agent", false},
-		{"agent", module + "internal/report/text", false},
+		{"agent", module + "cmd/curfew/top", false},
 		{"internal/util/shell", module + "agent/control", false},
 		{"proxy", module + "agent/kill/terminator", false},
 		{"gossip", module + "internal/session", false},
@@ -179,17 +179,17 @@ func TestBreaks(t *testing.T) {
 		{"internal/util/shell", module + "internal/util/lazy", true},
 
 		// A new package needs no line here, and the rules hold for it.
-		{"proxy", module + "internal/leaf", true},
-		{"internal/session", module + "internal/leaf", true},
-		{"agent/authz", module + "agent/internal/leaf", true},
-		{"agent/internal/leaf", module + "agent/config", true},
-		{"internal/client", module + "cmd/internal/leaf", true},
+		{"proxy", module + "internal/util/leaf", true},
+		{"internal/session", module + "internal/util/leaf", true},
+		{"agent/authz", module + "agent/host/leaf", true},
+		{"agent/health/leaf", module + "agent/config", true},
+		{"internal/client", module + "internal/client/leaf", true},
 		{"proxy/protocol/mongodb", module + "proxy/protocol/wire", true},
 		{"proxy/protocol/mongodb", module + "internal/session", false},
 		{"cmd/curfew/admincmd", module + "cmd/curfew/admincmd/leaf", true},
 		{"cmd/curfew/usercmd", module + "cmd/curfew/admincmd/leaf", false},
 		{"cmd/curfew/usercmd/leaf", module + "agent/kill/terminator", false},
-		{"agent/internal/leaf", module + "agent", false},
+		{"agent/health/leaf", module + "agent", false},
 	} {
 		if rule := breaks(tc.name, tc.path); (rule == "") != tc.ok {
 			t.Errorf("%s imports %s: %q, want ok %v", tc.name, tc.path, rule, tc.ok)

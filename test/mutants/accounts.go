@@ -12,7 +12,7 @@ var accountMutants = []mutant{
 		"if !slices.Contains(configured, name) {", `if slices.Contains(configured, "") {`,
 		inPackage("./test/hostile", "SignerGives")},
 	{"accounts: the signer serves any process", "agent/accounts/signer/server.go",
-		"if !childsocket.IsChild(conn) {", "if !childsocket.IsChild(conn) && false {",
+		"if !rundir.IsChild(conn) {", "if !rundir.IsChild(conn) && false {",
 		inPackage("./test/hostile", "SignerGives")},
 	{"accounts: the signer has no rate", "agent/accounts/signer/server.go",
 		"rate.NewLimiter(requestsPerSecond,", "rate.NewLimiter(rate.Inf,", inPackage("./agent/accounts/signer", "Rate")},

@@ -29,7 +29,7 @@ var barMutants = []mutant{
 	{"bar: a download of a script is no activity", "proxy/web/activity.go",
 		"return m.downloadByScript()", "return func(int) {}", inScriptMeter},
 	{"bar: a poll with a large answer is activity", "proxy/web/activity.go",
-		"time.Since(began) >= bulk.Period", "time.Since(began) >= 0", inScriptMeter},
+		"time.Since(began) >= session.BulkPeriod", "time.Since(began) >= 0", inScriptMeter},
 
 	{"bar: replicas that differ in idle_counts are no drift", "agent/offerhashes.go",
 		"if s.IdleCounts != config.IdleCountsPerson {", "if false {", inDrift},

@@ -13,7 +13,7 @@ var browserMutants = []mutant{
 	{"the cookie of an ended session opens the next one", "agent/identity/web.go",
 		"err != nil || s.Ended == nil {", "err != nil || s.ID.IsZero() {", inBrowser},
 	{"an application's code works in any browser", "agent/identity/handoff.go",
-		" && cookie.IsBound(r, given.binding):", ":", inBrowser},
+		" && isBound(r, given.binding):", ":", inBrowser},
 	{"an application's code goes to any port", "agent/identity/trip.go",
 		`strconv.Itoa(int(p)) == cmp.Or(port, "443")`, `cmp.Or(port, "443") != ""`, inBrowser},
 	{"a late tab extends a session without a password", "agent/identity/browsersession.go",

@@ -29,7 +29,7 @@ var connectorMutants = []mutant{
 		"other.AwaySince.IsZero() ||", "", inPackage("./test/connectors", "ARebuiltHost")},
 	{"connectors: a removal cuts nothing", "agent/parts_tunnel.go",
 		"if lost {", "if false {", inPackage("./test/connectors", "RemovalEnds")},
-	{"connectors: an old process cannot cancel", "agent/parts_session.go",
+	{"connectors: an old process cannot cancel", "agent/upgrade.go",
 		"Lend: p.lendSpare", "Lend: nil", inPackage("./test/databases", "TestDatabases/postgres/ThroughAConnector")},
 	{"connectors: a connector that returns gets no cancel", "proxy/statements.go",
 		"&& p.cfg.Connectors.Away(s.connector, *t.Route):", "&& true:", inPackage("./test/connectors", "Crashed")},

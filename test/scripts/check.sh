@@ -71,7 +71,7 @@ test/scripts/chart.sh
 
 step "the client builds for darwin and windows"
 for os in darwin windows; do
-	GOOS=$os go vet ./cmd/... ./agent/api/...
+	GOOS=$os go vet ./cmd/... ./internal/client/... ./agent/api/...
 	GOOS=$os go build -o /dev/null ./cmd/curfew
 done
 GOOS=windows go vet -tags wine ./test/kit

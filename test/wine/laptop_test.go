@@ -19,7 +19,7 @@ func TestLaptopTests(t *testing.T) {
 	forWindows := append(os.Environ(), "GOOS=windows")
 
 	// The tests stay in Wine's network, from which go can download no module.
-	download := exec.Command("go", "list", "-deps", "-test", "../../cmd/...")
+	download := exec.Command("go", "list", "-deps", "-test", "../../cmd/...", "../../internal/client/...")
 	download.Env = forWindows
 	download.Stderr = t.Output()
 	if err := kit.Outside(download.Run); err != nil {
