@@ -34,7 +34,7 @@ func (p *proxyProcess) clusterConfig(timebase *replication.Timebase) cluster.Con
 		Identity: p.certs.node, Timebase: timebase, Table: p.table, Clock: p.clock, Log: p.log.With("part", "cluster"),
 		Count: p.metrics.Cluster, Event: p.audit.Publish, Changed: p.audit.ClusterChanged,
 		Match:     func(req api.KillRequest) ([]session.ID, error) { return p.orders.Match(req) },
-		Leftovers: func() []byte { return p.orders.Leftovers() }, HasLeftovers: order.HasLeftovers,
+		Leftovers: func() []byte { return p.orders.Leftovers() }, HasLeftovers: kill.HasLeftovers,
 		Reconsider: func(ctx context.Context, who session.Match) ([]session.ID, error) {
 			return p.revoker.ReconsiderHere(ctx, who)
 		},

@@ -53,7 +53,7 @@ func (p *proxyProcess) setUpControl() error {
 
 // operator implements control.Actor.
 type operator struct {
-	*order.Executor
+	*kill.Executor
 	cluster       *cluster.Node
 	createSession func(req api.CreateSessionRequest, by api.Caller) (api.CreateSessionResult, error)
 }

@@ -77,7 +77,7 @@ func (p *proxyProcess) setUpProxy() error {
 		return err
 	}
 
-	p.proxy.ContinueAfter(order.StartOfConnectionIDs(0))
+	p.proxy.ContinueAfter(kill.StartOfConnectionIDs(0))
 	return nil
 }
 

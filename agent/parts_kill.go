@@ -64,7 +64,7 @@ func (p *proxyProcess) killedLocally(req api.KillRequest, res api.KillResult, by
 // setUpOrders makes the part that carries out kills and all other orders.
 func (p *proxyProcess) setUpOrders() {
 	view := &control.TableView{Table: p.table, Clock: p.clock}
-	c := order.Config{
+	c := kill.Config{
 		Table: p.table, Clock: p.clock, Terminator: p.terminator, Describe: view.Connection,
 		Recorder: p.audit, RecordRemoval: p.audit.Removed, Count: p.metrics.Order,
 		RecordRevocation: p.audit.Revoked, ReviewGrants: p.reviewGrants,
@@ -75,7 +75,7 @@ func (p *proxyProcess) setUpOrders() {
 		InHurry:         func() bool { return p.drained.Load() || p.handover.HoldsRequests() },
 		SecondCluster:   p.cluster.SecondCluster,
 		OfRemoved:       func() map[string][]byte { return p.cluster.LeftoversOfRemoved("") },
-		Catalog:         func() order.Catalog { return p.fleet.Get() },
+		Catalog:         func() kill.Catalog { return p.fleet.Get() },
 		Logins:          p.logins,
 		ProtocolOf: func(key string) string {
 			if s := p.config.Load().ServiceOf(key); s != nil {
@@ -96,14 +96,14 @@ func (p *proxyProcess) setUpOrders() {
 	if p.cluster != nil {
 		c.Raise = p.cluster.Enforce
 	}
-	p.orders = order.New(c)
+	p.orders = kill.New(c)
 }
 
 // concludeRemoval judges and records the removal of a node, a connector or a token, or a reset.
-func (p *sessionParts) concludeRemoval(o order.Order) api.KillResult {
-	o.Kind = order.Removal
+func (p *sessionParts) concludeRemoval(o kill.Request) api.KillResult {
+	o.Kind = kill.Removal
 	if len(api.UnsettledNodes(o.Removed.Nodes)) > 0 {
-		o.Request.Timeout = 0 // they have had that time
+		o.Params.Timeout = 0 // they have had that time
 	}
 	return p.orders.Do(context.Background(), o).KillResult
 }
@@ -111,7 +111,7 @@ func (p *sessionParts) concludeRemoval(o order.Order) api.KillResult {
 // judgedCluster implements control.Remover.
 type judgedCluster struct {
 	comparedCluster
-	conclude func(order.Order) api.KillResult
+	conclude func(kill.Request) api.KillResult
 }
 
 var _ control.Remover = judgedCluster{}
@@ -122,9 +122,9 @@ func (c judgedCluster) Remove(ctx context.Context, req api.ClusterChange, by api
 		return api.KillResult{}, err
 	}
 
-	return c.conclude(order.Order{
+	return c.conclude(kill.Request{
 		By: by, End: session.End{Message: cluster.DescribeRemoval(req)}, Removed: res,
-		Request:        api.KillRequest{Timeout: req.Timeout},
+		Params:         api.KillRequest{Timeout: req.Timeout},
 		Leftovers:      c.LeftoversOfRemoved(req.Remove),
 		Connector:      strings.ToLower(req.Remove), // a repeated removal of a connector comes this way, too
 		GoneConnectors: req.Reset,

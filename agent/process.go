@@ -111,7 +111,7 @@ type sessionParts struct {
 	hub        *hub.Hub
 	terminator *terminator.Terminator
 	logins     *logins.Tracker
-	orders     *order.Executor
+	orders     *kill.Executor
 	authorizer *authz.Authorizer
 
 	participant *drill.Participant

@@ -287,7 +287,7 @@ func (p *proxyProcess) takeOver() error {
 	if err != nil {
 		return err
 	}
-	p.proxy.ContinueAfter(order.StartOfConnectionIDs(state.LastConnection))
+	p.proxy.ContinueAfter(kill.StartOfConnectionIDs(state.LastConnection))
 	p.events.Resume(state.Events)
 	p.sshAccounts.records.Resume(state.Certificates)
 	if err := p.terminator.ApplyEarlierLocalKills(); err != nil { // the notes stay for the next start

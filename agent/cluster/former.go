@@ -101,7 +101,7 @@ func (n *Node) awaitStopReport(ctx context.Context, id roster.ID) {
 
 	for ; ctx.Err() == nil; wait.For(ctx, firstReportPause/5) {
 		_, warns := n.warningAbout(id)
-		if !warns || n.cfg.HasLeftovers(n.standing.LastWordOf(id).Leftovers) {
+		if !warns || n.cfg.HasLeftovers(n.standing.LastKnownStateOf(id).Leftovers) {
 			return
 		}
 	}
@@ -111,7 +111,7 @@ func (n *Node) awaitStopReport(ctx context.Context, id roster.ID) {
 // have confirmed the removal. The node may have returned before that, unseen by this one, so the witnesses decide.
 func (n *Node) notePassed(ctx context.Context, id roster.ID) {
 	r, warns := n.warningAbout(id)
-	word := n.standing.LastWordOf(id)
+	word := n.standing.LastKnownStateOf(id)
 	if !warns || !word.Facts.Passable || !word.StopsIfRemoved || n.cfg.HasLeftovers(word.Leftovers) {
 		return
 	}
@@ -291,8 +291,8 @@ func (n *Node) LeftoversOfRemoved(text string) map[string][]byte {
 	all := map[string][]byte{}
 	for _, r := range n.cfg.Identity.MayServe() {
 		isMeant := text == "" || isCalled(r.Node, r.Name, text)
-		isRecent := n.cfg.Clock.Wall().Sub(time.Unix(r.At, 0)) < standing.KeepLastWord
-		leftovers := n.standing.LastWordOf(roster.ID(r.Node)).Leftovers
+		isRecent := n.cfg.Clock.Wall().Sub(time.Unix(r.At, 0)) < standing.KeepLastKnownState
+		leftovers := n.standing.LastKnownStateOf(roster.ID(r.Node)).Leftovers
 		if isMeant && isRecent && len(leftovers) > 0 {
 			all[r.Name] = append(all[r.Name], leftovers...)
 		}

@@ -47,7 +47,7 @@ func answer(serve handler) http.HandlerFunc {
 			result = p.items
 		}
 		status := http.StatusOK
-		if failed, ok := result.(orderreport.Response); ok {
+		if failed, ok := result.(killreport.Response); ok {
 			status = statusOf[failed.Error.Code]
 		}
 		write(w, status, result)
@@ -59,7 +59,7 @@ func judged(result any, verdict *api.Verdict, doubt string) any {
 	if verdict == nil || verdict.Over {
 		return result
 	}
-	return orderreport.NewResponse(result, *verdict, doubt)
+	return killreport.NewResponse(result, *verdict, doubt)
 }
 
 // readJSON reads exactly one JSON value. It refuses unknown fields: to ignore a misspelt selector would end more sessions.

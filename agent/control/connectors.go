@@ -43,7 +43,7 @@ func (s *Server) revokeConnector(r *http.Request) (any, error) {
 	}
 
 	res, err := s.cfg.Connectors.Revoke(req, callerOf(r).Caller)
-	return judged(res, res.Verdict, orderreport.RemovalDoubt), err
+	return judged(res, res.Verdict, killreport.RemovalDoubt), err
 }
 
 // Connectors lists the connectors of the cluster by name.

@@ -69,9 +69,9 @@ func (s *Server) unlock(r *http.Request) (any, error) {
 
 	res, err := s.cfg.Locks.Unlock(r.Context(), req, callerOf(r).Caller)
 	if err == nil && wantsReport(r) {
-		return orderreport.OfUnlock(res, res.Judged(), (*api.Lock).Target), nil
+		return killreport.OfUnlock(res, res.Judged(), (*api.Lock).Target), nil
 	}
-	return judged(res, res.Verdict, orderreport.UnlockDoubt), err
+	return judged(res, res.Verdict, killreport.UnlockDoubt), err
 }
 
 // checkLock returns an error if a kill asks for a lock that cannot be made.

@@ -17,13 +17,13 @@ const headerReport = "X-Curfew-Report"
 func wantsReport(r *http.Request) bool { return r.Header.Get(headerReport) != "" }
 
 // reportKill returns the response to a kill for the dashboard. Caller may be nil.
-func (s *Server) reportKill(k orderreport.Kill, caller *session.Identity) any {
+func (s *Server) reportKill(k killreport.Kill, caller *session.Identity) any {
 	if k.Request.DryRun { // the dialog has its own words for the sessions and connections that would end
 		return struct {
-			orderreport.KillResult
+			killreport.KillResult
 			affected
 			Unseen string `json:"unseen,omitempty"`
-		}{orderreport.DescribeDryRun(k.Result), s.affectedBy(k, caller), orderreport.Unseen(k.Result)}
+		}{killreport.DescribeDryRun(k.Result), s.affectedBy(k, caller), killreport.Unseen(k.Result)}
 	}
 	return k.ReportWithLock()
 }
@@ -38,7 +38,7 @@ type affected struct {
 	IncludesCaller bool               `json:"includes_caller,omitempty"`
 }
 
-func (s *Server) affectedBy(dryRun orderreport.Kill, caller *session.Identity) (a affected) {
+func (s *Server) affectedBy(dryRun killreport.Kill, caller *session.Identity) (a affected) {
 	matched := map[session.ID]bool{}
 	for _, id := range dryRun.Result.Sessions {
 		matched[id] = true

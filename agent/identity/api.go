@@ -226,7 +226,7 @@ func (h *Handler) logout(r *http.Request, key session.Key) (int, any, error) {
 	s, answer, err := h.logins.logout(r.Context(), key, q.Get("provider") == "true", replaced)
 	answer.Session = h.describe(s)
 	if verdict := answer.Judged(); !verdict.Over {
-		return http.StatusServiceUnavailable, orderreport.NewResponse(answer, verdict, orderreport.SignOutDoubt), err
+		return http.StatusServiceUnavailable, killreport.NewResponse(answer, verdict, killreport.SignOutDoubt), err
 	}
 	return http.StatusOK, answer, err
 }

@@ -2,7 +2,7 @@
 
 //go:build linux
 
-package order
+package kill
 
 import (
 	"errors"

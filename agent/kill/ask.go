@@ -2,7 +2,7 @@
 
 //go:build linux
 
-package order
+package kill
 
 import (
 	"cmp"
@@ -38,7 +38,7 @@ type question struct {
 	ByID    []session.ID    `json:"by_id,omitempty"`
 	End     session.End     `json:"end"`
 	Age     time.Duration   `json:"age_ns"`
-	// Connector and GoneConnectors are as in Order.
+	// Connector and GoneConnectors are as in Request.
 	Connector      string `json:"connector,omitempty"`
 	GoneConnectors bool   `json:"gone_connectors,omitempty"`
 	// OnlyReport forbids a new attempt to stop statements.
@@ -72,11 +72,11 @@ func (q question) kind() fanout.Question[question, answer] {
 
 func (r *run) question() question {
 	return question{
-		Request: r.Request, Who: r.Who, ByID: r.byID, Connector: r.Connector, GoneConnectors: r.GoneConnectors,
+		Request: r.Params, Who: r.Who, ByID: r.byID, Connector: r.Connector, GoneConnectors: r.GoneConnectors,
 		End: r.End, Age: r.Clock.Boot().Sub(r.began), began: r.began, Matched: r.previewed,
 		ListConnections: r.listsOtherConnections(), UsedBy: onlySubjects(r.users()), Revoked: r.revoked,
 		// The key of an ended session must not make the agent log in to a database again and again.
-		OnlyReport: r.Request.DryRun || (r.Kind == SignOut && len(r.ended) == 0),
+		OnlyReport: r.Params.DryRun || (r.Kind == SignOut && len(r.ended) == 0),
 	}
 }
 
@@ -129,7 +129,7 @@ func (x *Executor) answer(ctx context.Context, q question) (a answer) {
 // stopStatements makes this node, and all that have confirmed the order, stop and report the people's statements.
 func (r *run) stopStatements(ctx context.Context, all answers) {
 	hasConfirmed := func(m roster.Member) bool {
-		return !r.Request.NoWait && !slices.ContainsFunc(r.result.Nodes, func(n api.KilledNode) bool {
+		return !r.Params.NoWait && !slices.ContainsFunc(r.result.Nodes, func(n api.KilledNode) bool {
 			return roster.ID(n.ID) == m.ID && (n.State == api.KillSilent || n.State == api.KillPassed)
 		})
 	}

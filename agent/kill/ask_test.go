@@ -2,7 +2,7 @@
 
 //go:build linux
 
-package order
+package kill
 
 import (
 	"context"
@@ -96,7 +96,7 @@ func TestANodeDoesNotHideTheStatementsOfAStoppedNamesake(t *testing.T) {
 	left := []api.RunningStatement{{Connection: 7, Until: time.Now().Add(time.Hour)}}
 	r := run{Executor: New(Config{Fanout: fanout.Alone("new", "db"), Table: table, Clock: wallClock{},
 		OfStopped: stoppedMember("db", encodeLeftovers(left, nil))})}
-	r.Request.Connection = 7
+	r.Params.Connection = 7
 
 	all := answers{}
 	for range 2 { // an order can ask twice
@@ -119,7 +119,7 @@ func TestSilenceDoesNotEraseAnEarlierAnswer(t *testing.T) {
 	r := run{Executor: New(Config{})}
 	r.result.Nodes = []api.KilledNode{{ID: "1", Name: "db", State: api.KillAcknowledged, Verified: true}}
 	r.addAnswers(all)
-	if len(r.result.Running) != 1 || !api.Judge(r.Request, r.result).Failed() {
+	if len(r.result.Running) != 1 || !api.Judge(r.Params, r.result).Failed() {
 		t.Errorf("the result is %+v", r.result)
 	}
 }
@@ -142,7 +142,7 @@ func TestKillHearsEachMemberAboutStatements(t *testing.T) {
 	all := answers{}
 	r.stopStatements(t.Context(), all)
 	r.addAnswers(all)
-	if v := api.Judge(r.Request, r.result); v.Over || len(v.Problems) != 1 || v.Problems[0].NodeID != "2" {
+	if v := api.Judge(r.Params, r.result); v.Over || len(v.Problems) != 1 || v.Problems[0].NodeID != "2" {
 		t.Errorf("the verdict is %+v", v)
 	}
 }
@@ -160,7 +160,7 @@ func TestASilentMemberStillHasItsPublishedStatements(t *testing.T) {
 	r := run{Executor: New(Config{})}
 	r.result = api.KillResult{Verified: true, Nodes: []api.KilledNode{inState(db, api.KillPassed)}}
 	r.addAnswers(all)
-	if v := api.Judge(r.Request, r.result); !v.Has(api.ProblemStatementMayRun) || len(all["1"].Used) != 1 {
+	if v := api.Judge(r.Params, r.result); !v.Has(api.ProblemStatementMayRun) || len(all["1"].Used) != 1 {
 		t.Errorf("the verdict is %+v, and the answer %+v", v, all["1"])
 	}
 }

@@ -2,7 +2,7 @@
 
 //go:build linux
 
-package order
+package kill
 
 import (
 	"cmp"
@@ -31,7 +31,7 @@ func StartOfConnectionIDs(last uint64) uint64 {
 
 // killConnection ends one connection on any node. Its session goes on.
 func (r *run) killConnection(ctx context.Context) Result {
-	req := r.Request
+	req := r.Params
 	inCluster := len(r.allNodes(nil)) > 1
 
 	node, a, unsure := r.findConnection(ctx)
@@ -62,7 +62,7 @@ func (r *run) killConnection(ctx context.Context) Result {
 // findConnection returns the answer of the node that has the connection or its statements. If there is none, it
 // returns the nodes that could not be asked.
 func (r *run) findConnection(ctx context.Context) (owner roster.Member, found answer, unsure []api.KilledNode) {
-	members := r.Fanout.Members.Named(r.Request.Node)
+	members := r.Fanout.Members.Named(r.Params.Node)
 	if hasMember(members, r.self.ID) {
 		if a := r.answer(ctx, r.question()); a.found() {
 			return r.self, r.awaitCancels(ctx, r.self, r.question(), a), nil

@@ -2,7 +2,7 @@
 
 //go:build linux
 
-package order
+package kill
 
 import (
 	"errors"
@@ -43,8 +43,8 @@ func (r *run) listEnded() {
 
 // endSelected ends the sessions that the kill of an operator selects, those with live connections first.
 func (r *run) endSelected() error {
-	r.Request.Session = r.successor(r.Request.Session)
-	req := r.Request
+	r.Params.Session = r.successor(r.Params.Session)
+	req := r.Params
 	r.End = session.End{Reason: session.ReasonKilled, By: r.By.Name, Message: req.Reason, At: r.End.At}
 	if !r.End.IsKill() { // the administrator's name is one that the agent gives to ends of its own
 		r.End.By += " (administrator)"
@@ -58,12 +58,12 @@ func (r *run) endSelected() error {
 		if err != nil {
 			return err
 		}
-		r.Order.Locks = []session.Lock{*lock}
+		r.Request.Locks = []session.Lock{*lock}
 	} else if users := r.usersToLock(); len(users) > 0 {
 		r.End.Reason = session.ReasonLocked
-		r.Order.Locks = []session.Lock{{ID: newLockID(), Users: users, End: r.End}}
+		r.Request.Locks = []session.Lock{{ID: newLockID(), Users: users, End: r.End}}
 	}
-	r.NewLocks = r.Order.Locks
+	r.NewLocks = r.Request.Locks
 
 	sel, _, err := r.selector(req)
 	if err != nil {
@@ -102,7 +102,7 @@ func (r *run) endSelected() error {
 // raiseKill raises the lock of a kill, and the cutoff of a kill of a subject or of all sessions. That cutoff also ends
 // sessions that this node does not know yet, and makes users without a session authenticate again.
 func (r *run) raiseKill() error {
-	req := r.Request
+	req := r.Params
 	list := r.lockCutoffs()
 	namesPeople := req.Issuer != "" || (req.Plain() && req.Session == "" && !req.Empty())
 	if namesPeople {
@@ -113,7 +113,7 @@ func (r *run) raiseKill() error {
 }
 
 func (r *run) lockCutoffs() (list []session.Cutoff) {
-	for _, l := range r.Order.Locks {
+	for _, l := range r.Request.Locks {
 		list = append(list, l.Cutoffs(r.Table.Origin(), r.Clock.Boot())...)
 	}
 	return list

@@ -2,7 +2,7 @@
 
 //go:build linux
 
-package order
+package kill
 
 import (
 	"cmp"
@@ -61,7 +61,7 @@ type Config struct {
 	Logins *logins.Tracker
 	// ProtocolOf returns the protocol of this node's service with a servicename.Key, or "" if there is none.
 	ProtocolOf func(key string) string
-	// HasConnector reports whether this node knows a connector. It is needed for Order.GoneConnectors.
+	// HasConnector reports whether this node knows a connector. It is needed for Request.GoneConnectors.
 	HasConnector func(name string) bool
 	// RemovedMayServe returns api.KillResult.RemovedMayServe.
 	RemovedMayServe func() []string
@@ -118,7 +118,7 @@ func New(c Config) *Executor {
 // run is an order that is being carried out.
 type run struct {
 	*Executor
-	Order
+	Request
 	began session.Instant
 
 	byID      []session.ID    // sessions that the order names, whose extensions must end too
@@ -138,11 +138,11 @@ type run struct {
 }
 
 // Do carries out an order on every node. It shuts the gates of this node before it waits for anything.
-func (x *Executor) Do(ctx context.Context, o Order) Result {
+func (x *Executor) Do(ctx context.Context, o Request) Result {
 	x.underWay.begin()
 	defer x.underWay.done()
 
-	r := &run{Executor: x, Order: o, began: x.Clock.Boot()}
+	r := &run{Executor: x, Request: o, began: x.Clock.Boot()}
 	r.By.Name = cmp.Or(r.By.Name, r.End.By)
 	if r.End.At.IsZero() {
 		r.End.At = x.Clock.Wall()
@@ -153,9 +153,9 @@ func (x *Executor) Do(ctx context.Context, o Order) Result {
 		return r.lift(ctx, describeLocks(o.Lift))
 	case o.Kind == Removal:
 		return r.finishRemoval(ctx)
-	case o.Request.Connection != 0:
+	case o.Params.Connection != 0:
 		return r.killConnection(ctx)
-	case o.Request.DryRun:
+	case o.Params.DryRun:
 		return r.preview(ctx)
 	}
 
@@ -191,7 +191,7 @@ func (r *run) finish(ctx context.Context) Result {
 	}
 	switch r.Kind {
 	case Kill:
-		req := r.Request
+		req := r.Params
 		req.Lock = len(r.NewLocks) > 0 // also if it wasn't asked for
 		r.addAftermath(&r.result, req, r.ended)
 	case Webhook, Deactivation:
@@ -200,7 +200,7 @@ func (r *run) finish(ctx context.Context) Result {
 
 	err := r.proofErr
 	if r.storeErr != nil {
-		err = errors.Join(err, unstoredKill(&r.result, len(r.Order.Locks) > 0))
+		err = errors.Join(err, unstoredKill(&r.result, len(r.Request.Locks) > 0))
 	}
 	return r.conclude(err)
 }
@@ -213,13 +213,13 @@ func (r *run) finishRemoval(ctx context.Context) Result {
 		r.stopStatements(ctx, statements)
 		r.addAnswers(statements)
 	}
-	r.addRemoved(r.answersOfRemoved(r.Order.Leftovers, func(string) leftoverFilter { return everyLeftover }))
+	r.addRemoved(r.answersOfRemoved(r.Request.Leftovers, func(string) leftoverFilter { return everyLeftover }))
 	return r.conclude(nil)
 }
 
 // Kill carries out an administrator's kill. An error means that it was refused; all other failures are in the verdict.
 func (x *Executor) Kill(ctx context.Context, req api.KillRequest, by api.Caller) (api.KillResult, error) {
-	res := x.Do(ctx, Order{Kind: Kill, Request: req, By: by})
+	res := x.Do(ctx, Request{Kind: Kill, Params: req, By: by})
 	if res.Verdict == nil {
 		return res.KillResult, res.Err
 	}

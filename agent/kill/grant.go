@@ -2,7 +2,7 @@
 
 //go:build linux
 
-package order
+package kill
 
 import (
 	"cmp"
@@ -44,7 +44,7 @@ func (x *Executor) statementsUnder(v *revocation) statementFilter {
 // SpreadGrant puts the cutoff of a grant in force. It returns the running nodes that have not stored it.
 func (x *Executor) SpreadGrant(ctx context.Context, grant session.Cutoff) (unconfirmed []string) {
 	r := &run{Executor: x, began: x.Clock.Boot()}
-	r.Request.Timeout = api.Seconds(grantTimeout)
+	r.Params.Timeout = api.Seconds(grantTimeout)
 	r.spread(ctx, grant)
 
 	for _, n := range r.nodesOrSelf() {
@@ -75,7 +75,7 @@ func (x *Executor) Revoke(ctx context.Context, grants []session.TimedGrant, req 
 
 	last := grants[len(grants)-1]
 	r := &run{Executor: x, began: x.Clock.Boot(), revoked: &revocation{Holder: last.User, Name: last.Name}}
-	r.Order = Order{Kind: Revocation, By: by, Request: api.KillRequest{Timeout: req.Timeout},
+	r.Request = Request{Kind: Revocation, By: by, Params: api.KillRequest{Timeout: req.Timeout},
 		End: session.End{Reason: session.ReasonGrantRevoked, By: by.Name, Message: req.Reason, At: x.Clock.Wall()}}
 	r.revokeResult.Grant = api.DescribeGrant(last, r.End.At)
 	r.revokeResult.Older = api.GrantsInForce(grants[:len(grants)-1], r.End.At)

@@ -2,7 +2,7 @@
 
 //go:build linux
 
-package order
+package kill
 
 import (
 	"slices"
@@ -17,7 +17,7 @@ import (
 // Only a kill of one other user locks. Locking the caller, or everybody, would shut out the people who could undo it.
 func (r *run) usersToLock() []session.Identity {
 	wantsPassword := r.Reauthenticate != nil && slices.Contains(r.Reauthenticate(), session.AfterKill)
-	if !wantsPassword || r.Request.SpareProcesses {
+	if !wantsPassword || r.Params.SpareProcesses {
 		return nil
 	}
 
@@ -41,9 +41,9 @@ func (r *run) usersToLock() []session.Identity {
 
 // ownerOfLastSession returns the user of a kill by ID, unless a lock would end sessions that the kill spares.
 func (r *run) ownerOfLastSession() []session.Identity {
-	id := r.Request.Session
+	id := r.Params.Session
 	s, _, err := r.Table.Get(id)
-	if id == "" || r.Request.Selectors() != (api.KillRequest{Session: id}) || err != nil || s.Ended != nil {
+	if id == "" || r.Params.Selectors() != (api.KillRequest{Session: id}) || err != nil || s.Ended != nil {
 		return nil
 	}
 	if live, _ := r.Table.CountOf(s.Identity.Issuer, s.Identity.Subject); live > 1 {

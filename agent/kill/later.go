@@ -2,7 +2,7 @@
 
 //go:build linux
 
-package order
+package kill
 
 import (
 	"context"
@@ -27,7 +27,7 @@ func (r *run) finishLater(ctx context.Context) {
 	select {
 	case r.unproven <- r:
 	default:
-		r.Request.NoWait = true
+		r.Params.NoWait = true
 		r.finish(ctx)
 		r.underWay.done()
 	}

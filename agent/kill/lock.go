@@ -2,7 +2,7 @@
 
 //go:build linux
 
-package order
+package kill
 
 import (
 	"context"
@@ -105,9 +105,9 @@ func (x *Executor) Unlock(ctx context.Context, req api.UnlockRequest, by api.Cal
 		return res, noLock(locks, req)
 	}
 
-	o := Order{By: by, Request: api.KillRequest{Timeout: req.Timeout},
+	o := Request{By: by, Params: api.KillRequest{Timeout: req.Timeout},
 		End: session.End{By: by.Name, Message: req.Reason, At: x.Clock.Wall()}}
-	lifted := (&run{Executor: x, Order: o, began: x.Clock.Boot()}).lift(ctx, res.Lifted)
+	lifted := (&run{Executor: x, Request: o, began: x.Clock.Boot()}).lift(ctx, res.Lifted)
 
 	res.Nodes = lifted.Nodes
 	res.Unrecorded = lifted.Unrecorded

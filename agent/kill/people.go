@@ -2,7 +2,7 @@
 
 //go:build linux
 
-package order
+package kill
 
 import (
 	"slices"
@@ -58,10 +58,10 @@ func describePerson(user *session.Identity) api.KilledPerson {
 // sessionsBesidesEnded returns the sessions that a kill is about, as far as r.ended may lack them.
 func (r *run) sessionsBesidesEnded() []session.ID {
 	res := r.result
-	onlySession := r.Request.Selectors() == api.KillRequest{Session: r.Request.Session}
+	onlySession := r.Params.Selectors() == api.KillRequest{Session: r.Params.Session}
 
 	switch {
-	case r.Request.Connection != 0 && len(res.Connections) > 0:
+	case r.Params.Connection != 0 && len(res.Connections) > 0:
 		return []session.ID{res.Connections[0].Session}
 	case len(res.Sessions) > len(r.ended): // in a dry run, or if some have ended before they arrived
 		return res.Sessions[len(r.ended):]
@@ -82,12 +82,12 @@ func (r *run) lastSeenAs(user session.Identity) *session.Identity {
 
 // namesakes returns api.KillResult.Namesakes.
 func (r *run) namesakes() (list []api.Namesake) {
-	name := r.Request.Subject
-	if name == "" || r.Request.Issuer != "" || strings.Contains(name, "@") {
+	name := r.Params.Subject
+	if name == "" || r.Params.Issuer != "" || strings.Contains(name, "@") {
 		return nil
 	}
 
-	meant, _ := r.Table.Resolve(usersOf(r.Request))
+	meant, _ := r.Table.Resolve(usersOf(r.Params))
 	hasName := func(address string) bool {
 		local, _, isAddress := strings.Cut(address, "@")
 		return isAddress && session.FoldName(local) == session.FoldName(name)

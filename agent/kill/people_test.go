@@ -2,7 +2,7 @@
 
 //go:build linux
 
-package order
+package kill
 
 import (
 	"context"
@@ -46,7 +46,7 @@ func withUsers(c Config, users ...session.Identity) *Executor {
 
 // unrecordedKill needs no Recorder.
 func unrecordedKill(ctx context.Context, x *Executor, req api.KillRequest) Result {
-	return x.Do(ctx, Order{Kind: Kill, Request: req, Drill: true})
+	return x.Do(ctx, Request{Kind: Kill, Params: req, Drill: true})
 }
 
 func TestAKillNamesItsPeopleAndTheirNamesakes(t *testing.T) {

@@ -2,7 +2,7 @@
 
 //go:build linux
 
-package order
+package kill
 
 import (
 	"context"
@@ -13,7 +13,7 @@ import (
 
 // preview returns what a kill would end: sessions and statements on all nodes, connections on this one.
 func (r *run) preview(ctx context.Context) Result {
-	req := r.Request
+	req := r.Params
 	req.Session = r.successor(req.Session)
 	if s, _, err := r.Table.Get(req.Session); err == nil && req.Lock { // the lock ends all sessions of the user
 		req.Session = ""
@@ -45,7 +45,7 @@ func (r *run) preview(ctx context.Context) Result {
 		result.Near = r.Near(req.Subject)
 	}
 
-	r.Request = req
+	r.Params = req
 	result.WouldLock = !req.Lock && len(r.usersToLock()) > 0
 	r.result = result
 	if s, _, err := r.Table.Get(req.Session); err == nil && req.Session != "" {

@@ -2,7 +2,7 @@
 
 //go:build linux
 
-package order
+package kill
 
 import (
 	"cmp"
@@ -97,7 +97,7 @@ func laterProcesses(first, second logins.Report) logins.Report {
 // addProcesses adds the processes of all nodes to the result.
 func (r *run) addProcesses(all answers) {
 	res := &r.result
-	if r.Kind == Removal || r.Kind == Revocation || r.Request.Connection != 0 {
+	if r.Kind == Removal || r.Kind == Revocation || r.Params.Connection != 0 {
 		return
 	}
 
@@ -113,7 +113,7 @@ func (r *run) addProcesses(all answers) {
 	tracking := r.Catalog().Processes()
 	used := r.mayHaveUsed(tracking, all)
 	res.Kubernetes = used.Kubernetes
-	if r.Request.SpareProcesses { // then it is no news that processes may go on
+	if r.Params.SpareProcesses { // then it is no news that processes may go on
 		tracking = roster.Tracking{}
 	} else {
 		res.Untracked = used.Untracked

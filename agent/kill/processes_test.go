@@ -2,7 +2,7 @@
 
 //go:build linux
 
-package order
+package kill
 
 import (
 	"slices"
@@ -43,13 +43,13 @@ func TestProcessesOfEachNodeReachTheVerdict(t *testing.T) {
 				Fanout: fanout.Alone("", "here"), AllNodes: func([]api.KilledNode) []api.KilledNode { return all },
 				Catalog: fakeCatalog{tracking: tracking}.get,
 			})
-			r := &run{Executor: x, Order: Order{Kind: Kill, End: session.End{Reason: session.ReasonKilled}}}
+			r := &run{Executor: x, Request: Request{Kind: Kill, End: session.End{Reason: session.ReasonKilled}}}
 			r.result = api.KillResult{Verified: true, Nodes: slices.Clone(c.listed)}
 
 			report := logins.Report{ProcessCounts: c.there, List: make([]api.Process, c.there.Ended)}
 			r.addAnswers(answers{"here": {}, "there": {from: roster.Member{ID: "there", Name: "there"}, Processes: report}})
 
-			verdict := api.Judge(r.Request, r.result)
+			verdict := api.Judge(r.Params, r.result)
 			var kinds []api.ProblemKind
 			for _, p := range verdict.Problems {
 				kinds = append(kinds, p.Kind)
@@ -110,7 +110,7 @@ func TestKillCountsWhateverItsAdministratorIsCalled(t *testing.T) {
 			t.Fatal(err)
 		}
 
-		kill := Order{Kind: Kill, By: api.Caller{Name: name}, Request: api.KillRequest{Subject: "bob"}, Proof: None}
+		kill := Request{Kind: Kill, By: api.Caller{Name: name}, Params: api.KillRequest{Subject: "bob"}, Proof: None}
 		res := New(Config{Table: table, Clock: clock}).Do(t.Context(), kill)
 		if s, _ = table.Latest(s.ID); res.Err != nil || !s.Ended.IsKill() {
 			t.Errorf("by %s: %+v, %v", name, s.Ended, res.Err)

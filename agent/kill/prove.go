@@ -2,7 +2,7 @@
 
 //go:build linux
 
-package order
+package kill
 
 import (
 	"cmp"
@@ -28,7 +28,7 @@ const (
 // prove ends the sessions that only other nodes can select, and makes the result from the proofs of all nodes.
 func (r *run) prove(ctx context.Context) {
 	if r.Kind == Kill {
-		r.elsewhere, r.silent = r.findElsewhere(ctx, r.Request, r.End, len(r.ended))
+		r.elsewhere, r.silent = r.findElsewhere(ctx, r.Params, r.End, len(r.ended))
 	}
 	r.collect(ctx)
 	r.coverExtensions(ctx)
@@ -44,7 +44,7 @@ func (r *run) prove(ctx context.Context) {
 		r.stopStatements(ctx, statements)
 	}
 
-	hasEffect := len(r.Order.Locks)+len(r.result.Sessions) > 0 || statements.found()
+	hasEffect := len(r.Request.Locks)+len(r.result.Sessions) > 0 || statements.found()
 	if hasEffect || r.storeErr != nil {
 		r.result.Nodes = r.allNodes(r.result.Nodes)
 	}
@@ -59,11 +59,11 @@ func (r *run) prove(ctx context.Context) {
 
 // findMissed reports whether the order has ended sessions or extensions that were too new for this node.
 func (r *run) findMissed(ctx context.Context) bool {
-	if r.Request.NoWait || r.proofErr != nil || r.incomplete() {
+	if r.Params.NoWait || r.proofErr != nil || r.incomplete() {
 		return false
 	}
 
-	more, silent := r.Members.FindSessions(ctx, api.KillRequest{Timeout: r.Request.Timeout}, r.End, 0)
+	more, silent := r.Members.FindSessions(ctx, api.KillRequest{Timeout: r.Params.Timeout}, r.End, 0)
 	listed := r.result.Sessions
 	missed := union(slices.Clip(listed), more)[len(listed):]
 	if len(missed)+len(silent) == 0 {
@@ -88,7 +88,7 @@ func (r *run) coverExtensions(ctx context.Context) {
 	}
 
 	for _, id := range r.byID {
-		if r.Kind == Kill && r.Request.Selectors() == (api.KillRequest{Session: r.Request.Session}) {
+		if r.Kind == Kill && r.Params.Selectors() == (api.KillRequest{Session: r.Params.Session}) {
 			_, _ = r.Table.End(id, r.End) // it may have ended before the kill, which then has passed it by
 		}
 		r.endExtensions(id)
@@ -141,7 +141,7 @@ func (r *run) awaitMembers(ctx context.Context, silent []string) []api.KilledNod
 		ctx, cancel = context.WithDeadline(ctx, deadline.Add(-reserve))
 		defer cancel()
 	}
-	return r.Members.KilledNodes(ctx, r.Request, r.result, r.began, silent)
+	return r.Members.KilledNodes(ctx, r.Params, r.result, r.began, silent)
 }
 
 // allNodes returns the outcome at every node, given those of KilledNodes.

@@ -2,7 +2,7 @@
 
 //go:build linux
 
-package order
+package kill
 
 import (
 	"cmp"
@@ -27,7 +27,7 @@ func (r *run) conclude(failure error) Result {
 	if failure != nil {
 		r.result.Failure = failure.Error()
 	}
-	foundConnection := r.Request.Connection != 0 && r.result.Matched() // so no removed node has it
+	foundConnection := r.Params.Connection != 0 && r.result.Matched() // so no removed node has it
 	if r.RemovedMayServe != nil && !foundConnection {
 		r.result.RemovedMayServe = r.RemovedMayServe()
 	}
@@ -121,7 +121,7 @@ func (r *run) record(failure error) (err error) {
 // selected describes whom an order names, in the terms of a kill.
 func (r *run) selected() api.KillRequest {
 	if r.Kind == Kill {
-		return r.Request
+		return r.Params
 	}
 
 	req := api.KillRequest{Reason: r.End.Message}

@@ -2,7 +2,7 @@
 
 //go:build linux
 
-package order
+package kill
 
 import (
 	"context"
@@ -48,7 +48,7 @@ func usersOf(req api.KillRequest) session.Match {
 
 // namedPeople returns the known people of a kill that selects by their name alone.
 func (r *run) namedPeople() []session.Identity {
-	req := r.Request
+	req := r.Params
 	if req.Subject == "" || req.Selectors() != (api.KillRequest{Issuer: req.Issuer, Subject: req.Subject}) {
 		return nil
 	}

@@ -2,7 +2,7 @@
 
 //go:build linux
 
-package order
+package kill
 
 import (
 	"context"
@@ -47,7 +47,7 @@ func TestAnOrderWaitsForCancelsWithinItsOwnTime(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			var cluster fanouttest.Cluster
 			r := run{Executor: New(Config{Fanout: cluster.Add("0", "gw"), Clock: runningClock{}})}
-			r.Request = tt.request
+			r.Params = tt.request
 
 			began := time.Now()
 			askAboutOrder.Handle(cluster.Add("1", "db"), slowServer(began.Add(tt.cancel)))

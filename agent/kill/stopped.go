@@ -2,7 +2,7 @@
 
 //go:build linux
 
-package order
+package kill
 
 import (
 	"bytes"
@@ -48,7 +48,7 @@ type leftoverFilter = func(leftover) bool
 
 func everyLeftover(leftover) bool { return true }
 
-// Leftovers describes the statements that may still run, for Config.OfStopped and Order.Leftovers of other nodes.
+// Leftovers describes the statements that may still run, for Config.OfStopped and Request.Leftovers of other nodes.
 func (x *Executor) Leftovers() []byte {
 	owners := map[uint64]person{} // by connection
 	noteOwner := func(s *session.Session, r api.RunningStatement) bool {

@@ -2,7 +2,7 @@
 
 //go:build linux
 
-package order
+package kill
 
 import (
 	"cmp"
@@ -66,9 +66,9 @@ func sortedSet(lists ...[]string) []string {
 // isAllClear reports whether a kill has found nothing. "Nothing runs" is said only if every member was able to tell.
 func (r *run) isAllClear(all answers) bool {
 	res := r.result
-	onlySession := r.Request.Selectors() == api.KillRequest{Session: r.Request.Session} && len(r.byID) > 0
-	knowsWhom := r.Request.All || onlySession || len(r.namedPeople()) > 0
-	if r.Kind != Kill || !knowsWhom || r.Request.SpareProcesses || res.Matched() || len(res.StatementsUnknownOn) > 0 {
+	onlySession := r.Params.Selectors() == api.KillRequest{Session: r.Params.Session} && len(r.byID) > 0
+	knowsWhom := r.Params.All || onlySession || len(r.namedPeople()) > 0
+	if r.Kind != Kill || !knowsWhom || r.Params.SpareProcesses || res.Matched() || len(res.StatementsUnknownOn) > 0 {
 		return false
 	}
 

@@ -2,7 +2,7 @@
 
 //go:build linux
 
-package order
+package kill
 
 import (
 	"slices"
@@ -115,7 +115,7 @@ func (u *usedServices) by(users []session.Identity) (keys []string, since time.T
 
 // users returns the people of a kill, or nil if there are too many or one is unknown.
 func (r *run) users() (list []session.Identity) {
-	if (r.Kind != Kill && r.Kind != Webhook) || r.Request.All || len(r.result.Sessions) > maxJudged {
+	if (r.Kind != Kill && r.Kind != Webhook) || r.Params.All || len(r.result.Sessions) > maxJudged {
 		return nil
 	}
 

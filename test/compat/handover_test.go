@@ -17,10 +17,7 @@ import (
 // the names of fields, and silently drop a field that the reader does not know. So the list "handover" has each field
 // with its type, and the value of each constant. It names types without their packages, so they can move.
 
-// isHandover reports whether a path is that of package handover, in this tree or in a release.
-func isHandover(path string) bool {
-	return path == module+"/agent/internal/daemon/handover" || path == module+"/agent/internal/handover"
-}
+const handoverPackage = module + "/agent/daemon/handover"
 
 // handoverTypes are the types that no call reveals: the kind of a frame, and the JSON of the privileged process.
 var handoverTypes = []string{"kind", "inheritance", "checkRequest", "checkResult"}
@@ -34,7 +31,7 @@ type handoverList struct {
 func (l lists) addHandover(all []*packages.Package) {
 	h := handoverList{l, map[*types.Named]bool{}}
 	for _, p := range all {
-		if p.PkgPath == module+"/agent" || strings.HasPrefix(p.PkgPath, module+"/agent/internal/") {
+		if p.PkgPath == module+"/agent" || strings.HasPrefix(p.PkgPath, module+"/agent/daemon/") {
 			for _, name := range handoverTypes {
 				if object, ok := p.Types.Scope().Lookup(name).(*types.TypeName); ok {
 					h.describe(object.Type())
@@ -44,7 +41,7 @@ func (l lists) addHandover(all []*packages.Package) {
 		for _, file := range p.Syntax {
 			for n := range ast.Preorder(file) {
 				h.addMessages(p.TypesInfo, n)
-				if spec, ok := n.(*ast.ValueSpec); ok && isHandover(p.PkgPath) {
+				if spec, ok := n.(*ast.ValueSpec); ok && p.PkgPath == handoverPackage {
 					h.addSentinels(spec)
 				}
 			}
@@ -59,7 +56,7 @@ func (h handoverList) addMessages(info *types.Info, n ast.Node) {
 		return
 	}
 	f := typeutil.StaticCallee(info, call)
-	if f == nil || f.Pkg() == nil || f.Pkg().Path() != "encoding/gob" && !isHandover(f.Pkg().Path()) {
+	if f == nil || f.Pkg() == nil || f.Pkg().Path() != "encoding/gob" && f.Pkg().Path() != handoverPackage {
 		return
 	}
 	params := f.Signature().Params()

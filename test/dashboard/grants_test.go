@@ -78,7 +78,7 @@ admins: [{allow: 'identity.subject == "nobody"', roles: [view]}]
 	revokeFirst := chromedp.Click(chromedp.CSS("#grants tr:first-child button"))
 	confirm := chromedp.SendKeys(chromedp.CSS("#revoke-reason"), "done"+kb.Enter)
 
-	restore := fakeAnswer(t, o.Tab, "v1/grants/revoke", orderreport.OfRevocation(api.RevokeResult{
+	restore := fakeAnswer(t, o.Tab, "v1/grants/revoke", killreport.OfRevocation(api.RevokeResult{
 		Result: api.KillResult{Kubernetes: []string{"kube"}, Verdict: &api.Verdict{Over: true}},
 	}, ""))
 	o.Do(t, revokeFirst, confirm)

@@ -44,9 +44,9 @@ func testProcesses(t *testing.T, b *sso.Tab) {
 		Processes: api.ProcessCounts{Ended: 120}, Untracked: []string{"bastion"}, Kubernetes: []string{"kube"}}
 
 	restore := fakeAnswer(t, b, "v1/kill", struct {
-		orderreport.KillResult
+		killreport.KillResult
 		Unseen string `json:"unseen"`
-	}{orderreport.DescribeDryRun(res), orderreport.Unseen(res)})
+	}{killreport.DescribeDryRun(res), killreport.Unseen(res)})
 	defer restore()
 	b.PressInRow(t, "End the session of bob")
 	b.Shows(t, "#kill-processes", "Processes started through SSH: 120 would end.", "sleep as deploy on db1: 3",
@@ -63,7 +63,7 @@ func testProcesses(t *testing.T, b *sso.Tab) {
 	res.Nodes = []api.KilledNode{res.AsNode("db1"), res.AsNode("db2")}
 	res.Nodes[1].Processes = api.ProcessCounts{Ended: 5, Left: 1}
 
-	fakeAnswer(t, b, "v1/kill", orderreport.Kill{Result: res}.Report())
+	fakeAnswer(t, b, "v1/kill", killreport.Kill{Result: res}.Report())
 	b.Do(t, chromedp.Click(chromedp.CSS("#kill-confirm")))
 	b.Shows(t, ".result.bad", "1 process could not be ended on db2", "processes started through bastion",
 		"tokens made through kube", "125 processes ended", "dd as root on db2: 1 left, PID 4705")
@@ -71,7 +71,7 @@ func testProcesses(t *testing.T, b *sso.Tab) {
 	b.Screenshot(t, "phone-killed-processes", "light")
 
 	ended := &api.AuditedProcesses{ProcessCounts: api.ProcessCounts{Ended: 3}, List: list[:3]}
-	fakeAnswer(t, b, "v1/audit", orderreport.DescribePage(api.AuditPage{Records: []api.AuditRecord{
+	fakeAnswer(t, b, "v1/audit", killreport.DescribePage(api.AuditPage{Records: []api.AuditRecord{
 		{Action: api.AuditKill, By: "carol", Kill: &api.AuditedKill{}, Verdict: &api.Verdict{Over: true}, Processes: ended},
 		{Action: api.AuditProcesses, Subject: "frank", Reason: "idle-timeout", Processes: ended},
 	}}))
@@ -89,7 +89,7 @@ func testProcesses(t *testing.T, b *sso.Tab) {
 // testSurvivors checks what the page says of shared processes, and of those that go on.
 func testSurvivors(t *testing.T, b *sso.Tab) {
 	t.Helper()
-	fakeAnswer(t, b, "v1/kill", orderreport.DescribeDryRun(api.KillResult{
+	fakeAnswer(t, b, "v1/kill", killreport.DescribeDryRun(api.KillResult{
 		DryRun: true, Sessions: []session.ID{{1}}, Processes: api.ProcessCounts{Ended: 1, Shared: 1, Spared: 1},
 		ProcessList: []api.Process{{Node: "db1", PID: 70, Program: "sshfs", UnixUser: "root", Shared: api.SharedMount}},
 		Survivors: api.Survivors{
@@ -105,7 +105,7 @@ func testSurvivors(t *testing.T, b *sso.Tab) {
 	b.Screenshot(t, "phone-kill-shared", "light")
 	b.Eval(t, `document.getElementById("kill").close()`)
 
-	fakeAnswer(t, b, "v1/processes", orderreport.DescribeList(api.ProcessList{Revoked: []api.RevokedUser{{
+	fakeAnswer(t, b, "v1/processes", killreport.DescribeList(api.ProcessList{Revoked: []api.RevokedUser{{
 		Node: "db1", User: "<b>erin", Processes: 3, End: session.End{Message: "account disabled"},
 		Command: "curfew kill --subject 00u1a2b3c4d5e6f7g8h9",
 	}}}))

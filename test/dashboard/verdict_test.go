@@ -26,7 +26,7 @@ func testVerdicts(t *testing.T, b *sso.Tab) {
 		other.Name = "gw-2"
 		res := api.KillResult{Verified: true}
 		res.Nodes = []api.KilledNode{res.AsNode("gw-1"), other}
-		encoded, err := json.Marshal(orderreport.Kill{Request: api.KillRequest{Subject: "alice"}, Result: res}.Report())
+		encoded, err := json.Marshal(killreport.Kill{Request: api.KillRequest{Subject: "alice"}, Result: res}.Report())
 		if err != nil {
 			t.Fatal(err)
 		}

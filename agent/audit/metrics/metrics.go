@@ -87,7 +87,7 @@ func New(version string, src Sources) *Metrics {
 	m.lateness = histogram(m, "deadline_lateness_seconds", "Time from a session's deadline to the end of its kill.")
 	m.orders = counterVec(m, "orders_total",
 		"Orders that this node has taken, by kind and by verdict: over or not-over.", "kind", "verdict")
-	for _, kind := range order.Kinds() {
+	for _, kind := range kill.Kinds() {
 		m.orders.WithLabelValues(string(kind), "not-over")
 	}
 	m.logins = counterVec(m, "logins_total", "Steps of signing in and out, by result.", "result")

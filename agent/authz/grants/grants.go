@@ -3,7 +3,7 @@
 // Package grants decides who may give, see and revoke access for a time. The node that takes a command checks it
 // against its own configuration.
 //
-// Package session stores grants, package authz lets rules read them, and package order spreads and proves the changes.
+// Package session stores grants, package authz lets rules read them, and package kill spreads and proves the changes.
 package grants
 
 import (

@@ -7,8 +7,8 @@ import (
 	"slices"
 )
 
-// Knowledge says what a comparison with a node is worth.
-type Knowledge struct {
+// SyncStatus says what a comparison with a node is worth.
+type SyncStatus struct {
 	Witness bool `json:"witness,omitempty"` // it has all that it has ever acknowledged
 	Current bool `json:"current,omitempty"` // it has all confirmed orders, and the next ones wait for it
 }
@@ -20,7 +20,7 @@ type CatchUp struct {
 	Promise  []string // the members at its stop, if it has promised
 	Behind   bool     // it has joined, or was restored
 	TooFew   bool     // it has met fewer nodes than a new cluster needs
-	Compared map[string]Knowledge
+	Compared map[string]SyncStatus
 }
 
 // Done reports whether the node may serve. It must keep its promise. One that is behind needs a node that is current.
@@ -45,7 +45,7 @@ func (c CatchUp) Done() bool {
 
 // Missing returns the members that the node has not met, and how many of them it needs at least until it is Done.
 func (c CatchUp) Missing() (unmet []string, needed int) {
-	compared := map[string]Knowledge{}
+	compared := map[string]SyncStatus{}
 	maps.Copy(compared, c.Compared)
 	c.Compared = compared
 	unmet = without(c.Members, append(slices.Collect(maps.Keys(compared)), c.Self))
@@ -55,7 +55,7 @@ func (c CatchUp) Missing() (unmet []string, needed int) {
 		if c.Done() {
 			break
 		}
-		compared[id] = Knowledge{Witness: true, Current: true}
+		compared[id] = SyncStatus{Witness: true, Current: true}
 		needed++
 	}
 	return unmet, needed

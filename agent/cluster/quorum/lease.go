@@ -13,34 +13,34 @@ import (
 //  1. The member stores its terms, and only then sends them to all others, again and again. Each answer is a grant for a
 //     time. The member serves only while those in the terms without a grant are no majority.
 //  2. An order passes the member over if a majority of those has stored the order, and afterwards testifies that its
-//     grant has long run out: see Terms.HaveLapsed.
+//     grant has long run out: see LeaseTerms.HaveLapsed.
 //  3. After a grant has run out, the next one counts only when the member has compared its sessions with that node.
 //  4. The member keeps old terms until those without the new ones are no majority.
 
 // hangMargin is the time in which the privileged process ends a hung proxy process, and with it all connections.
 const hangMargin = 12 * time.Second
 
-// Terms say on whose grants a member depends. The zero value means on nobody's.
-type Terms struct {
+// LeaseTerms say on whose grants a member depends. The zero value means on nobody's.
+type LeaseTerms struct {
 	Members []string      `json:"members,omitempty"`
 	Length  time.Duration `json:"length,omitempty"` // of a grant; live connections end after twice that time
 }
 
-// NewTerms returns the terms for a member, or the zero Terms if too many are stopped to pass it over.
-func NewTerms(self string, members, stopped []string, length time.Duration) Terms {
+// NewLeaseTerms returns the terms for a member, or the zero Terms if too many are stopped to pass it over.
+func NewLeaseTerms(self string, members, stopped []string, length time.Duration) LeaseTerms {
 	if !isMajority(members, self, without(members, stopped)) {
-		return Terms{}
+		return LeaseTerms{}
 	}
-	return Terms{members, length}
+	return LeaseTerms{members, length}
 }
 
 // Equal reports whether both have the same members and length.
-func (t Terms) Equal(other Terms) bool {
+func (t LeaseTerms) Equal(other LeaseTerms) bool {
 	return t.Length == other.Length && slices.Equal(t.Members, other.Members)
 }
 
 // HaveLapsed reports whether a witness may testify, after it has granted nothing for some time.
-func (t Terms) HaveLapsed(silence time.Duration) bool {
+func (t LeaseTerms) HaveLapsed(silence time.Duration) bool {
 	drift := t.Length / 100
 	return silence >= 2*t.Length+drift+hangMargin
 }
@@ -48,25 +48,25 @@ func (t Terms) HaveLapsed(silence time.Duration) bool {
 // Grant is the answer of another member to the terms.
 type Grant struct {
 	At    time.Duration // before the request
-	Terms Terms         // that the other node has now
+	Terms LeaseTerms    // that the other node has now
 }
 
 // Lease has the terms and the grants of a member.
 type Lease struct {
 	Self   string
-	Bound  []Terms  // as stored: none, the present ones, or the old and the new ones
-	Others []string // the other members of today
+	Bound  []LeaseTerms // as stored: none, the present ones, or the old and the new ones
+	Others []string     // the other members of today
 	Grants map[string]Grant
 }
 
 // Holds reports whether enough grants are younger than some lengths.
 func (l Lease) Holds(now, lengths time.Duration) bool {
-	return !slices.ContainsFunc(l.Bound, func(t Terms) bool { return !l.enough(t, now, lengths, nil) })
+	return !slices.ContainsFunc(l.Bound, func(t LeaseTerms) bool { return !l.enough(t, now, lengths, nil) })
 }
 
 // enough is Holds for one set of terms. With having, only the grants of nodes with those terms count. The grants of all
 // members are always enough, so operators can remove those that are lost.
-func (l Lease) enough(t Terms, now, lengths time.Duration, having *Terms) bool {
+func (l Lease) enough(t LeaseTerms, now, lengths time.Duration, having *LeaseTerms) bool {
 	lacks := func(id string) bool {
 		g, ok := l.Grants[id]
 		hasOtherTerms := having != nil && !g.Terms.Equal(*having)
@@ -85,16 +85,16 @@ func (l Lease) enough(t Terms, now, lengths time.Duration, having *Terms) bool {
 // Unbroken reports whether a node cannot have testified since its last grant.
 func (l Lease) Unbroken(id string, now time.Duration) bool {
 	g, ok := l.Grants[id]
-	return !slices.ContainsFunc(l.Bound, func(t Terms) bool { return t.Length > 0 && (!ok || now-g.At >= t.Length) })
+	return !slices.ContainsFunc(l.Bound, func(t LeaseTerms) bool { return t.Length > 0 && (!ok || now-g.At >= t.Length) })
 }
 
 // Names reports whether all terms name these members.
 func (l Lease) Names(ids []string) bool {
-	return !slices.ContainsFunc(l.Bound, func(t Terms) bool { return !slices.Equal(t.Members, ids) })
+	return !slices.ContainsFunc(l.Bound, func(t LeaseTerms) bool { return !slices.Equal(t.Members, ids) })
 }
 
 // Next returns Bound after the next step towards the wanted terms, if the member can take one.
-func (l Lease) Next(wanted Terms, now time.Duration) (_ []Terms, ok bool) {
+func (l Lease) Next(wanted LeaseTerms, now time.Duration) (_ []LeaseTerms, ok bool) {
 	switch {
 	case len(l.Bound) == 2 && l.Bound[1].Members == nil:
 		return nil, l.enough(l.Bound[0], now, 1, &l.Bound[1])

@@ -11,7 +11,7 @@ import "slices"
 // View is what the node that takes an order knows.
 type View struct {
 	Self    string
-	Witness bool     // see Knowledge
+	Witness bool     // see SyncStatus
 	Running []string // this node, and the members that are not known to be down
 	Known   []string // the nodes that the order has counted, and removed ones; only Passes reads it
 }
@@ -19,17 +19,17 @@ type View struct {
 // Member is what that node knows of another one.
 type Member struct {
 	ID       string
-	Stamp    Stamp    // of its latest record
-	Passable bool     // it has served nobody since its promise
-	Promise  []string // the members at its stop
-	Lapsed   Terms    // its terms, if this node's grant has long run out
+	Stamp    Stamp      // of its latest record
+	Passable bool       // it has served nobody since its promise
+	Promise  []string   // the members at its stop
+	Lapsed   LeaseTerms // its terms, if this node's grant has long run out
 }
 
 // Reply is what a member says about the missing ones, after it has stored the order.
 type Reply struct {
 	Witness bool
 	Stamps  map[string]Stamp
-	Lapsed  map[string]Terms
+	Lapsed  map[string]LeaseTerms
 }
 
 // voters returns the members of which a majority can pass m over.

@@ -16,10 +16,10 @@ func ids(letters string) []string { return strings.Split(letters, "") }
 
 func TestPasses(t *testing.T) {
 	stamp := Stamp{Version: 1}
-	terms := Terms{ids("abc"), time.Second}
+	terms := LeaseTerms{ids("abc"), time.Second}
 	stopped := Member{ID: "c", Stamp: stamp, Passable: true, Promise: ids("abc")}
 	silent := Member{ID: "c", Lapsed: terms}
-	agrees := Reply{Witness: true, Stamps: map[string]Stamp{"c": stamp}, Lapsed: map[string]Terms{"c": terms}}
+	agrees := Reply{Witness: true, Stamps: map[string]Stamp{"c": stamp}, Lapsed: map[string]LeaseTerms{"c": terms}}
 	sawReturn := Reply{Witness: true, Stamps: map[string]Stamp{"c": {Version: 2}}}
 
 	for _, c := range []struct {
@@ -62,8 +62,8 @@ func TestWouldPass(t *testing.T) {
 }
 
 func TestCatchUp(t *testing.T) {
-	witness := map[string]Knowledge{"b": {Witness: true}}
-	current := map[string]Knowledge{"b": {Witness: true, Current: true}}
+	witness := map[string]SyncStatus{"b": {Witness: true}}
+	current := map[string]SyncStatus{"b": {Witness: true, Current: true}}
 
 	for _, c := range []struct {
 		name     string
@@ -78,7 +78,7 @@ func TestCatchUp(t *testing.T) {
 		{"REMOVED_COUNT_AS_COMPARED", CatchUp{Members: ids("ab"), Promise: ids("abc")}, false},
 		{"JOIN_AT_ANY_NODE", CatchUp{Members: ids("abc"), Behind: true, Compared: witness}, false},
 		{"COMPARE_BEFORE_ANNOUNCE",
-			CatchUp{Members: ids("abc"), Promise: ids("abc"), Compared: map[string]Knowledge{"b": {}}}, false},
+			CatchUp{Members: ids("abc"), Promise: ids("abc"), Compared: map[string]SyncStatus{"b": {}}}, false},
 	} {
 		c.progress.Self = "a"
 		if got := c.progress.Done(); got != c.want {
@@ -89,14 +89,14 @@ func TestCatchUp(t *testing.T) {
 
 func TestLease(t *testing.T) {
 	const length = 10 * time.Second
-	terms := Terms{ids("abc"), length}
-	lease := Lease{Self: "a", Bound: []Terms{terms}, Others: ids("bc"), Grants: map[string]Grant{"b": {Terms: terms}}}
+	terms := LeaseTerms{ids("abc"), length}
+	lease := Lease{Self: "a", Bound: []LeaseTerms{terms}, Others: ids("bc"), Grants: map[string]Grant{"b": {Terms: terms}}}
 
 	ending := lease
-	ending.Bound = []Terms{terms, {}}
-	_, dropsUntold := ending.Next(Terms{}, 0)
+	ending.Bound = []LeaseTerms{terms, {}}
+	_, dropsUntold := ending.Next(LeaseTerms{}, 0)
 	ending.Grants = map[string]Grant{"b": {}}
-	_, dropsTold := ending.Next(Terms{}, 0)
+	_, dropsTold := ending.Next(LeaseTerms{}, 0)
 
 	for _, c := range []struct {
 		name      string

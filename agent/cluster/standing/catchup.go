@@ -16,8 +16,8 @@ import (
 
 // knowledge is not current for a new member that the lease does not name yet: an order that passes this node over
 // might not know of that member.
-func (k *Keeper) knowledge() quorum.Knowledge {
-	return quorum.Knowledge{Witness: k.isWitness(), Current: k.hasAllOrders() && k.lease.names(k.memberIDs())}
+func (k *Keeper) knowledge() quorum.SyncStatus {
+	return quorum.SyncStatus{Witness: k.isWitness(), Current: k.hasAllOrders() && k.lease.names(k.memberIDs())}
 }
 
 func (k *Keeper) isWitness() bool { return k.catchUp.done.Load() || !k.IsBehind() }
@@ -34,7 +34,7 @@ type catchUp struct {
 	done atomic.Bool
 
 	mu       sync.Mutex
-	compared map[string]quorum.Knowledge // by ID
+	compared map[string]quorum.SyncStatus // by ID
 }
 
 // announceReturn has another node store that this one runs. Call done after the comparison that follows.
@@ -48,7 +48,7 @@ func (k *Keeper) announceReturn(ctx context.Context, id roster.ID) (done func(),
 	return func() {
 		k.catchUp.mu.Lock()
 		defer k.catchUp.mu.Unlock()
-		k.catchUp.compared[string(id)] = reply.Knowledge
+		k.catchUp.compared[string(id)] = reply.SyncStatus
 	}, err
 }
 
@@ -111,7 +111,7 @@ func (k *Keeper) Warnings() []string {
 func (k *Keeper) IsForming() bool { return k.cfg.Size > 0 && !k.isWitness() }
 
 // metAll reports whether this node has compared its sessions with enough members to begin a cluster.
-func (k *Keeper) metAll(compared map[string]quorum.Knowledge) bool {
+func (k *Keeper) metAll(compared map[string]quorum.SyncStatus) bool {
 	names := map[string]bool{}
 	for _, m := range k.members.All() {
 		if _, met := compared[string(m.ID)]; met || m.ID == k.self {

@@ -33,10 +33,10 @@ type recordsRequest struct {
 }
 
 type recordsReply struct {
-	Index   map[string]quorum.Stamp `json:"index,omitempty"`   // of all members, if the digest differs
-	Records []sealed                `json:"records,omitempty"` // of the wanted ones, as many as fit
-	Lapsed  map[string]quorum.Terms `json:"lapsed,omitempty"`  // see testify
-	quorum.Knowledge
+	Index   map[string]quorum.Stamp      `json:"index,omitempty"`   // of all members, if the digest differs
+	Records []sealed                     `json:"records,omitempty"` // of the wanted ones, as many as fit
+	Lapsed  map[string]quorum.LeaseTerms `json:"lapsed,omitempty"`  // see testify
+	quorum.SyncStatus
 }
 
 func (k *Keeper) askRecords(ctx context.Context, id roster.ID, req recordsRequest) (recordsReply, error) {
@@ -47,8 +47,8 @@ func (k *Keeper) answerRecords(_ context.Context, _ roster.ID, req recordsReques
 	if k.learnRecords(req.Give) {
 		k.OffersChanged()
 	}
-	reply := recordsReply{Knowledge: k.knowledge(),
-		Index: map[string]quorum.Stamp{}, Lapsed: map[string]quorum.Terms{}}
+	reply := recordsReply{SyncStatus: k.knowledge(),
+		Index: map[string]quorum.Stamp{}, Lapsed: map[string]quorum.LeaseTerms{}}
 	if req.Store && k.records.store() != nil { // storeRecords reports that
 		reply.Witness = false
 	}

@@ -42,11 +42,11 @@ func (l *lease) holds(lengths time.Duration) bool {
 }
 
 // offered returns the terms to send, and whether any bind this node.
-func (l *lease) offered() (_ quorum.Terms, bound bool) {
+func (l *lease) offered() (_ quorum.LeaseTerms, bound bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if len(l.state.Bound) == 0 {
-		return quorum.Terms{}, false
+		return quorum.LeaseTerms{}, false
 	}
 	return l.state.Bound[len(l.state.Bound)-1], true
 }
@@ -96,19 +96,19 @@ func (l *lease) names(ids []string) bool {
 }
 
 // next returns the terms that bind this node after the next step towards the wanted ones, if it can take one.
-func (l *lease) next(wanted quorum.Terms) (_ []quorum.Terms, ok bool) {
+func (l *lease) next(wanted quorum.LeaseTerms) (_ []quorum.LeaseTerms, ok bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.state.Next(wanted, l.now())
 }
 
-func (l *lease) bind(list []quorum.Terms) {
+func (l *lease) bind(list []quorum.LeaseTerms) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.state.Bound = list
 }
 
-func readTerms(dir string) (list []quorum.Terms, err error) {
+func readTerms(dir string) (list []quorum.LeaseTerms, err error) {
 	path := filepath.Join(dir, leaseFile)
 	body, err := os.ReadFile(path)
 	if errors.Is(err, fs.ErrNotExist) {

@@ -19,9 +19,9 @@ func (stoppedClock) Wall() time.Time       { return time.Now() }
 
 func TestPauseUsesUpALease(t *testing.T) {
 	var paused time.Duration
-	terms := quorum.Terms{Members: []string{"a", "b", "c"}, Length: 5 * time.Second}
+	terms := quorum.LeaseTerms{Members: []string{"a", "b", "c"}, Length: 5 * time.Second}
 	l := &lease{clock: stoppedClock{}, paused: func() time.Duration { return paused },
-		state: quorum.Lease{Self: "a", Bound: []quorum.Terms{terms}, Grants: map[string]quorum.Grant{}}}
+		state: quorum.Lease{Self: "a", Bound: []quorum.LeaseTerms{terms}, Grants: map[string]quorum.Grant{}}}
 	l.setMembers(terms.Members)
 	l.granted("b", quorum.Grant{At: l.now(), Terms: terms})
 	if !l.holds(1) {
@@ -47,8 +47,8 @@ func (e forgettingEngine) Forget(string) { e.onForget() }
 
 func TestResetKeepsTheLeaseWhileAMemberIsSilent(t *testing.T) {
 	k, _, _ := newMembers(t, "a")
-	terms := quorum.Terms{Members: k.memberIDs(), Length: time.Minute}
-	k.lease.bind([]quorum.Terms{terms})
+	terms := quorum.LeaseTerms{Members: k.memberIDs(), Length: time.Minute}
+	k.lease.bind([]quorum.LeaseTerms{terms})
 	k.lease.granted(k.members.Others()[0].ID, quorum.Grant{At: k.lease.now(), Terms: terms}) // forgotten first
 
 	var renewals sync.WaitGroup
@@ -75,7 +75,7 @@ func TestNewMemberGrantsBeforeItHasCaughtUp(t *testing.T) {
 	asker, k, _ := newMembers(t, "a")
 	k.catchUp.done.Store(false)
 	grants := func() bool {
-		request := renewal{Terms: quorum.Terms{Members: k.memberIDs(), Length: time.Minute}, Yours: k.ownRecord().stamp}
+		request := renewal{Terms: quorum.LeaseTerms{Members: k.memberIDs(), Length: time.Minute}, Yours: k.ownRecord().stamp}
 		_, err := k.answerGrant(t.Context(), asker.self, request)
 		return err == nil
 	}

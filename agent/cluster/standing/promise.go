@@ -137,7 +137,7 @@ func (k *Keeper) View() quorum.View {
 
 // FactsOf returns what package quorum needs to know of another member, or of one that was just removed.
 func (k *Keeper) FactsOf(id roster.ID) quorum.Member {
-	facts := k.LastWordOf(id).Facts
+	facts := k.LastKnownStateOf(id).Facts
 	if r := k.records.get(id); r.id != "" {
 		facts = r.facts()
 	}

@@ -31,7 +31,7 @@ func (k *Keeper) loadLease(grants map[string]session.Instant) error {
 	k.lease.bind(list)
 	for id, at := range grants {
 		at = at.Add(k.lease.paused())
-		unknown := quorum.Terms{Length: -1}
+		unknown := quorum.LeaseTerms{Length: -1}
 		k.lease.granted(roster.ID(id), quorum.Grant{At: time.Duration(at), Terms: unknown})
 	}
 	k.updateLeaseMembers()
@@ -55,14 +55,14 @@ func (k *Keeper) LeaseOver(lengths time.Duration) bool {
 }
 
 // wantedTerms returns the zero terms if no order could pass this node over.
-func (k *Keeper) wantedTerms() quorum.Terms {
+func (k *Keeper) wantedTerms() quorum.LeaseTerms {
 	if k.cfg.OnlyStrict == nil || !k.cfg.OnlyStrict() {
-		return quorum.Terms{}
+		return quorum.LeaseTerms{}
 	}
 	members := k.promiseTo()
 	runs := func(node string) bool { return !k.records.get(roster.ID(node)).Stopped }
 	stopped := slices.DeleteFunc(slices.Clone(members), runs)
-	return quorum.NewTerms(string(k.self), members, stopped, max(k.cfg.StrictAfter(), minLease)*renewals/(renewals-1))
+	return quorum.NewLeaseTerms(string(k.self), members, stopped, max(k.cfg.StrictAfter(), minLease)*renewals/(renewals-1))
 }
 
 // keepLease renews the grants and changes the terms, until ctx is done. It rests while there are no terms.
@@ -101,7 +101,7 @@ func (k *Keeper) keepLease(ctx context.Context) {
 	}
 }
 
-func (k *Keeper) changeTerms(wanted quorum.Terms) {
+func (k *Keeper) changeTerms(wanted quorum.LeaseTerms) {
 	list, ok := k.lease.next(wanted)
 	if !ok {
 		return

@@ -9,7 +9,7 @@
 //	promise.go   the promise of a stopped member; catchup.go has its return
 //	behind.go    a node that has joined, or was restored
 //	lease.go     the lease of a strict member; renewal.go and witness.go have the two sides
-//	lastword.go  what removed nodes have last said
+//	lastknown.go what removed nodes have last said
 package standing
 
 import (
@@ -83,7 +83,7 @@ type Keeper struct {
 	leftovers []byte     // for that record, from the stop on
 
 	catchUp   catchUp
-	lastWords lastWords
+	lastKnown lastKnown
 
 	lease   *lease
 	leasing chan struct{} // has room for one: the members or the configuration have changed
@@ -96,8 +96,8 @@ func New(c Config) *Keeper {
 	k := &Keeper{
 		cfg: c, members: c.Fanout.Members, self: self,
 		records: newRecords(c.Dir), publishing: make(chan struct{}, 1), leasing: make(chan struct{}, 1),
-		catchUp:   catchUp{compared: map[string]quorum.Knowledge{}},
-		lastWords: lastWords{byID: map[roster.ID]LastWord{}},
+		catchUp:   catchUp{compared: map[string]quorum.SyncStatus{}},
+		lastKnown: lastKnown{byID: map[roster.ID]LastKnownState{}},
 		witness:   witness{last: map[roster.ID]renewal{}},
 		lease: &lease{clock: c.Clock, paused: c.Paused,
 			state: quorum.Lease{Self: string(self), Grants: map[string]quorum.Grant{}}},
@@ -137,9 +137,9 @@ func (k *Keeper) IsStopping() bool { return k.stopping.Load() }
 
 func (k *Keeper) memberIDs() []string { return roster.IDs(k.members.All()) }
 
-// Forget takes a removed node off the roster, and keeps only its last word.
+// Forget takes a removed node off the roster, and keeps only its last known state.
 func (k *Keeper) Forget(id roster.ID) {
-	k.lastWords.keepRecord(k.records.get(id))
+	k.lastKnown.keepRecord(k.records.get(id))
 	k.records.drop(id)
 	k.members.Forget(id)
 	k.engine.Forget(string(id))

@@ -20,9 +20,9 @@ var askGrant = fanout.Question[renewal, fanout.Nothing]{Kind: fanout.KindGrant, 
 
 // renewal asks for a grant.
 type renewal struct {
-	Terms quorum.Terms `json:"terms"`
-	Own   quorum.Stamp `json:"own"`   // of the asking node's record
-	Yours quorum.Stamp `json:"yours"` // of the witness's record: a stop that the asking node learns of is then a later one
+	Terms quorum.LeaseTerms `json:"terms"`
+	Own   quorum.Stamp      `json:"own"`   // of the asking node's record
+	Yours quorum.Stamp      `json:"yours"` // of the witness's record: a stop that the asking node learns of is then a later one
 	// Boot and Sent order the requests.
 	Boot uint64          `json:"boot"`
 	Sent session.Instant `json:"sent"`
@@ -51,7 +51,7 @@ func (k *Keeper) answerGrant(_ context.Context, from roster.ID, r renewal) (none
 
 // mayGrant reports whether this node can't have lost an order for which it testified under these terms. A new member
 // must grant before it has caught up, because it can only catch up with a node that holds its lease.
-func (k *Keeper) mayGrant(t quorum.Terms) bool {
+func (k *Keeper) mayGrant(t quorum.LeaseTerms) bool {
 	unnamed := t.Members != nil && !slices.Contains(t.Members, string(k.self))
 	return k.isWitness() || unnamed || k.hasJustJoined()
 }
@@ -79,12 +79,12 @@ func (k *Keeper) leaseOf(id roster.ID) (renewal, bool) {
 }
 
 // testify returns the terms of a member if this node's grant has long run out, and otherwise the zero terms.
-func (k *Keeper) testify(id roster.ID) quorum.Terms {
+func (k *Keeper) testify(id roster.ID) quorum.LeaseTerms {
 	now := k.cfg.Clock.Boot()
 	r, leased := k.leaseOf(id)
 	hasLapsed := leased && r.Terms.HaveLapsed(now.Sub(r.heard))
 	if !hasLapsed || k.stopping.Load() || slices.Contains(roster.IDs(k.members.Reachable()), string(id)) {
-		return quorum.Terms{}
+		return quorum.LeaseTerms{}
 	}
 	return r.Terms
 }

@@ -59,7 +59,7 @@ type Config struct {
 	// Record adds a change to the audit trail. By is the operator, or empty.
 	Record func(by api.Caller, change string)
 	// Conclude judges and records a removal.
-	Conclude func(order.Order) api.KillResult
+	Conclude func(kill.Request) api.KillResult
 	// Borrow gets a connection from the newest process, after Retire: see Lend.
 	Borrow func(ctx context.Context, name, instance string) (Spare, error)
 }

@@ -85,7 +85,7 @@ func (h *Hub) Revoke(req api.ConnectorRevocation, by api.Caller) (res api.Connec
 	if t, err := dialout.ParseToken(req.Token); err == nil {
 		id = t.Grant.ID
 	}
-	o := order.Order{By: by, Connector: name, Request: api.KillRequest{Timeout: req.Timeout}}
+	o := kill.Request{By: by, Connector: name, Params: api.KillRequest{Timeout: req.Timeout}}
 	change := "connector " + name + " is removed"
 	switch {
 	case (id == "") == (name == ""):
@@ -110,9 +110,9 @@ func (h *Hub) Revoke(req api.ConnectorRevocation, by api.Caller) (res api.Connec
 }
 
 // remove signs and spreads a removal, and judges the result.
-func (h *Hub) remove(o order.Order, id, name string) (res api.ConnectorRevocationResult, err error) {
+func (h *Hub) remove(o kill.Request, id, name string) (res api.ConnectorRevocationResult, err error) {
 	ctx := context.Background()
-	if wait := o.Request.Timeout.Duration(); wait > 0 {
+	if wait := o.Params.Timeout.Duration(); wait > 0 {
 		var cancel context.CancelFunc
 		ctx, cancel = context.WithTimeout(ctx, wait)
 		defer cancel()

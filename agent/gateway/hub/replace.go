@@ -61,7 +61,7 @@ func (h *Hub) makeRoom(c dialout.Claims, join *rate.Limiter) error {
 	}
 
 	join.Reserve()
-	o := order.Order{Connector: c.Name}
+	o := kill.Request{Connector: c.Name}
 	o.End.Message = fmt.Sprintf("connector %s is removed: it is away, and the token %s gives its name to another host",
 		c.Name, c.Token)
 	if _, err := h.remove(o, dialout.RemovalID(c.Name, c.Generation.Next(now)), c.Name); err != nil {

@@ -47,7 +47,7 @@ type Config struct {
 	Log   *slog.Logger
 
 	Participant *Participant
-	Orders      order.Doer
+	Orders      kill.Doer
 	Fanout      *fanout.Fanout
 
 	// Record adds a drill to the audit trail, and waits for the disk.
@@ -166,7 +166,7 @@ func (r *run) carryOut(ctx context.Context, by api.Caller) api.Verdict {
 	var reporting sync.WaitGroup
 	reporting.Go(func() { r.collect(ctx, q, 0) })
 	req := api.KillRequest{Session: s.ID.String(), Reason: "drill"}
-	kill := r.Orders.Do(ctx, order.Order{Kind: order.Kill, Request: req, By: by, Drill: true})
+	kill := r.Orders.Do(ctx, kill.Request{Kind: kill.Kill, Params: req, By: by, Drill: true})
 	reporting.Wait()
 
 	life := min(max(4*slowest, shortestLife), longestLife)
@@ -250,7 +250,7 @@ func (r *run) ask(ctx context.Context, q question, patience time.Duration,
 }
 
 // takeKill adds the members that only the kill has named, and returns its verdict.
-func (r *run) takeKill(kill order.Result) api.Verdict {
+func (r *run) takeKill(kill kill.Result) api.Verdict {
 	if kill.Verdict == nil {
 		r.node(r.self).Kill = &api.DrilledStream{Error: "the kill was refused: " + kill.Problems()}
 		return api.Verdict{}

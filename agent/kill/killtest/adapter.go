@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package ordertest stands in for package order in the tests of those who give orders.
-package ordertest
+// Package killtest stands in for package kill in the tests of those who give orders.
+package killtest
 
 import (
 	"context"
@@ -12,24 +12,24 @@ import (
 	"github.com/curfew-proxy/curfew/internal/session"
 )
 
-// Adapter is an order.Doer that knows no locks, sockets or statements.
+// Adapter is an kill.Doer that knows no locks, sockets or statements.
 type Adapter struct {
 	EndMatching func(context.Context, session.Match, session.End) (int, error)
 	EndSession  func(context.Context, session.ID, session.End) error
 	// Confirming is called before the end. Its result waits until all nodes have stored the end. It may be nil.
 	Confirming func() (wait func(context.Context) error)
-	// EndExtensions is called for Order.Session if a node has not confirmed the end. It may be nil.
+	// EndExtensions is called for Request.Session if a node has not confirmed the end. It may be nil.
 	EndExtensions func(session.ID)
 }
 
-// Do implements order.Doer.
-func (a Adapter) Do(ctx context.Context, o order.Order) order.Result {
+// Do implements kill.Doer.
+func (a Adapter) Do(ctx context.Context, o kill.Request) kill.Result {
 	confirmed := func(context.Context) error { return nil }
 	if a.Confirming != nil {
 		confirmed = a.Confirming()
 	}
 
-	var res order.Result
+	var res kill.Result
 	if !o.Session.IsZero() {
 		res.Err = a.EndSession(ctx, o.Session, o.End)
 	}
@@ -38,7 +38,7 @@ func (a Adapter) Do(ctx context.Context, o order.Order) order.Result {
 		res.EndedHere += ended
 		res.Err = errors.Join(res.Err, err)
 	}
-	if res.Err != nil || o.Proof != order.Await {
+	if res.Err != nil || o.Proof != kill.Await {
 		return res
 	}
 
@@ -49,6 +49,6 @@ func (a Adapter) Do(ctx context.Context, o order.Order) order.Result {
 			a.EndExtensions(o.Session)
 		}
 	}
-	res.Verdict = new(api.Judge(o.Request, res.KillResult))
+	res.Verdict = new(api.Judge(o.Params, res.KillResult))
 	return res
 }

@@ -18,7 +18,7 @@ import (
 	"github.com/curfew-proxy/curfew/internal/session"
 )
 
-// alone is the order.Members of a node without a cluster.
+// alone is the kill.Members of a node without a cluster.
 type alone struct{}
 
 func (alone) FindSessions(context.Context, api.KillRequest, session.End, int) ([]session.ID, []string) {
@@ -28,7 +28,7 @@ func (alone) KilledNodes(context.Context, api.KillRequest, api.KillResult, sessi
 	return nil
 }
 
-// noRecords is an order.Recorder.
+// noRecords is an kill.Recorder.
 type noRecords struct{}
 
 func (noRecords) Killed(api.KillRequest, api.KillResult, api.Caller, error) error        { return nil }
@@ -37,7 +37,7 @@ func (noRecords) LockOrdered(string, api.Lock, api.KillResult, api.Caller, strin
 
 // killer takes the orders of operators and of providers.
 type killer struct {
-	*order.Executor
+	*kill.Executor
 	Revoker *Revoker
 }
 

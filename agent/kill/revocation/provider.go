@@ -76,7 +76,7 @@ func (r *Revoker) endOrphaned(ids []session.ID, end session.End) {
 	if len(ids) == 0 {
 		return
 	}
-	if _, err := r.signal(context.Background(), order.Order{Sessions: ids, End: end, Proof: order.None}); err != nil {
+	if _, err := r.signal(context.Background(), kill.Request{Sessions: ids, End: end, Proof: kill.None}); err != nil {
 		r.Log.Error("sessions of a removed provider not ended", "error", err)
 	}
 }

@@ -5,7 +5,7 @@
 // Package revocation turns what providers say into orders (revoker.go), and ends sessions whose provider is silent or
 // removed (provider.go). Package signals receives the messages of providers.
 //
-// Package order carries out all orders, on every node and also for sessions that are being created.
+// Package kill carries out all orders, on every node and also for sessions that are being created.
 package revocation
 
 import (
@@ -48,7 +48,7 @@ type Config struct {
 	Providers        func() Providers
 	ProvidersChanged <-chan struct{}
 	// Orders carries out, proves and records the orders. Simulations leave it nil, and can then only use Run.
-	Orders *order.Executor
+	Orders *kill.Executor
 }
 
 // Revoker ends sessions by order of providers. It implements providerlogout.Revoker and signals.Sessions. Safe for concurrent use.
@@ -57,14 +57,14 @@ type Revoker struct{ Config }
 // New returns a Revoker.
 func New(c Config) *Revoker {
 	if c.Orders == nil {
-		c.Orders = order.New(order.Config{Table: c.Table, Clock: c.Clock})
+		c.Orders = kill.New(kill.Config{Table: c.Table, Clock: c.Clock})
 	}
 	return &Revoker{c}
 }
 
 // signal carries out the order of a provider, and returns how many sessions it has ended here.
-func (r *Revoker) signal(ctx context.Context, o order.Order) (int, error) {
-	o.Kind = order.Signal
+func (r *Revoker) signal(ctx context.Context, o kill.Request) (int, error) {
+	o.Kind = kill.Signal
 	res := r.Orders.Do(ctx, o)
 	return res.EndedHere, res.Err
 }
@@ -75,13 +75,13 @@ func (r *Revoker) Known(issuer, sid string) bool { return r.Table.HasSID(issuer,
 // End ends all sessions that match, on every node, and refuses sessions of sign-ins that began before. It returns how many ended on
 // this node. Without an error the order is durable.
 func (r *Revoker) End(ctx context.Context, who session.Match, end session.End) (int, error) {
-	return r.signal(ctx, order.Order{Who: []session.Match{who}, End: end, Proof: order.Later})
+	return r.signal(ctx, kill.Request{Who: []session.Match{who}, End: end, Proof: kill.Later})
 }
 
 // EndFor is End for a session that this node does not know. It remembers the order for a shorter time. Strangers can
 // name such sessions, so it asks no other node for a proof.
 func (r *Revoker) EndFor(ctx context.Context, who session.Match, end session.End, remember time.Duration) (int, error) {
-	return r.signal(ctx, order.Order{Who: []session.Match{who}, End: end, Keep: remember, Proof: order.None})
+	return r.signal(ctx, kill.Request{Who: []session.Match{who}, End: end, Keep: remember, Proof: kill.None})
 }
 
 // KilledLocally raises the cutoff of a "curfew kill --local" that ran at a time, so that it counts as other kills do.
@@ -101,7 +101,7 @@ func (r *Revoker) EndUntilFresh(ctx context.Context, who session.Match, end sess
 	if who.Issuer == "" || !who.ID.IsZero() || who.Unnamed {
 		return 0, errors.New("a fresh sign-in can be asked of a user, or of a session, of a provider")
 	}
-	return r.signal(ctx, order.Order{Who: []session.Match{who}, End: end, FreshSince: &since, Proof: order.Later})
+	return r.signal(ctx, kill.Request{Who: []session.Match{who}, End: end, FreshSince: &since, Proof: kill.Later})
 }
 
 func (r *Revoker) sessions(match func(*session.Session) bool) (list []session.Session) {
@@ -158,5 +158,5 @@ func (r *Revoker) endSessions(ctx context.Context, ids []session.ID, end session
 	if len(ids) == 0 {
 		return 0, nil
 	}
-	return r.signal(ctx, order.Order{Sessions: ids, End: end, Proof: order.Later})
+	return r.signal(ctx, kill.Request{Sessions: ids, End: end, Proof: kill.Later})
 }

@@ -39,7 +39,7 @@ func newRevoker(t *testing.T) (*Revoker, map[string]session.Session) {
 		}
 		made[[]string{"alice1", "alice2", "other", "bob", "unnamed", "named"}[i]] = s
 	}
-	orders := order.New(order.Config{Table: table, Clock: clock, Retention: func() time.Duration { return 0 }})
+	orders := kill.New(kill.Config{Table: table, Clock: clock, Retention: func() time.Duration { return 0 }})
 	return New(Config{Table: table, Clock: clock, Orders: orders}), made
 }
 

@@ -74,7 +74,7 @@ func TestAGroupCanMatterElsewhere(t *testing.T) {
 		"at another node":  func(_, b *node) { b.policy = []string{"temps"} },
 		"at an older node": func(a, _ *node) { a.askErr = fanout.ErrUnknown },
 		"at a silent node": func(a, _ *node) { a.askErr = errors.New("silent") },
-		"for a lock":       func(a, _ *node) { a.Orders.Do(t.Context(), order.Order{Locks: []session.Lock{lock}}) },
+		"for a lock":       func(a, _ *node) { a.Orders.Do(t.Context(), kill.Request{Locks: []session.Lock{lock}}) },
 		"for any group":    func(a, _ *node) { a.cfg.PolicyGroups = func() ([]string, bool) { return nil, true } },
 	} {
 		a, b := newPair(t)

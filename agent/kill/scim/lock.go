@@ -45,7 +45,7 @@ func (p *Provisioner) locksOf(k directory.Key) []session.Lock {
 
 // addLocks adds the locks on all targets of a user to an order. It also adds those that are in force, so that all nodes
 // have to confirm them: the client may repeat a request that was not confirmed.
-func (p *Provisioner) addLocks(ctx context.Context, o *order.Order, r *directory.Record, t targets) error {
+func (p *Provisioner) addLocks(ctx context.Context, o *kill.Request, r *directory.Record, t targets) error {
 	if p.cfg.Table == nil {
 		return nil
 	}
@@ -126,7 +126,7 @@ func (p *Provisioner) notLiftedElsewhere(ctx context.Context, locks []session.Lo
 
 // unlock lifts locks. It waits for the other nodes, so that the user can sign in at each, but does not need them.
 func (p *Provisioner) unlock(ctx context.Context, locks []session.Lock, why string) error {
-	return p.Orders.Do(ctx, order.Order{Lift: locks, End: p.endFor("unlocked", why)}).Err
+	return p.Orders.Do(ctx, kill.Request{Lift: locks, End: p.endFor("unlocked", why)}).Err
 }
 
 // releaseNames takes the targets of a user who becomes active out of the client's locks on users who have given them
@@ -153,7 +153,7 @@ func (p *Provisioner) releaseNames(ctx context.Context, r *directory.Record) err
 		}
 		if rest.Name != "" || len(rest.Users) > 0 {
 			locks := []session.Lock{rest}
-			o := order.Order{Kind: order.Deactivation, Locks: locks, NewLocks: locks,
+			o := kill.Request{Kind: kill.Deactivation, Locks: locks, NewLocks: locks,
 				End: p.endFor(session.ReasonLocked, rest.End.Message)}
 			if err := p.Orders.Do(ctx, o).Err; err != nil {
 				return err

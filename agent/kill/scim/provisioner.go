@@ -50,7 +50,7 @@ type ProvisionerConfig struct {
 	UserName, ExternalID string
 
 	Sessions Sessions
-	Orders   order.Doer
+	Orders   kill.Doer
 	Count    func(outcome string)
 	Log      *slog.Logger
 }

@@ -20,7 +20,7 @@ type notOverError struct{ verdict api.Verdict }
 func (e notOverError) Error() string { return "access may not be over: " + e.verdict.String() }
 
 // mustRepeat returns why the client must repeat a deactivation, or nil.
-func mustRepeat(res order.Result, now time.Time) error {
+func mustRepeat(res kill.Result, now time.Time) error {
 	if res.Verdict == nil || !res.NeedsRetry() {
 		return res.Err
 	}

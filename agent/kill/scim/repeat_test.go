@@ -28,7 +28,7 @@ func TestAStatementDoesNotMakeADirectoryRetryForEver(t *testing.T) {
 			Running: []api.RunningStatement{{Count: 1, Since: now.Add(-c.age)}}}
 		res.Verdict = new(api.Judge(api.KillRequest{}, res))
 
-		if err := mustRepeat(order.Result{KillResult: res}, now); (err != nil) != c.repeat {
+		if err := mustRepeat(kill.Result{KillResult: res}, now); (err != nil) != c.repeat {
 			t.Errorf("%s: %v", name, err)
 		}
 	}

@@ -79,7 +79,7 @@ func newNode(t *testing.T, change ...func(*ProvisionerConfig)) *node {
 	}
 	c := ProvisionerConfig{Name: "hr", Issuer: issuer, UserName: meansName, Sessions: n, Log: log,
 		Count: func(string) {},
-		Orders: order.New(order.Config{Table: n.table, Clock: clock, Raise: n.raiseAll, Members: n, Recorder: n,
+		Orders: kill.New(kill.Config{Table: n.table, Clock: clock, Raise: n.raiseAll, Members: n, Recorder: n,
 			Retention: func() time.Duration { return time.Hour }})}
 	for _, f := range change {
 		f(&c)

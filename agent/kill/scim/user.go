@@ -115,7 +115,7 @@ func (p *Provisioner) update(ctx context.Context, k directory.Key, c *userChange
 	}
 	if known, err := p.lookUp(k); err == nil && c.deactivates && len(p.cfg.Directory.Fanout.Members.Reachable()) > 0 {
 		early := p.orderFor(p.exactTargets(&known), d) // live connections do not wait for a slow node
-		early.Proof = order.None
+		early.Proof = kill.None
 		p.Orders.Do(ctx, early) // deactivate repeats it, and reports both
 	}
 	release, err := p.acquire(ctx, k)
@@ -200,11 +200,11 @@ func (p *Provisioner) deactivate(ctx context.Context, r directory.Record, d *dea
 }
 
 // orderFor returns the order that ends the sessions of targets. Unlike a lock, that also works on nodes of older releases.
-func (p *Provisioner) orderFor(t targets, d *deactivation) order.Order {
+func (p *Provisioner) orderFor(t targets, d *deactivation) kill.Request {
 	if d.end.At.IsZero() {
 		d.end = p.endFor(session.ReasonProvider, d.change)
 	}
-	return order.Order{Kind: order.Deactivation, Who: p.matches(t), End: d.end}
+	return kill.Request{Kind: kill.Deactivation, Who: p.matches(t), End: d.end}
 }
 
 func (p *Provisioner) endFor(reason session.Reason, change string) session.End {

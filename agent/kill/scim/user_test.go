@@ -74,7 +74,7 @@ func TestSCIMLiftsOnlyItsOwnLocks(t *testing.T) {
 	n.lockedOut(alice)
 	operators := session.Lock{ID: "abc", Name: alice.Email,
 		End: session.End{Reason: session.ReasonLocked, At: time.Now()}}
-	if err := n.Orders.Do(t.Context(), order.Order{Locks: []session.Lock{operators}}).Err; err != nil {
+	if err := n.Orders.Do(t.Context(), kill.Request{Locks: []session.Lock{operators}}).Err; err != nil {
 		t.Fatal(err)
 	}
 	n.patch(user, on)

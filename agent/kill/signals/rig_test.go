@@ -230,7 +230,7 @@ func (g *rig) issuer() string { return g.server.URL + "/tenant" }
 // config returns the configuration of a Signals with the rig's transmitter.
 func (g *rig) config() Config {
 	return Config{Transmitters: []Transmitter{g.cfg}, Sessions: g.sessions,
-		Orders: ordertest.Adapter{EndMatching: g.sessions.End}, Log: slog.New(slog.NewTextHandler(g.logs, nil)), Count: g.counts.add, Now: g.clock.now}
+		Orders: killtest.Adapter{EndMatching: g.sessions.End}, Log: slog.New(slog.NewTextHandler(g.logs, nil)), Count: g.counts.add, Now: g.clock.now}
 }
 
 func (g *rig) receiver(change ...func(*Transmitter)) *receiver {

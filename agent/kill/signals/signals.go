@@ -26,7 +26,7 @@ type Config struct {
 	Count    func(event string) // may be nil; the events are in outcomes.go
 	Now      func() time.Time   // the wall clock; default: time.Now
 	// Orders carries out webhooks and deactivations.
-	Orders order.Doer
+	Orders kill.Doer
 	// SCIM keeps provisioned users and their locks. Without it, users are only in memory, and there are no locks.
 	SCIM *scim.Service
 	// Before is the Signals that this one replaces, or nil. Events that it has received are not received again.

@@ -79,7 +79,7 @@ func (s *Signals) kill(w http.ResponseWriter, r *http.Request) {
 	defer cancel()
 
 	by := api.Caller{Name: "webhook/" + h.cfg.Name, Source: netip.AddrPortFrom(source(r), 0)}
-	res := s.cfg.Orders.Do(ctx, order.Order{Kind: order.Webhook, By: by, Who: []session.Match{who},
+	res := s.cfg.Orders.Do(ctx, kill.Request{Kind: kill.Webhook, By: by, Who: []session.Match{who},
 		End: session.End{Reason: session.ReasonKilled, By: by.Name, Message: reason, At: s.cfg.Now()}})
 
 	log = log.With("issuer", who.Issuer, "subject", describe([]session.Match{who}), "sessions", res.EndedHere)
@@ -102,7 +102,7 @@ func (s *Signals) kill(w http.ResponseWriter, r *http.Request) {
 	s.cfg.Count(WebhookEnded)
 	log.Info("webhook", "outcome", WebhookEnded, "reason", reason)
 
-	answer := api.KillSignaled{Ended: res.EndedHere, Unseen: orderreport.UnseenWork(res.KillResult)}
+	answer := api.KillSignaled{Ended: res.EndedHere, Unseen: killreport.UnseenWork(res.KillResult)}
 	if res.Problems() != "" {
 		answer.Verdict = res.Verdict
 	}

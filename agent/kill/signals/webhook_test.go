@@ -24,7 +24,7 @@ func withHooks(c *Config) {
 	c.Webhooks = []Webhook{{Name: "any", Tokens: []string{anyToken}}, {Name: "bound", Tokens: []string{"old" + boundToken, boundToken}, Issuer: provider}}
 }
 
-func kill(h http.Handler, token, body string, headers ...string) *httptest.ResponseRecorder {
+func postKill(h http.Handler, token, body string, headers ...string) *httptest.ResponseRecorder {
 	return ask(h, "POST", "/v1/kill", body, append([]string{"Authorization", "Bearer " + token, "Content-Type", "application/json"}, headers...)...)
 }
 
@@ -76,7 +76,7 @@ func TestWebhook(t *testing.T) {
 		{"huge", anyToken, `{"subject":"` + strings.Repeat("a", 1<<20) + `"}`, "!too big"},
 		{"not UTF-8", anyToken, "{\"subject\":\"\xff\"}", "!UTF-8"},
 	} {
-		w := kill(s, tc.token, tc.body)
+		w := postKill(s, tc.token, tc.body)
 		did, counted := strings.Join(g.sessions.taken(), ", "), g.counts.all()
 		if wrong, is := strings.CutPrefix(tc.want, "!"); is {
 			if w.Code != http.StatusBadRequest || did != "" || counted != "webhook-refused:1" || !strings.Contains(strings.ReplaceAll(w.Body.String(), `\"`, `"`), wrong) {
@@ -93,7 +93,7 @@ func TestWebhook(t *testing.T) {
 
 func TestWebhookTellsWhoAndWhy(t *testing.T) {
 	g := newRig(t)
-	kill(g.signals(withHooks), anyToken, `{"subject":"alice","reason":"Your contract has ended."}`)
+	postKill(g.signals(withHooks), anyToken, `{"subject":"alice","reason":"Your contract has ended."}`)
 	if want := (session.End{Reason: session.ReasonKilled, By: "webhook/any", Message: "Your contract has ended.", At: g.clock.now()}); g.sessions.last != want {
 		t.Errorf("%+v", g.sessions.last)
 	}
@@ -112,7 +112,7 @@ func TestWebhookTakesAnyReason(t *testing.T) {
 		`"` + strings.Repeat("a", 100_000) + `"`: strings.Repeat("a", 1021) + "...",
 	} {
 		g := newRig(t)
-		w := kill(g.signals(withHooks), anyToken, `{"subject":"alice","reason":`+reason+`}`)
+		w := postKill(g.signals(withHooks), anyToken, `{"subject":"alice","reason":`+reason+`}`)
 		if w.Code != http.StatusOK || g.sessions.last.Message != want {
 			t.Errorf("%.40s: %d %s, with the reason %.40q", reason, w.Code, w.Body, g.sessions.last.Message)
 		}
@@ -122,14 +122,14 @@ func TestWebhookTakesAnyReason(t *testing.T) {
 // leavesWork ends a session that has used a tcp service.
 type leavesWork struct{}
 
-func (leavesWork) Do(context.Context, order.Order) order.Result {
-	return order.Result{EndedHere: 1, KillResult: api.KillResult{TCPServices: []string{"mongo"}}}
+func (leavesWork) Do(context.Context, kill.Request) kill.Result {
+	return kill.Result{EndedHere: 1, KillResult: api.KillResult{TCPServices: []string{"mongo"}}}
 }
 
 func TestWebhookNamesWorkThatMayContinue(t *testing.T) {
 	s := newRig(t).signals(withHooks, func(c *Config) { c.Orders = leavesWork{} })
 
-	body := kill(s, anyToken, `{"subject":"alice"}`).Body.String()
+	body := postKill(s, anyToken, `{"subject":"alice"}`).Body.String()
 	if !strings.Contains(body, `"tcp_services":["mongo"]`) || !strings.Contains(body, "work that was begun in mongo") {
 		t.Errorf("answer: %s", body)
 	}
@@ -140,11 +140,11 @@ func TestWebhookRefusals(t *testing.T) {
 	s := g.signals(withHooks)
 	for name, w := range map[string]*httptest.ResponseRecorder{
 		"no token":        ask(s, "POST", "/v1/kill", `{"subject":"alice"}`, "Content-Type", "application/json"),
-		"wrong token":     kill(s, "x", `{"subject":"alice"}`),
-		"a pusher's":      kill(s, pushToken, `{"subject":"alice"}`),
-		"two tokens":      kill(s, anyToken, `{"subject":"alice"}`, "Authorization", "Bearer "+anyToken),
+		"wrong token":     postKill(s, "x", `{"subject":"alice"}`),
+		"a pusher's":      postKill(s, pushToken, `{"subject":"alice"}`),
+		"two tokens":      postKill(s, anyToken, `{"subject":"alice"}`, "Authorization", "Bearer "+anyToken),
 		"another scheme":  ask(s, "POST", "/v1/kill", `{"subject":"alice"}`, "Authorization", "Basic "+anyToken, "Content-Type", "application/json"),
-		"no webhook here": kill(g.signals(), anyToken, `{"subject":"alice"}`),
+		"no webhook here": postKill(g.signals(), anyToken, `{"subject":"alice"}`),
 	} {
 		if w.Code != http.StatusUnauthorized || w.Header().Get("WWW-Authenticate") != "Bearer" {
 			t.Errorf("%s: %d %s", name, w.Code, w.Body)
@@ -162,12 +162,12 @@ func TestWebhookRefusals(t *testing.T) {
 		t.Errorf("form: %d", w.Code)
 	}
 	g.sessions.set(errors.New("disk full"))
-	if w := kill(s, anyToken, `{"subject":"alice"}`); w.Code != http.StatusServiceUnavailable || strings.Contains(w.Body.String(), "disk") || g.counts.of(WebhookFailed) != 1 {
+	if w := postKill(s, anyToken, `{"subject":"alice"}`); w.Code != http.StatusServiceUnavailable || strings.Contains(w.Body.String(), "disk") || g.counts.of(WebhookFailed) != 1 {
 		t.Errorf("sessions that cannot be ended: %d %s", w.Code, w.Body)
 	}
 	codes := map[int]int{}
 	for range 100 {
-		codes[kill(s, "x", "").Code]++
+		codes[postKill(s, "x", "").Code]++
 	}
 	if codes[http.StatusTooManyRequests] < 30 || g.counts.of(WebhookLimited) != codes[http.StatusTooManyRequests] {
 		t.Errorf("answers to a hundred wrong tokens: %v", codes)

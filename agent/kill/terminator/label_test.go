@@ -25,7 +25,7 @@ func TestALocalKillNamesUsersWithOpaqueSubjects(t *testing.T) {
 		Destroyed: []bpf.Record{{Socket: session.Socket{Leg: session.ClientLeg}}}}, 0)
 	res.Verified = true
 
-	report := orderreport.Kill{Request: api.KillRequest{All: true}, Result: res, Local: true}.Report()
+	report := killreport.Kill{Request: api.KillRequest{All: true}, Result: res, Local: true}.Report()
 	if !strings.Contains(report.Verdict, "for 00u1a2b3 (signed in as alice@example.com)") {
 		t.Errorf("verdict: %s", report.Verdict)
 	}

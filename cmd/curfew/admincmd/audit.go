@@ -183,7 +183,7 @@ func auditedProcesses(r *api.AuditRecord) []string {
 		return nil
 	}
 
-	report := orderreport.ProcessReport{Counts: p.ProcessCounts, List: p.List, Survivors: p.Survivors}
+	report := killreport.ProcessReport{Counts: p.ProcessCounts, List: p.List, Survivors: p.Survivors}
 	parts := append([]string{report.Brief()}, report.Notes(1)...)
 	if p.Error != "" && r.Verdict == nil { // a verdict has it, too
 		parts = append(parts, "processes were not checked: "+p.Error)

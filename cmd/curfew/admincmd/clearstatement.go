@@ -62,7 +62,7 @@ func (a *app) clearStatements(ctx context.Context, req api.ClearRequest) error {
 		}
 	} else {
 		for _, s := range res.Cleared {
-			fmt.Fprintln(a.Out, "cleared:", text.Clean(orderreport.NameStatement(s)))
+			fmt.Fprintln(a.Out, "cleared:", text.Clean(killreport.NameStatement(s)))
 		}
 	}
 	return notCleared(req, res)

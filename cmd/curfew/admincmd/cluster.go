@@ -272,7 +272,7 @@ func (a *app) showChange(answer any, verdict *api.Verdict, running []api.Running
 		return err
 	}
 
-	words := orderreport.Words{Doubt: orderreport.RemovalDoubt, Partial: done}
+	words := killreport.VerdictText{Doubt: killreport.RemovalDoubt, Partial: done}
 	words.Done, words.After, _ = strings.Cut(done, "; ")
-	return cmp.Or(a.ShowVerdict(orderreport.Of(*verdict, words, running...)), err)
+	return cmp.Or(a.ShowVerdict(killreport.Of(*verdict, words, running...)), err)
 }

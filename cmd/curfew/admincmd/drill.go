@@ -57,19 +57,19 @@ func (a *app) drill(ctx context.Context) error {
 		err = a.printDrill(res)
 	}
 
-	return cmp.Or(a.ShowVerdict(orderreport.Of(res.Verdict, a.drillWords(res))), err)
+	return cmp.Or(a.ShowVerdict(killreport.Of(res.Verdict, a.drillWords(res))), err)
 }
 
 // drillWords counts only the nodes that the drill has tested.
-func (a *app) drillWords(res api.DrillResult) orderreport.Words {
+func (a *app) drillWords(res api.DrillResult) killreport.VerdictText {
 	inState := map[string]int{}
 	for _, n := range res.Nodes {
 		inState[n.State]++
 	}
 
-	where := cmp.Or(orderreport.OnOnlyMember(res.OnlyMember), " on "+text.Count(inState[api.DrillPassed], "node"))
-	words := orderreport.Words{Doubt: "The drill has FAILED", Repeat: a.repeat()}
-	words.Done = "The drill has passed" + where + ", in " + orderreport.Took(res.Took.Duration())
+	where := cmp.Or(killreport.OnOnlyMember(res.OnlyMember), " on "+text.Count(inState[api.DrillPassed], "node"))
+	words := killreport.VerdictText{Doubt: "The drill has FAILED", Repeat: a.repeat()}
+	words.Done = "The drill has passed" + where + ", in " + killreport.Took(res.Took.Duration())
 	if n := inState[api.DrillStopped]; n > 0 {
 		words.After = "It has not tested " + text.Count(n, "stopped node") + "."
 	}

@@ -73,7 +73,7 @@ func (a *app) printGranted(res api.GrantResult) error {
 	}
 
 	end := cli.Limits{Deadline: g.Until, Left: g.Left.Duration()}
-	fmt.Fprintln(a.Out, text.Clean(fmt.Sprintf("%s has the grant %s, which %s", orderreport.Holder(g), g.Name, end)))
+	fmt.Fprintln(a.Out, text.Clean(fmt.Sprintf("%s has the grant %s, which %s", killreport.Holder(g), g.Name, end)))
 	if len(res.Services) > 0 {
 		fmt.Fprintln(a.Out, "rules that read it:", text.Clean(listing.FirstFew(res.Services, ", ")))
 	}
@@ -102,7 +102,7 @@ and those that you may give. The audit trail has earlier ones.`,
 
 			t := cli.NewTable(a.Out, "ID", "WHO", "GRANT", "ENDS", "BY", "REASON")
 			for _, g := range list {
-				t.Row(g.ID, orderreport.Holder(g), g.Name, text.In(g.Left.Duration()), g.By, g.Reason)
+				t.Row(g.ID, killreport.Holder(g), g.Name, text.In(g.Left.Duration()), g.By, g.Reason)
 			}
 			return t.Flush()
 		},
@@ -111,7 +111,7 @@ and those that you may give. The audit trail has earlier ones.`,
 
 // warnOfGrants names grants that a command has left in force.
 func (a *app) warnOfGrants(list []api.Grant) {
-	for _, warning := range orderreport.GrantsLeft(list, nil) {
+	for _, warning := range killreport.GrantsLeft(list, nil) {
 		a.Warnf("%s", a.Aim(warning))
 	}
 }

@@ -177,7 +177,7 @@ func (a *app) kill(ctx context.Context, req api.KillRequest, local bool, target 
 	} else if err := a.printKill(ctx, req, res, local); err != nil {
 		return err
 	}
-	return a.concludeKill(orderreport.Kill{Request: req, Result: res, Local: local, Verbose: a.verbose, Repeat: a.repeat()})
+	return a.concludeKill(killreport.Kill{Request: req, Result: res, Local: local, Verbose: a.verbose, Repeat: a.repeat()})
 }
 
 // killByName is the form of kill --local that the hint of a hung agent has.

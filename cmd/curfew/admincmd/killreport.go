@@ -44,7 +44,7 @@ func (a *app) printEnded(res api.KillResult) error {
 	}
 	a.Say("check: " + check(res) + layers)
 	a.Say(res.Statements().String())
-	a.Say(orderreport.OfProcesses(res).Summary())
+	a.Say(killreport.OfProcesses(res).Summary())
 	return a.printKilledNodes(res.Nodes)
 }
 

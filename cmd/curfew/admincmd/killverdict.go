@@ -17,7 +17,7 @@ import (
 )
 
 // concludeKill shows the verdict on a kill, and returns the error for its exit code: see the help of kill.
-func (a *app) concludeKill(k orderreport.Kill) error {
+func (a *app) concludeKill(k killreport.Kill) error {
 	report := k.Report()
 	if !k.Missed() {
 		return a.ShowVerdict(report)
@@ -43,7 +43,7 @@ func noMatch(req api.KillRequest, res api.KillResult, notAsked string) error {
 		none.Hint = "list them with: curfew connections --all-nodes"
 	}
 
-	none.Err = fmt.Errorf("%w%s", none.Err, orderreport.OnOnlyMember(res.OnlyMember))
+	none.Err = fmt.Errorf("%w%s", none.Err, killreport.OnOnlyMember(res.OnlyMember))
 	if notAsked != "" {
 		none.Err = fmt.Errorf("%w on this node; there may be some on %s", none.Err, notAsked)
 	}
@@ -76,16 +76,16 @@ func (a *app) asVerdict(err error) error {
 		advice = cmp.Or(advice, e.Hint)
 	}
 
-	doubt := orderreport.AccessDoubt
+	doubt := killreport.AccessDoubt
 	switch {
 	case a.Given("dry-run") == "true":
-		doubt = orderreport.DryRunDoubt
+		doubt = killreport.DryRunDoubt
 	case a.Running.Name() == "revoke":
-		doubt = orderreport.RevocationDoubt
+		doubt = killreport.RevocationDoubt
 	case a.Running.Name() == "drill":
-		doubt = orderreport.DrillDoubt
+		doubt = killreport.DrillDoubt
 	}
-	return a.FailedVerdict(orderreport.OfError(doubt, err.Error(), advice))
+	return a.FailedVerdict(killreport.OfError(doubt, err.Error(), advice))
 }
 
 // killFailed gives an exit code to an error of kill that has none. Code 1 must mean only that no session matches: after

@@ -125,7 +125,7 @@ func (a *app) printUnlock(req api.UnlockRequest, res api.UnlockResult) (err erro
 		err = a.PrintJSON(res)
 	}
 
-	report := orderreport.OfUnlock(res, unlockVerdict(req, res), lockedWho)
+	report := killreport.OfUnlock(res, unlockVerdict(req, res), lockedWho)
 	return cmp.Or(a.ShowVerdict(report), err)
 }
 

@@ -85,7 +85,7 @@ func (a *app) printProcesses(list []api.Process) error {
 	t := cli.NewTable(a.Out, header...)
 	for _, p := range list {
 		cells := []string{p.User + names.Suffix(p.User, p.Issuer), p.Node, p.Service, p.Session.Short(), strconv.Itoa(p.PID),
-			p.Program, p.UnixUser, text.Ago(p.Started), orderreport.SharedProcesses(p)}
+			p.Program, p.UnixUser, text.Ago(p.Started), killreport.SharedProcesses(p)}
 		t.Row(cells[:len(header)]...)
 	}
 	return t.Flush()
@@ -102,20 +102,20 @@ func (a *app) explainProcesses(ctx context.Context, q api.ProcessQuery, list api
 		note(`hint: only an ssh service on an agent's own host can; see docs/guides/ssh.md`)
 		return
 	case isEmpty && q.Service != "": // the name may be misspelt
-		note("note: no process matches; the services that track them are: %s", orderreport.ShortenNames(list.Tracked))
+		note("note: no process matches; the services that track them are: %s", killreport.ShortenNames(list.Tracked))
 	case isEmpty && q != api.ProcessQuery{}:
 		note("note: no process matches")
 		a.suggestNames(ctx, q.Subject)
 	case isEmpty && len(list.Tracked) > 0:
-		note("note: found no process that was started through %s", orderreport.ShortenNames(list.Tracked))
+		note("note: found no process that was started through %s", killreport.ShortenNames(list.Tracked))
 	}
 
-	revoked := orderreport.ProcessReport{Survivors: api.Survivors{Revoked: list.Revoked}}
+	revoked := killreport.ProcessReport{Survivors: api.Survivors{Revoked: list.Revoked}}
 	for _, line := range revoked.Notes(maxListed) {
 		note("note: %s", a.Aim(line))
 	}
 	if len(list.Untracked) > 0 {
-		note(`note: not covered, because their processes aren't tracked: %s`, orderreport.ShortenNames(list.Untracked))
+		note(`note: not covered, because their processes aren't tracked: %s`, killreport.ShortenNames(list.Untracked))
 	}
 	if list.Total > len(list.Processes) {
 		a.Warnf("these are %d of %d; choose fewer with --subject, --service or --node", len(list.Processes), list.Total)

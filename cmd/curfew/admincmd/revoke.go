@@ -60,7 +60,7 @@ The exit code is one of:
 			} else {
 				err = a.printEnded(res.Result)
 			}
-			return cmp.Or(a.ShowVerdict(orderreport.OfRevocation(res, a.repeat())), err)
+			return cmp.Or(a.ShowVerdict(killreport.OfRevocation(res, a.repeat())), err)
 		},
 	}
 

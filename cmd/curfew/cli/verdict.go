@@ -12,10 +12,10 @@ import (
 
 // ShowVerdict prints the end of an order's answer, and must be the last to print. It returns the verdict on a failure
 // as an error with exit code 3, so that it is the last line then, too.
-func (a *App) ShowVerdict(r orderreport.Report) error {
+func (a *App) ShowVerdict(r killreport.Report) error {
 	a.ShowAboveVerdict(r)
 
-	if r.Level == orderreport.Bad {
+	if r.Level == killreport.Bad {
 		return a.FailedVerdict(r.Verdict)
 	}
 	a.Say(r.Verdict)
@@ -34,7 +34,7 @@ func (a *App) FailedVerdict(line string) error {
 }
 
 // ShowAboveVerdict prints all of a report but its verdict.
-func (a *App) ShowAboveVerdict(r orderreport.Report) {
+func (a *App) ShowAboveVerdict(r killreport.Report) {
 	for _, line := range r.Details {
 		a.Say(line)
 	}

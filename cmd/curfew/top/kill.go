@@ -49,9 +49,9 @@ type preview struct {
 // ordered returns the notice about a kill.
 func ordered(req api.KillRequest, res api.KillResult, err error) notice {
 	if err != nil {
-		return failure(orderreport.AccessDoubt, err)
+		return failure(killreport.AccessDoubt, err)
 	}
-	return notice(orderreport.Kill{Request: req, Result: res}.ReportWithLock())
+	return notice(killreport.Kill{Request: req, Result: res}.ReportWithLock())
 }
 
 // openDialog asks about the selected session or connection, and finds out what would end.
@@ -153,7 +153,7 @@ const maxPrograms = 4
 // describeProcesses returns the lines about the processes of a dry run, each after a line break.
 func describeProcesses(found api.KillResult) string {
 	var b strings.Builder
-	report := orderreport.OfProcesses(found)
+	report := killreport.OfProcesses(found)
 	if summary := report.Summary(); summary != "" {
 		b.WriteString("\n" + text.Clean(summary))
 	}
@@ -161,7 +161,7 @@ func describeProcesses(found api.KillResult) string {
 		b.WriteString("\n  " + text.Clean(line))
 	}
 
-	if line := orderreport.Unseen(found); line != "" {
+	if line := killreport.Unseen(found); line != "" {
 		b.WriteString("\n" + text.Clean(line))
 	}
 	return b.String()

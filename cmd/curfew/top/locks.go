@@ -61,9 +61,9 @@ func (m *model) pressInUnlock(key tea.KeyPressMsg) tea.Cmd {
 	return func() tea.Msg {
 		res, err := m.Agent.Unlock(m.ctx, api.UnlockRequest{ID: l.ID})
 		if api.ExceptVerdict(err) != nil {
-			return failure(orderreport.UnlockDoubt, err)
+			return failure(killreport.UnlockDoubt, err)
 		}
-		return notice(orderreport.OfUnlock(res, res.Judged(), (*api.Lock).Target))
+		return notice(killreport.OfUnlock(res, res.Judged(), (*api.Lock).Target))
 	}
 }
 

@@ -16,7 +16,7 @@ import (
 )
 
 // notice is the answer to the last order. It takes the place of the last events and the keys, until the next key.
-type notice orderreport.Report
+type notice killreport.Report
 
 // failure returns the notice about an order that has no result.
 func failure(doubt string, err error) notice {
@@ -24,12 +24,12 @@ func failure(doubt string, err error) notice {
 	if e, ok := errors.AsType[*api.Error](err); ok {
 		hint = e.Hint
 	}
-	return notice{Level: orderreport.Bad, Verdict: orderreport.OfError(doubt, err.Error(), hint)}
+	return notice{Level: killreport.Bad, Verdict: killreport.OfError(doubt, err.Error(), hint)}
 }
 
 // lines returns the verdict in its colour, and as much of the rest as fits into a height.
 func (n notice) lines(width, height int) []string {
-	styles := map[orderreport.Level]lipgloss.Style{orderreport.Good: good, orderreport.Warn: warning, orderreport.Bad: bad}
+	styles := map[killreport.Level]lipgloss.Style{killreport.Good: good, killreport.Warn: warning, killreport.Bad: bad}
 
 	var lines []string
 	add := func(style lipgloss.Style, lead string, texts ...string) {

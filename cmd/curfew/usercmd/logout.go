@@ -102,8 +102,8 @@ func (a *app) forgetSession(agent *client.Agent, ended api.Session, atProvider b
 // concludeLogout shows the verdict on the sign-out at one agent. It begins with the given words.
 func (a *app) concludeLogout(out api.LoggedOut, signed string, agent *client.Agent) error {
 	done := fmt.Sprintf("%s out of %s", signed, agent.Address)
-	words := orderreport.Words{Done: done, Doubt: orderreport.SignOutDoubt, Partial: done}
-	return a.ShowVerdict(orderreport.Of(out.Judged(), words))
+	words := killreport.VerdictText{Done: done, Doubt: killreport.SignOutDoubt, Partial: done}
+	return a.ShowVerdict(killreport.Of(out.Judged(), words))
 }
 
 // logoutOfMembers ends the separate sessions that the user has at other members of the agent's cluster.
@@ -112,7 +112,7 @@ func (a *app) logoutOfMembers(ctx context.Context, agent *client.Agent) (failed 
 	for _, member := range unsure {
 		a.Warnf("you may still have a session at %s; end it with `curfew logout --agent %s`",
 			member.Address, shell.Quote(member.Address.String()))
-		failed = a.FailedVerdict(orderreport.OfError(orderreport.SignOutDoubt, "a node with a separate session has not answered",
+		failed = a.FailedVerdict(killreport.OfError(killreport.SignOutDoubt, "a node with a separate session has not answered",
 			"sign out there when it is back, or ask an operator to kill your sessions"))
 	}
 	for _, member := range members {

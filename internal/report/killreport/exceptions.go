@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-package orderreport
+package killreport
 
 import (
 	"slices"
@@ -17,7 +17,7 @@ var mayLeaveWork = []api.ProblemKind{
 }
 
 // claimOver returns the words for a successful kill of a user's whole access. Proven says what it showed.
-func claimOver(w Words, proven string, verdict api.Verdict) Words {
+func claimOver(w VerdictText, proven string, verdict api.Verdict) VerdictText {
 	w.Done = "Access is over: " + proven
 	switch {
 	case verdict.Has(api.ProblemSecondCluster):

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-package orderreport
+package killreport
 
 import (
 	"slices"
@@ -16,7 +16,7 @@ type Kill struct {
 
 	Local   bool   // it was made without the agent
 	Verbose bool   // the details also name the programs that have ended
-	Repeat  string // as in Words, but with neither --local nor a lock
+	Repeat  string // as in VerdictText, but with neither --local nor a lock
 }
 
 // Report puts the kill into words.
@@ -92,7 +92,7 @@ func doubtOf(req api.KillRequest) string {
 	return "The kill is incomplete"
 }
 
-func (k Kill) words(verdict api.Verdict) Words {
+func (k Kill) words(verdict api.Verdict) VerdictText {
 	req := k.Request
 	res := k.Result
 	req.Lock = req.Lock || res.Lock != nil // also if it wasn't asked for
@@ -102,7 +102,7 @@ func (k Kill) words(verdict api.Verdict) Words {
 	}
 	ended, endedAny := describeEnded(res, 0, k.where()+forPeople(res))
 
-	w := Words{Done: capitalize(ended), Doubt: doubtOf(req), Repeat: k.Repeat}
+	w := VerdictText{Done: capitalize(ended), Doubt: doubtOf(req), Repeat: k.Repeat}
 	if len(res.People) > 0 {
 		w.People = namePeople(res)
 	}
@@ -145,7 +145,7 @@ func (k Kill) words(verdict api.Verdict) Words {
 }
 
 // wordsForNothing is mostly for the repeat of a kill. A statement that is no longer listed was not always undone.
-func (k Kill) wordsForNothing(w Words, verdict api.Verdict) Words {
+func (k Kill) wordsForNothing(w VerdictText, verdict api.Verdict) VerdictText {
 	const mayHaveCommitted = "A statement that has ended by itself may have committed."
 	const mayBeForgotten = "But an earlier statement may still run: in the last week, a node has given up on one, " +
 		"or has lost its list in a crash. Look for it at the database."

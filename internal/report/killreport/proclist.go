@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-package orderreport
+package killreport
 
 import (
 	"cmp"
@@ -62,7 +62,7 @@ func (r ProcessReport) counts() string {
 	case c.GoOn > 0:
 		parts = append(parts, fmt.Sprintf("%d still running", c.GoOn))
 	}
-	if c.Lost > 0 && !r.DryRun { // orderreport.Unseen has those of a dry run
+	if c.Lost > 0 && !r.DryRun { // killreport.Unseen has those of a dry run
 		parts = append(parts, fmt.Sprintf("%d lost track of", c.Lost))
 	}
 	return strings.Join(parts, ", ")

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package orderreport puts the result of an order into words. The command line, curfew top and the dashboard all show
+// Package killreport puts the result of an order into words. The command line, curfew top and the dashboard all show
 // these words. Whether an order has succeeded is decided by api.Judge, and not here.
 // The hint for each kind of problem is in agent/api/problemkind.go.
 //
@@ -16,7 +16,7 @@
 //	unseen.go      what Curfew cannot see
 //
 // The texts have names from strangers, and are not cleaned for terminals. A command always ends its text.
-package orderreport
+package killreport
 
 import (
 	"slices"
@@ -48,8 +48,8 @@ type Report struct {
 	Hints    []string `json:"hints,omitempty"` // for the failures whose hint is not in the verdict
 }
 
-// Words has the parts of a verdict that depend on the kind of order.
-type Words struct {
+// VerdictText has the parts of a verdict that depend on the kind of order.
+type VerdictText struct {
 	Done  string // what a successful order has done, without a full stop
 	After string // a further sentence after a success, or empty
 
@@ -69,7 +69,7 @@ const (
 
 // Of returns the report of an order that ends no session by itself, such as a removal. Running has the statements that
 // may still run.
-func Of(v api.Verdict, w Words, running ...api.RunningStatement) Report {
+func Of(v api.Verdict, w VerdictText, running ...api.RunningStatement) Report {
 	var r Report
 	r.addRunning(running)
 	r.conclude(adviseClearing(v, api.KillResult{Running: running}), w)
@@ -97,7 +97,7 @@ func sentences(first, second string) string {
 var endsInWords = lazy.Regexp(` \pL+$`)
 
 // conclude adds the problems of a verdict, and then writes the verdict's line. It must come after all other warnings.
-func (r *Report) conclude(v api.Verdict, w Words) {
+func (r *Report) conclude(v api.Verdict, w VerdictText) {
 	for _, p := range v.Warnings() {
 		r.Warnings = append(r.Warnings, strings.TrimSuffix(p.Text+"; "+p.Hint, "; "))
 	}
@@ -117,7 +117,7 @@ func (r *Report) conclude(v api.Verdict, w Words) {
 }
 
 // fail says what is left, and what to do about the worst of it.
-func (r *Report) fail(failures []api.OrderProblem, w Words) {
+func (r *Report) fail(failures []api.OrderProblem, w VerdictText) {
 	if w.Partial != "" {
 		r.Details = slices.Insert(r.Details, 0, w.Partial)
 	}

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-package orderreport
+package killreport
 
 import (
 	"cmp"
@@ -18,7 +18,7 @@ type Response struct {
 	Result any // must encode as a JSON object
 }
 
-// NewResponse returns the response for a verdict that isn't over. Doubt is as in Words.
+// NewResponse returns the response for a verdict that isn't over. Doubt is as in VerdictText.
 func NewResponse(result any, verdict api.Verdict, doubt string) Response {
 	var texts []string
 	var hint string

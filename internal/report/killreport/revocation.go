@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-package orderreport
+package killreport
 
 import (
 	"fmt"
@@ -9,7 +9,7 @@ import (
 	"github.com/curfew-proxy/curfew/agent/api"
 )
 
-// OfRevocation returns the report of the revocation of grants. Repeat is as in Words.
+// OfRevocation returns the report of the revocation of grants. Repeat is as in VerdictText.
 func OfRevocation(res api.RevokeResult, repeat string) Report {
 	var r Report
 	r.addStatements(res.Result)
@@ -23,7 +23,7 @@ func OfRevocation(res api.RevokeResult, repeat string) Report {
 	}
 	ended, _ := describeEnded(res.Result, res.Requests, where(res.Result))
 
-	w := Words{Done: "Revoked " + what + ": " + ended, After: "The sessions go on.", Doubt: RevocationDoubt,
+	w := VerdictText{Done: "Revoked " + what + ": " + ended, After: "The sessions go on.", Doubt: RevocationDoubt,
 		Partial: "revoked " + what + ": " + ended, Repeat: repeat}
 	if len(res.Remaining) > 0 {
 		w.After = "But access goes on, through another grant."
@@ -52,7 +52,7 @@ func OfUnlock(res api.UnlockResult, verdict api.Verdict, target func(*api.Lock) 
 		}
 	}
 
-	r.conclude(verdict, Words{Done: "Lifted " + lifted, Doubt: UnlockDoubt,
+	r.conclude(verdict, VerdictText{Done: "Lifted " + lifted, Doubt: UnlockDoubt,
 		Partial: "lifted " + lifted + " on the nodes that answered"})
 	return r
 }

@@ -50,7 +50,7 @@ async function preview() {
 }
 
 /**
- * showProcesses lists the processes of a dry run in the dialog. The texts come from the Go package orderreport.
+ * showProcesses lists the processes of a dry run in the dialog. The texts come from the Go package killreport.
  * @param {{process_forecast?: string, process_lines?: string[], process_notes?: string[], unseen?: string}} found
  */
 function showProcesses(found) {

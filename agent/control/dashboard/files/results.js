@@ -7,7 +7,7 @@ import { element } from "./dom.js";
 import { part } from "./parts.js";
 
 /**
- * The agent's words about an action, from the Go package orderreport, or those of the page.
+ * The agent's words about an action, from the Go package killreport, or those of the page.
  * @typedef {object} Report
  * @property {"good" | "warn" | "bad" | "pending"} level
  * @property {string} verdict

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package order carries out everything that takes access away: kills, locks, webhooks, deactivations, security events,
+// Package kill carries out everything that takes access away: kills, locks, webhooks, deactivations, security events,
 // sign-outs, removals and revocations. Each takes the same steps, and gets its verdict from api.Judge.
 //
 //	resolve.go, selector.go   whom an order means
@@ -20,7 +20,7 @@
 // A statement belongs to its person. So the end of one session also stops and reports what the person's earlier
 // connections have left behind. Members remember the newest 100 statements of a removed or stopped node, for up to an
 // hour. With more than that at a stopped node, the orders about other people fail, too.
-package order
+package kill
 
 import (
 	"context"
@@ -59,15 +59,15 @@ const (
 	None
 )
 
-// Order says whose access ends, why, and how much proof to await.
-type Order struct {
+// Request says whose access ends, why, and how much proof to await.
+type Request struct {
 	Kind  Kind
 	By    api.Caller  // default: End.By
 	End   session.End // a Kill needs none
 	Proof Proof
 
-	// Request selects the sessions of a Kill. The other kinds use the fields below.
-	Request api.KillRequest
+	// Params selects the sessions of a Kill. The other kinds use the fields below.
+	Params api.KillRequest
 	// Drill means that the caller records the result. The order is then neither recorded nor counted.
 	Drill bool
 
@@ -123,5 +123,5 @@ func (r Result) Problems() string {
 
 // Doer carries out orders. It must be safe for concurrent use.
 type Doer interface {
-	Do(context.Context, Order) Result
+	Do(context.Context, Request) Result
 }
