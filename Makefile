@@ -9,7 +9,7 @@ LDFLAGS := -X main.version=$(VERSION)
 
 # All targets compile with these settings, and so share one build cache.
 export CGO_ENABLED := 0
-export GOFLAGS := $(shell GO='$(GO)' bash -c '. test/scripts/goenv.sh && echo "$$GOFLAGS"')
+export GOFLAGS := $(shell GO='$(GO)' bash -c '. test/kit/scripts/goenv.sh && echo "$$GOFLAGS"')
 
 .PHONY: all help build packages image demo setup quick test test-long test-race soak pictures mutants kernels vm ansible kubernetes wine beside bench bench-cluster bench-vm check generate clean
 
@@ -21,13 +21,13 @@ build: ## the programs, in bin/
 	$(GO) build -ldflags "$(LDFLAGS)" -o $(BIN)/ ./cmd/curfew ./cmd/curfew-demo
 
 quick: ## format, vet and the tests that need no server
-	test/scripts/quick.sh
+	test/kit/scripts/quick.sh
 
 test: ## unit tests, and real agents with each kind of server (as root on Debian, it installs those)
-	test/scripts/test.sh main
+	test/kit/scripts/test.sh main
 
 check: ## linters, generated files and module files (root, to install the tools)
-	test/scripts/check.sh
+	test/kit/scripts/check.sh
 
 ## Now and then
 
@@ -39,17 +39,17 @@ demo: build ## the main job on this machine, in under a minute (the kernel's par
 	$(BIN)/curfew-demo
 
 setup: ## installs what the tests need (root); with DRY_RUN=1 it only says what
-	test/scripts/setup.sh
+	test/kit/scripts/setup.sh
 
 generate: ## the BPF objects, the cluster's messages and the JSON Schema, from their sources
-	test/scripts/setup.sh generate
+	test/kit/scripts/setup.sh generate
 	$(GO) generate ./...
 
 pictures: setup build ## the pictures in the documents (two minutes)
 	mkdir -p dist/pictures
-	$(GO) test ./test/dashboard -run TestPictures -count=1 -pictures $(CURDIR)/dist/pictures
+	$(GO) test ./test/suites/dashboard -run TestPictures -count=1 -pictures $(CURDIR)/dist/pictures
 	for picture in docs/images/*.png; do cp dist/pictures/$${picture##*/} $$picture; done
-	$(GO) test ./test/house -run Chart -count=1 -update
+	$(GO) test ./test/rules/conventions -run Chart -count=1 -update
 
 packages: ## .deb, .rpm and the users' archives, in dist/ (VERSION=1.2.3 sets the version)
 	packaging/build.sh
@@ -65,57 +65,57 @@ clean: ## removes what builds and tests have made or downloaded, except Debian's
 ## More tests
 
 test-long: ## the rest: further scenarios, all clients, oracles, loads, simulations and old releases
-	test/scripts/test.sh long
+	test/kit/scripts/test.sh long
 
 test-race: ## the unit tests under the race detector; "make test RACE=1" runs them so, too
-	test/scripts/test.sh race
+	test/kit/scripts/test.sh race
 
 # The seed of the bad week; 0 is a random one. The logs of its agents stay in dist/_artifacts.
 SEED ?= 0
 soak: build ## long partitions and oracles, 1,000 nodes, and a bad week (hours)
-	test/scripts/setup.sh soak
-	$(GO) test ./test/web -run JupyterLab -jupyter -v -count=1 -timeout 20m
-	$(GO) test ./test/cluster -run TestPartition -cut 5m -v -count=1
-	$(GO) test ./test/databases ./test/tunnels -run 'TestAccounts|SSHLogsIn' -outlive -parallel 6 -v -count=1 -timeout 20m
-	$(GO) test ./test/orders -seed $$(date +%s) -duration 30m -v -count=1 -timeout 50m
-	$(GO) test ./test/ontime -run 'Simulation|RealAgents' -seed $$(date +%s) -duration 30m -v -count=1 -timeout 80m
-	$(GO) test ./test/tunnels -run 'Direct|APause' -seed $$(date +%s) -duration 30m -pause 30m -v -count=1 -timeout 50m
-	$(GO) test ./test/life -seed $$(date +%s) -duration 30m -v -count=1 -timeout 50m
-	$(GO) test ./test/orders -run ThreeAgents -line 300ms -seed 0 -duration 10m -v -count=1 -timeout 40m
-	$(GO) test ./test/orders -run 'TestStatements$$' -line 300ms -seed 0 -duration 10m -v -count=1 -timeout 40m
-	$(GO) test ./test/life -line 300ms -seed 0 -duration 10m -v -count=1 -timeout 40m
-	$(GO) test ./test/requests -seed $$(date +%s) -duration 15m -v -count=1 -timeout 50m
-	$(GO) test ./test/model -large -v -count=1 -timeout 30m
-	$(GO) test ./test/zero -batches 50 -seed 0 -v -count=1 -timeout 60m
-	$(GO) test ./test/upgrade -run UnderLoad -upgrades 10 -v -count=1
-	$(GO) test ./test/sim -run TestFive -seeds 3 -v -count=1
-	$(GO) test ./test/sim -run TestMany -nodes 200 -v -count=1 -timeout 20m
-	$(GO) test ./test/sim -run TestMany -nodes 1000 -v -count=1 -timeout 60m
+	test/kit/scripts/setup.sh soak
+	$(GO) test ./test/suites/web -run JupyterLab -jupyter -v -count=1 -timeout 20m
+	$(GO) test ./test/suites/cluster -run TestPartition -cut 5m -v -count=1
+	$(GO) test ./test/suites/databases ./test/oracles/tunnels -run 'TestAccounts|SSHLogsIn' -outlive -parallel 6 -v -count=1 -timeout 20m
+	$(GO) test ./test/oracles/kills -seed $$(date +%s) -duration 30m -v -count=1 -timeout 50m
+	$(GO) test ./test/oracles/deadlines -run 'Simulation|RealAgents' -seed $$(date +%s) -duration 30m -v -count=1 -timeout 80m
+	$(GO) test ./test/oracles/tunnels -run 'Direct|APause' -seed $$(date +%s) -duration 30m -pause 30m -v -count=1 -timeout 50m
+	$(GO) test ./test/oracles/operations -seed $$(date +%s) -duration 30m -v -count=1 -timeout 50m
+	$(GO) test ./test/oracles/kills -run ThreeAgents -line 300ms -seed 0 -duration 10m -v -count=1 -timeout 40m
+	$(GO) test ./test/oracles/kills -run 'TestStatements$$' -line 300ms -seed 0 -duration 10m -v -count=1 -timeout 40m
+	$(GO) test ./test/oracles/operations -line 300ms -seed 0 -duration 10m -v -count=1 -timeout 40m
+	$(GO) test ./test/oracles/requests -seed $$(date +%s) -duration 15m -v -count=1 -timeout 50m
+	$(GO) test ./test/oracles/models -large -v -count=1 -timeout 30m
+	$(GO) test ./test/suites/lastbyte -batches 50 -seed 0 -v -count=1 -timeout 60m
+	$(GO) test ./test/suites/upgrade -run UnderLoad -upgrades 10 -v -count=1
+	$(GO) test ./test/oracles/simulation -run TestFive -seeds 3 -v -count=1
+	$(GO) test ./test/oracles/simulation -run TestMany -nodes 200 -v -count=1 -timeout 20m
+	$(GO) test ./test/oracles/simulation -run TestMany -nodes 1000 -v -count=1 -timeout 60m
 	mkdir -p dist
-	$(GO) test ./test/soak -run TestBadWeek -seed $(SEED) -duration 1h -pause 40ms -v -count=1 -timeout 80m \
+	$(GO) test ./test/oracles/soak -run TestBadWeek -seed $(SEED) -duration 1h -pause 40ms -v -count=1 -timeout 80m \
 		-artifacts -outputdir $(CURDIR)/dist
 
 mutants: setup ## removes one promise at a time from the code: a test must notice (an hour or two)
-	$(GO) run ./test/mutants
+	$(GO) run ./test/rules/mutants
 
 kernels: ## BPF, a deadline and a kill on each of Debian's kernels (minutes; SERIES=6.12 chooses one)
-	test/vm/kernels.sh $(SERIES)
+	test/hosts/vm/kernels.sh $(SERIES)
 
 KERNELS ?= 6.1 6.12
 vm: ## the service under systemd, in virtual machines with 6.1, 6.12, SELinux and arm64 (over an hour)
-	test/vm/vm.sh --all $(KERNELS)
-	test/vm/vm.sh --hardened $(lastword $(KERNELS))
-	test/vm/arm64.sh
+	test/hosts/vm/vm.sh --all $(KERNELS)
+	test/hosts/vm/vm.sh --hardened $(lastword $(KERNELS))
+	test/hosts/vm/arm64.sh
 
 ansible: ## the Ansible role builds, changes and upgrades a site of four containers with systemd (root, 20 minutes)
-	test/vm/ansible.sh
+	test/hosts/vm/ansible.sh
 
 kubernetes: ## the Kubernetes guides, on a real cluster in virtual machines (micromamba, half an hour)
-	test/vm/kubernetes.sh
+	test/hosts/vm/kubernetes.sh
 
 wine: ## the Windows program and its tests under Wine, against a real agent (minutes)
-	test/scripts/setup.sh wine
-	$(GO) test -tags wine ./test/wine -v -count=1 -timeout 20m
+	test/kit/scripts/setup.sh wine
+	$(GO) test -tags wine ./test/hosts/wine -v -count=1 -timeout 20m
 
 ## Benchmarks
 
@@ -130,36 +130,36 @@ beside: build ## also builds an earlier commit, in bin/beside (BESIDE=COMMIT cho
 		./cmd/curfew ./cmd/curfew-demo
 	rm -rf bin/beside/_source
 
-COMPARE = $(GO) run ./test/internal/beside -build $(BIN)
+COMPARE = $(GO) run ./test/kit/cmd/beside -build $(BIN)
 bench: beside ## ratios to that commit, HAProxy, nginx, PgBouncer, ssh -L and ss -K (two hours)
-	test/scripts/setup.sh bench
+	test/kit/scripts/setup.sh bench
 	$(GO) run ./test/bench -beside bin/beside/curfew
 	$(GO) run ./test/bench -beside bin/beside/curfew -loads end-fast,tunnel-end-fast -rounds 61
 	$(GO) run ./test/bench -beside bin/beside/curfew -web
 	$(GO) run ./test/bench -fips -loads idle,new-pq,bulk,requests
 	$(COMPARE) -turns 11 ./test/bench/kills Start
-	$(COMPARE) ./test/ontime 'ClosingTime|Crowd'
+	$(COMPARE) ./test/oracles/deadlines 'ClosingTime|Crowd'
 	$(COMPARE) -turns 5 ./test/bench/kills KillAll
 	$(COMPARE) ./test/bench/scale GroupKill
 	$(COMPARE) -turns 1 ./test/bench/kills 'LastByte|KillOne|ManyClients'
-	$(COMPARE) -turns 1 ./test/dashboard Dashboard
-	$(COMPARE) -turns 1 ./test/signin Logout -benchtime 10x
+	$(COMPARE) -turns 1 ./test/suites/dashboard Dashboard
+	$(COMPARE) -turns 1 ./test/suites/signin Logout -benchtime 10x
 	$(COMPARE) -turns 1 ./test/bench/scale Rest
 	$(COMPARE) ./test/bench/scale Audit
-	$(COMPARE) -turns 1 ./test/upgrade Upgrade
-	$(COMPARE) -turns 1 ./test/ontime RulesAboutTime
-	$(COMPARE) -turns 1 ./test/tunnels 'Stdio|ManyServices' -benchtime 5x
-	$(COMPARE) -turns 1 ./test/tunnels 'FarUser|FarDownload'
-	$(GO) test ./test/tunnels -run '^$$' -bench WatchedConnection -benchtime 1x
-	$(GO) test ./test/kubernetes -run '^$$' -bench Kubectl -benchtime 21x
-	$(GO) test ./test/ontime -run '^$$' -bench RulesWithGrants -benchtime 1x
+	$(COMPARE) -turns 1 ./test/suites/upgrade Upgrade
+	$(COMPARE) -turns 1 ./test/oracles/deadlines RulesAboutTime
+	$(COMPARE) -turns 1 ./test/oracles/tunnels 'Stdio|ManyServices' -benchtime 5x
+	$(COMPARE) -turns 1 ./test/oracles/tunnels 'FarUser|FarDownload'
+	$(GO) test ./test/oracles/tunnels -run '^$$' -bench WatchedConnection -benchtime 1x
+	$(GO) test ./test/suites/kubernetes -run '^$$' -bench Kubectl -benchtime 21x
+	$(GO) test ./test/oracles/deadlines -run '^$$' -bench RulesWithGrants -benchtime 1x
 	$(GO) test ./bpf -run '^$$' -bench Kill -benchtime 1x
 	$(GO) test ./internal/session -run '^$$' -bench Growth -benchtime 5x -timeout 20m
 
 bench-cluster: setup beside ## five agents with 100,000 sessions, thirty hosts, and 1,000 connectors (minutes)
 	$(GO) test ./test/bench/scale -run '^$$' -bench Cluster -benchtime 1x -timeout 30m -v
-	$(GO) test ./test/fleet -run '^$$' -bench Fleet -benchtime 1x
-	$(COMPARE) -turns 1 ./test/connectors .
+	$(GO) test ./test/suites/fleet -run '^$$' -bench Fleet -benchtime 1x
+	$(COMPARE) -turns 1 ./test/suites/connectors .
 
 bench-vm: ## the cost of marks on fork and exec, and the end of 1,000 processes (virtual machines, minutes)
-	test/vm/vm.sh --bench $(KERNELS)
+	test/hosts/vm/vm.sh --bench $(KERNELS)

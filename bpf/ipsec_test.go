@@ -2,7 +2,7 @@
 
 //go:build linux && vm
 
-// The tests of this file need a kernel with ESP, so test/vm/vm.sh runs them in its guests.
+// The tests of this file need a kernel with ESP, so test/hosts/vm/vm.sh runs them in its guests.
 
 package bpf
 

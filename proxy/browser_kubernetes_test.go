@@ -14,7 +14,7 @@ import (
 	"github.com/curfew-proxy/curfew/proxy/web"
 )
 
-// clusterRig serves a stand-in for an API server. The package test/kubernetes has a real one.
+// clusterRig serves a stand-in for an API server. The package test/suites/kubernetes has a real one.
 func clusterRig(t *testing.T, token, provider string, server http.HandlerFunc) *rig {
 	r, _ := webRig(t, server, func(c *Config) {
 		c.Gateway = []string{fmt.Sprintf("127.0.0.1:%d", 10_000+lastPort.Add(1))}

@@ -57,4 +57,4 @@ jobs:
       - uses: actions/setup-go@v6
         with:
           go-version-file: go.mod
-      - run: test/scripts/laptop.sh -v
+      - run: test/kit/scripts/laptop.sh -v

@@ -15,7 +15,7 @@ import (
 
 // A proxy process that has crashed or hung is replaced while its agent runs on. To the other members that is a short
 // partition, because the disk has all that the node has acknowledged. So a node that has served goes on serving, like
-// any other that is cut off. The models in test/model show what the new process must not take over:
+// any other that is cut off. The models in test/oracles/models show what the new process must not take over:
 //
 //   - A node that was still catching up, or that has promised to, must catch up.
 //   - The grants of a lease are lost.

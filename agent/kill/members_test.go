@@ -84,7 +84,7 @@ func startSSHHost(t *testing.T, f *fanout.Fanout, user string, tracking roster.T
 		Catalog: fakeCatalog{tracking: tracking}.get})
 }
 
-// This is the row for processes of TestEachQuestionAtEachMember in test/verdict.
+// This is the row for processes of TestEachQuestionAtEachMember in test/suites/verdict.
 func TestProcessesAtEachMember(t *testing.T) {
 	for name, fault := range map[string]func(*fanouttest.Cluster, roster.ID){
 		"running": nil,

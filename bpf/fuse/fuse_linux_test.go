@@ -13,7 +13,7 @@ import (
 	"github.com/curfew-proxy/curfew/test/kit"
 )
 
-// A test cannot suspend its host, so this one asks the kernel for the clock. test/zero lets a fuse go off.
+// A test cannot suspend its host, so this one asks the kernel for the clock. test/suites/lastbyte lets a fuse go off.
 func TestFuseIgnoresASuspendAndEndsWithClose(t *testing.T) {
 	timers := func() string {
 		list, err := os.ReadFile("/proc/self/timers")

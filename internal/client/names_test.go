@@ -80,7 +80,7 @@ func TestOpenTunnelDoesNotMoveToANewLocalService(t *testing.T) {
 	}
 }
 
-// Package test/compat shows that earlier releases refuse such a name.
+// Package test/rules/compat shows that earlier releases refuse such a name.
 func TestTunnelToOneNodeHasAMarkedServerName(t *testing.T) {
 	a := &Agent{Address: addressOf("h")}
 	for service, want := range map[string]string{"db": "db", "db.h": "_db.h"} {

@@ -35,7 +35,7 @@ func TestNotify(t *testing.T) {
 		t.Fatal(err)
 	}
 	if err := bus.Start(); err != nil {
-		t.Fatalf("%v; run test/scripts/setup.sh", err)
+		t.Fatalf("%v; run test/kit/scripts/setup.sh", err)
 	}
 	t.Cleanup(func() { _ = bus.Process.Kill(); _ = bus.Wait() })
 	address, err := bufio.NewReader(out).ReadString('\n')

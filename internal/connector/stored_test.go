@@ -12,9 +12,9 @@ import (
 	"testing"
 )
 
-// The sample belongs to test/compat, which cannot import this package.
+// The sample belongs to test/rules/compat, which cannot import this package.
 func TestStoredStateOpensWhole(t *testing.T) {
-	sample, err := zip.OpenReader("../../test/compat/testdata/8a8cc5f.zip")
+	sample, err := zip.OpenReader("../../test/rules/compat/testdata/8a8cc5f.zip")
 	if err != nil {
 		t.Fatal(err)
 	}

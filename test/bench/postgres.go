@@ -27,7 +27,7 @@ func findPostgres(runDir string) (*postgres, error) {
 	found, _ := filepath.Glob("/usr/lib/postgresql/*/bin/postgres") // the pattern is valid
 	u, err := osuser.Lookup("postgres")
 	if err != nil || len(found) == 0 {
-		return nil, errors.New("PostgreSQL is missing: run test/scripts/setup.sh bench")
+		return nil, errors.New("PostgreSQL is missing: run test/kit/scripts/setup.sh bench")
 	}
 	uid, uidErr := strconv.ParseUint(u.Uid, 10, 32)
 	gid, gidErr := strconv.ParseUint(u.Gid, 10, 32)

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
 // Package kit has what all tests share: how they wait, and when they are skipped. The packages below it are the support
-// code that tests outside test/ need too, and so cannot import from test/internal. Shipped code must import neither.
+// code that tests outside test/ need too, and so cannot import from test/kit. Shipped code must import neither.
 package kit
 
 import (

@@ -9,7 +9,7 @@ import (
 )
 
 // Long moves a test from make test to make test-long. Call it in the body of the Test function itself, where
-// test/internal/phases finds it.
+// test/kit/cmd/phases finds it.
 func Long(t testing.TB) {
 	t.Helper()
 

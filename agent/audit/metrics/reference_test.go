@@ -58,7 +58,7 @@ func TestAlertsNameOnlyMetricsThatExist(t *testing.T) {
 	}
 }
 
-// table describes the agent's own metrics as a scrape shows them. test/compat reads its first three columns.
+// table describes the agent's own metrics as a scrape shows them. test/rules/compat reads its first three columns.
 func table(t *testing.T) string {
 	m := New("v", sources())
 	touch(m)

@@ -8,7 +8,7 @@ import (
 )
 
 // An order need not wait for a silent member whose lease has run out. Only a member whose services are all strict
-// takes one. test/model/lease.pml shows that each of these rules is needed:
+// takes one. test/oracles/models/lease.pml shows that each of these rules is needed:
 //
 //  1. The member stores its terms, and only then sends them to all others, again and again. Each answer is a grant for a
 //     time. The member serves only while those in the terms without a grant are no majority.

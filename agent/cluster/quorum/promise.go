@@ -4,7 +4,7 @@ package quorum
 
 import "cmp"
 
-// An order need not wait for a member that has promised to catch up before it serves again. test/model/members.pml
+// An order need not wait for a member that has promised to catch up before it serves again. test/oracles/models/members.pml
 // shows that each of these rules is needed:
 //
 //  1. A member that stops stores its promise, and only then publishes it. The promise lists the members of that moment.

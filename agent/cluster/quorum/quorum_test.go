@@ -8,8 +8,8 @@ import (
 	"time"
 )
 
-// Names in capitals are deliberate faults of test/model/members.pml and lease.pml. The other faults there are about the
-// sequence of writes and messages, which test/sim checks.
+// Names in capitals are deliberate faults of test/oracles/models/members.pml and lease.pml. The other faults there are about the
+// sequence of writes and messages, which test/oracles/simulation checks.
 
 // ids makes one node of each letter.
 func ids(letters string) []string { return strings.Split(letters, "") }

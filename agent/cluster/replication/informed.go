@@ -10,7 +10,7 @@ import (
 )
 
 // A node may end a session for lack of activity or revalidation only while it is informed: see
-// session.Table.SetInformedUntil. test/model/news.pml shows that each of these rules is needed:
+// session.Table.SetInformedUntil. test/oracles/models/news.pml shows that each of these rules is needed:
 //
 //  1. A node hears a peer that answers, once it has compared sessions with it after their last silence.
 //  2. It is informed while it hears a majority of all members. Waiting for all would let one lost host keep every idle

@@ -17,7 +17,7 @@ import (
 // client_secret_basic. The subtests have the names of the modules. They cover the plans basic, config, dynamic, refreshtoken, test and logout.
 // Modules that are not in this package:
 //
-//	elsewhere   rp-backchannel-rpinitlogout* and rp-frontchannel-*: package providerlogout. rp-init-logout*: test/signin, TestSignOutAtTheProvider.
+//	elsewhere   rp-backchannel-rpinitlogout* and rp-frontchannel-*: package providerlogout. rp-init-logout*: test/suites/signin, TestSignOutAtTheProvider.
 //	not tested  discovery-webfinger-*, dynamic-registration: issuers and clients are configured. 3rd-party-init-login: only clients start sign-ins.
 //	            request-uri-*: the agent sends no request objects. missing-athash, nonce-unless-code-flow, *-chash: these are about the hybrid and
 //	            implicit flows. formpost-*: about response_mode form_post. userinfo-bearer-body: one of two ways is enough. userinfo-signed: not

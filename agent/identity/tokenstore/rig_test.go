@@ -155,7 +155,7 @@ func (d *fakeDisk) LoadTokens() (map[session.ID][]byte, error) {
 	return maps.Clone(d.tokens), nil
 }
 
-// noRefreshes remembers no provider. test/signin has the tests with the real registry.
+// noRefreshes remembers no provider. test/suites/signin has the tests with the real registry.
 type noRefreshes struct{}
 
 func (noRefreshes) NeedsRefresh(_, _ string, hasToken bool) bool { return hasToken }

@@ -9,10 +9,10 @@ import (
 	"testing"
 )
 
-// The sample belongs to test/compat, which cannot import this package.
+// The sample belongs to test/rules/compat, which cannot import this package.
 func TestStoredAddressesOpenWhole(t *testing.T) {
 	f := newFakeSystem(t, "")
-	sample, err := zip.OpenReader("../../../test/compat/testdata/3a7f41c.zip")
+	sample, err := zip.OpenReader("../../../test/rules/compat/testdata/3a7f41c.zip")
 	f.must(err)
 	defer sample.Close()
 

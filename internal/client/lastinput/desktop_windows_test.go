@@ -11,7 +11,7 @@ import (
 	"github.com/curfew-proxy/curfew/test/kit"
 )
 
-// test/scripts/laptop.sh runs this test.
+// test/kit/scripts/laptop.sh runs this test.
 func TestWindowsFollowsInput(t *testing.T) {
 	t.Setenv("SSH_CONNECTION", "")
 	age := func() time.Duration {

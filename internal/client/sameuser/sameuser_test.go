@@ -14,7 +14,7 @@ import (
 	"github.com/curfew-proxy/curfew/test/kit"
 )
 
-// These tests use lsof. test/scripts/laptop.sh also runs them on macOS and Windows.
+// These tests use lsof. test/kit/scripts/laptop.sh also runs them on macOS and Windows.
 
 func listen(t *testing.T, ip string) *net.TCPListener {
 	t.Helper()

@@ -8,7 +8,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/curfew-proxy/curfew/test/internal/harness"
+	"github.com/curfew-proxy/curfew/test/kit/harness"
 )
 
 // BenchmarkStart measures the start of the program, for which each kill and each ssh waits.

@@ -5,7 +5,7 @@ package scale
 import (
 	"testing"
 
-	"github.com/curfew-proxy/curfew/test/internal/harness"
+	"github.com/curfew-proxy/curfew/test/kit/harness"
 )
 
 func TestMain(m *testing.M) { harness.Main(m) }

@@ -9,7 +9,7 @@ import (
 	"os"
 	"time"
 
-	"github.com/curfew-proxy/curfew/test/internal/harness"
+	"github.com/curfew-proxy/curfew/test/kit/harness"
 )
 
 // measureRestart measures the restart of an agent.

@@ -10,7 +10,7 @@ import (
 	"github.com/curfew-proxy/curfew/test/kit"
 )
 
-// MySQLPrograms has the programs of MySQL's makers, if test/scripts/setup.sh could install them. Debian has only MariaDB.
+// MySQLPrograms has the programs of MySQL's makers, if test/kit/scripts/setup.sh could install them. Debian has only MariaDB.
 const MySQLPrograms = "/opt/curfew-test-mysql/bin"
 
 // NeedMySQL ends the test with Unavailable if MySQL is not installed.

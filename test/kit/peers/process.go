@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
 // Package peers starts real servers for tests on free ports of loopback: PostgreSQL, Redis, OpenSSH and a websocket. Each ends with its
-// test. If a server is not installed, the test ends with kit.Unavailable; test/scripts/setup.sh installs them.
+// test. If a server is not installed, the test ends with kit.Unavailable; test/kit/scripts/setup.sh installs them.
 package peers
 
 import (
@@ -33,7 +33,7 @@ func Find(t testing.TB, patterns ...string) string {
 	kit.SkipIfShort(t, "needs a program that make setup installs")
 	for _, p := range patterns {
 		if isLongOnly(p) {
-			t.Fatalf("make test does not install %s: move it to the group main in test/scripts/setup.sh", p)
+			t.Fatalf("make test does not install %s: move it to the group main in test/kit/scripts/setup.sh", p)
 		}
 		if path, err := exec.LookPath(p); err == nil && !strings.HasPrefix(path, "/snap/") { // a snap has its own /tmp
 			return path

@@ -30,7 +30,7 @@ func SecureRedis(t testing.TB) Database {
 	return Database{addr, loopback(port), ca}
 }
 
-// The servers that test/scripts/setup.sh installs from conda-forge. Debian's Redis takes no user from a certificate.
+// The servers that test/kit/scripts/setup.sh installs from conda-forge. Debian's Redis takes no user from a certificate.
 const (
 	NewRedisServer = "/opt/curfew-test-redis/bin/redis-server"
 	valkeyServer   = "/opt/curfew-test-valkey/bin/valkey-server"

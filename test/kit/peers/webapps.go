@@ -17,7 +17,7 @@ import (
 	"github.com/curfew-proxy/curfew/test/kit"
 )
 
-// JupyterPrograms has JupyterLab, if "test/scripts/setup.sh soak" could install it.
+// JupyterPrograms has JupyterLab, if "test/kit/scripts/setup.sh soak" could install it.
 const JupyterPrograms = "/opt/curfew-test-jupyter/bin"
 
 // StartGitweb serves Debian's gitweb with the repository notes.git, and returns its address. The only commit has the

@@ -1,0 +1,60 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package harness
+
+import (
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/curfew-proxy/curfew/test/kit"
+	"github.com/curfew-proxy/curfew/test/kit/peers"
+)
+
+// make test runs these tests first, so that no build competes with a deadline.
+
+func TestBuildPrograms(t *testing.T) {
+	if out, err := exec.Command(Binary(t), "version").CombinedOutput(); err != nil {
+		t.Fatalf("%v: %s", err, out)
+	}
+}
+
+// go test decides by this log whether a cached result still holds.
+func TestCacheKnowsTheSourcesOfThePrograms(t *testing.T) {
+	path := filepath.Join(t.TempDir(), "log")
+	suite := exec.Command(os.Args[0], "-test.run=^TestBuildPrograms$", "-test.testlogfile="+path)
+	if out, err := suite.CombinedOutput(); err != nil {
+		t.Fatalf("%v: %s", err, out)
+	}
+	log, err := os.ReadFile(path)
+	if err != nil {
+		t.Fatal(err)
+	}
+
+	dirs, err := goCommand("list", "-deps", "-f", "{{if and .Module .Module.Main}}{{.Dir}}{{end}}")
+	if err != nil || len(dirs) == 0 {
+		t.Fatalf("found no packages: %v", err)
+	}
+	for dir := range strings.Lines(string(dirs)) {
+		if !strings.Contains(string(log), "open "+dir) {
+			t.Errorf("go test would miss a change in %s", dir)
+		}
+	}
+}
+
+func TestBuildNPMPackages(t *testing.T) {
+	kit.SkipIfShort(t, "downloads npm packages")
+	peers.InstallNPM(t, kit.Source(t, "test/kit/oidc"))
+}
+
+func TestBuildNPMPackagesOfLongTests(t *testing.T) {
+	kit.Long(t)
+	kit.SkipIfShort(t, "downloads npm packages")
+	kit.Need(t, kit.Kernel) // only tests with agents use them
+
+	for _, dir := range []string{"test/kit/oidc", "test/kit/peers/vite", "test/kit/peers/react", "test/suites/clients/programs"} {
+		peers.InstallNPM(t, kit.Source(t, dir))
+	}
+}

@@ -1,0 +1,99 @@
+// SPDX-License-Identifier: Apache-2.0
+
+//go:build linux
+
+package deadlines
+
+import (
+	"net/netip"
+	"os"
+	"path/filepath"
+	"reflect"
+	"testing"
+	"time"
+
+	"github.com/curfew-proxy/curfew/agent/authz"
+	"github.com/curfew-proxy/curfew/agent/config"
+	"github.com/curfew-proxy/curfew/internal/session"
+	"github.com/curfew-proxy/curfew/test/kit"
+)
+
+const guide = "docs/guides/timeouts.md"
+
+// recipe loads the configuration under a heading of the guide.
+func recipe(t *testing.T, heading, more string) *config.Config {
+	path := filepath.Join(t.TempDir(), "curfew.yaml")
+	must(t, os.WriteFile(path, []byte(kit.ManualBlocks(t, guide, heading, "yaml")[0]+more), 0o600))
+
+	compile := func(expr string) error {
+		_, err := authz.Compile(expr)
+		return err
+	}
+	c, err := config.Load(path, config.Hooks{Compile: compile, CompileClaims: compile, SkipFiles: true,
+		UnknownTimeZones: authz.UnknownTimeZones, Warn: func(p *config.Problem) { t.Error(p) }})
+	must(t, err)
+	return c
+}
+
+func TestRulesOfTheGuideEndWhenItSays(t *testing.T) {
+	berlin, err := time.LoadLocation("Europe/Berlin")
+	must(t, err)
+	staff := session.Identity{Groups: []string{"staff", "dba"}}
+
+	for _, c := range []struct {
+		heading   string
+		service   int
+		user      session.Identity
+		now, want string
+	}{
+		{"Office hours", 0, staff, "2030-03-29 08:00:00", "Fri 18:00"},
+		{"Office hours", 0, staff, "2030-04-01 17:59:59", "Mon 18:00"}, // in summer time
+		{"Office hours", 0, staff, "2030-03-29 07:59:59", "refused"},
+		{"Office hours", 0, staff, "2030-03-30 12:00:00", "refused"},
+		{"A last day", 0, session.Identity{Subject: "00u8a2kq"}, "2030-03-31 15:00:00", "Mon 00:00"},
+		{"A last day", 0, staff, "2030-03-31 15:00:00", "no end"},
+		{"Production for an hour", 0, staff, "2030-03-29 09:12:00", "no end"},
+		{"Production for an hour", 1, staff, "2030-03-29 09:12:00", "Fri 10:12"},
+	} {
+		rule, err := authz.Compile(recipe(t, c.heading, "").Services[c.service].Allow)
+		must(t, err)
+		c.user.AuthTime, err = time.ParseInLocation(time.DateTime, c.now, berlin)
+		must(t, err)
+
+		in := authz.Input{Session: &session.Session{Identity: c.user}, Now: c.user.AuthTime}
+		got := "no end"
+		if allowed, _ := rule.Allow(in); !allowed {
+			got = "refused"
+		} else if end := rule.AllowsUntil(in, in.Now.Add(12*time.Hour)); !end.IsZero() {
+			got = end.In(berlin).Format("Mon 15:04")
+		}
+		if got != c.want {
+			t.Errorf("%s, at %s: %s, want %s", c.heading, c.now, got, c.want)
+		}
+	}
+}
+
+func TestIdleRecipeAsksForThePassword(t *testing.T) {
+	s := recipe(t, "A password after 15 idle minutes", "").Services[0]
+	user := session.Session{Identity: session.Identity{Groups: []string{"finance"}, AuthTime: time.Now()}}
+	afterTheCut := func() time.Time { return user.Identity.AuthTime.Add(s.IdleTimeout + time.Second) }
+	rules, err := authz.NewSet(map[string]authz.Rule{s.Name: {Allow: s.Allow, Require: session.Requirement(s.Require)}},
+		afterTheCut)
+	must(t, err)
+
+	if err := rules.Authorize(user, s.Name, netip.AddrPort{}); session.ReasonOf(err) != session.ReasonStepUp {
+		t.Errorf("a new connection: %v", err)
+	}
+	if err := rules.Reauthorize(user, s.Name, netip.AddrPort{}); err != nil {
+		t.Errorf("a connection in use: %v", err)
+	}
+}
+
+func TestGuideShowsTheDefaultsOfSessions(t *testing.T) {
+	got := recipe(t, "Limit sessions", "services: [{name: a, upstream: '10.0.0.1:1', allow: true}]").Sessions
+	want := config.Default().Sessions
+	want.MaxAuthAge = want.AbsoluteTimeout
+	if !reflect.DeepEqual(got, want) {
+		t.Errorf("%+v, want %+v", got, want)
+	}
+}

@@ -1,0 +1,156 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package compat
+
+import (
+	"bytes"
+	"crypto/tls"
+	"fmt"
+	"net"
+	"os"
+	"path/filepath"
+	"testing"
+	"time"
+
+	"github.com/curfew-proxy/curfew/test/kit"
+	"github.com/curfew-proxy/curfew/test/kit/harness"
+	"github.com/curfew-proxy/curfew/test/kit/probe"
+)
+
+func connectAt(t *testing.T, n *harness.Node, files harness.Credentials) (net.Conn, error) {
+	t.Helper()
+	tcp := must(n.Host.Dial("", fmt.Sprintf("%s:%d", n.Addr, harness.ServicePort), harness.Timeout))(t)
+	return handshake(t, tcp, files.TLS(t, ""))
+}
+
+// killEverywhere connects through each node, and kills the session at one.
+func killEverywhere(t *testing.T, c *harness.Cluster, at *harness.Node, user string, files harness.Credentials) {
+	t.Helper()
+	var conns []net.Conn
+	for _, n := range c.Nodes {
+		conns = append(conns, must(connectAt(t, n, files))(t))
+	}
+	kill, result := at.KillJSON(t, "--subject", user, "--wait", harness.Timeout.String())
+	if result.Code != 0 || len(kill.Nodes) != len(c.Nodes) {
+		t.Errorf("kill at %s: %+v", at.Program, result)
+	}
+	for _, conn := range conns {
+		probe.MustBeCut(t, conn)
+	}
+	refusedEverywhere(t, c, files)
+}
+
+func refusedEverywhere(t *testing.T, c *harness.Cluster, files harness.Credentials) {
+	t.Helper()
+	for _, n := range c.Nodes {
+		if _, err := connectAt(t, n, files); !probe.IsEnd(t, err) {
+			t.Errorf("%s accepts a killed session", n.Program)
+		}
+	}
+}
+
+func TestClusterOfOldAndNewNodes(t *testing.T) {
+	kit.Long(t)
+	each(t, live, func(t *testing.T, r release) {
+		old, now := r.program(t), harness.Binary(t)
+		for name, programs := range map[string][]string{"old authority": {old, now, old}, "new authority": {now, old}} {
+			t.Run(name, func(t *testing.T) {
+				c := harness.StartCluster(t, harness.ClusterConfig{Nodes: len(programs), Programs: programs})
+				var killed harness.Credentials
+				for i, n := range c.Nodes {
+					user := fmt.Sprint(subject, i)
+					_, killed = n.CreateSession(t, user, time.Hour)
+					killEverywhere(t, c, c.Nodes[(i+1)%len(c.Nodes)], user, killed)
+				}
+				_, live := c.Nodes[0].CreateSession(t, subject, time.Hour)
+				for _, n := range c.Nodes {
+					n.Args = nil // without a token, only the stored identity lets it in
+					restart(t, n.Agent, now)
+					c.WaitJoined(t, c.Nodes...)
+				}
+				refusedEverywhere(t, c, killed)
+				killEverywhere(t, c, c.Nodes[1], subject, live)
+				mustTakeMaintenance(t, c)
+			})
+		}
+	})
+}
+
+func mustTakeMaintenance(t *testing.T, c *harness.Cluster) {
+	t.Helper()
+	s, files := c.Nodes[1].CreateSession(t, "worker", time.Hour)
+	conn := must(connectAt(t, c.Nodes[1], files))(t)
+
+	harness.Eventually(t, "the records of the upgraded members", func() error {
+		return contains(c.Nodes[0].Curfew(t, "kill", "--all", "--spare-processes", "--dry-run").Stdout, "would end")
+	})
+	c.Nodes[0].MustCurfew(t, "kill", "--all", "--spare-processes", "--wait", harness.Timeout.String())
+
+	probe.MustBeCut(t, conn)
+	refusedEverywhere(t, c, files)
+	check(t, contains(c.Nodes[1].Curfew(t, "sessions", "show", s.ID.String()).Stdout, "maintenance"))
+}
+
+// The steps are those of docs/reference/releases.md.
+func TestUpgradeOfTheFirstCluster(t *testing.T) {
+	kit.Long(t)
+	t.Parallel()
+	old := first.program(t)
+	c := harness.StartCluster(t, harness.ClusterConfig{Nodes: 3, Programs: []string{old, old, old}})
+	_, killed := c.Nodes[2].CreateSession(t, "batch/7", time.Hour)
+	c.Nodes[0].MustCurfew(t, "kill", "--subject", "batch/7", "--wait", harness.Timeout.String())
+	_, live := c.Nodes[1].CreateSession(t, subject, time.Hour)
+	shared := gatewayKey(must(connectAt(t, c.Nodes[0], live))(t))
+	for _, i := range []int{2, 1, 0} {
+		c.Nodes[i].Stop(t)
+	}
+	for _, n := range c.Nodes { // no node begins a cluster of its own
+		n.Program, n.Args = harness.Binary(t), nil
+		n.Launch(t)
+		n.WaitExit(t)
+		check(t, contains(n.Log(), "was in a cluster of the first release"))
+	}
+
+	dir := filepath.Join(c.Nodes[0].State(), "cluster")
+	check(t, os.Rename(dir, dir+".old"))
+	c.Nodes[0].Launch(t)
+	c.Nodes[0].Found(t)
+	token := c.Token(t, "--uses", "2")
+	for _, n := range c.Nodes[1:] {
+		n.Args = []string{"--join", token}
+		n.Run(t)
+	}
+	c.WaitJoined(t, c.Nodes...)
+	c.Nodes[1].Args = nil
+	restart(t, c.Nodes[1].Agent, harness.Binary(t))
+	c.WaitJoined(t, c.Nodes...)
+
+	_, fresh := c.Nodes[0].CreateSession(t, "for-its-ca", time.Hour)
+	live.CA, killed.CA = fresh.CA, fresh.CA
+	for _, n := range c.Nodes {
+		if bytes.Equal(gatewayKey(must(connectAt(t, n, live))(t)), shared) {
+			t.Error("a gateway has the shared key")
+		}
+	}
+	refusedEverywhere(t, c, killed)
+	killEverywhere(t, c, c.Nodes[2], subject, live)
+}
+
+func gatewayKey(conn net.Conn) []byte {
+	return conn.(*tls.Conn).ConnectionState().PeerCertificates[0].RawSubjectPublicKeyInfo
+}
+
+// The release learns what a member can do from flags, which this tree must therefore still send.
+func TestReleaseTakesThisTreeForACurrentMember(t *testing.T) {
+	kit.Long(t)
+	each(t, live, func(t *testing.T, r release) {
+		c := harness.StartCluster(t, harness.ClusterConfig{Nodes: 2, Programs: []string{r.program(t), harness.Binary(t)}})
+		old := c.Nodes[0]
+		old.CreateSession(t, subject, time.Hour)
+
+		harness.Eventually(t, "the record of the new member", func() error {
+			return contains(old.Curfew(t, "kill", "--all", "--spare-processes", "--dry-run").Stdout, "would end")
+		})
+		old.MustCurfew(t, "lock", "--subject", subject, "--reason", "has left", "--wait", harness.Timeout.String())
+	})
+}

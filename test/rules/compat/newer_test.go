@@ -1,0 +1,121 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package compat
+
+import (
+	"crypto/sha256"
+	"fmt"
+	"io"
+	"io/fs"
+	"maps"
+	"net"
+	"net/http"
+	"os"
+	"path/filepath"
+	"testing"
+
+	"go.etcd.io/bbolt"
+
+	"github.com/curfew-proxy/curfew/internal/trust/pki"
+	"github.com/curfew-proxy/curfew/test/kit"
+	"github.com/curfew-proxy/curfew/test/kit/harness"
+	"github.com/curfew-proxy/curfew/test/kit/peers"
+)
+
+// snapshot returns the mode and the hash of each file at or below a path.
+func snapshot(t *testing.T, root string) map[string]string {
+	files := map[string]string{}
+	check(t, filepath.Walk(root, func(path string, info fs.FileInfo, err error) error {
+		check(t, err)
+		content, _ := os.ReadFile(path) // a directory has none
+		files[path] = fmt.Sprintf("%v %x", info.Mode(), sha256.Sum256(content))
+		return nil
+	}))
+	return files
+}
+
+// refuses runs commands that must fail with a message, and must not change what is at path.
+func (d *desk) refuses(t *testing.T, path, message string, commands ...[]string) {
+	t.Helper()
+	before := snapshot(t, path)
+	for _, args := range commands {
+		code := 1
+		if args[0] == "kill" {
+			code = 3 // something may be left
+		}
+		check(t, contains(d.run(t, code, args...).Stderr, message))
+		if after := snapshot(t, path); !maps.Equal(before, after) {
+			t.Fatalf("%v has changed files from\n%v to\n%v", args, before, after)
+		}
+	}
+}
+
+func TestNewerFormatsAreRefusedUntouched(t *testing.T) {
+	kit.Long(t)
+	t.Parallel()
+	s := startSite(t, harness.Config{})
+	d, _ := s.use(t, releases[len(releases)-1])
+	s.Stop(t)
+	agent, run, audit := []string{"agent", "--config", s.ConfigPath()}, s.Dir+"/run", s.Dir+"/audit"
+	for file, commands := range map[string][][]string{
+		s.State() + "/state.version":           {agent},
+		s.State() + "/cluster/cluster.version": {agent},
+		audit + "/audit.version":               {agent, {"audit", "verify", "--dir", audit}},
+		run + "/run.version":                   {agent, {"kill", "--local", "--all", "--run", run, "--instance", s.Name}},
+		d.home() + "/client.version": {
+			{"login", s.Gateway, "--forget", "--accept-new"}, {"status"}, {"logout"}, {"up"}, {"connect", "echo"}, {"extend"},
+		},
+	} {
+		t.Run(filepath.Base(file), func(t *testing.T) {
+			defer os.WriteFile(file, must(os.ReadFile(file))(t), 0)
+			check(t, os.WriteFile(file, []byte("99\n"), 0))
+			d.refuses(t, filepath.Dir(file), "a newer Curfew has written it", commands...)
+			check(t, os.WriteFile(file, []byte("two\n"), 0))
+			d.refuses(t, file, file+" has no version number", commands[0])
+		})
+	}
+	db := must(bbolt.Open(s.State()+"/sessions.db", 0, nil))(t)
+	check(t, db.Update(func(tx *bbolt.Tx) error {
+		return tx.Bucket([]byte("meta")).Put([]byte("format"), []byte("curfew-sessions-99"))
+	}))
+	check(t, db.Close())
+	d.refuses(t, s.State(), "use the version that wrote it", agent)
+}
+
+func TestNewerAPIIsRefused(t *testing.T) {
+	kit.Long(t)
+	t.Parallel()
+	s := startSite(t, harness.Config{})
+	for _, path := range []string{"/v2/session", "/admin/v2/sessions"} {
+		status, body := s.Do(t, harness.Request{Method: "GET", Path: path})
+		if err := contains(body, "version 2 of the API"); err != nil || status != http.StatusNotFound {
+			t.Errorf("%s: %d, %v", path, status, err)
+		}
+	}
+}
+
+func TestNewerJoinTokenIsRefused(t *testing.T) {
+	kit.Long(t)
+	_, err := pki.ParseToken("curfew-join-2.e30")
+	check(t, contains(fmt.Sprint(err), "version 2, from a newer Curfew"))
+}
+
+func TestNewerMessagesOfUpAreRefused(t *testing.T) {
+	kit.Long(t)
+	t.Parallel()
+	d := newDesk(t, harness.Binary(t), startSite(t, harness.Config{}))
+	d.login(t)
+	d.localPort(t, "up", "--foreground")
+	socket := filepath.Join(d.home(), "up.sock")
+	conn := must(net.Dial("unix", socket))(t)
+	defer conn.Close()
+	must(fmt.Fprintln(conn, "describe-2"))(t)
+	check(t, contains(string(must(io.ReadAll(conn))(t)), "newer Curfew"))
+
+	check(t, os.Remove(socket))
+	peers.Serve(t, must(net.Listen("unix", socket))(t), func(c net.Conn) {
+		fmt.Fscanln(c, new(string))
+		fmt.Fprintln(c, `{"version": 2, "services": []}`)
+	})
+	check(t, contains(d.run(t, 1, "up").Stderr, "messages of version 2"))
+}

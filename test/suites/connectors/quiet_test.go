@@ -1,0 +1,178 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package connectors
+
+import (
+	"fmt"
+	"maps"
+	"net"
+	"net/http"
+	"net/http/httptest"
+	"path/filepath"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/vishvananda/netlink"
+	"golang.org/x/sys/unix"
+
+	"github.com/curfew-proxy/curfew/internal/tunnel/dialout"
+	"github.com/curfew-proxy/curfew/test/kit"
+	"github.com/curfew-proxy/curfew/test/kit/harness"
+	"github.com/curfew-proxy/curfew/test/kit/peers"
+	"github.com/curfew-proxy/curfew/test/kit/probe"
+	"github.com/curfew-proxy/curfew/test/kit/released"
+)
+
+// middleboxIdle is the idle timeout of the middleboxes. It leaves a busy machine time for a keep-alive.
+const middleboxIdle = 4 * time.Second
+
+// quietUpstreams answer only after release is called.
+type quietUpstreams struct {
+	late, app string // an echo; a web application
+	waiting   *atomic.Int32
+	release   func()
+}
+
+func startQuietUpstreams(t *testing.T) quietUpstreams {
+	answer := make(chan struct{})
+	waiting := new(atomic.Int32)
+	wait := func() {
+		waiting.Add(1)
+		select {
+		case <-answer:
+		case <-t.Context().Done():
+		}
+	}
+
+	app := httptest.NewServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) { wait() }))
+	t.Cleanup(app.Close)
+
+	l, err := net.Listen("tcp", "127.0.0.1:0")
+	must(t, err)
+	peers.Serve(t, l, func(c net.Conn) {
+		wait()
+		peers.Echo(c)
+	})
+	return quietUpstreams{l.Addr().String(), app.Listener.Addr().String(), waiting, func() { close(answer) }}
+}
+
+// dialledSockets returns the cookies of the open sockets that the connectors' host has to the middleboxes.
+func (s *remoteSite) dialledSockets(upstream string) map[[2]uint32]bool {
+	var sockets []*netlink.Socket
+	must(s.t, s.connectorLine.Far.Do(func() (err error) {
+		sockets, err = netlink.SocketDiagTCP(unix.AF_INET)
+		return err
+	}))
+
+	open := map[[2]uint32]bool{}
+	for _, socket := range sockets {
+		peer := fmt.Sprint(socket.ID.Destination, ":", socket.ID.DestinationPort)
+		if socket.State == netlink.TCP_ESTABLISHED && peer != upstream {
+			open[socket.ID.Cookie] = true
+		}
+	}
+	return open
+}
+
+// The released connector is the control: it gets no keep-alives, so the middlebox cuts its connection.
+func TestQuietConnectionsAndSparesOutliveAMiddleboxsIdleTimeout(t *testing.T) {
+	kit.Long(t)
+	t.Parallel()
+	old := filepath.Join(released.Source(t, "8a8cc5f2a5486a427028428f3b227e190f9886fb"), "curfew")
+	s := newRemoteSite(t, middleboxIdle)
+	allow := s.connectors["balanced"].Allow
+
+	open := map[string]net.Conn{}
+	for name := range s.connectors {
+		open[name] = s.open("echo." + name)
+	}
+
+	var before map[[2]uint32]bool
+	want := len(s.connectors) * (1 + dialout.Spares)
+	kit.Eventually(t, "all spares", func() bool {
+		before = s.dialledSockets(allow[0])
+		return len(before) >= want
+	})
+
+	s.connect("old", harness.Connector{Allow: allow, Host: s.connectorLine.Far, Program: old})
+	began := time.Now()
+	control := s.open("echo.old")
+	probe.MustEnd(t, control)
+	if took := time.Since(began); took < middleboxIdle/2 {
+		t.Fatalf("the released connector has lost its connection after %v", took)
+	}
+
+	for name, conn := range open {
+		if err := probe.Echo(conn); err != nil {
+			t.Errorf("%s: %v", name, err)
+		}
+	}
+
+	after := s.dialledSockets(allow[0])
+	maps.DeleteFunc(after, func(cookie [2]uint32, _ bool) bool { return !before[cookie] })
+	if len(after) < want {
+		t.Errorf("only %d of %d sockets are left", len(after), len(before))
+	}
+}
+
+func TestAnOldProcessKeepsQuietConnectionsOpen(t *testing.T) {
+	t.Parallel()
+	up := peers.StartEcho(t)
+	quiet := startQuietUpstreams(t)
+	m := newMember(t, harness.Config{Extra: "keep_alive: 1s\n",
+		Services: service("echo", up) + service("late", quiet.late) +
+			service("app", quiet.app, "protocol: http", "host: 'app-{connector}.test'")})
+	squid := harness.SiteAddress(t)
+	proxy := peers.StartSquid(t, squid, middleboxIdle)
+	m.connect("a", harness.Connector{Allow: []string{up, quiet.late, quiet.app}, Env: []string{proxy}})
+
+	halfClosed, err := m.dial(m.alice, "late.a")
+	must(t, err)
+	fmt.Fprint(halfClosed, "request")
+	must(t, halfClosed.CloseWrite())
+
+	request, err := m.dial(m.alice, "app-a.test")
+	must(t, err)
+	fmt.Fprint(request, "GET / HTTP/1.1\r\nHost: app-a.test\r\nConnection: close\r\n\r\n")
+
+	open := m.open("echo.a")
+	kit.Eventually(t, "both requests", func() bool { return quiet.waiting.Load() == 2 })
+	m.order("upgrade")
+
+	control, err := net.Dial("tcp", squid)
+	must(t, err)
+	defer control.Close()
+	must(t, control.SetDeadline(time.Now().Add(kit.Patience)))
+	fmt.Fprintf(control, "CONNECT %s HTTP/1.1\r\n\r\n", up)
+	if got, err := probe.ReadToEnd(t, control); err != nil || !strings.HasPrefix(string(got), "HTTP/1.1 200") {
+		t.Fatalf("the middlebox has not cut the control: %q, %v", got, err)
+	}
+	quiet.release()
+
+	probe.MustWork(t, open)
+	if got, err := probe.ReadToEnd(t, halfClosed); err != nil || string(got) != "request" {
+		t.Errorf("after a half-close: %q, %v", got, err)
+	}
+	if got, err := probe.ReadToEnd(t, request); !strings.HasPrefix(string(got), "HTTP/1.1 200") {
+		t.Errorf("a slow request: %q, %v", got, err)
+	}
+}
+
+func TestAQuietConnectionEndsAfterAPowerCutOfItsConnector(t *testing.T) {
+	t.Parallel()
+	s := newRemoteSite(t, time.Hour)
+	open := []net.Conn{s.open("echo.balanced"), s.open("echo.proxied")}
+
+	resume := s.connectorLine.PowerCut(t, func() {
+		for _, c := range s.connectors {
+			stop(t, c)
+		}
+	})
+	resume()
+
+	for _, conn := range open {
+		probe.MustEnd(t, conn)
+	}
+}

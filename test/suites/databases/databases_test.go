@@ -1,0 +1,102 @@
+// SPDX-License-Identifier: Apache-2.0
+
+// Package databases compares real database clients through Curfew with direct connections. The servers have passwords
+// and TLS, and the clients have their default settings.
+//
+// Subtests are named SERVER/CHECK/WAY-SERVICE, as in: go test -run TestDatabases/pgbouncer/Kill/up-tls
+//
+// TestAccounts has servers where Curfew logs the clients in. Its subtests are named SERVER/CHECK.
+package databases
+
+import (
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/curfew-proxy/curfew/test/kit"
+	"github.com/curfew-proxy/curfew/test/kit/harness"
+	"github.com/curfew-proxy/curfew/test/kit/peers"
+)
+
+func TestMain(m *testing.M) { harness.MainBusy(m) }
+
+var servers = []server{
+	{name: "mysql", start: peers.SecureMySQL, dialect: mysqlDialect(filepath.Join(peers.MySQLPrograms, "mysql"))},
+	{name: "mariadb", start: peers.SecureMariaDB, dialect: mysqlDialect("mariadb"), readsProxyHeader: true},
+	{name: "postgres", start: peers.SecurePostgres, dialect: postgresDialect},
+	{name: "pgbouncer", dialect: postgresDialect,
+		start: func(t testing.TB) peers.Database { return peers.PgBouncer(t, peers.SecurePostgres(t)) }},
+	{name: "redis", start: peers.SecureRedis, dialect: redisDialect},
+}
+
+// checks run for each server, one after the other. So a check has the server to itself.
+var checks = []struct {
+	name      string
+	protocols string // separated by spaces; empty: all
+	run       func(*testing.T, *fixture)
+}{
+	{"SameAnswers", "", testSameAnswers},
+	{"Greeting", "mysql", inEachCell(testGreeting)},
+	{"Interrupt", "", inEachCell(testInterrupt)},
+	{"JDBCQueryTimeout", "postgres mysql", testJDBCQueryTimeout},
+	{"Kill", "", inEachCell(testKill)},
+	{"TLSByDefault", "postgres mysql", testTLSByDefault},
+	{"FailedHandshake", "postgres mysql", testFailedHandshake},
+	{"TLSBehindAConnector", "postgres mysql", testTLSBehindAConnector},
+	{"AddedUpstreamTLS", "postgres mysql", testAddedUpstreamTLS},
+	{"KillWithoutCancelAs", "mysql", testKillWithoutCancelAs},
+	{"KillBehindABalancer", "mysql", testKillBehindABalancer},
+	{"KillBehindAPooler", "mysql", testKillBehindAPooler},
+	{"CancelAs", "postgres", testCancelAsAtPostgres},
+	{"CancelAsWithPgMonitor", "postgres", testCancelAsWithPgMonitor},
+	{"CaughtCancel", "postgres", testCaughtCancel},
+	{"KillUnderLoad", "postgres", testKillUnderLoad},
+	{"KillInUserSpace", "", testKillInUserSpace},
+	{"KillFromAnotherNode", "mysql", testKillFromAnotherNode},
+	{"KillAfterAnUpgrade", "mysql", testKillAfterAnUpgrade},
+	{"KillAfterACrash", "postgres mysql", testKillAfterACrash},
+	{"UpgradeDuringASlowCancel", "postgres", testUpgradeDuringASlowCancel},
+	{"KillOfAStubbornStatement", "postgres", testKillOfAStubbornStatement},
+	{"KillInPipeline", "postgres", testKillInPipeline},
+	{"KillOnTheSameServer", "mysql", testKillOnTheSameServer},
+	{"KillOnAFullServer", "mysql", testKillOnAFullServer},
+	{"KillManyFarAway", "mysql", testKillManyFarAway},
+	{"ThroughAConnector", "", testThroughAConnector},
+	{"LostConnectorWithoutCancelAs", "mysql", testLostConnectorWithoutCancelAs},
+	{"PassthroughAtAConnector", "postgres", testPassthroughAtAConnector},
+	{"Tracker", "", testTracker},
+	{"ChangeUser", "mysql", inEachCell(testChangeUser)},
+	{"OwnTLS", "postgres mysql", testOwnTLS},
+	{"PrintedCommands", "", testPrintedCommands},
+	{"DownOrFull", "", testDownOrFull},
+	{"Idle", "", testIdle},
+}
+
+func TestDatabases(t *testing.T) {
+	t.Parallel()
+	java := &javaClasses{source: "programs/QueryTimeout.java", dir: t.TempDir()}
+	for _, s := range servers {
+		t.Run(s.name, func(t *testing.T) {
+			t.Parallel()
+			f := newFixture(t, s)
+			f.java = java
+			for _, c := range checks {
+				applies := c.protocols == "" || strings.Contains(c.protocols, s.protocol)
+				isLong := !slices.Contains([]string{"SameAnswers", "Kill", "TLSByDefault"}, c.name)
+				if applies && kit.Selects(isLong) {
+					t.Run(c.name, func(t *testing.T) { c.run(t, f) })
+				}
+			}
+		})
+	}
+}
+
+// inEachCell returns a check that runs in each cell, with a new session.
+func inEachCell(check func(*testing.T, *client)) func(*testing.T, *fixture) {
+	return func(t *testing.T, f *fixture) {
+		for _, c := range f.cells() {
+			t.Run(c.String(), func(t *testing.T) { check(t, f.newClient(t, c)) })
+		}
+	}
+}

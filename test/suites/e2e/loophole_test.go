@@ -1,0 +1,61 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package e2e
+
+import (
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/curfew-proxy/curfew/test/kit/harness"
+)
+
+// After an unattended upgrade, a host reboots with a rule that the previous release accepted.
+func TestAnUnsafeRuleThatWasInUseStillStarts(t *testing.T) {
+	t.Parallel()
+	const unsafe = `size(identity.groups) == 0`
+	with := func(rule string) harness.Config {
+		return harness.Config{Services: "  - {name: db, upstream: '127.0.0.1:9', allow: '" + rule + "'}\n"}
+	}
+	a := harness.Start(t, with(`size(identity.groups) == 1`))
+	check := func(args ...string) harness.Result {
+		return a.Curfew(t, append([]string{"config", "check", a.ConfigPath()}, args...)...)
+	}
+
+	a.Configure(t, with(unsafe))
+	for _, r := range []harness.Result{check(), check("--wait-for-addresses"), a.Curfew(t, "reload"), a.Curfew(t, "upgrade")} {
+		if r.Code == 0 || !strings.Contains(r.Stderr, "excludes a group") {
+			t.Errorf("a new unsafe rule: %+v", r)
+		}
+	}
+
+	a.Stop(t)
+	recorded := filepath.Join(a.State(), "recorded-config.json")
+	text, err := os.ReadFile(recorded)
+	if err == nil {
+		err = os.WriteFile(recorded, []byte(strings.Replace(string(text), "== 1", "== 0", 1)), 0o600)
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
+
+	if r := check("--wait-for-addresses"); r.Code != 0 {
+		t.Fatalf("the unit's check: %+v", r)
+	}
+	a.Run(t)
+	if r := a.Curfew(t, "status"); !strings.Contains(r.Stdout, "services[0].allow: the rule excludes a group") {
+		t.Errorf("the agent reports no problem: %+v", r)
+	}
+	for _, r := range []harness.Result{check(), a.Curfew(t, "reload"), a.Curfew(t, "upgrade")} {
+		if r.Code == 0 {
+			t.Errorf("a recorded unsafe rule: %+v", r)
+		}
+	}
+
+	a.Configure(t, with(`"staff" in identity.groups`))
+	a.MustCurfew(t, "reload")
+	if r := a.Curfew(t, "status"); strings.Contains(r.Stdout, "excludes a group") {
+		t.Errorf("after the fix: %+v", r)
+	}
+}

@@ -1,0 +1,81 @@
+// SPDX-License-Identifier: Apache-2.0
+
+//go:build linux
+
+package fleet
+
+import (
+	"bytes"
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/curfew-proxy/curfew/agent/api"
+	"github.com/curfew-proxy/curfew/test/kit"
+	"github.com/curfew-proxy/curfew/test/kit/harness"
+	"github.com/curfew-proxy/curfew/test/kit/sso"
+)
+
+// The session begins at the gateway. The command is for a service of another host, and sends nothing.
+func TestKeepActive(t *testing.T) {
+	t.Parallel()
+	const idleTimeout = 10 * time.Second
+	f := newFleet(t, 2)
+	gateway := f.addNamed(t, fmt.Sprintf("sessions: {idle_timeout: %v, forbid_keep_active: false}", idleTimeout))
+	host := f.add(t, "", func() string {
+		return "  - {name: jobs, upstream: '127.0.0.1:1', allow: 'true', local: true, idle_timeout: 5m}\n" +
+			"  - {name: ignored, upstream: '127.0.0.1:1', allow: 'true', ignore_activity: true}\n"
+	})
+	jobs := "jobs." + host.Name
+	refused := func(service, why string) {
+		t.Helper()
+		r := f.says(t, why, "connect", "--keep-active", service, "--", "echo", "started")
+		if r.Code == 0 || r.Stdout != "" {
+			t.Errorf("the command has run: %+v", r)
+		}
+	}
+	f.signIn(t, gateway, nil)
+
+	job := f.start(t, "curfew", "connect", "--keep-active", jobs, "--", "cat")
+	prints(t, job, "ends a connection that is idle for 5m")
+	wouldHaveEnded := time.After(idleTimeout + 3*time.Second)
+	refused("ignored", "ignore_activity")
+	f.says(t, "write that after --", "connect", "--keep-active", jobs)
+	sso.MustAudit(t, host.Agent, api.AuditKeepActive, "cat")
+	host.MustCurfew(t, "upgrade", "--run", filepath.Join(host.Dir, "run"))
+	<-wouldHaveEnded
+	for _, n := range f.Nodes {
+		if live, err := n.Control.Sessions(t.Context(), "", false); err != nil || len(live) != 1 {
+			t.Fatalf("sessions at %s: %v, %v\n%s", n.Name, live, err, job.Output())
+		}
+	}
+
+	config, err := os.ReadFile(gateway.ConfigPath())
+	must(t, err)
+	config = bytes.Replace(config, []byte("keep_active: false"), []byte("keep_active: true"), 1)
+	must(t, os.WriteFile(gateway.ConfigPath(), config, 0o600))
+	harness.Signal(t, gateway.EnforcerPID(), syscall.SIGHUP)
+	prints(t, job, "no longer kept active, and can end as idle: the operator forbids")
+	sso.MustAudit(t, host.Agent, api.AuditRefusal, "keep-active-forbidden")
+	harness.Eventually(t, "the idle timeout", func() error {
+		if !strings.Contains(gateway.Log(), "idle-timeout") {
+			return fmt.Errorf("no end at %s", gateway.Name)
+		}
+		return nil
+	})
+
+	f.alice.MustLogin(t)
+	refused("any", "sessions.forbid_keep_active")
+
+	// A search also shows the sums of repeated records, which are not written yet.
+	for _, text := range []string{`"action":"keep-active"`, "keep-active-forbidden"} {
+		kit.Eventually(t, "the files of the trail have "+text, func() bool {
+			return exec.Command("grep", "-rq", text, filepath.Join(host.Dir, "audit")).Run() == nil
+		})
+	}
+}

@@ -1,0 +1,78 @@
+// SPDX-License-Identifier: Apache-2.0
+
+//go:build linux
+
+package signin
+
+import (
+	"errors"
+	"fmt"
+	"strings"
+	"syscall"
+	"testing"
+
+	"github.com/curfew-proxy/curfew/test/kit/harness"
+	"github.com/curfew-proxy/curfew/test/kit/peers"
+	"github.com/curfew-proxy/curfew/test/kit/probe"
+	"github.com/curfew-proxy/curfew/test/kit/sso"
+)
+
+// A service can require a recent authentication. Without one it refuses the user with a hint. After the required sign-in it accepts the user,
+// and the connections of the old session continue.
+func TestStepUp(t *testing.T) {
+	t.Parallel()
+	d := sso.Deploy(t, fmt.Sprintf("  - {name: echo, upstream: %q, allow: 'true'}\n  - {name: vault, upstream: %[1]q, allow: 'true', require: {max_age: 15m}}\n", peers.StartEcho(t)),
+		", device: true", "sessions: {reauthenticate: []}\n") // the provider is then not asked for auth_time
+	cfg, agent := d.Config, d.Agent
+	u := sso.NewUser(t, agent, "alice")
+	u.MustLogin(t)
+	if r := u.Curfew(t, "status"); r.Code != 0 || !strings.Contains(r.Stdout, "curfew login --service vault") {
+		t.Errorf("status: %+v", r)
+	}
+	if r := u.Curfew(t, "connect", "vault", "--", "true"); r.Code != 1 || !strings.Contains(r.Stderr, "hint: run `curfew login --service vault`") {
+		t.Errorf("connect: %+v", r)
+	}
+	// Some clients connect without asking for the requirements first. The gateway refuses them.
+	if _, err := u.DialService(t, "vault", "ping"); !probe.IsEnd(t, err) {
+		t.Error("the service accepts a connection without a recent authentication")
+	}
+	logged(t, agent, "step-up-required")
+	open, err := u.DialService(t, "echo", "before")
+	if err != nil {
+		t.Fatal(err)
+	}
+	if r := u.Login(t, "--service", "vault"); r.Code != 0 || !strings.Contains(r.Stderr, "vault asks for another sign-in") {
+		t.Fatalf("login for the service: %+v", r)
+	}
+	if err := probe.Exchange(open, "after"); err != nil {
+		t.Errorf("a connection of the old session: %v", err)
+	}
+	vault, err := u.DialService(t, "vault", "ping")
+	if err != nil {
+		t.Errorf("a connection after the sign-in: %v", err)
+	}
+	if r := u.Curfew(t, "status"); r.Code != 0 || !strings.Contains(r.Stdout, "curfew connect vault") {
+		t.Errorf("status after the sign-in: %+v", r)
+	}
+	// New requirements apply to live connections, too.
+	cfg.Services = strings.ReplaceAll(cfg.Services, "max_age: 15m", "acr: [mfa]")
+	agent.Configure(t, cfg)
+	harness.Signal(t, agent.EnforcerPID(), syscall.SIGHUP)
+	probe.MustEnd(t, vault)
+	if err := probe.Exchange(open, "still"); err != nil {
+		t.Errorf("a service without requirements: %v", err)
+	}
+	logged(t, agent, "policy no longer allows a connection")
+	logged(t, agent, "not one of mfa")
+}
+
+// logged waits until the agent's log contains text.
+func logged(t *testing.T, agent *harness.Agent, text string) {
+	t.Helper()
+	harness.Eventually(t, "the log to say "+text, func() error {
+		if !strings.Contains(agent.Log(), text) {
+			return errors.New("not in the log")
+		}
+		return nil
+	})
+}
