@@ -23,8 +23,8 @@ import (
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/agent/audit/metrics"
 	"github.com/curfew-proxy/curfew/agent/cluster"
-	"github.com/curfew-proxy/curfew/agent/daemon/legacy"
 	"github.com/curfew-proxy/curfew/agent/gateway/succession"
+	"github.com/curfew-proxy/curfew/agent/host/firstrelease"
 	"github.com/curfew-proxy/curfew/agent/host/servercert"
 	"github.com/curfew-proxy/curfew/internal/session"
 	"github.com/curfew-proxy/curfew/internal/trust/keyhome"
@@ -59,7 +59,7 @@ func (c *certificates) openNode(ctx context.Context, running bool) error {
 	}
 	// Once the root has issued a certificate, clients know the agent by the root.
 	if c.usesIssued() && !c.initial.Cluster.Enabled() && c.node.Gateway() == nil {
-		if c.kept, err = legacy.GatewayCertificate(c.initial.State); err != nil {
+		if c.kept, err = firstrelease.GatewayCertificate(c.initial.State); err != nil {
 			return err
 		}
 	}
@@ -79,7 +79,7 @@ func (c *certificates) openNode(ctx context.Context, running bool) error {
 	}
 
 	if c.node.Cluster() == "" {
-		if err := legacy.CheckNewCluster(c.initial.State); err != nil && c.initial.Cluster.Enabled() {
+		if err := firstrelease.CheckNewCluster(c.initial.State); err != nil && c.initial.Cluster.Enabled() {
 			return err
 		}
 		c.log.Info("new root certificate made", "name", c.initial.Name)

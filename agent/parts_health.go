@@ -14,7 +14,7 @@ import (
 
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/agent/config"
-	"github.com/curfew-proxy/curfew/agent/daemon/settings"
+	"github.com/curfew-proxy/curfew/agent/config/settings"
 	"github.com/curfew-proxy/curfew/agent/gateway/catalog"
 	"github.com/curfew-proxy/curfew/agent/health"
 	"github.com/curfew-proxy/curfew/agent/health/doctor"

@@ -18,7 +18,7 @@ import (
 	"github.com/curfew-proxy/curfew/agent/audit/metrics"
 	"github.com/curfew-proxy/curfew/agent/authz"
 	"github.com/curfew-proxy/curfew/agent/config"
-	"github.com/curfew-proxy/curfew/agent/daemon/settings"
+	"github.com/curfew-proxy/curfew/agent/config/settings"
 	"github.com/curfew-proxy/curfew/agent/host/hostclock"
 	"github.com/curfew-proxy/curfew/internal/session"
 )

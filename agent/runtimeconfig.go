@@ -18,7 +18,7 @@ import (
 	"github.com/curfew-proxy/curfew/agent/audit/configaudit"
 	"github.com/curfew-proxy/curfew/agent/authz/cuts"
 	"github.com/curfew-proxy/curfew/agent/config"
-	"github.com/curfew-proxy/curfew/agent/daemon/settings"
+	"github.com/curfew-proxy/curfew/agent/config/settings"
 	"github.com/curfew-proxy/curfew/agent/host/hostclock"
 	"github.com/curfew-proxy/curfew/agent/identity/openid"
 	"github.com/curfew-proxy/curfew/agent/kill/logins"

@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"github.com/curfew-proxy/curfew/agent/config"
-	"github.com/curfew-proxy/curfew/agent/daemon/settings"
+	"github.com/curfew-proxy/curfew/agent/config/settings"
 )
 
 // passwordChange is what a renewalWatch remembers of a password's file between two looks.

@@ -16,8 +16,8 @@ import (
 	"time"
 
 	"github.com/curfew-proxy/curfew/agent/config"
+	"github.com/curfew-proxy/curfew/agent/config/settings"
 	"github.com/curfew-proxy/curfew/agent/daemon/enforcer"
-	"github.com/curfew-proxy/curfew/agent/daemon/settings"
 )
 
 func TestPasswordFollowsItsFile(t *testing.T) {

@@ -15,8 +15,8 @@ import (
 
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/agent/config"
-	"github.com/curfew-proxy/curfew/agent/daemon/legacy"
-	"github.com/curfew-proxy/curfew/agent/daemon/settings"
+	"github.com/curfew-proxy/curfew/agent/config/settings"
+	"github.com/curfew-proxy/curfew/agent/host/firstrelease"
 	"github.com/curfew-proxy/curfew/agent/host/rundir"
 	"github.com/curfew-proxy/curfew/internal/util/atomicfile"
 )
@@ -38,7 +38,7 @@ func prepare(o Options) (c *config.Config, uid, gid uint32, err error) {
 		o.Log.Warn("both processes run as one user: only the sandbox keeps the proxy process from that user's files")
 	}
 	if filepath.Clean(c.State) == config.Default().State {
-		if err := legacy.MoveState(config.Default().State, int(uid), int(gid), o.Log); err != nil {
+		if err := firstrelease.MoveState(config.Default().State, int(uid), int(gid), o.Log); err != nil {
 			return nil, 0, 0, err
 		}
 	}

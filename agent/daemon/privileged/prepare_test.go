@@ -10,7 +10,7 @@ import (
 	"syscall"
 	"testing"
 
-	"github.com/curfew-proxy/curfew/agent/daemon/settings"
+	"github.com/curfew-proxy/curfew/agent/config/settings"
 )
 
 // Root must not give away a file to which the proxy's user has linked the mark.

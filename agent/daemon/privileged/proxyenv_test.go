@@ -11,7 +11,7 @@ import (
 	"testing"
 
 	"github.com/curfew-proxy/curfew/agent/config"
-	"github.com/curfew-proxy/curfew/agent/daemon/settings"
+	"github.com/curfew-proxy/curfew/agent/config/settings"
 )
 
 // The runtime overwrites freed memory only in a process that has tokens, because that makes a new connection 10 %

@@ -13,8 +13,8 @@ import (
 	"time"
 
 	"github.com/curfew-proxy/curfew/agent/config"
+	"github.com/curfew-proxy/curfew/agent/config/settings"
 	"github.com/curfew-proxy/curfew/agent/daemon/enforcer"
-	"github.com/curfew-proxy/curfew/agent/daemon/settings"
 	"github.com/curfew-proxy/curfew/agent/host/servercert"
 )
 

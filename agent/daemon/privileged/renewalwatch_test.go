@@ -16,8 +16,8 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/curfew-proxy/curfew/agent/config"
+	"github.com/curfew-proxy/curfew/agent/config/settings"
 	"github.com/curfew-proxy/curfew/agent/daemon/enforcer"
-	"github.com/curfew-proxy/curfew/agent/daemon/settings"
 	"github.com/curfew-proxy/curfew/test/kit/selfsigned"
 )
 

@@ -9,7 +9,7 @@ import (
 
 	"github.com/curfew-proxy/curfew/agent/accounts/signer"
 	"github.com/curfew-proxy/curfew/agent/config"
-	"github.com/curfew-proxy/curfew/agent/daemon/settings"
+	"github.com/curfew-proxy/curfew/agent/config/settings"
 )
 
 // TrialSettings reads a configuration as a reload does, and returns the settings for a dry run. It runs in root's

@@ -11,7 +11,7 @@ import (
 	"path/filepath"
 	"testing"
 
-	"github.com/curfew-proxy/curfew/agent/daemon/settings"
+	"github.com/curfew-proxy/curfew/agent/config/settings"
 )
 
 // The command of a dry run does not have the environment that systemd gives to the agent.

@@ -68,7 +68,7 @@ var rules = []rule{{
 	packages: set{"..."},
 	exempt: set{"agent",
 		"agent/gateway/catalog", "agent/health", // they read its state
-		"agent/daemon/privileged", "agent/daemon/settings"}, // they pass its settings on
+		"agent/daemon/privileged", "agent/config/settings"}, // they pass its settings on
 	mayNotImport: set{"agent/cluster"},
 }, {
 	reason:       "protocols work on bytes, and know no session",

@@ -2,7 +2,7 @@
 
 //go:build linux
 
-package legacy
+package firstrelease
 
 import (
 	"crypto/tls"

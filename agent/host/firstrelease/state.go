@@ -2,9 +2,9 @@
 
 //go:build linux
 
-// Package legacy takes over the state directory of the first release, 8f2ba74: its place, its gateway certificate and
+// Package firstrelease takes over the state directory of the first release, 8f2ba74: its place, its gateway certificate and
 // its cluster identity. It does not read sessions. docs/reference/releases.md has the steps for operators.
-package legacy
+package firstrelease
 
 import (
 	"errors"
