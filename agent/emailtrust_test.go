@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"github.com/curfew-proxy/curfew/agent/config"
+	"github.com/curfew-proxy/curfew/agent/config/settings"
 )
 
 func TestTrustInAddressesOfEarlierReleases(t *testing.T) {
@@ -26,9 +27,9 @@ func TestTrustInAddressesOfEarlierReleases(t *testing.T) {
 		"trusted":             {issuer: entra, providers: []config.Provider{trusted}, vouched: true},
 		"trusted only in one": {entra, []config.Provider{trusted}, []config.Machine{{Issuer: entra}}, false, true},
 	} {
-		var r runtimeConfig
+		var r settings.Proxy
 		r.Config = &config.Config{Providers: c.providers, Machines: c.machines}
-		if vouched, doubted := r.emailTrust(c.issuer); vouched != c.vouched || doubted != c.doubted {
+		if vouched, doubted := emailTrust(&r, c.issuer); vouched != c.vouched || doubted != c.doubted {
 			t.Errorf("%s: vouched %t, doubted %t", name, vouched, doubted)
 		}
 	}

@@ -5,86 +5,65 @@
 package agent
 
 import (
-	"cmp"
 	"context"
 	"net/netip"
-	"net/url"
 	"os"
 	"slices"
-	"strconv"
 	"time"
 
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/agent/authz"
-	"github.com/curfew-proxy/curfew/agent/authz/explain"
-	"github.com/curfew-proxy/curfew/agent/authz/grants"
 	"github.com/curfew-proxy/curfew/agent/cluster/roster"
 	"github.com/curfew-proxy/curfew/agent/config"
-	"github.com/curfew-proxy/curfew/agent/control"
-	"github.com/curfew-proxy/curfew/agent/gateway/catalog"
+	"github.com/curfew-proxy/curfew/agent/config/settings"
 	"github.com/curfew-proxy/curfew/agent/health/direct"
 	"github.com/curfew-proxy/curfew/internal/report/endtext"
 	"github.com/curfew-proxy/curfew/internal/session"
 	"github.com/curfew-proxy/curfew/internal/util/listing"
+	"github.com/curfew-proxy/curfew/proxy"
 )
 
 func (p *proxyProcess) setUpPolicy() error {
 	p.authorizer = authz.NewAuthorizer(authz.AuthorizerConfig{Table: p.table, Clock: p.clock, Log: p.log,
-		Count: p.metrics.PolicyAnswer, Cut: p.terminator.Cut, SetDeadline: p.setPolicyEnd, Labels: p.hub.Labels,
-		RequestRefused: p.recordRefusedRequest, RequestGranted: p.recordGrantedRequest, OfferedGrants: p.offeredGrants})
-	return useNow(p.authorizer.Prepare(p.initial.policy()))
+		Counts: &p.metrics.PolicyAnswers, Agent: policyAgent{p}})
+	return useNow(p.authorizer.Prepare(authz.PolicyOf(p.initial)))
 }
 
-// newGrantKeeper makes the part that gives and revokes grants.
-func (p *proxyProcess) newGrantKeeper() *grants.Keeper {
-	return grants.New(grants.Config{Table: p.table, Clock: p.clock, Orders: p.orders, Recorder: p.audit,
-		Waiting: p.cluster.Waiting, Offered: p.offeredGrants,
-		Declared:  func() []config.Grant { return p.config.Load().Grants },
-		ReadersOf: p.readersOfGrant,
-	})
+// policyAgent implements authz.Agent.
+type policyAgent struct{ p *proxyProcess }
+
+func (a policyAgent) Labels(connector string) (map[string]string, bool) {
+	return a.p.hub.Labels(connector)
+}
+func (a policyAgent) OfferedGrants() []api.GrantNeed { return a.p.fleet.OfferedGrants() }
+
+func (a policyAgent) Cut(ctx context.Context, c *session.Connection, why error) {
+	a.p.terminator.Cut(ctx, c, why)
 }
 
-func (p *sessionParts) offeredGrants() []api.GrantNeed { return p.fleet.Get().OfferedGrants() }
-
-func (p *sessionParts) readersOfGrant(name string) (all, ssh, clusters []string) {
-	return p.fleet.Get().ReadersOf(name)
-}
-
-// usesDashboard is identity.Config.IsAdmin. Givers and takers get the link, but no other right of an administrator.
-func (p *sessionParts) usesDashboard(s session.Session, source netip.AddrPort) bool {
-	give, take := p.authorizer.GrantRights(s, source)
-	return len(give)+len(take) > 0 || p.isAdmin(s, source)
-}
-
-// reviewGrants is session.TableConfig.OnGrant.
-func (p *sessionParts) reviewGrants(holder session.Identity) {
-	if p.authorizer != nil { // before that, nothing is open
-		p.authorizer.ReviewGrants(context.Background(), holder)
-	}
-}
-
-// recordGrantedRequest is authz.AuthorizerConfig.RequestGranted.
-func (p *proxyProcess) recordGrantedRequest(r *authz.OpenRequest, s session.Session, grants []string) {
-	p.audit.RequestGranted(&s, r.Service, r.Source, r.Method, r.Path, grants)
-}
-
-// grantEnd is identity.Config.GrantEnd.
-func (p *proxyProcess) grantEnd(s session.Session, source netip.Addr, service string, limit time.Time) *api.AccessEnd {
-	return p.fleet.Get().GrantEnd(catalog.EndsQuery{Session: s, Source: source, Service: service,
-		Grants: p.table.GrantsOf(&s.Identity), Now: p.clock.Wall(), Limit: limit})
-}
-
-// setPolicyEnd is authz.AuthorizerConfig.SetDeadline. An end by a revocation needs a proof.
-func (p *sessionParts) setPolicyEnd(c *session.Connection, end session.ConnectionEnd) {
+// SetDeadline leaves an end by a revocation to package kill, which must prove it.
+func (a policyAgent) SetDeadline(c *session.Connection, end session.ConnectionEnd) {
 	if end.Why != nil && session.ReasonOf(end.Why) == session.ReasonGrantRevoked {
-		p.orders.CutRevoked(c, end.Why)
+		a.p.orders.CutRevoked(c, end.Why)
 		return
 	}
-	p.terminator.SetDeadline(c, end)
+	a.p.terminator.SetDeadline(c, end)
+}
+
+func (a policyAgent) RequestRefused(r *authz.OpenRequest, s session.Session, decision string, why error) {
+	if session.ReasonOf(why) == session.ReasonGrantRevoked {
+		a.p.orders.RequestRevoked(r, &s)
+	}
+	a.p.audit.RequestRefused(proxy.Refused{Service: r.Service, Source: r.Source, Session: &s,
+		Reason: session.ReasonOf(why), Err: why, Decision: decision}, r.Method, r.Path)
+}
+
+func (a policyAgent) RequestGranted(r *authz.OpenRequest, s session.Session, grants []string) {
+	a.p.audit.RequestGranted(&s, r.Service, r.Source, r.Method, r.Path, grants)
 }
 
 // accountHint is proxy.Config.AccountHint.
-func (p *sessionParts) accountHint(s session.Session, service, account string, source netip.AddrPort) string {
+func (p *proxyProcess) accountHint(s session.Session, service, account string, source netip.AddrPort) string {
 	need, found := p.authorizer.GrantForAccount(s, service, account, source)
 	if !found {
 		return ""
@@ -110,27 +89,16 @@ func (p *proxyProcess) dropDoubtfulGrants(stored []session.Cutoff) (kept []sessi
 	return kept, p.store.DeleteCutoffs(dropped)
 }
 
-// offerExplanations lets operators and other nodes ask about the rules.
-func (p *proxyProcess) offerExplanations(c *control.Config) {
-	c.Explainer = control.Explainer{Explain: p.newExplainer().Explain, TryReload: p.tryReload,
-		LastCuts: func() *api.ReloadCuts { return p.config.Load().reload.Cuts() }}
-}
+// explainAgent implements explain.Agent.
+type explainAgent struct{ p *proxyProcess }
 
-func (p *proxyProcess) newExplainer() *explain.Explainer {
-	return explain.New(explain.Config{
-		Fanout: p.fanout, Table: p.table, Clock: p.clock, Authorizer: p.authorizer,
-		Service:        func(name string) (*config.Service, string) { return p.config.Load().FindService(name) },
-		Services:       func() []api.ServiceInfo { return p.fleet.Get().Services() },
-		Admit:          p.cluster.Admit,
-		Near:           p.orders.Near,
-		Unlisted:       func(id roster.ID) bool { return !p.fleet.Get().HasOffer(id) },
-		ConnectorReady: p.hub.Ready,
-		WayAround:      wayAround,
-	})
-}
+func (a explainAgent) Services() []api.ServiceInfo     { return a.p.fleet.Services() }
+func (a explainAgent) HasOffer(id roster.ID) bool      { return a.p.fleet.Get().HasOffer(id) }
+func (a explainAgent) Admit(service string) error      { return a.p.cluster.Admit(service) }
+func (a explainAgent) ConnectorReady(name string) bool { return a.p.hub.Ready(name) }
+func (a explainAgent) Near(name string) []string       { return a.p.orders.Near(name) }
 
-// wayAround is explain.Config.WayAround.
-func wayAround(ctx context.Context, s *config.Service) api.WayAround {
+func (explainAgent) WayAround(ctx context.Context, s *config.Service) api.WayAround {
 	if s.Connectors != nil {
 		return api.WayAround{State: api.AroundNotChecked, Text: "not checked: its server is behind a connector"}
 	}
@@ -150,29 +118,8 @@ func wayAround(ctx context.Context, s *config.Service) api.WayAround {
 		Text: "its server listens on loopback only, where the host's own users reach it unless a firewall stops them"}
 }
 
-// portsOf returns the ports that the URLs of a web application can have, and none for other services.
-func (r *runtimeConfig) portsOf(s *config.Service) (ports []uint16) {
-	if s.Protocol != config.ProtocolHTTP {
-		return nil
-	}
-	if s.PublicPort != 0 {
-		ports = append(ports, uint16(s.PublicPort))
-	}
-	for _, addr := range s.Listen {
-		ports = append(ports, addr.Port())
-	}
-	if u, err := url.Parse(r.URL); err == nil {
-		port, _ := strconv.ParseUint(cmp.Or(u.Port(), "443"), 10, 16) // the configuration was checked
-		ports = append(ports, uint16(port))
-	}
-	for _, addr := range r.Listen {
-		ports = append(ports, addr.Port())
-	}
-	return ports
-}
-
 // applicationName returns the name that the catalog has for a web application, and "" for other services.
-func (r *runtimeConfig) applicationName(service string) string {
+func applicationName(r *settings.Proxy, service string) string {
 	switch s := r.ServiceOf(service); {
 	case s == nil || s.Protocol != config.ProtocolHTTP || s.Kubernetes != nil:
 		return ""
@@ -187,41 +134,18 @@ func (r *runtimeConfig) applicationName(service string) string {
 type rememberingPolicy struct {
 	*authz.Authorizer
 	table  *session.Table
-	config func() *runtimeConfig
+	config *settings.Live
 }
 
 // Authorize implements proxy.Policy.
 func (p rememberingPolicy) Authorize(s session.Session, service string, source netip.AddrPort) (string, error) {
 	decision, err := p.Authorizer.Authorize(s, service, source)
-	if name := p.config().applicationName(service); err == nil && name != "" && !slices.Contains(s.Applications, name) {
+	if name := applicationName(p.config.Load(), service); err == nil && name != "" && !slices.Contains(s.Applications, name) {
 		p.table.NoteApplication(s.ID, name)
 	}
 	return decision, err
 }
 
 func (p *proxyProcess) proxyPolicy() rememberingPolicy {
-	return rememberingPolicy{p.authorizer, p.table, p.config.Load}
-}
-
-func (p *proxyProcess) touch(id session.ID) { p.table.Touch(id, p.clock.Boot()) }
-
-func (p *sessionParts) isAdmin(s session.Session, source netip.AddrPort) bool {
-	return len(p.authorizer.Roles(s, source)) > 0
-}
-
-// accessEnds is identity.Config.AccessEnds.
-func (p *proxyProcess) accessEnds(s session.Session, source netip.Addr, service string, limit time.Time) (
-	_ []api.AccessEnd, allowed bool) {
-	return p.fleet.Get().Ends(catalog.EndsQuery{Session: s, Source: source, Service: service,
-		Grants: p.table.GrantsOf(&s.Identity),
-		Now:    p.clock.Wall(), Limit: limit, Engine: p.authorizer.EngineEnd, InUse: p.authorizer.SSHLedger().InUse})
-}
-
-// notice is identity.Config.Notice.
-func (p *proxyProcess) notice(s session.Session, service string) *api.Notice {
-	grants := slices.DeleteFunc(p.table.GrantsOf(&s.Identity), func(g session.TimedGrant) bool {
-		readers, _, _ := p.readersOfGrant(g.Name)
-		return !slices.Contains(readers, service)
-	})
-	return p.notices.Latest(s.ID, service, grants, p.clock.Wall())
+	return rememberingPolicy{p.authorizer, p.table, p.config}
 }

@@ -7,60 +7,77 @@ package agent
 import (
 	"context"
 	"errors"
-	"path/filepath"
+	"net/http"
+	"strings"
 	"time"
 
 	"github.com/curfew-proxy/curfew/agent/api"
+	"github.com/curfew-proxy/curfew/agent/audit/configaudit"
 	"github.com/curfew-proxy/curfew/agent/cluster"
+	"github.com/curfew-proxy/curfew/agent/cluster/fanout"
 	"github.com/curfew-proxy/curfew/agent/cluster/pauses"
 	"github.com/curfew-proxy/curfew/agent/cluster/replication"
-	"github.com/curfew-proxy/curfew/agent/control"
+	"github.com/curfew-proxy/curfew/agent/cluster/roster"
+	"github.com/curfew-proxy/curfew/agent/config"
+	"github.com/curfew-proxy/curfew/agent/control/server"
+	"github.com/curfew-proxy/curfew/agent/gateway/fleet"
+	"github.com/curfew-proxy/curfew/agent/gateway/hub"
 	"github.com/curfew-proxy/curfew/agent/health"
 	"github.com/curfew-proxy/curfew/agent/identity"
 	"github.com/curfew-proxy/curfew/agent/kill"
 	"github.com/curfew-proxy/curfew/internal/session"
 )
 
-// clusterDir is the directory of the node's keys and peers, in the state directory.
-const clusterDir = "cluster"
-
-// clusterConfig returns what package cluster needs. Some functions use parts that are made later: it calls them after Run.
-func (p *proxyProcess) clusterConfig(timebase *replication.Timebase) cluster.Config {
+// setUpCluster makes this node a member, if it is in a cluster. It uses no network yet.
+func (p *proxyProcess) setUpCluster() {
 	c := p.initial
-	return cluster.Config{
-		Name: c.Name, Version: p.version, Dir: filepath.Join(c.State, clusterDir),
+	if !c.Cluster.Enabled() {
+		p.fanout = fanout.Alone(roster.ID(p.certs.Node.ID()), c.Name)
+		return
+	}
+
+	p.cluster = cluster.New(cluster.Config{
+		Name: c.Name, Version: p.version, Dir: c.ClusterDir(), Replacement: p.replacement,
 		Listen: c.Cluster.Listen, Advertise: c.Cluster.Advertise, Seeds: c.Cluster.Seeds,
 		StartAlone: c.Cluster.StartAlone, ServeRemoved: c.Cluster.ServeRemoved, Size: c.Cluster.Size,
-		Identity: p.certs.node, Timebase: timebase, Table: p.table, Clock: p.clock, Log: p.log.With("part", "cluster"),
-		Count: p.metrics.Cluster, Event: p.audit.Publish, Changed: p.audit.ClusterChanged,
-		Match:     func(req api.KillRequest) ([]session.ID, error) { return p.orders.Match(req) },
-		Leftovers: func() []byte { return p.orders.Leftovers() }, HasLeftovers: kill.HasLeftovers,
-		Reconsider: func(ctx context.Context, who session.Match) ([]session.ID, error) {
-			return p.revoker.ReconsiderHere(ctx, who)
-		},
-		Outcome: p.outcome, Cut: p.cutServices,
-		AppKey:      func() ([]byte, error) { return p.appTokens.PublicKey() },
-		StrictAfter: func() time.Duration { return p.config.Load().Cluster.StrictAfter },
-		StrictKeys:  func() []string { return p.config.Load().strictServices() },
-		DefaultKeys: func() []string { return p.config.Load().strictByDefault(c.Cluster) },
-		OnlyStrict:  func() bool { return p.config.Load().onlyStrict(c.Cluster) },
-		NodeTagOf:   identity.NodeTagOf, Unreachable: identity.WriteNodeUnreachable,
-		Deputies: cluster.Deputies{BeginsSignIn: identity.BeginsSignIn,
-			HasRoom: func() bool { return health.HasRoom(c.State) },
-			List:    func() []string { return p.fleet.Get().Deputies() }},
-		Tokens: tokenKeys{&p.signInParts, c.TokenKey}, Replacement: p.replacement,
-	}
+		Identity: p.certs.Node, Timebase: p.timebase, Table: p.table, Clock: p.clock, Log: p.log.With("part", "cluster"),
+		Counts: &p.metrics.Cluster, Recorder: p.audit, Partition: p.config,
+	})
+	p.fanout = p.cluster.Fanout()
+	p.table.Share(p.cluster)
+}
+
+// setUpCatalog makes the parts that know what the members serve, and which connectors they have.
+func (p *proxyProcess) setUpCatalog() {
+	p.fleet = fleet.New(fleet.Config{Settings: p.config, Certificates: p.certs, Table: p.table, Node: p.cluster,
+		Clock: p.clock, Log: p.log, HasRunBefore: p.old != nil || configaudit.Exists(p.initial.State),
+		Health: health.Enforcement(p.initial.Enforcement != config.EnforceUserspace, false)})
+	p.tunnelEnds.AnswerMembers(p.fanout)
+	p.notices.AnswerMembers(p.fanout)
+
+	// Without a cluster, the hub stays empty.
+	p.hub = hub.New(hub.Config{Dir: p.initial.ClusterDir(), Identity: p.certs.Node, Cluster: p.cluster,
+		Catalog: p.fleet.Source, Settings: p.config, Clock: p.clock, Log: p.log.With("part", "connectors")})
+}
+
+// signIns implements cluster.SignIns.
+type signIns struct{ p *proxyProcess }
+
+func (signIns) NodeTagOf(r *http.Request) string { return identity.NodeTagOf(r) }
+func (signIns) Begins(r *http.Request) bool      { return identity.BeginsSignIn(r) }
+func (s signIns) HasRoom() bool                  { return health.HasRoom(s.p.initial.State) }
+func (s signIns) Deputies() []string             { return s.p.fleet.Get().Deputies() }
+
+func (signIns) WriteUnreachable(w http.ResponseWriter, r *http.Request) {
+	identity.WriteNodeUnreachable(w, r)
 }
 
 // tokenKeys implements cluster.TokenKeys. After an upgrade the cluster runs before the tokens are loaded.
-type tokenKeys struct {
-	*signInParts
-	key []byte
-}
+type tokenKeys struct{ *proxyProcess }
 
 func (k tokenKeys) Key() ([]byte, time.Duration) {
 	<-k.tokensLoaded
-	return k.key, k.tokens.UsefulFor()
+	return k.initial.TokenKey, k.tokens.UsefulFor()
 }
 
 func (k tokenKeys) Unlock(key []byte) error {
@@ -78,7 +95,7 @@ func (k tokenKeys) DropLocked() {
 }
 
 // joinCluster connects this node with the other members, if it is in a cluster.
-func (p *sessionParts) joinCluster(ctx context.Context) error {
+func (p *proxyProcess) joinCluster(ctx context.Context) error {
 	if p.cluster == nil {
 		return nil
 	}
@@ -106,16 +123,27 @@ func (p *proxyProcess) dropPassedOver(stored []session.Session) (kept []session.
 }
 
 // clusterControl returns the cluster for the control API, or a nil interface if this node is in no cluster.
-func (p *sessionParts) clusterControl() control.Cluster {
+func (p *proxyProcess) clusterControl() server.Cluster {
 	if p.cluster == nil {
 		return nil
 	}
-	return judgedCluster{comparedCluster{p.cluster, p.fleet}, p.concludeRemoval}
+	return operatedCluster{p.cluster, p}
 }
 
-// outcome implements cluster.Config.Outcome. It waits until the connections of sessions that another node has killed are
-// destroyed here.
-func (p *sessionParts) outcome(ctx context.Context, endings []replication.EndedSession) (out replication.Outcome, err error) {
+// clusterSessions implements cluster.Sessions.
+type clusterSessions struct{ *proxyProcess }
+
+func (p clusterSessions) Match(req api.KillRequest) ([]session.ID, error) { return p.orders.Match(req) }
+func (p clusterSessions) AppKey() ([]byte, error)                         { return p.appTokens.PublicKey() }
+func (p clusterSessions) Leftovers() []byte                               { return p.orders.Leftovers() }
+func (clusterSessions) HasLeftovers(b []byte) bool                        { return kill.HasLeftovers(b) }
+
+func (p clusterSessions) Reconsider(ctx context.Context, who session.Match) ([]session.ID, error) {
+	return p.revoker.ReconsiderHere(ctx, who)
+}
+
+// Outcome waits until the connections of sessions that another node has killed are destroyed here.
+func (p clusterSessions) Outcome(ctx context.Context, endings []replication.EndedSession) (out replication.Outcome, err error) {
 	out.Verified = true
 	var errs []error
 	for _, e := range endings {
@@ -137,8 +165,7 @@ func (p *sessionParts) outcome(ctx context.Context, endings []replication.EndedS
 	return out, errors.Join(errs...)
 }
 
-// cutServices ends the live connections of the services that which selects.
-func (p *sessionParts) cutServices(ctx context.Context, which func(service string) bool, why session.Reason) {
+func (p clusterSessions) Cut(ctx context.Context, which func(service string) bool, why session.Reason) {
 	if p.table.Connections() == 0 {
 		return
 	}
@@ -151,17 +178,62 @@ func (p *sessionParts) cutServices(ctx context.Context, which func(service strin
 	}
 }
 
-// newPauseWatcher makes the part that counts the pauses of this host. Timebase is nil without a cluster.
-func (p *proxyProcess) newPauseWatcher(timebase *replication.Timebase, bootID string) *pauses.Watcher {
+// setUpPauses makes the part that counts the pauses of this host.
+func (p *proxyProcess) setUpPauses() {
 	ledger := pauses.NewLedger(session.Origin{}, p.clock)
-	if timebase != nil {
-		ledger = timebase.Pauses()
+	if p.timebase != nil {
+		ledger = p.timebase.Pauses()
 	}
 
-	return pauses.NewWatcher(pauses.Config{Ledger: ledger, Table: p.table, Dir: p.initial.State, BootID: bootID,
-		Log: p.log, WatchWall: pauses.WatchWall,
-		Changed: func(more time.Duration) {
-			p.terminator.CountPauses()
-			p.tokens.CountPause(more)
-		}})
+	p.pauses = pauses.NewWatcher(pauses.Config{Ledger: ledger, Table: p.table, Dir: p.initial.State, BootID: p.bootID,
+		Log: p.log, WatchWall: pauses.WatchWall})
+}
+
+func (p *proxyProcess) watchPauses(ctx context.Context) error {
+	return p.pauses.Run(ctx, func(more time.Duration) {
+		p.terminator.CountPauses()
+		p.tokens.CountPause(more)
+	})
+}
+
+// operatedCluster implements server.Cluster.
+type operatedCluster struct {
+	*cluster.Node
+	p *proxyProcess
+}
+
+// Nodes adds the health of the nodes, and warns of their settings.
+func (c operatedCluster) Nodes() api.ClusterInfo {
+	info := c.Node.Nodes()
+	if err := c.Waiting(); err != nil {
+		info.Ready = false
+		info.Waiting = err.Error() + "; " + health.HintOf(err)
+	}
+	for _, p := range c.p.fleet.Problems() {
+		info.Warnings = append(info.Warnings, p.String()+"; "+p.Hint)
+	}
+
+	members := c.p.fleet.Get()
+	info.Drill = members.LastDrill()
+	for i, n := range info.Nodes {
+		if n.State == api.NodeAlive {
+			info.Nodes[i].Health = members.HealthOf(n.ID)
+		}
+	}
+	return info
+}
+
+func (c operatedCluster) Remove(ctx context.Context, req api.ClusterChange, by api.Caller) (api.KillResult, error) {
+	res, err := c.Node.Remove(ctx, req)
+	if err != nil {
+		return api.KillResult{}, err
+	}
+
+	return c.p.concludeRemoval(kill.Request{
+		By: by, End: session.End{Message: cluster.DescribeRemoval(req)}, Removed: res,
+		Params:         api.KillRequest{Timeout: req.Timeout},
+		Leftovers:      c.LeftoversOfRemoved(req.Remove),
+		Connector:      strings.ToLower(req.Remove), // a repeated removal of a connector comes this way, too
+		GoneConnectors: req.Reset,
+	}), nil
 }

@@ -19,6 +19,7 @@ import (
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/agent/authz"
 	"github.com/curfew-proxy/curfew/agent/config"
+	"github.com/curfew-proxy/curfew/agent/config/settings"
 	"github.com/curfew-proxy/curfew/agent/daemon/handover"
 	"github.com/curfew-proxy/curfew/agent/gateway"
 	"github.com/curfew-proxy/curfew/agent/identity"
@@ -54,7 +55,7 @@ func (p *proxyProcess) setUpProxy() error {
 	if err != nil {
 		return err
 	}
-	signIn := p.cluster.Forward(p.signIn)
+	signIn := p.cluster.Forward(p.signIn, signIns{p})
 	p.gateway = gateway.New(gateway.Config{Addr: net.TCPAddrFromAddrPort(p.initial.Listen[0]), Revokes: revokes,
 		Handler: p.handover.Handler(handover.Gateway, p.gatewayHandler(signIn)), HealthCheck: p.health.Check, Log: p.log,
 		Misdirected: func(host string) bool { return p.proxy.IsApplication(host) }})
@@ -66,7 +67,7 @@ func (p *proxyProcess) setUpProxy() error {
 		Sessions: p.handover, Policy: p.handover, Gate: p.handover, Observer: p.handover,
 		Accounts: p.handover, Signer: p.signer, Connectors: p.connectors(), Statements: p.terminator.Statements,
 		AccountHint: p.accountHint,
-		Certificate: p.certs.gateway.Get, Clock: p.clock, Logger: p.log,
+		Certificate: p.certs.Gateway.Get, Clock: p.clock, Logger: p.log,
 		Node: p.initial.Name, APIHTTP2: true, URL: func() string { return p.config.Load().URL },
 		TrustedProxy: p.trustsProxy, Declines: p.declines, HealthCheck: p.health.Check,
 		KeepAlive: p.keepAlive,
@@ -78,6 +79,10 @@ func (p *proxyProcess) setUpProxy() error {
 	}
 
 	p.proxy.ContinueAfter(kill.StartOfConnectionIDs(0))
+	p.handover.Connect(p.proxy, p.pages)
+	p.statements.proxy.Store(p.proxy)
+	p.participant.Serve = p.proxy.ServeDrill
+	p.health.Proxy, p.doctor.Relay = p.proxy, p.proxy
 	return nil
 }
 
@@ -98,8 +103,7 @@ func (s switchedPages) ServeHTTP(w http.ResponseWriter, r *http.Request) { s.han
 func (p *proxyProcess) gatewayHandler(signIn http.Handler) http.Handler {
 	mux := http.NewServeMux()
 	logout := providerlogout.New(providerlogout.Config{Providers: p.openID, SAML: p.saml, Revoker: p.revoker,
-		FindSessions: p.revoker.FindSessions, Used: p.revoker,
-		EndSignOn: p.revoker.EndSignOn, DropSignIns: p.signIn.DropSignIns, Log: p.log, Count: p.metrics.Login})
+		DropSignIns: p.signIn.DropSignIns, Log: p.log, Counts: &p.metrics.Logins})
 	for _, path := range providerlogout.Paths() {
 		mux.Handle(path, logout)
 	}
@@ -107,7 +111,7 @@ func (p *proxyProcess) gatewayHandler(signIn http.Handler) http.Handler {
 		mux.Handle(path, p.signals)
 	}
 	mux.Handle(saml.PathMetadata, p.saml)
-	admins := &administrators{p.signIn, p.registry, p.authorizer, p.touch}
+	admins := &administrators{p.signIn, p.registry, p.authorizer, p.table, p.clock}
 	mux.Handle(api.PathAdmin, admins.handler(p.control))
 	mux.Handle("/", identity.LimitForms(signIn))
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -170,7 +174,7 @@ func (p *proxyProcess) serveControl(ctx context.Context) error {
 	if err != nil {
 		return fmt.Errorf("control socket: %w", err)
 	}
-	return p.control.Serve(ctx, p.handover.Listener(l))
+	return p.control.Serve(ctx, p.handover.Listener(l), p.handover.Handler(handover.Control, p.control.AsRoot()))
 }
 
 // declines is proxy.Config.Declines. The old process of an upgrade no longer knows the state of the node.
@@ -210,26 +214,9 @@ func firstProtocol(hello *tls.ClientHelloInfo, prefix string) string {
 
 func (p *proxyProcess) trustsProxy(a netip.Addr) bool { return p.config.Load().TrustsProxy(a) }
 
-// application translates the settings of a web application for package web.
-func application(s config.Service) web.Application {
-	port := s.PublicPort
-	if port == 0 && len(s.Listen) > 0 {
-		port = int(s.Listen[0].Port())
-	}
-	if s.Kubernetes != nil {
-		s.UpstreamHost = s.KubernetesHost()
-	}
-	return web.Application{
-		Name: s.Name, Port: port,
-		Host: s.Host, Token: s.IdentityToken, TrustedOrigins: s.TrustedOrigins, IdleIgnore: s.IdleIgnore,
-		WarningBar: s.WarningBar, UpstreamHost: s.UpstreamHost, Headers: s.Headers, PassGroups: s.PassGroups,
-		PercentEncode: s.HeaderEncoding == config.HeaderEncodingPercent, MaxHeaderSize: s.MaxHeaderSize,
-	}
-}
-
 // services returns the services of a configuration.
-func (p *proxyProcess) services(c *runtimeConfig) ([]proxy.Service, error) {
-	list, err := c.proxyServices()
+func (p *proxyProcess) services(c *settings.Proxy) ([]proxy.Service, error) {
+	list, err := proxyServices(c)
 	for i, s := range list {
 		s.Application.Kubernetes = p.kubernetesOf(c, &c.Services[i])
 		if rule := c.Services[i]; rule.Connectors != nil {
@@ -264,7 +251,7 @@ func (p *proxyProcess) admitRequest(service string, r web.Request) (finish func(
 }
 
 // kubernetesOf translates the key kubernetes of a service for package web. It returns nil without that key.
-func (p *proxyProcess) kubernetesOf(c *runtimeConfig, s *config.Service) *web.Kubernetes {
+func (p *proxyProcess) kubernetesOf(c *settings.Proxy, s *config.Service) *web.Kubernetes {
 	if s.Kubernetes == nil {
 		return nil
 	}

@@ -42,10 +42,10 @@ func TestPolicyEngineIsAskedLast(t *testing.T) {
 		{Name: "more", Allow: "true", Require: config.Require{ACR: []string{"mfa"}}, OPA: opa},
 		{Name: "yes", Allow: "true", OPA: opa},
 	}
-	r := &runtimeConfig{Proxy: settings.Proxy{Config: c, FileContents: map[string][]byte{"token": []byte("s3cret\n")}}}
-	m := metrics.New("", metrics.Sources{Sessions: func() int { return 0 }, State: func() (bool, map[string]uint64) { return true, nil }, Enforcer: func() (a, b, c uint64) { return }})
-	a := authz.NewAuthorizer(authz.AuthorizerConfig{Clock: hostclock.Clock{}, Count: m.PolicyAnswer})
-	if err := useNow(a.Prepare(r.policy())); err != nil {
+	r := &settings.Proxy{Config: c, FileContents: map[string][]byte{"token": []byte("s3cret\n")}}
+	m := metrics.New("")
+	a := authz.NewAuthorizer(authz.AuthorizerConfig{Agent: authz.NoAgent{}, Clock: hostclock.Clock{}, Counts: &m.PolicyAnswers})
+	if err := useNow(a.Prepare(authz.PolicyOf(r))); err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(a.CloseIdle)

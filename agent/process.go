@@ -5,10 +5,12 @@
 package agent
 
 import (
+	"log/slog"
 	"net"
 	"net/http"
 	"os"
 	"sync/atomic"
+	"time"
 
 	"github.com/curfew-proxy/curfew/agent/accounts/signer"
 	"github.com/curfew-proxy/curfew/agent/audit"
@@ -18,16 +20,23 @@ import (
 	"github.com/curfew-proxy/curfew/agent/audit/search"
 	"github.com/curfew-proxy/curfew/agent/audit/trail"
 	"github.com/curfew-proxy/curfew/agent/authz"
+	"github.com/curfew-proxy/curfew/agent/authz/cuts"
+	"github.com/curfew-proxy/curfew/agent/authz/sshaccounts"
 	"github.com/curfew-proxy/curfew/agent/cluster"
 	"github.com/curfew-proxy/curfew/agent/cluster/fanout"
 	"github.com/curfew-proxy/curfew/agent/cluster/pauses"
-	"github.com/curfew-proxy/curfew/agent/control"
+	"github.com/curfew-proxy/curfew/agent/cluster/replication"
+	"github.com/curfew-proxy/curfew/agent/config/settings"
+	"github.com/curfew-proxy/curfew/agent/control/server"
 	"github.com/curfew-proxy/curfew/agent/daemon/enforcer"
 	"github.com/curfew-proxy/curfew/agent/daemon/handover"
 	"github.com/curfew-proxy/curfew/agent/gateway"
+	"github.com/curfew-proxy/curfew/agent/gateway/certificates"
+	"github.com/curfew-proxy/curfew/agent/gateway/fleet"
 	"github.com/curfew-proxy/curfew/agent/gateway/hub"
 	"github.com/curfew-proxy/curfew/agent/gateway/tunnelends"
 	"github.com/curfew-proxy/curfew/agent/health"
+	"github.com/curfew-proxy/curfew/agent/health/doctor"
 	"github.com/curfew-proxy/curfew/agent/health/drill"
 	"github.com/curfew-proxy/curfew/agent/host/hostclock"
 	"github.com/curfew-proxy/curfew/agent/host/memory"
@@ -51,41 +60,39 @@ import (
 	"github.com/curfew-proxy/curfew/proxy"
 )
 
-// proxyProcess holds the parts of the unprivileged process. The steps of RunProxy set the fields. They do not change
-// while the process runs. No part and no feature knows this struct.
+// proxyProcess holds the parts of the unprivileged process, in the order in which RunProxy makes them. The fields don't
+// change while the process runs. No part knows this struct: the small types in the files parts_*.go stand between.
 type proxyProcess struct {
-	*environment
-	inherited
-	old   *predecessor // nil unless an upgrade has started this process
-	tasks *tasks
+	version string
+	started time.Time
+	log     *slog.Logger
+	clock   hostclock.Clock
+	tasks   *tasks
 
-	stateEvents *os.File // for terminator.Config; nil: there are none
-	mark        *os.File // for store.Config; nil: there is none
+	inherited
+	old         *predecessor // nil unless an upgrade has started this process
+	mark        *os.File     // for store.Config; nil: there is none
+	stateEvents *os.File     // for terminator.Config; nil: there are none
+	certs       *certificates.Manager
 
 	sessionParts
 	signInParts
 	listeningParts
 
-	// Features that draw on several parts.
-	certs        certificates
-	revalidation revalidationReport
-	auditSearch  *search.Searcher
-	draining     drainState
-	sshAccounts  sshAccounts
-
 	serving  atomic.Bool // all parts exist and run
 	drained  atomic.Bool // the time for the last connections is over
 	released bool        // the session file and the cluster are closed: another process has them
 
-	tunnelEnds tunnelends.Log
-	notices    notices.Board
-
-	configHistory *configaudit.History       // run opens it; then only reloads use it
-	unused        atomic.Pointer[unusedKeys] // see the method unusedKeys
+	configHistory   *configaudit.History       // run opens it; then only reloads use it
+	unused          atomic.Pointer[unusedKeys] // see the method unusedKeys
+	lastReload      atomic.Pointer[cuts.Reload]
+	processPolicies atomic.Pointer[map[string]logins.Policy] // of the current settings, by service
 }
 
 // inherited comes from the privileged process.
 type inherited struct {
+	config        *settings.Live
+	initial       *settings.Proxy // config.Initial
 	controlSocket *os.File
 	enforcer      *enforcer.Client
 	trail         *trail.Client
@@ -97,24 +104,29 @@ type inherited struct {
 
 // sessionParts know the sessions, and end them.
 type sessionParts struct {
-	events     *control.Events
-	metrics    *metrics.Metrics
-	forward    *forward.Forwarder
-	audit      *audit.Recorder
-	store      *store.Store
-	alarm      *hostclock.Alarm
-	table      *session.Table
-	pauses     *pauses.Watcher
-	cluster    *cluster.Node  // nil: this node is in no cluster
-	fanout     *fanout.Fanout // without a cluster, its roster has only this node
-	fleet      *fleet
-	hub        *hub.Hub
-	terminator *terminator.Terminator
-	logins     *logins.Tracker
-	orders     *kill.Executor
-	authorizer *authz.Authorizer
-
+	bootID      string
+	events      *server.Events
+	metrics     *metrics.Metrics
+	forward     *forward.Forwarder
+	audit       *audit.Recorder
+	store       *store.Store
+	alarm       *hostclock.Alarm
+	timebase    *replication.Timebase // nil without a cluster
+	table       *session.Table
+	pauses      *pauses.Watcher
+	cluster     *cluster.Node  // nil: this node is in no cluster
+	fanout      *fanout.Fanout // without a cluster, its roster has only this node
+	fleet       *fleet.Fleet
+	tunnelEnds  tunnelends.Log
+	notices     notices.Board
+	hub         *hub.Hub
+	auditSearch *search.Searcher
 	participant *drill.Participant
+	logins      *logins.Tracker
+	statements  statementHooks
+	terminator  *terminator.Terminator
+	orders      *kill.Executor
+	authorizer  *authz.Authorizer
 }
 
 // signInParts talk to providers: they create sessions, and hear of the orders to end them.
@@ -126,8 +138,10 @@ type signInParts struct {
 	tokensLoaded chan struct{} // closed when tokens has those from the disk
 	wiper        *memory.Wiper
 	machines     *machine.Authenticator
-	signIn       *identity.Handler
 	appTokens    *apptoken.Issuer
+	sshAccounts  *sshaccounts.Issuer
+	signIn       *identity.Handler
+	revalidation *health.Revalidation
 	revoker      *revocation.Revoker
 	scim         *scim.Service
 	signals      *signals.Reloadable
@@ -136,9 +150,10 @@ type signInParts struct {
 // listeningParts serve clients and operators.
 type listeningParts struct {
 	handover *handover.Switch
-	view     *control.TableView
+	view     *server.TableView
 	health   *health.Monitor
-	control  *control.Server
+	doctor   *doctor.Doctor
+	control  *server.Server
 	gateway  *gateway.Server
 	pages    *identity.Applications
 	proxy    *proxy.Proxy

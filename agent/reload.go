@@ -15,6 +15,7 @@ import (
 
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/agent/audit/configaudit"
+	"github.com/curfew-proxy/curfew/agent/authz"
 	"github.com/curfew-proxy/curfew/agent/authz/cuts"
 	"github.com/curfew-proxy/curfew/agent/config"
 	"github.com/curfew-proxy/curfew/agent/config/settings"
@@ -49,14 +50,14 @@ func (p *proxyProcess) reloads(ctx context.Context) error {
 // reload uses a new configuration, and answers which keys need a restart and what was cut. If anything in it is
 // wrong, the old one stays in use, and the answer says why.
 func (p *proxyProcess) reload(ctx context.Context, r *enforcer.Reload, reviews *sync.WaitGroup) error {
-	next, err := readRuntimeConfig(r.Settings)
+	next, err := settings.Read(r.Settings)
 	if err == nil {
-		next.useName(p.initial.Name)
+		next.UseName(p.initial.Name)
 	}
 	if err == nil && next.Renewal != nil {
 		return p.renew(r, next)
 	}
-	old := p.config.Load()
+	old, earlier := p.config.Load(), p.lastReload.Load()
 	moved := p.cluster.NeedRestart(ctx) // first, because it looks up a name
 	if err == nil {
 		err = p.use(next)
@@ -75,11 +76,12 @@ func (p *proxyProcess) reload(ctx context.Context, r *enforcer.Reload, reviews *
 	}
 	p.recordReload(detail)
 
-	old.reload.Finish()
-	note.Cut = new(next.reload.Review(ctx))
+	earlier.Finish()
+	reload := p.lastReload.Load()
+	note.Cut = new(reload.Review(ctx))
 	note.Cut.List = nil // the command fetches both
 	note.Cut.FailingEngines = nil
-	reviews.Go(next.reload.Wait)
+	reviews.Go(reload.Wait)
 	p.recordConfig(configaudit.Reload) // after the cuts, which must not wait for a disk
 
 	const seeLog = "the agent's log says in full whom the new limits apply to"
@@ -92,7 +94,7 @@ func (p *proxyProcess) reload(ctx context.Context, r *enforcer.Reload, reviews *
 }
 
 // compare says what differs between two configurations.
-func (p *proxyProcess) compare(old, next *runtimeConfig, unused *unusedKeys) (note rundir.ReloadNote, briefAdvice string) {
+func (p *proxyProcess) compare(old, next *settings.Proxy, unused *unusedKeys) (note rundir.ReloadNote, briefAdvice string) {
 	limits, briefLimits := cuts.ExplainLimits(old.Config, next.Config)
 	inForce := api.GrantsInForce(p.table.Grants(), p.clock.Wall())
 	kept, briefKept := cuts.ExplainGrants(old.Config, next.Config, inForce)
@@ -100,7 +102,7 @@ func (p *proxyProcess) compare(old, next *runtimeConfig, unused *unusedKeys) (no
 	briefAdvice = strings.TrimSpace(briefLimits + "\n" + briefKept)
 
 	note.NeedsRestart = unused.names
-	note.Changed = slices.DeleteFunc(changedKeys(old, next),
+	note.Changed = slices.DeleteFunc(settings.ChangedKeys(old, next),
 		func(key string) bool { return slices.Contains(note.NeedsRestart, key) })
 	return note, briefAdvice
 }
@@ -122,10 +124,10 @@ func (p *proxyProcess) recordFirstConfig() {
 
 // recordConfig only logs an error, because the agent must also start and reload on a full disk.
 func (p *proxyProcess) recordConfig(occasion configaudit.Occasion) {
-	if err := p.configHistory.Record(inEffect(p.initial, p.config.Load()), occasion); err != nil {
+	if err := p.configHistory.Record(settings.InEffect(p.initial, p.config.Load()), occasion); err != nil {
 		p.log.Warn("changes of the configuration may be missing in the audit trail", "error", err)
 	}
-	if err := p.fleet.history.save(p.initial.State); err != nil {
+	if err := p.fleet.SaveHistory(); err != nil {
 		p.log.Warn("the list of SSH and Kubernetes services is not saved", "error", err)
 	}
 }
@@ -137,15 +139,15 @@ const maxReloadNote = 1024
 var root = api.Caller{Name: "root"}
 
 // prepare lets each part check its share of c, and changes nothing. The uses put c into use.
-func (p *proxyProcess) prepare(c *runtimeConfig) (services []proxy.Service, uses []func(), err error) {
+func (p *proxyProcess) prepare(c *settings.Proxy) (services []proxy.Service, uses []func(), err error) {
 	if services, err = p.services(c); err != nil {
 		return nil, nil, err
 	}
 	if err := p.tryListeners(c); err != nil {
 		return nil, nil, err
 	}
-	for _, prepare := range []func(*runtimeConfig) (use func(), err error){
-		p.certs.prepare, p.fleet.prepare, p.prepareProviders, p.prepareMachines, p.preparePolicy, p.prepareSignals,
+	for _, prepare := range []func(*settings.Proxy) (use func(), err error){
+		p.certs.Prepare, p.fleet.Prepare, p.prepareProviders, p.prepareMachines, p.preparePolicy, p.prepareSignals,
 		p.prepareReceivers,
 	} {
 		use, err := prepare(c)
@@ -158,33 +160,35 @@ func (p *proxyProcess) prepare(c *runtimeConfig) (services []proxy.Service, uses
 }
 
 // use makes c the active configuration, or changes nothing.
-func (p *proxyProcess) use(c *runtimeConfig) error {
+func (p *proxyProcess) use(c *settings.Proxy) error {
 	services, uses, err := p.prepare(c)
 	if err != nil {
 		return err
 	}
-	c.reload = cuts.Begin(p.cutsConfig(c))
+	reload := cuts.Begin(p.cutsConfig(c))
 	if err := p.proxy.Update(services); err != nil { // nothing after this can fail
 		return fmt.Errorf("services: %w", err)
 	}
+	p.lastReload.Store(reload)
+	p.processPolicies.Store(new(processPolicies(c.Config)))
 	p.config.Store(c)
 	p.signer.Forget()
 	for _, use := range uses {
 		use()
 	}
-	p.fleet.succession.Update()
+	p.fleet.Succession.Update()
 	p.handover.Reconfigured()
 	return nil
 }
 
 // prepareProviders also ends the sessions of removed providers. Browsers still come back to the URL of the start, which a reload does
 // not change.
-func (p *proxyProcess) prepareProviders(c *runtimeConfig) (use func(), err error) {
-	replaceOpenID, err := p.openID.Prepare(c.openIDProviders(p.initial.URL))
+func (p *proxyProcess) prepareProviders(c *settings.Proxy) (use func(), err error) {
+	replaceOpenID, err := p.openID.Prepare(openIDProviders(c, p.initial.URL))
 	if err != nil {
 		return nil, err
 	}
-	replaceSAML, err := p.saml.Prepare(c.samlProviders(p.initial.URL))
+	replaceSAML, err := p.saml.Prepare(samlProviders(c, p.initial.URL))
 	if err != nil {
 		return nil, err
 	}
@@ -204,21 +208,21 @@ func (p *proxyProcess) prepareProviders(c *runtimeConfig) (use func(), err error
 	}, nil
 }
 
-func (p *signInParts) prepareMachines(c *runtimeConfig) (use func(), err error) {
-	machines, err := c.machines()
+func (p *proxyProcess) prepareMachines(c *settings.Proxy) (use func(), err error) {
+	machines, err := machineIssuers(c)
 	if err != nil {
 		return nil, err
 	}
 	return p.machines.Prepare(machines)
 }
 
-func (p *proxyProcess) preparePolicy(c *runtimeConfig) (use func(), err error) {
-	return p.authorizer.Prepare(c.policy())
+func (p *proxyProcess) preparePolicy(c *settings.Proxy) (use func(), err error) {
+	return p.authorizer.Prepare(authz.PolicyOf(c))
 }
 
-func (p *proxyProcess) prepareSignals(c *runtimeConfig) (use func(), err error) {
-	s := c.signals()
-	s.Sessions, s.Log, s.Count = p.revoker, p.log, p.metrics.Login
+func (p *proxyProcess) prepareSignals(c *settings.Proxy) (use func(), err error) {
+	s := signalSenders(c)
+	s.Sessions, s.Log, s.Counts = p.revoker, p.log, &p.metrics.Logins
 	s.Orders = p.orders
 	s.SCIM = p.scim
 	return p.signals.Prepare(s)
@@ -251,14 +255,14 @@ func TryReload(ctx context.Context, run string) (rundir.ReloadResult, error) {
 	return result, err
 }
 
-// tryReload is the side of the proxy process. It takes the steps of reload that change nothing.
-func (p *proxyProcess) tryReload(ctx context.Context, content io.Reader) (api.ReloadTrial, error) {
-	next, err := readRuntimeConfig(content)
+// TryReload is the side of the proxy process. It takes the steps of reload that change nothing.
+func (p operator) TryReload(ctx context.Context, content io.Reader) (api.ReloadTrial, error) {
+	next, err := settings.Read(content)
 	if err != nil {
 		return api.ReloadTrial{}, &api.Error{Code: api.CodeBadRequest, Message: err.Error()}
 	}
 	next.Fixed = settings.KeepFixed(next.Config, p.initial.Config)
-	next.useName(p.initial.Name)
+	next.UseName(p.initial.Name)
 
 	if _, _, err := p.prepare(next); err != nil {
 		return api.ReloadTrial{Error: err.Error()}, nil
@@ -273,7 +277,7 @@ func (p *proxyProcess) tryReload(ctx context.Context, content io.Reader) (api.Re
 
 	trial := api.ReloadTrial{Changed: note.Changed, NeedsRestart: note.NeedsRestart, Advice: note.Advice,
 		RestartHint: p.hintFor(unused)}
-	for _, warning := range p.fleet.succession.Try(p.certs.wouldShow(next)) {
+	for _, warning := range p.fleet.Succession.Try(p.certs.WouldShow(next)) {
 		trial.Warnings = append(trial.Warnings, warning.String()+"; "+warning.Hint)
 	}
 	if slices.Contains(note.Changed, "providers") {
@@ -288,30 +292,35 @@ func (p *proxyProcess) tryReload(ctx context.Context, content io.Reader) (api.Re
 	}
 
 	var connectors []string
-	for _, c := range *p.fleet.connectors.Load() {
+	for _, c := range p.fleet.Connectors() {
 		connectors = append(connectors, c.Name)
 	}
-	trial.Access, err = cuts.CompareAccess(ctx, change, p.config.Load().policy(), connectors)
+	trial.Access, err = cuts.CompareAccess(ctx, change, authz.PolicyOf(p.config.Load()), connectors)
 	return trial, err
 }
 
 // cutsConfig asks the parts what a configuration would take away. It changes nothing.
-func (p *proxyProcess) cutsConfig(next *runtimeConfig) cuts.Config {
-	c := cuts.Config{Table: p.table, Authorizer: p.authorizer, Policy: next.policy(), Record: p.recordReload,
+func (p *proxyProcess) cutsConfig(next *settings.Proxy) cuts.Config {
+	c := cuts.Config{Table: p.table, Authorizer: p.authorizer, Policy: authz.PolicyOf(next), Record: p.recordReload,
 		TooOld: p.handover.OlderThan(next.Limits.OldProcessAge)}
 
 	var removed []identity.Provider
-	for _, provider := range p.openID.Missing(next.openIDProviders(p.initial.URL)) {
+	for _, provider := range p.openID.Missing(openIDProviders(next, p.initial.URL)) {
 		removed = append(removed, provider)
 	}
-	for _, provider := range p.saml.Missing(next.samlProviders(p.initial.URL)) {
+	for _, provider := range p.saml.Missing(samlProviders(next, p.initial.URL)) {
 		removed = append(removed, provider)
 	}
 
 	for _, provider := range removed {
 		c.Issuers = append(c.Issuers, provider.Issuer())
 		c.Orphans = append(c.Orphans, p.tokens.SessionsOf(provider)...)
-		c.Orphans = append(c.Orphans, p.revoker.Orphans(provider.Issuer(), next.issuers())...)
+		c.Orphans = append(c.Orphans, p.revoker.Orphans(provider.Issuer(), providerIssuers(next))...)
 	}
 	return c
+}
+
+// wouldSuspend reports whether a configuration has services that this node can't serve now, for lack of a majority.
+func (p *proxyProcess) wouldSuspend(next *settings.Proxy) bool {
+	return p.cluster != nil && p.config.HasStrict(next, p.cluster.IsStrictByDefault()) && !p.cluster.Nodes().Majority
 }

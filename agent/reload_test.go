@@ -6,9 +6,6 @@ package agent
 
 import (
 	"log/slog"
-	"net/netip"
-	"slices"
-	"strings"
 	"testing"
 	"time"
 
@@ -19,8 +16,10 @@ import (
 	"github.com/curfew-proxy/curfew/agent/identity/openid"
 	"github.com/curfew-proxy/curfew/agent/identity/saml"
 	"github.com/curfew-proxy/curfew/agent/identity/tokenstore"
+	"github.com/curfew-proxy/curfew/agent/kill"
 	"github.com/curfew-proxy/curfew/agent/kill/revocation"
 	"github.com/curfew-proxy/curfew/internal/session"
+	"github.com/curfew-proxy/curfew/test/kit/fakekill"
 )
 
 // noDisk is a tokenstore.Disk that stores nothing.
@@ -36,10 +35,10 @@ func TestProviderIsRemoved(t *testing.T) {
 	corp := config.Provider{Name: "corp", Issuer: "https://corp.example", ClientID: "us", GroupsClaim: "groups"}
 	other := config.Provider{Name: "other", Issuer: "https://other.example", ClientID: "us", GroupsClaim: "groups"}
 	second := config.Provider{Name: "second", Issuer: corp.Issuer, ClientID: "second", GroupsClaim: "groups"}
-	with := func(list ...config.Provider) *runtimeConfig {
+	with := func(list ...config.Provider) *settings.Proxy {
 		c := config.Default()
 		c.URL, c.Providers = "https://agent.example", list
-		return &runtimeConfig{Proxy: settings.Proxy{Config: c}}
+		return &settings.Proxy{Config: c}
 	}
 	for name, tc := range map[string]struct {
 		before, after []config.Provider
@@ -60,19 +59,22 @@ func TestProviderIsRemoved(t *testing.T) {
 			if tc.restart {
 				first = tc.after
 			}
-			p := &proxyProcess{environment: &environment{log: log, initial: with(first...)}}
-			p.config.Store(p.initial)
-			if p.openID, err = openid.NewProviders(p.initial.openIDProviders(p.initial.URL), log); err != nil {
+			p := &proxyProcess{log: log}
+			p.initial = with(first...)
+			p.config = settings.NewLive(p.initial)
+			if p.openID, err = openid.NewProviders(openIDProviders(p.initial, p.initial.URL), log); err != nil {
 				t.Fatal(err)
 			}
 			if p.saml, err = saml.NewProviders(nil, log); err != nil {
 				t.Fatal(err)
 			}
-			if p.tokens, err = tokenstore.New(tokenstore.Config{Providers: p.openID, Find: p.findProvider, Disk: noDisk{}, Key: make([]byte, tokenstore.KeySize)}); err != nil {
+			if p.tokens, err = tokenstore.New(tokenstore.Config{Providers: p.openID, Find: p.findProvider, Disk: noDisk{},
+				People: &people{Table: table}, Key: make([]byte, tokenstore.KeySize)}); err != nil {
 				t.Fatal(err)
 			}
 			p.revoker = revocation.New(revocation.Config{Table: table, Clock: hostclock.Clock{}, Log: log,
-				Issuers: func() map[string]time.Duration { return p.config.Load().issuers() }})
+				Orders:  fakekill.Executor(kill.Config{Table: table, Clock: hostclock.Clock{}}),
+				Issuers: func() map[string]time.Duration { return providerIssuers(p.config.Load()) }})
 			made := map[string]session.ID{}
 			for i, s := range []session.Session{
 				{Facts: session.Facts{Method: session.MethodBrowser}, Identity: session.Identity{Issuer: corp.Issuer, Subject: "held"}},
@@ -106,57 +108,5 @@ func TestProviderIsRemoved(t *testing.T) {
 				}
 			}
 		})
-	}
-}
-
-// A reload names the settings that are read only at the start and have changed since then.
-func TestNeedRestart(t *testing.T) {
-	at := func(change func(*config.Config)) *runtimeConfig {
-		c := config.Default()
-		c.Providers = []config.Provider{{Name: "corp"}}
-		c.Cluster.Listen, c.Cluster.Advertise = netip.MustParseAddrPort("127.0.0.1:7946"), "localhost:7946"
-		change(c)
-		return &runtimeConfig{Proxy: settings.Proxy{Config: c}}
-	}
-	begun := at(func(*config.Config) {})
-	for want, change := range map[string]func(*config.Config){
-		"":         func(*config.Config) {},
-		"cluster":  func(c *config.Config) { c.Cluster.Seeds = []string{"other:7946"} },
-		"listen":   func(c *config.Config) { c.Listen = nil },
-		"url":      func(c *config.Config) { c.URL = "https://other.example" },
-		"metrics":  func(c *config.Config) { c.Metrics = netip.MustParseAddrPort("127.0.0.1:9") },
-		"nothing5": func(c *config.Config) { c.TLS.Certificate = "own.pem" },
-		"nothing1": func(c *config.Config) { c.Cluster.StrictAfter = time.Minute },
-		"nothing2": func(c *config.Config) { c.Providers[0].ClientID, c.Sessions.AbsoluteTimeout = "other", time.Minute },
-		"nothing3": func(c *config.Config) { c.Providers = nil },
-		"nothing4": func(c *config.Config) { c.Limits.DrainTimeout = time.Hour },
-	} {
-		running := at(change)
-		running.Config = inEffect(begun, running)
-		if keys := needRestart(begun, running); len(keys) > 0 {
-			t.Errorf("the audit trail would record %v before the restart", keys)
-		}
-
-		got := needRestart(begun, at(change))
-		if want == "" || strings.HasPrefix(want, "nothing") {
-			if len(got) != 0 {
-				t.Errorf("%s: %v", want, got)
-			}
-		} else if len(got) != 1 || !strings.HasPrefix(got[0], want) {
-			t.Errorf("%v, want %s", got, want)
-		}
-	}
-	withOwn := at(func(c *config.Config) { c.TLS.Certificate = "own.pem" })
-	if got := needRestart(withOwn, begun); len(got) != 1 || !strings.HasPrefix(got[0], "tls") {
-		t.Errorf("without tls: %v", got)
-	}
-	fixed := at(func(c *config.Config) { c.URL = "https://other.example" })
-	fixed.Fixed = []string{"state", "user"}
-	if got := needRestart(begun, fixed); !slices.Equal(got, []string{"state", "user", "url"}) {
-		t.Errorf("with keys that the privileged process has kept: %v", got)
-	}
-	none := at(func(c *config.Config) { c.Providers = nil })
-	if got := needRestart(none, begun); len(got) != 1 || !strings.HasPrefix(got[0], "providers") {
-		t.Errorf("the first provider: %v", got)
 	}
 }

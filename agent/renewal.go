@@ -11,14 +11,15 @@ import (
 	"time"
 
 	"github.com/curfew-proxy/curfew/agent/api"
+	"github.com/curfew-proxy/curfew/agent/config/settings"
 	"github.com/curfew-proxy/curfew/agent/daemon/enforcer"
 	"github.com/curfew-proxy/curfew/agent/host/servercert"
 	"github.com/curfew-proxy/curfew/proxy"
 )
 
 // renew uses the certificates and passwords of next, which differs from the active configuration in nothing else.
-func (p *proxyProcess) renew(r *enforcer.Reload, next *runtimeConfig) error {
-	use, err := p.certs.prepare(next)
+func (p *proxyProcess) renew(r *enforcer.Reload, next *settings.Proxy) error {
+	use, err := p.certs.Prepare(next)
 	if err != nil {
 		return r.Refuse(err)
 	}
@@ -30,8 +31,8 @@ func (p *proxyProcess) renew(r *enforcer.Reload, next *runtimeConfig) error {
 	active.Renewal = next.Renewal
 	p.config.Store(&active)
 	use()
-	p.fleet.publish()
-	p.fleet.succession.Update()
+	p.fleet.Publish()
+	p.fleet.Succession.Update()
 	for i, files := range active.AllCertificates() {
 		if pair := next.Renewal.Pairs[i]; !pair.Equal(was.Pairs[i]) {
 			p.recordRenewal(files.Certificate, pair)
@@ -47,7 +48,7 @@ func (p *proxyProcess) renew(r *enforcer.Reload, next *runtimeConfig) error {
 
 // renewPasswords uses the changed passwords of accounts and of cancel_as. A timer can bring a new token every few
 // minutes, so only the log gets them, and not the audit trail.
-func (p *proxyProcess) renewPasswords(old, next *runtimeConfig) error {
+func (p *proxyProcess) renewPasswords(old, next *settings.Proxy) error {
 	for _, problem := range next.Renewal.PasswordProblems {
 		if !slices.Contains(old.Certificates().PasswordProblems, problem) {
 			p.log.Warn("password not renewed", "error", problem)

@@ -7,7 +7,7 @@ package agent
 import (
 	"context"
 	"log/slog"
-	"sync/atomic"
+	"sync"
 	"time"
 
 	"golang.org/x/sync/errgroup"
@@ -22,8 +22,20 @@ type tasks struct {
 	group  *errgroup.Group
 	log    *slog.Logger
 
-	// An upgrade stops these groups of tasks one after the other. Each function returns when its tasks have.
-	stopProviders, stopDeciding, stopCluster, stopStore, stopTable, stopReporting func()
+	// An upgrade stops these groups one after the other.
+	providers, deciding, cluster, store, table, reporting taskGroup
+}
+
+// taskGroup has tasks that can be stopped without the others. Their errors then end nothing else.
+type taskGroup struct {
+	cancel context.CancelFunc
+	done   *sync.WaitGroup
+}
+
+// stop returns when the tasks have.
+func (g taskGroup) stop() {
+	g.cancel()
+	g.done.Wait()
 }
 
 type task = func(context.Context) error
@@ -35,13 +47,13 @@ func newTasks(ctx context.Context, log *slog.Logger) *tasks {
 	return t
 }
 
-// start starts tasks. It returns a function that stops only them. Their errors then end nothing else.
-func (t *tasks) start(list ...task) (stop func()) {
+func (t *tasks) start(list ...task) taskGroup {
 	ctx, cancel := context.WithCancel(t.ctx)
-	done := make(chan struct{}, len(list))
+	done := new(sync.WaitGroup)
+	done.Add(len(list))
 	for _, run := range list {
 		t.group.Go(func() error {
-			defer func() { done <- struct{}{} }()
+			defer done.Done()
 			err := run(ctx)
 			if err != nil && ctx.Err() != nil && t.ctx.Err() == nil { // such as the last write on a full disk
 				t.log.Error("a part has not shut down cleanly", "error", err)
@@ -50,12 +62,7 @@ func (t *tasks) start(list ...task) (stop func()) {
 			return err
 		})
 	}
-	return func() {
-		cancel()
-		for range list {
-			<-done
-		}
-	}
+	return taskGroup{cancel, done}
 }
 
 func (t *tasks) stop() {
@@ -66,28 +73,30 @@ func (t *tasks) stop() {
 // run runs all parts. It returns when the process has drained, or with the error of the first part that fails.
 func (p *proxyProcess) run() error {
 	t := p.tasks
-	p.fleet.changed() // the stored offers are known now
+	p.fleet.OffersChanged() // the stored offers are known now
 	if p.old != nil {
 		release := p.handover.HoldRequests()
 		t.start(func(ctx context.Context) error { p.cluster.AwaitMembers(ctx); release(); return nil })
 	}
-	t.stopReporting = t.start(p.trail.Run, p.trailMark().Run, p.terminator.Run,
+	t.reporting = t.start(p.trail.Run, p.trailMark().Run, p.terminator.Run,
 		func(ctx context.Context) error { return p.audit.KeepSums(ctx, p.initial.State, p.old != nil) })
-	t.stopTable = t.start(p.table.Run)
-	t.stopStore = t.start(p.store.Run)
-	t.stopCluster = t.start(func(ctx context.Context) error {
+	t.table = t.start(p.table.Run)
+	t.store = t.start(p.store.Run)
+	t.cluster = t.start(func(ctx context.Context) error {
 		if p.cluster == nil {
 			return nil
 		}
 		return p.cluster.Run(ctx)
 	})
 	p.recordFirstConfig() // before it admits anybody
-	t.stopDeciding = t.start(p.forward.Run, p.authorizer.Run, p.reviewAdopted, p.runTokens, p.wiper.Run, p.signIn.Run,
+	t.deciding = t.start(p.forward.Run, p.authorizer.Run, p.reviewAdopted, p.runTokens, p.wiper.Run, p.signIn.Run,
 		p.orders.Run, p.logins.Run, p.revoker.Run, p.signals.Run, p.scim.Run, p.hub.Run, p.reloads, p.publishHealth,
-		p.auditSearch.Run, p.pauses.Run, p.sshAccounts.records.Run,
-		func(ctx context.Context) error { return p.fleet.endRetired(ctx, p.revoker) },
-		func(ctx context.Context) error { return p.fleet.succession.Run(ctx, p.fleet.forSuccession) },
-		func(ctx context.Context) error { return p.certs.renew(ctx, p.cluster, p.metrics, p.fleet.publish) })
+		p.auditSearch.Run, p.watchPauses, p.sshAccounts.Records.Run,
+		func(ctx context.Context) error { return p.fleet.EndRetired(ctx, p.revoker) },
+		p.fleet.RunSuccession,
+		func(ctx context.Context) error {
+			return p.certs.Renew(ctx, p.cluster, p.metrics.Cluster.Part("pki"), p.fleet.Publish)
+		})
 	t.start(p.proxy.Run, p.gateway.Run, p.serveControl, p.serveMetrics, p.handover.Run, p.handovers, p.drain,
 		func(ctx context.Context) error { return p.enforcer.Run(ctx, p.proxy.Probe) })
 	p.serving.Store(true)
@@ -95,7 +104,7 @@ func (p *proxyProcess) run() error {
 		return err
 	}
 	p.log.Info("serving", "name", p.initial.Name, "version", p.version, "listeners", p.proxy.Addrs(),
-		"fingerprint", api.FingerprintOf(p.certs.gateway.Chain()...).String())
+		"fingerprint", api.FingerprintOf(p.certs.Gateway.Chain()...).String())
 	defer p.handover.Flush()
 	return t.group.Wait()
 }
@@ -119,8 +128,8 @@ func (p *proxyProcess) drain(ctx context.Context) error {
 	case <-p.enforcer.Drain():
 	}
 	defer p.tasks.cancel()
-	p.draining.stop()
-	p.fleet.publish()
+	p.fleet.Drain.Stop()
+	p.fleet.Publish()
 	timeout := p.config.Load().Limits.DrainTimeout
 	p.log.Info("draining", "timeout", timeout)
 	if p.cluster != nil {
@@ -163,50 +172,4 @@ func (p *proxyProcess) awaitOrders(ctx context.Context) {
 		p.log.Warn("orders are unfinished at the end of draining: the audit trail may lack them")
 	}
 	p.awaitEnds(ctx)
-}
-
-// drainState says whether the node is out of service. The zero value is ready. It is safe for concurrent use.
-type drainState struct {
-	ordered  atomic.Pointer[api.Drain] // by "curfew drain"
-	stopping atomic.Pointer[api.Drain] // by a signal; it ends with this process
-}
-
-// get returns the order of an administrator, or nil. The caller must not change it.
-func (d *drainState) get() *api.Drain { return d.ordered.Load() }
-
-// set replaces the order; nil lifts it. It keeps an earlier order, and reports whether anything has changed.
-func (d *drainState) set(order *api.Drain) (changed bool) {
-	if order == nil {
-		return d.ordered.Swap(nil) != nil
-	}
-	return d.ordered.CompareAndSwap(nil, order)
-}
-
-// stop notes that the process is stopping.
-func (d *drainState) stop() { d.stopping.Store(&api.Drain{Since: time.Now()}) }
-
-// current returns why the node drains, or nil.
-func (d *drainState) current() *api.Drain {
-	if stopping := d.stopping.Load(); stopping != nil {
-		return stopping
-	}
-	return d.get()
-}
-
-// orderDrain is control.Config.Drain.
-func (p *proxyProcess) orderDrain(req api.DrainRequest, by api.Caller) (api.DrainResult, error) {
-	order, change := &api.Drain{Since: time.Now(), By: by.Name}, "drains"
-	if req.Undo {
-		if p.draining.stopping.Load() != nil {
-			return api.DrainResult{}, &api.Error{Code: api.CodeUnavailable, Message: "the agent is stopping",
-				Hint: "it is ready again after its next start"}
-		}
-		order, change = nil, "no longer drains"
-	}
-	if p.draining.set(order) {
-		p.fleet.publish()
-		p.log.Info("drain changed", "draining", !req.Undo, "by", by.Name)
-		p.audit.ClusterChanged(by, "node "+p.initial.Name+" "+change)
-	}
-	return api.DrainResult{Node: p.initial.Name, Drain: p.draining.current()}, nil
 }

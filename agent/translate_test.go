@@ -25,8 +25,8 @@ func TestProvidersAreTranslated(t *testing.T) {
 		Profile: "okta", DiscoveryURL: "https://idp.example/d", ClientAuth: "none", ClientKeyFile: "ca", ClientKeyID: "k",
 		Parameters: map[string]string{"a": "b"}, UserNameClaim: "login", PostLogoutParameter: "back",
 		TrustUnverifiedEmail: true, RequireRefreshToken: true}}
-	b := &runtimeConfig{Proxy: settings.Proxy{Config: c,
-		FileContents: map[string][]byte{"secret": []byte("s3cret\n"), "ca": []byte("PEM")}}}
+	b := &settings.Proxy{Config: c,
+		FileContents: map[string][]byte{"secret": []byte("s3cret\n"), "ca": []byte("PEM")}}
 	want := openid.Config{Name: "corp", Issuer: "https://idp.example", ClientID: "curfew", ClientSecret: "s3cret", RedirectURL: "https://agent.example/callback/corp",
 		Scopes: []string{"groups"}, GroupsClaim: "roles", CA: []byte("PEM"), TrustedAudiences: []string{"project"}, Algorithms: []string{"ES256"},
 		FrontChannelLogout: true, PostLogoutRedirect: true, Device: true,
@@ -35,7 +35,7 @@ func TestProvidersAreTranslated(t *testing.T) {
 		ClientKeyID: "k",
 		Parameters:  map[string]string{"a": "b"}, UserNameClaim: "login", PostLogoutParameter: "back",
 		TrustUnverifiedEmail: true, RequireRefreshToken: true}
-	checkTranslation(t, b.openIDProviders(c.URL), want)
+	checkTranslation(t, openIDProviders(b, c.URL), want)
 }
 
 func TestSAMLProvidersAreTranslated(t *testing.T) {
@@ -44,13 +44,13 @@ func TestSAMLProvidersAreTranslated(t *testing.T) {
 	c.Providers = []config.Provider{{Name: "staff", Type: config.ProviderSAML, Issuer: "https://idp.example", Metadata: "https://idp.example/metadata", MetadataFile: "xml",
 		Certificate: "crt", Key: "key", CAFile: "ca", SignedAssertions: true, Attributes: config.SAMLAttributes{Subject: "s", Name: "n", Email: "e", Groups: "g", AMR: "a"},
 		TrustUnverifiedEmail: true}}
-	b := &runtimeConfig{Proxy: settings.Proxy{Config: c,
-		FileContents: map[string][]byte{"xml": []byte("XML"), "crt": []byte("CRT"), "key": []byte("KEY"), "ca": []byte("PEM")}}}
-	checkTranslation(t, b.samlProviders(c.URL), saml.Config{Name: "staff", Issuer: "https://idp.example", MetadataURL: "https://idp.example/metadata", Metadata: []byte("XML"),
+	b := &settings.Proxy{Config: c,
+		FileContents: map[string][]byte{"xml": []byte("XML"), "crt": []byte("CRT"), "key": []byte("KEY"), "ca": []byte("PEM")}}
+	checkTranslation(t, samlProviders(b, c.URL), saml.Config{Name: "staff", Issuer: "https://idp.example", MetadataURL: "https://idp.example/metadata", Metadata: []byte("XML"),
 		EntityID: "https://agent.example/saml/staff", RedirectURL: "https://agent.example/callback/staff", LogoutURL: "https://agent.example/saml-logout/staff",
 		Certificate: []byte("CRT"), Key: []byte("KEY"), CA: []byte("PEM"), SignedAssertions: true, Attributes: saml.Attributes{Subject: "s", Name: "n", Email: "e", Groups: "g", AMR: "a"},
 		TrustUnverifiedEmail: true})
-	if others := b.openIDProviders(c.URL); len(others) > 0 {
+	if others := openIDProviders(b, c.URL); len(others) > 0 {
 		t.Errorf("it is an OpenID provider, too: %+v", others)
 	}
 }

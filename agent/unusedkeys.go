@@ -13,6 +13,7 @@ import (
 
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/agent/config"
+	"github.com/curfew-proxy/curfew/agent/config/settings"
 )
 
 // unusedKeys are the changed keys of the configuration that the last reload or upgrade has left out.
@@ -23,17 +24,17 @@ type unusedKeys struct {
 }
 
 // unusedKeysOf returns the keys that a reload of next leaves out. Moved is from cluster.Node.NeedRestart.
-func (p *proxyProcess) unusedKeysOf(next *runtimeConfig, moved []string) *unusedKeys {
-	overlaps := inEffect(p.initial, next).CheckOverlap(next.Config) != nil
+func (p *proxyProcess) unusedKeysOf(next *settings.Proxy, moved []string) *unusedKeys {
+	overlaps := settings.InEffect(p.initial, next).CheckOverlap(next.Config) != nil
 	return &unusedKeys{
-		names:         append(needRestart(p.initial, next), moved...),
+		names:         append(settings.NeedRestart(p.initial, next), moved...),
 		onlyByRestart: len(next.Fixed) > 0 || len(moved) > 0 || overlaps || !sameAddress(p.initial.Cluster, next.Cluster),
 	}
 }
 
 // tryListeners returns why a reload of next can't open the addresses of its services.
-func (p *proxyProcess) tryListeners(next *runtimeConfig) error {
-	err := inEffect(p.initial, p.config.Load()).TryListeners(inEffect(p.initial, next))
+func (p *proxyProcess) tryListeners(next *settings.Proxy) error {
+	err := settings.InEffect(p.initial, p.config.Load()).TryListeners(settings.InEffect(p.initial, next))
 	if _, overlaps := errors.AsType[*config.OverlapError](err); overlaps {
 		return fmt.Errorf("%w (hint: %s)", err, p.restartHint())
 	}

@@ -9,7 +9,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"net/http"
 	"net/netip"
 	"os"
 	"runtime/debug"
@@ -30,21 +29,18 @@ import (
 	"github.com/curfew-proxy/curfew/internal/session"
 	"github.com/curfew-proxy/curfew/internal/session/store"
 	"github.com/curfew-proxy/curfew/internal/util/wait"
-	"github.com/curfew-proxy/curfew/proxy"
 )
 
 // setUpHandover makes the part through which the proxy and the HTTP servers reach all others.
 func (p *proxyProcess) setUpHandover() error {
 	p.handover = handover.New(handover.Config{Version: p.version, Clock: p.clock, Log: p.log, Kernel: p.kernel,
-		MaxAge: func() time.Duration { return p.config.Load().Limits.OldProcessAge },
-		Table:  p.table, Terminator: p.terminator, Authorizer: p.authorizer, Sessions: p.registry, Policy: p.proxyPolicy(),
-		Observer: tunnelObserver{p.observer(), &p.tunnelEnds}, Accounts: &p.sshAccounts,
-		Proxy: func() *proxy.Proxy { return p.proxy }, Lend: p.lendSpare,
-		KeyOf: func(r *http.Request) (session.Key, bool) { return p.pages.KeyOf(r) }})
+		Settings: p.config, Table: p.table, Terminator: p.terminator, Authorizer: p.authorizer, Hub: p.hub,
+		Sessions: p.registry, Policy: p.proxyPolicy(), Accounts: p.sshAccounts,
+		Observer: tunnelObserver{p.observer(), &p.tunnelEnds}})
 	return nil
 }
 
-// This file has the old proxy process of an upgrade, and takeover.go the new one. They send each other three states.
+// The old and the new proxy process of an upgrade send each other three states.
 
 // offeredState is sent before the commit.
 type offeredState struct {
@@ -126,9 +122,9 @@ func (p *proxyProcess) retire(ctx context.Context, c *handover.Commitment) error
 	if err != nil {
 		return fmt.Errorf("hand over: %w", err)
 	}
-	p.tasks.stopTable()
+	p.tasks.table.stop()
 	p.gateway.CloseAfterRequests()
-	final := func() any { return finalState{p.proxy.Retire(), p.events.All(), p.sshAccounts.records.State()} }
+	final := func() any { return finalState{p.proxy.Retire(), p.events.All(), p.sshAccounts.Records.State()} }
 	if err := c.Complete(final); err != nil {
 		return fmt.Errorf("hand over: %w", err)
 	}
@@ -147,15 +143,15 @@ func (p *proxyProcess) release(ctx context.Context) (state releasedState) {
 	if state.SignIns, err = p.signIn.TakeSignIns(); err != nil {
 		p.log.Error("sign-ins under way are lost", "error", err)
 	}
-	state.Answers, state.AppKeys, state.Drain = p.saml.TakeAnswers(), p.appTokens.Retire(), p.draining.get()
-	p.tasks.stopDeciding()
-	p.tasks.stopCluster()
+	state.Answers, state.AppKeys, state.Drain = p.saml.TakeAnswers(), p.appTokens.Retire(), p.fleet.Drain.Ordered()
+	p.tasks.deciding.stop()
+	p.tasks.cluster.stop()
 	p.released = true
 	if p.cluster != nil {
 		err = p.cluster.Close()
 	}
 	p.awaitEnds(ctx) // the new process would report these ends as done
-	p.tasks.stopStore()
+	p.tasks.store.stop()
 	if err = errors.Join(err, p.store.Close()); err != nil {
 		p.log.Error("not closed cleanly before the handover", "error", err)
 	}
@@ -163,7 +159,7 @@ func (p *proxyProcess) release(ctx context.Context) (state releasedState) {
 	return state
 }
 
-func (p *sessionParts) awaitEnds(ctx context.Context) {
+func (p *proxyProcess) awaitEnds(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, settleTimeout)
 	defer cancel()
 	p.terminator.Settle(ctx)
@@ -172,8 +168,8 @@ func (p *sessionParts) awaitEnds(ctx context.Context) {
 // finishRetiring reports the last ends that this process has begun, and frees what it no longer needs.
 func (p *proxyProcess) finishRetiring(ctx context.Context) error {
 	p.awaitEnds(ctx)
-	p.tasks.stopProviders()
-	p.tasks.stopReporting()
+	p.tasks.providers.stop()
+	p.tasks.reporting.stop()
 	if err := p.enforcer.Retired(); err != nil {
 		return err
 	}
@@ -218,7 +214,7 @@ func (p *proxyProcess) meetPredecessor() (err error) {
 }
 
 // adopt adds a part of the old table.
-func (p *sessionParts) adopt(part session.Contents) {
+func (p *proxyProcess) adopt(part session.Contents) {
 	for i := range part.Sessions {
 		part.Sessions[i].MoveToThisBoot()
 		if p.cluster != nil {
@@ -230,7 +226,7 @@ func (p *sessionParts) adopt(part session.Contents) {
 
 // reachProviders begins to contact the providers. In an upgrade it waits for them, so that sign-ins go on.
 func (p *proxyProcess) reachProviders() error {
-	p.tasks.stopProviders = p.tasks.start(p.openID.Run, p.saml.Run)
+	p.tasks.providers = p.tasks.start(p.openID.Run, p.saml.Run)
 	missing := func(provider identity.Provider) bool {
 		return p.old != nil && !provider.Ready() && slices.Contains(p.old.offered.Providers, provider.Name())
 	}
@@ -255,7 +251,7 @@ func (p *proxyProcess) resumeState() error {
 	if err := p.store.Resume(); err != nil {
 		return err
 	}
-	if err := p.certs.node.Reread(); err != nil {
+	if err := p.certs.Node.Reread(); err != nil {
 		return err
 	}
 	if err := p.scim.Load(); err != nil {
@@ -268,9 +264,9 @@ func (p *proxyProcess) resumeState() error {
 	clear(state.SignIns)
 	p.saml.ResumeAnswers(state.Answers)
 	p.appTokens.Publish(state.AppKeys)
-	p.draining.set(state.Drain)
+	p.fleet.Drain.Set(state.Drain)
 	var err error
-	p.forward, err = forward.New(p.initial.auditReceivers(p.log))
+	p.forward, err = forward.New(auditReceivers(p.initial, p.log))
 	return err
 }
 
@@ -289,7 +285,7 @@ func (p *proxyProcess) takeOver() error {
 	}
 	p.proxy.ContinueAfter(kill.StartOfConnectionIDs(state.LastConnection))
 	p.events.Resume(state.Events)
-	p.sshAccounts.records.Resume(state.Certificates)
+	p.sshAccounts.Records.Resume(state.Certificates)
 	if err := p.terminator.ApplyEarlierLocalKills(); err != nil { // the notes stay for the next start
 		p.log.Error("local kills not applied: their sessions may go on", "error", err)
 	}
@@ -301,7 +297,7 @@ func (p *proxyProcess) takeOver() error {
 }
 
 // adoptAndStore is adopt for changes that the old process may have made after it had closed the session file.
-func (p *sessionParts) adoptAndStore(changes session.Contents) {
+func (p *proxyProcess) adoptAndStore(changes session.Contents) {
 	p.adopt(changes)
 	for _, c := range changes.Cutoffs {
 		p.store.SaveCutoffSoon(c)

@@ -124,7 +124,7 @@ func (c *Cluster) admitLinked(ctx context.Context) bool {
 				c.mu.Unlock()
 			}
 		case now.Sub(n.since) > candidateTimeout:
-			c.cfg.Count(EventPhantom)
+			c.cfg.Counts.Inc(EventPhantom)
 			phantoms, example = phantoms+1, name
 		default:
 			c.connect(name, n.addr)

@@ -119,7 +119,7 @@ func TestFloodOfNames(t *testing.T) {
 			}
 		}
 		time.Sleep(2 * candidateTimeout)
-		if got := n.counted(EventPhantom); got != maxCandidates {
+		if got := n.counts.Of(EventPhantom); got != maxCandidates {
 			t.Errorf("%d phantoms", got)
 		}
 		w.start(2)
@@ -143,7 +143,7 @@ func TestPhantom(t *testing.T) {
 			if s := n.state("phantom"); s != "" {
 				t.Errorf("the phantom is %s", s)
 			}
-			counted += n.counted(EventPhantom)
+			counted += n.counts.Of(EventPhantom)
 		}
 		if counted == 0 {
 			t.Error("the phantom was not counted")

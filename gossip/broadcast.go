@@ -50,7 +50,7 @@ func (b *broadcasts) send(m broadcast) {
 	b.cluster.rest.stir()
 	if b.queue.NumQueued() > maxBroadcasts {
 		b.queue.Prune(maxBroadcasts)
-		b.cluster.cfg.Count(EventBroadcastFull)
+		b.cluster.cfg.Counts.Inc(EventBroadcastFull)
 	}
 }
 
@@ -96,13 +96,13 @@ func (d delegate) NodeMeta(int) []byte { return *d.meta.Load() }
 func (d delegate) NotifyMsg(data []byte) {
 	m, err := parseBroadcast(data)
 	if err != nil {
-		d.cfg.Count(EventMalformed)
+		d.cfg.Counts.Inc(EventMalformed)
 		return
 	}
 	select {
 	case d.cast.incoming <- m:
 	default:
-		d.cfg.Count(EventGossipFull)
+		d.cfg.Counts.Inc(EventGossipFull)
 	}
 }
 

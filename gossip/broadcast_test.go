@@ -66,8 +66,8 @@ func TestBroadcastBounds(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		if got := n.cast.queue.NumQueued(); got != maxBroadcasts || n.counted(EventBroadcastFull) == 0 {
-			t.Errorf("%d broadcasts wait, %d times too many", got, n.counted(EventBroadcastFull))
+		if got := n.cast.queue.NumQueued(); got != maxBroadcasts || n.counts.Of(EventBroadcastFull) == 0 {
+			t.Errorf("%d broadcasts wait, %d times too many", got, n.counts.Of(EventBroadcastFull))
 		}
 		w.start(2)
 		largest := string(make([]byte, MaxBroadcast)) // one is not refused, and fits
@@ -109,7 +109,7 @@ func TestGossipedBlocks(t *testing.T) {
 			synctest.Wait()
 		}
 		buffer[8] = 'S' // it is memberlist's again
-		if lost := n.counted(EventGossipFull); lost != all-castBacklog-1 {
+		if lost := n.counts.Of(EventGossipFull); lost != all-castBacklog-1 {
 			t.Errorf("%d of %d were lost", lost, all)
 		}
 		close(n.gate)
@@ -118,7 +118,7 @@ func TestGossipedBlocks(t *testing.T) {
 			t.Error("the buffer of memberlist was kept")
 		}
 		delegate{n.Cluster}.NotifyMsg([]byte("short"))
-		if n.counted(EventMalformed) != 1 {
+		if n.counts.Of(EventMalformed) != 1 {
 			t.Error("a message without a key was not counted")
 		}
 	})

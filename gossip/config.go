@@ -17,6 +17,7 @@ import (
 	"github.com/hashicorp/memberlist"
 
 	"github.com/curfew-proxy/curfew/gossip/mesh"
+	"github.com/curfew-proxy/curfew/internal/util/counter"
 )
 
 // Carrier moves packets and streams between named nodes; mesh.Mesh is one. It is safe for concurrent use.
@@ -81,14 +82,14 @@ type Config struct {
 	// the Cluster.
 	Removed func(name string) bool
 
-	Log   *slog.Logger
-	Count func(event string)
+	Log    *slog.Logger
+	Counts *counter.Set
 }
 
 // MaxMeta is the largest size of metadata in bytes.
 const MaxMeta = memberlist.MetaMaxSize
 
-// Events that Config.Count is called with.
+// Events that Config.Counts has.
 const (
 	EventMalformed     = "malformed"      // an invalid packet from a member: a bug, or an attack
 	EventPacketFull    = "packet_full"    // dropped a packet, because memberlist is too slow

@@ -39,7 +39,6 @@ func Example() {
 			ResetKey: sha256.Sum256([]byte(rand.Text())), // an agent keeps this secret across restarts
 			Refused:  func(reason string) { log.Print(reason) },
 			Log:      slog.New(slog.DiscardHandler),
-			Count:    func(string) {},
 		}))
 
 		node := must(gossip.New(gossip.Config{
@@ -53,7 +52,6 @@ func Example() {
 			Remember:  func([]mesh.Peer) {},
 			Removed:   func(string) bool { return false },
 			Log:       slog.New(slog.DiscardHandler),
-			Count:     func(string) {},
 		}))
 
 		running.Go(func() error { return carrier.Run(ctx) })

@@ -19,7 +19,7 @@ import (
 func runMesh(t *testing.T, name string, trust mesh.Trust) *mesh.Mesh {
 	t.Helper()
 	m, err := mesh.New(mesh.Config{Name: name, Listen: netip.MustParseAddrPort("127.0.0.1:0"), Trust: trust,
-		Refused: func(string) {}, ResetKey: [32]byte{1}, Log: slog.New(slog.DiscardHandler), Count: func(string) {}})
+		Refused: func(string) {}, ResetKey: [32]byte{1}, Log: slog.New(slog.DiscardHandler)})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -38,7 +38,7 @@ func TestChangesOfLinksAreReported(t *testing.T) {
 	c, err := New(Config{Name: "a", Advertise: own.LocalAddr(), Carrier: own, Handler: n,
 		Meta: func() []byte { return nil }, Changed: func() { reported.Store(n.state("b")) },
 		Remember: func([]mesh.Peer) {}, Removed: func(string) bool { return false },
-		Log: slog.New(slog.DiscardHandler), Count: func(string) {}})
+		Log: slog.New(slog.DiscardHandler)})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -66,7 +66,7 @@ func TestSlowDiskDelaysNoReport(t *testing.T) {
 	c, err := New(Config{Name: "a", Advertise: own.LocalAddr(), Carrier: own, Handler: &node{},
 		Meta: func() []byte { return nil }, Changed: func() { wait.Wake(reported) },
 		Remember: func([]mesh.Peer) { wait.Wake(storing); <-t.Context().Done() },
-		Removed:  func(string) bool { return false }, Log: slog.New(slog.DiscardHandler), Count: func(string) {}})
+		Removed:  func(string) bool { return false }, Log: slog.New(slog.DiscardHandler)})
 	if err != nil {
 		t.Fatal(err)
 	}

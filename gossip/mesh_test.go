@@ -69,14 +69,14 @@ func (a authority) Verify(chain []*x509.Certificate) (string, error) {
 func startReal(t *testing.T, a authority, serial int64, name, proved string, seeds ...string) *node {
 	t.Helper()
 	m, err := mesh.New(mesh.Config{Name: proved, Listen: netip.MustParseAddrPort("127.0.0.1:0"), Trust: a.issue(t, proved, serial), Refused: func(string) {},
-		ResetKey: [32]byte{1, byte(serial)}, Log: slog.New(slog.DiscardHandler), Count: func(string) {}})
+		ResetKey: [32]byte{1, byte(serial)}, Log: slog.New(slog.DiscardHandler)})
 	if err != nil {
 		t.Fatal(err)
 	}
-	n := &node{seen: map[string]bool{}, counts: map[string]int{}}
+	n := &node{seen: map[string]bool{}}
 	n.Cluster, err = New(Config{Name: name, Advertise: m.LocalAddr(), Carrier: m, Handler: n, Seeds: seeds,
 		Meta: func() []byte { return nil }, Changed: func() {}, Remember: func([]mesh.Peer) {}, Removed: func(string) bool { return false },
-		Log: slog.New(slog.DiscardHandler), Count: n.count})
+		Log: slog.New(slog.DiscardHandler), Counts: &n.counts})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -110,7 +110,7 @@ func TestOverMesh(t *testing.T) {
 		for deadline := time.Now().Add(30 * time.Second); !ok(); time.Sleep(10 * time.Millisecond) {
 			if time.Now().After(deadline) {
 				for _, n := range nodes {
-					t.Logf("%s sees %+v, %v", n.cfg.Name, n.Members(), n.counts)
+					t.Logf("%s sees %+v, %v", n.cfg.Name, n.Members(), &n.counts)
 				}
 				t.Fatalf("%s: not in time", what)
 			}

@@ -112,7 +112,7 @@ func (c *Cluster) joinAll(ctx context.Context, peers []mesh.Peer) (answered []st
 				mu.Lock()
 				answered = append(answered, p.Addr)
 				mu.Unlock()
-				c.cfg.Count(EventRejoined)
+				c.cfg.Counts.Inc(EventRejoined)
 			}
 		})
 	}

@@ -61,7 +61,7 @@ func TestRememberedAreFound(t *testing.T) {
 			t.Errorf("a member of earlier times is %q at the start", s)
 		}
 		w.eventually("found again", 10*time.Second, w.whole(3))
-		if w.nodes["node4"].counted(EventRejoined) == 0 {
+		if w.nodes["node4"].counts.Of(EventRejoined) == 0 {
 			t.Error("nothing was counted")
 		}
 	})

@@ -128,7 +128,7 @@ func (c *Cluster) accept(ctx context.Context) {
 				case slots <- struct{}{}:
 					serving.Go(func() { defer func() { <-slots }(); c.serve(ctx, s) })
 				default:
-					c.cfg.Count(EventRequestFull)
+					c.cfg.Counts.Inc(EventRequestFull)
 					_ = s.Conn.Close()
 				}
 			}

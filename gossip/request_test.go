@@ -112,8 +112,8 @@ func TestTooManyRequests(t *testing.T) {
 				failed++
 			}
 		}
-		if failed != 10 || b.counted(EventRequestFull) != 10 {
-			t.Errorf("%d were refused, %d counted", failed, b.counted(EventRequestFull))
+		if failed != 10 || b.counts.Of(EventRequestFull) != 10 {
+			t.Errorf("%d were refused, %d counted", failed, b.counts.Of(EventRequestFull))
 		}
 		w.noneIs(Dead)
 	})
@@ -144,7 +144,7 @@ func TestNonsense(t *testing.T) {
 			}
 		}
 		time.Sleep(5 * time.Second)
-		if got := b.counted(EventMalformed); got != 3 {
+		if got := b.counts.Of(EventMalformed); got != 3 {
 			t.Errorf("%d malformed packets counted", got)
 		}
 		if !w.whole(2)() || len(b.got()) != 0 {

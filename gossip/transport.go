@@ -103,7 +103,7 @@ func (a peerAddr) String() string { return string(a) }
 func (t *transport) packet(p mesh.Packet) {
 	h, data, err := cutHead(p.Data)
 	if err != nil {
-		t.cluster.cfg.Count(EventMalformed)
+		t.cluster.cfg.Counts.Inc(EventMalformed)
 		return
 	}
 	t.cluster.noteHead(p.From.Name, h)
@@ -114,7 +114,7 @@ func (t *transport) packet(p mesh.Packet) {
 	select {
 	case t.packets <- &memberlist.Packet{Buf: data, From: peerAddr(h.addr.String()), Timestamp: p.At}:
 	default:
-		t.cluster.cfg.Count(EventPacketFull)
+		t.cluster.cfg.Counts.Inc(EventPacketFull)
 	}
 }
 

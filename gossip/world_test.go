@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/curfew-proxy/curfew/gossip/mesh"
+	"github.com/curfew-proxy/curfew/internal/util/counter"
 	"github.com/curfew-proxy/curfew/test/kit/memnet"
 )
 
@@ -39,7 +40,7 @@ type node struct {
 	received []string
 	seen     map[string]bool // broadcasts
 	peers    []mesh.Peer
-	counts   map[string]int
+	counts   counter.Set
 }
 
 func newWorld(t *testing.T, cfg memnet.Config) *world {
@@ -61,11 +62,11 @@ func (w *world) start(i int, change ...func(*Config)) *node {
 // startOn starts node i on a carrier; nil: on one at the address that it advertises.
 func (w *world) startOn(i int, carrier *memnet.Node, change ...func(*Config)) *node {
 	w.t.Helper()
-	n := &node{world: w, carrier: carrier, seen: map[string]bool{}, counts: map[string]int{}}
+	n := &node{world: w, carrier: carrier, seen: map[string]bool{}}
 	cfg := Config{Name: nameOf(i), Advertise: addrOf(i), Handler: n, Log: slog.New(slog.DiscardHandler),
 		Remember: func(p []mesh.Peer) { n.mu.Lock(); n.peers = p; n.mu.Unlock() },
 		Meta:     func() []byte { return nil }, Removed: func(string) bool { return false },
-		Changed: func() {}, Count: n.count}
+		Changed: func() {}, Counts: &n.counts}
 	if i != 1 {
 		cfg.Seeds = []string{addrOf(1).String()}
 	}
@@ -157,18 +158,6 @@ func (n *node) got() []string {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	return slices.Clone(n.received)
-}
-
-func (n *node) count(event string) {
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	n.counts[event]++
-}
-
-func (n *node) counted(event string) int {
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	return n.counts[event]
 }
 
 func (n *node) remembered() []mesh.Peer {

@@ -27,7 +27,7 @@ func Example() {
 	go echo(upstream)
 
 	// A sign-in gives the key of the client a session.
-	sessions := must(session.NewTable(session.TableConfig{Clock: hostclock.Clock{}, OnEnd: abortConnections}))
+	sessions := must(session.NewTable(session.TableConfig{Clock: hostclock.Clock{}, Observer: aborter{}}))
 	clientKey := must(selfsigned.Client())
 	signIn := session.Session{Identity: session.Identity{Subject: "alice"}, Key: session.KeyOf(clientKey.Leaf)}
 	alice := must(sessions.Create(signIn, time.Hour))
@@ -93,8 +93,10 @@ func (g tableGate) Register(c *session.Connection, _, _ *net.TCPConn) (func(sess
 	return func(session.Reason, error) { g.table.Detach(c) }, nil
 }
 
-// abortConnections ends the connections of a session in user space.
-func abortConnections(e session.Ending) {
+// aborter ends the connections of a session in user space.
+type aborter struct{ session.NoObserver }
+
+func (aborter) Ended(e session.Ending) {
 	for _, c := range e.Conns {
 		c.Relay.Abort()
 	}

@@ -39,12 +39,6 @@ func (q *AuditQuery) MatchesServiceNode(r *AuditRecord) bool {
 }
 
 // KeepNode deletes all that is about other nodes. It does nothing for an empty name.
-func (r *AuditResult) KeepNode(node string) {
-	r.Records = slices.DeleteFunc(r.Records, func(x AuditRecord) bool { return !isNode(x.Node, node) })
-	r.Silent = keepNode(r.Silent, node)
-}
-
-// KeepNode deletes all that is about other nodes. It does nothing for an empty name.
 func (c *ClusterConnections) KeepNode(node string) {
 	all := len(c.Connections)
 	c.Connections = slices.DeleteFunc(c.Connections, func(x NodeConnection) bool { return !isNode(x.Node, node) })

@@ -33,9 +33,9 @@ func TestRecordsOfALargeKill(t *testing.T) {
 	const n = 1000
 	name := strings.Repeat("<", 255) // six bytes each in JSON
 	kept := &keptTrail{}
-	r := New(Config{Trail: kept, Publish: func(api.Event) {},
-		UserOf: func(session.ID) session.Identity { return session.Identity{Subject: name} },
-		Log:    slog.New(slog.NewTextHandler(io.Discard, nil))})
+	r := newTest(Config{Trail: kept,
+		Sessions: sessions{ended: session.Identity{Subject: name}},
+		Log:      slog.New(slog.NewTextHandler(io.Discard, nil))})
 	res := api.KillResult{Destroyed: n, Verified: true}
 	for range n {
 		id := session.NewID()

@@ -88,7 +88,7 @@ func TestOverlappingConnectionsHideNoChange(t *testing.T) {
 func TestLackOfRoomMakesSumsThatSaySo(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newRig()
-		r.HasRoom = func(_, _ string) bool { return false }
+		r.isFull = true
 		for range 3 {
 			r.open(nil)()
 			time.Sleep(time.Hour)
@@ -101,7 +101,7 @@ func TestLackOfRoomMakesSumsThatSaySo(t *testing.T) {
 		r.open(func(o *proxy.Relayed) { o.UpstreamID = 7 })()
 		r.mustHaveWritten(t, "connection")
 
-		r.HasRoom = nil
+		r.isFull = false
 		r.open(nil)()
 		r.mustHaveWritten(t, "connection*2/3/0 connection close")
 	})
@@ -110,7 +110,7 @@ func TestLackOfRoomMakesSumsThatSaySo(t *testing.T) {
 func TestConnectionsWithDifferentGrantsShareNoSum(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newRig()
-		r.HasRoom = func(_, _ string) bool { return false }
+		r.isFull = true
 		for _, grants := range slices.Repeat([][]string{nil, {"prod (a)"}, {"prod (a)", "logs (b)"}}, 3) {
 			r.open(func(o *proxy.Relayed) { o.Connection.Grants = grants })()
 		}

@@ -6,6 +6,7 @@ package audit
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -27,7 +28,8 @@ import (
 // rig is a Recorder with all that it has written.
 type rig struct {
 	*Recorder
-	log bytes.Buffer
+	log    bytes.Buffer
+	isFull bool
 
 	mu      sync.Mutex
 	records []api.AuditRecord
@@ -37,11 +39,38 @@ type rig struct {
 var erin = session.Session{ID: session.ID{1}, Identity: session.Identity{Issuer: "https://sso.test", Subject: "00u1a2b3",
 	UserName: "erin", UPN: "e.smith@corp.test", Email: "Erin@mail.test"}}
 
+func (r *rig) HasRoom(_, _ string) bool      { return !r.isFull }
+func (keptRecords) HasRoom(_, _ string) bool { return true }
+func (*keptTrail) HasRoom(_, _ string) bool  { return true }
+func (*fullTrail) HasRoom(_, _ string) bool  { return true }
+func (noTrail) HasRoom(_, _ string) bool     { return true }
+
+// sessions has the user of all ended sessions, and the users that all names mean.
+type sessions struct {
+	ended session.Identity
+	known []session.Identity
+}
+
+func (s sessions) ByID(session.ID) (session.Session, error) {
+	return session.Session{Identity: s.ended}, nil
+}
+func (s sessions) Resolve(session.Match) (_, _ []session.Identity) { return s.known, nil }
+
+// newTest is New with defaults that know no session and tell nobody.
+func newTest(c Config) *Recorder {
+	c.Sessions = cmp.Or[Sessions](c.Sessions, sessions{})
+	c.Used = func(*session.Identity, string) {}
+	if c.Publish == nil {
+		c.Publish = func(api.Event) {}
+	}
+	return New(c)
+}
+
 func newRig() *rig {
 	r := &rig{}
-	r.Recorder = New(Config{Trail: r, Log: slog.New(slog.NewTextHandler(&r.log, nil)),
-		Metrics: metrics.New("test", metrics.Sources{}),
-		UserOf:  func(session.ID) session.Identity { return erin.Identity },
+	r.Recorder = newTest(Config{Trail: r, Log: slog.New(slog.NewTextHandler(&r.log, nil)),
+		Metrics:  metrics.New("test"),
+		Sessions: sessions{ended: erin.Identity},
 		Publish: func(e api.Event) {
 			r.mu.Lock()
 			defer r.mu.Unlock()
@@ -160,7 +189,7 @@ func TestEveryNameFindsEveryRecordOfAUser(t *testing.T) {
 		r.UserRefused(erin.Identity, netip.Addr{}, "session-refused", "")
 		// rig does not fail
 		_ = r.Killed(api.KillRequest{All: true}, api.KillResult{Sessions: []session.ID{erin.ID}}, api.Caller{}, nil)
-		r.UserNamed = func(string) session.Identity { return erin.Identity }
+		r.Sessions = sessions{ended: erin.Identity, known: []session.Identity{erin.Identity}}
 		_ = r.Killed(api.KillRequest{Subject: "erin"}, api.KillResult{}, api.Caller{}, nil)
 		for q, want := range map[api.AuditQuery]bool{
 			{Subject: "00u1a2b3"}: true, {Subject: "ERIN"}: true, {Subject: "erin@MAIL.test"}: true,
@@ -188,7 +217,7 @@ func TestKillWithAnIssuerIsNotRecordedForANamesake(t *testing.T) {
 		want            bool
 	}{{user.Issuer, user.Subject, true}, {"https://other.test", user.Subject, false}, {user.Issuer, "erin", false}} {
 		r := newRig()
-		r.UserNamed = func(string) session.Identity { return user }
+		r.Sessions = sessions{ended: erin.Identity, known: []session.Identity{user}}
 		err := r.Killed(api.KillRequest{Issuer: tc.issuer, Subject: tc.subject}, api.KillResult{}, api.Caller{}, nil)
 		if q := (api.AuditQuery{Subject: user.Email}); err != nil || q.Matches(&r.records[0]) != tc.want {
 			t.Errorf("%+v: %+v, %v", tc, r.records[0], err)

@@ -6,7 +6,6 @@ package authz
 
 import (
 	"bytes"
-	"context"
 	"errors"
 	"fmt"
 	"io"
@@ -37,7 +36,7 @@ func withOwnerRule(t *testing.T, a *Authorizer, rule string) {
 // An SSH client chooses its account unseen, from the certificate that it has.
 func TestCertificateOutlivesNoLostAccount(t *testing.T) {
 	clock, user, from := &countingClock{}, session.Session{Key: session.Key{1}}, netip.AddrPort{}
-	a := NewAuthorizer(AuthorizerConfig{Clock: clock})
+	a := NewAuthorizer(AuthorizerConfig{Agent: NoAgent{}, Clock: clock})
 	withOwnerRule(t, a, "false")
 	waiting := liveConnection{user, &session.Connection{Service: "ssh", Accounts: []string{"reader"}, Since: clock.Boot()}}
 
@@ -83,7 +82,7 @@ func twoSessions(t *testing.T, clock session.Clock) (_ *Authorizer, strong sessi
 	open.session = signIn(2)
 	open.Connection = session.NewConnection(open.session.ID)
 	open.Service, open.Accounts, open.Since = "ssh", []string{"reader"}, clock.Boot()
-	return NewAuthorizer(AuthorizerConfig{Clock: clock, Table: table, Count: func(_, _ string) {}}), signIn(1, "otp"), open
+	return NewAuthorizer(AuthorizerConfig{Agent: NoAgent{}, Clock: clock, Table: table}), signIn(1, "otp"), open
 }
 
 func TestCertificateOfAnotherSessionCountsOnceItIsLost(t *testing.T) {
@@ -113,24 +112,32 @@ func TestCertificateOfAnotherSessionCountsOnceItIsLost(t *testing.T) {
 
 func TestReviewOfASessionReachesTheTunnelsThatCanCarryItsCertificate(t *testing.T) {
 	a, strong, open := twoSessions(t, &countingClock{})
-	var ended error
+	agent := &endKeeper{}
 	a.Log = slog.New(slog.DiscardHandler)
-	a.Cut = func(_ context.Context, _ *session.Connection, why error) { ended = why }
+	a.Agent = agent
 	withOwnerRule(t, a, `"otp" in identity.amr`)
 	_, _, attached := a.Table.Attach(open.Connection)
 	_, issued := a.Issue(strong, "ssh", open.Source)
 	a.Review(t.Context(), strong.ID)
-	if errors.Join(attached, issued, ended) != nil {
-		t.Fatal(attached, issued, ended)
+	if errors.Join(attached, issued, agent.why) != nil {
+		t.Fatal(attached, issued, agent.why)
 	}
 	if err := a.Table.Validate(strong.ID, open.session.Identity); err != nil {
 		t.Fatal(err)
 	}
 	a.Review(t.Context(), strong.ID)
-	if !errors.Is(ended, session.ErrAccountLost) {
-		t.Errorf("after the other session has lost the account: %v", ended)
+	if !errors.Is(agent.why, session.ErrAccountLost) {
+		t.Errorf("after the other session has lost the account: %v", agent.why)
 	}
 }
+
+// endKeeper is an Agent that keeps the reason of the last end.
+type endKeeper struct {
+	NoAgent
+	why error
+}
+
+func (k *endKeeper) SetDeadline(_ *session.Connection, end session.ConnectionEnd) { k.why = end.Why }
 
 // An account needs both its rule and the engine, for the session of the certificate and for that of the connection.
 func TestEngineIsAskedAboutTheCertificateOfAnotherSession(t *testing.T) {

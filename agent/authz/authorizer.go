@@ -3,7 +3,6 @@
 package authz
 
 import (
-	"context"
 	"log/slog"
 	"net/netip"
 	"slices"
@@ -12,9 +11,9 @@ import (
 
 	"golang.org/x/time/rate"
 
-	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/agent/authz/opa"
 	"github.com/curfew-proxy/curfew/internal/session"
+	"github.com/curfew-proxy/curfew/internal/util/counter"
 )
 
 // refusalsLogged is how many refused requests are logged in a second.
@@ -25,22 +24,9 @@ type AuthorizerConfig struct {
 	Table *session.Table
 	Clock session.Clock
 	Log   *slog.Logger
-	// Count counts the answers of policy engines. It must not block.
-	Count func(service, outcome string)
-	// Cut ends a connection of a session that goes on, and tells the client why.
-	Cut func(ctx context.Context, c *session.Connection, why error)
-	// SetDeadline makes a connection end at a time, in place of the time of the last call. That time can be now. It must
-	// not block. If it is nil, the first review after that time calls Cut.
-	SetDeadline func(*session.Connection, session.ConnectionEnd)
-	// Labels returns those of a connector, if this node knows it. It may be nil without rules for connectors.
-	Labels func(connector string) (labels map[string]string, known bool)
-	// RequestRefused records that policy has refused or ended a web request. It must not block, and may be nil.
-	RequestRefused func(r *OpenRequest, s session.Session, decision string, why error)
-	// RequestGranted records a web request that has needed grants, which are named as by GrantsBehind. It must not
-	// block, and may be nil.
-	RequestGranted func(r *OpenRequest, s session.Session, grants []string)
-	// OfferedGrants returns the grants that the members give, for the hints in refusals. It may be nil.
-	OfferedGrants func() []api.GrantNeed
+	// Counts has the answers of policy engines, with a part for each service.
+	Counts *counter.Set
+	Agent  Agent
 }
 
 // Policy has the rules of the services, and their policy engines. A service with connectors may be called NAME.* in
@@ -89,9 +75,7 @@ func (a *Authorizer) Prepare(p Policy) (use func(), err error) {
 	if err != nil {
 		return nil, err
 	}
-	rules.node, rules.labels = p.Node, a.Labels
-	rules.grantsOf = a.Table.GrantsOf
-	rules.offered = a.OfferedGrants
+	rules.node, rules.agent, rules.grantsOf = p.Node, a.Agent, a.Table.GrantsOf
 	admins, err := compileAdminRules(p)
 	if err != nil {
 		return nil, err
@@ -102,11 +86,11 @@ func (a *Authorizer) Prepare(p Policy) (use func(), err error) {
 		configs[i].Service = p.Rules[c.Service].key(c.Service)
 		configs[i].OwnOnly = true
 	}
-	engines, err := opa.New(configs, p.Node, a.Clock, a.Count)
+	engines, err := opa.New(configs, p.Node, a.Clock, a.Counts)
 	if err != nil {
 		return nil, err
 	}
-	engines.Labels = a.Labels
+	engines.Labels = a.Agent.Labels
 	return func() {
 		a.requests.Store(newRequestPolicy(rules, engines, a.requests.Load())) // first: rules may rely on it
 		a.rules.Store(rules)
@@ -163,4 +147,9 @@ func (a *Authorizer) CloseIdle() { a.engines.Load().CloseIdle() }
 // EngineFailure returns why the policy engine of a service does not answer, or nil.
 func (a *Authorizer) EngineFailure(service string) error {
 	return a.engines.Load().Failure(a.rules.Load().keyOf(service))
+}
+
+// IsAdmin reports whether a session has a role.
+func (a *Authorizer) IsAdmin(s session.Session, source netip.AddrPort) bool {
+	return len(a.Roles(s, source)) > 0
 }

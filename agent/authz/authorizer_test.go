@@ -22,7 +22,7 @@ func TestDecisionIsStaleBeforeTheReviewBegins(t *testing.T) {
 	for _, change := range []string{"new policy", "new claims"} {
 		t.Run(change, func(t *testing.T) {
 			clock := &countingClock{}
-			a := NewAuthorizer(AuthorizerConfig{Clock: clock})
+			a := NewAuthorizer(AuthorizerConfig{Agent: NoAgent{}, Clock: clock})
 			use, err := a.Prepare(Policy{Rules: map[string]Rule{"db": {Allow: "false"}}})
 			if err != nil {
 				t.Fatal(err)

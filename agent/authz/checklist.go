@@ -51,10 +51,7 @@ func (t *Trial) connectorCondition(wanted map[string]string, holds bool) api.Con
 		c.Text += ", with the labels " + dialout.Labels(wanted).String()
 	}
 
-	if t.live.Labels == nil {
-		return c
-	}
-	if labels, known := t.live.Labels(name); known {
+	if labels, known := t.live.Agent.Labels(name); known {
 		c.Values = []api.ConditionValue{{Name: "connector.labels", Value: shorten(dialout.Labels(labels).String())}}
 	}
 	return c

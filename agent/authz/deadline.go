@@ -79,7 +79,7 @@ func (a *Authorizer) Watch(c *session.Connection) error {
 			end = end.OrEarlier(x.endOfRequest(r))
 		}
 	}
-	x.setDeadline(c, end)
+	x.Agent.SetDeadline(c, end)
 	return nil
 }
 
@@ -112,7 +112,7 @@ func (x *assessment) limitConnectionOf(r *OpenRequest, end session.ConnectionEnd
 	conns, _ := x.listConnections()
 	for _, c := range conns {
 		if c.Source == r.Source {
-			x.setDeadline(c, x.endOfConnection(c).OrEarlier(end))
+			x.Agent.SetDeadline(c, x.endOfConnection(c).OrEarlier(end))
 		}
 	}
 }
@@ -161,7 +161,7 @@ func (x *assessment) setDeadlines() (map[*session.Connection]error, map[*OpenReq
 		if end.Reached(x.now) && !c.End().Reached(x.now) {
 			overConns[c] = end.Why
 		} else {
-			x.setDeadline(c, end)
+			x.Agent.SetDeadline(c, end)
 		}
 	}
 
@@ -219,12 +219,6 @@ func (x *assessment) tidy(inUse bool) {
 		x.watches.removeLocked(w)
 	} else if !w.asking {
 		x.watches.planLocked(w, w.askAt, x.now)
-	}
-}
-
-func (x *assessment) setDeadline(c *session.Connection, end session.ConnectionEnd) {
-	if x.SetDeadline != nil {
-		x.SetDeadline(c, end)
 	}
 }
 
@@ -296,9 +290,5 @@ func (a *Authorizer) disallow(ctx context.Context, c *session.Connection, why er
 	}
 	a.Log.Warn("policy no longer allows a connection", attrs...)
 
-	if a.SetDeadline == nil {
-		a.Cut(ctx, c, why)
-		return
-	}
-	a.SetDeadline(c, session.ConnectionEnd{At: now, Why: why})
+	a.Agent.SetDeadline(c, session.ConnectionEnd{At: now, Why: why})
 }

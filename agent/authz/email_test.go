@@ -19,7 +19,7 @@ func TestUnverifiedAddress(t *testing.T) {
 		`!identity.email.endsWith("@contractor.example")`: false,
 		`"dba" in identity.groups`:                        true,
 	} {
-		set, err := NewSet(map[string]Rule{"db": {Allow: rule}}, time.Now)
+		set, err := newSet(map[string]Rule{"db": {Allow: rule}}, nil, time.Now)
 		if err != nil {
 			t.Fatal(err)
 		}

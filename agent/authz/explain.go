@@ -164,7 +164,7 @@ func (d *Decision) narrow(other Decision) {
 
 func (t *Trial) decide(s session.Session, source, assumed netip.Addr) (d Decision) {
 	policy, from := t.from(source, assumed)
-	b := t.live.shadow(nil)
+	b := t.live.shadow(NoAgent{}.SetDeadline)
 	b.decideBy(policy)
 	r, in := policy.rules.find(&s, t.service, from)
 	in.Request = t.request

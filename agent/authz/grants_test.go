@@ -111,7 +111,7 @@ func TestRefusalNamesTheGrantThatHelps(t *testing.T) {
 		`now - identity.auth_time < duration("1s") || ` + withProd: "", // an extension is enough
 	} {
 		inSimulatedTime(t, func(r *timeRig) {
-			r.OfferedGrants = func() []api.GrantNeed { return []api.GrantNeed{{Name: "held"}, {Name: "prod"}, {Name: "app"}} }
+			r.agent.offered = []api.GrantNeed{{Name: "held"}, {Name: "prod"}, {Name: "app"}}
 			r.reload(Rule{Allow: allow})
 			alice := r.signIn("alice")
 			r.give(alice, "held", time.Hour)
@@ -166,11 +166,6 @@ func TestGiversAreNoAdministrators(t *testing.T) {
 
 func TestOnlyRequestsThatNeedAGrantAreRecorded(t *testing.T) {
 	inSimulatedTime(t, func(r *timeRig) {
-		var got []string
-		r.RequestGranted = func(request *OpenRequest, s session.Session, grants []string) {
-			got = append(append(got, s.Identity.Subject, request.Path), grants...)
-		}
-
 		r.reload(Rule{Allow: `request.path == "/" || "staff" in identity.groups || ` + withProd})
 		alice := r.signIn("alice")
 		bob := r.signIn("bob", "staff")
@@ -183,8 +178,8 @@ func TestOnlyRequestsThatNeedAGrantAreRecorded(t *testing.T) {
 			r.request(alice, ofAlice, path, false)
 			r.request(bob, ofBob, path, false)
 		}
-		if want := []string{"alice", "/admin", "prod (" + g.ID + ")"}; !slices.Equal(got, want) {
-			t.Errorf("recorded %q, want %q", got, want)
+		if want := []string{"alice", "/admin", "prod (" + g.ID + ")"}; !slices.Equal(r.agent.granted, want) {
+			t.Errorf("recorded %q, want %q", r.agent.granted, want)
 		}
 	})
 }

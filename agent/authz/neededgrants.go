@@ -60,11 +60,11 @@ func MissingGrant(in Input, offered []api.GrantNeed, rules ...*Program) (api.Gra
 
 // missingGrant is MissingGrant for a service, with one of its accounts. The empty name means any account.
 func (s *Set) missingGrant(r rule, in Input, account string) (api.GrantNeed, bool) {
-	if !r.clock.readsGrants || s.offered == nil {
+	if !r.clock.readsGrants {
 		return api.GrantNeed{}, false
 	}
 
-	offered := s.offered()
+	offered := s.agent.OfferedGrants()
 	if len(r.accounts) == 0 {
 		return MissingGrant(in, offered, r.program)
 	}
@@ -117,7 +117,7 @@ func (a *Authorizer) GrantsBehind(c *session.Connection) (names []string) {
 
 // recordGrants reports the grants without which the rules would have refused a request, if there are any.
 func (a *Authorizer) recordGrants(rules *Set, request *OpenRequest) {
-	if a.RequestGranted == nil || !rules.clockUseOf(request.Service).readsGrants {
+	if !rules.clockUseOf(request.Service).readsGrants {
 		return
 	}
 	s, err := a.Table.ByKey(request.Key)
@@ -128,7 +128,7 @@ func (a *Authorizer) recordGrants(rules *Set, request *OpenRequest) {
 	r, in := rules.find(&s, request.Service, request.Source)
 	in.Request = &request.Request
 	if needed := r.grantsBehind(in, nil); len(needed) > 0 {
-		a.RequestGranted(request, s, needed.forRecords())
+		a.Agent.RequestGranted(request, s, needed.forRecords())
 	}
 }
 

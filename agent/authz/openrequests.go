@@ -191,8 +191,8 @@ func (a *Authorizer) endRequest(r *OpenRequest, decision string, err error) {
 
 func (a *Authorizer) recordRefusal(r *OpenRequest, decision string, why error) {
 	s, err := a.Table.ByKey(r.Key)
-	if err == nil && a.RequestRefused != nil { // the end of a session has a record of its own
-		a.RequestRefused(r, s, decision, why)
+	if err == nil { // the end of a session has a record of its own
+		a.Agent.RequestRefused(r, s, decision, why)
 	}
 }
 

@@ -152,7 +152,7 @@ func TestRunTimeErrorsDeny(t *testing.T) {
 			if ok, err := p.Allow(input(tc.sess)); ok || err == nil {
 				t.Errorf("Allow = %v, %v; want an error", ok, err)
 			}
-			set, err := NewSet(map[string]Rule{"db": {Allow: tc.expr}}, func() time.Time { return noon })
+			set, err := newSet(map[string]Rule{"db": {Allow: tc.expr}}, nil, func() time.Time { return noon })
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -165,10 +165,10 @@ func TestRunTimeErrorsDeny(t *testing.T) {
 }
 
 func TestSet(t *testing.T) {
-	set, err := NewSet(map[string]Rule{
+	set, err := newSet(map[string]Rule{
 		"db":    {Allow: `"dba" in identity.groups`},
 		"vault": {Allow: `"security" in identity.groups`},
-	}, func() time.Time { return noon })
+	}, nil, func() time.Time { return noon })
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -179,7 +179,7 @@ func TestSet(t *testing.T) {
 			t.Errorf("Authorize(%q) = %v, want allowed %v", service, err, allowed)
 		}
 	}
-	_, err = NewSet(map[string]Rule{"a": {Allow: `x`}, "b": {Allow: `y`}}, time.Now)
+	_, err = newSet(map[string]Rule{"a": {Allow: `x`}, "b": {Allow: `y`}}, nil, time.Now)
 	if err == nil || !strings.Contains(err.Error(), `"a"`) || !strings.Contains(err.Error(), `"b"`) {
 		t.Errorf("NewSet: %v, want both services", err)
 	}
@@ -351,7 +351,7 @@ func TestSetRequires(t *testing.T) {
 		{"too old to begin", Rule{Allow: `true`, Require: session.Requirement{MaxAge: 5 * time.Minute}}, session.ReasonStepUp, "", "10m0s ago"},
 		{"who may not is not asked for more", Rule{Allow: `false`, Require: session.Requirement{ACR: []string{"urn:phr"}}}, session.ReasonDenied, session.ReasonDenied, "does not allow"},
 	} {
-		set, err := NewSet(map[string]Rule{"db": tc.rule}, func() time.Time { return noon })
+		set, err := newSet(map[string]Rule{"db": tc.rule}, nil, func() time.Time { return noon })
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -368,7 +368,7 @@ func refusedFor(err error, want session.Reason) bool {
 }
 
 func TestSharedPolicyIsCompiledOnce(t *testing.T) {
-	set, err := NewSet(map[string]Rule{"a": {Allow: "true"}, "b": {Allow: "true"}, "c": {Allow: "false"}}, time.Now)
+	set, err := newSet(map[string]Rule{"a": {Allow: "true"}, "b": {Allow: "true"}, "c": {Allow: "false"}}, nil, time.Now)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -13,7 +13,7 @@ import (
 
 // Preview returns an Authorizer for trials of a policy that is not put into use. Call its CloseIdle afterwards.
 func (a *Authorizer) Preview(p Policy) (*Authorizer, error) {
-	b := a.shadow(nil)
+	b := a.shadow(NoAgent{}.SetDeadline)
 	use, err := b.Prepare(p)
 	if err != nil {
 		return nil, err

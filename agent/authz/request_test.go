@@ -34,8 +34,8 @@ func newWebPolicy(t testing.TB, allow string, groups ...string) *webPolicy {
 	if err != nil {
 		t.Fatal(err)
 	}
-	w := &webPolicy{Authorizer: NewAuthorizer(AuthorizerConfig{Table: table, Clock: hostclock.Clock{},
-		Log: slog.New(slog.DiscardHandler), Count: func(string, string) {}})}
+	w := &webPolicy{Authorizer: NewAuthorizer(AuthorizerConfig{Agent: NoAgent{}, Table: table, Clock: hostclock.Clock{},
+		Log: slog.New(slog.DiscardHandler)})}
 	w.signIn(t, groups...)
 	w.use(t, allow)
 	t.Cleanup(w.CloseIdle)
@@ -134,7 +134,7 @@ func TestRulesWithoutARequest(t *testing.T) {
 }
 
 func TestOtherRulesCannotSeeRequests(t *testing.T) {
-	a := NewAuthorizer(AuthorizerConfig{Clock: hostclock.Clock{}})
+	a := NewAuthorizer(AuthorizerConfig{Agent: NoAgent{}, Clock: hostclock.Clock{}})
 	for _, p := range []Policy{{Rules: map[string]Rule{"db": {Allow: adminsOnly}}},
 		{Admins: []AdminRule{{Allow: adminsOnly}}}} {
 		if _, err := a.Prepare(p); err == nil {

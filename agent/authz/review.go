@@ -120,8 +120,8 @@ func (a *Authorizer) ReviewConnectors(ctx context.Context) {
 	a.changes.note(a.Clock.Boot())
 	for _, c := range a.liveConnections(session.Selector{All: true}) {
 		name := servicename.Host(c.Service)
-		if _, known := a.Labels(name); name != "" && !known {
-			a.Cut(ctx, c.Connection, session.Refuse(session.ReasonConnectorRemoved, nil))
+		if _, known := a.Agent.Labels(name); name != "" && !known {
+			a.Agent.Cut(ctx, c.Connection, session.Refuse(session.ReasonConnectorRemoved, nil))
 		}
 	}
 }

@@ -12,10 +12,24 @@ import (
 // shadow returns an Authorizer without a policy that reads the sessions and certificates of a. It logs and counts
 // nothing, and gives the ends of connections to setDeadline instead of carrying them out.
 func (a *Authorizer) shadow(setDeadline func(*session.Connection, session.ConnectionEnd)) *Authorizer {
-	b := NewAuthorizer(AuthorizerConfig{Table: a.Table, Clock: a.Clock, Labels: a.Labels, SetDeadline: setDeadline,
-		Log: slog.New(slog.DiscardHandler), Count: func(_, _ string) {}})
+	b := NewAuthorizer(AuthorizerConfig{Table: a.Table, Clock: a.Clock, Agent: shadowAgent{live: a.Agent, setDeadline: setDeadline},
+		Log: slog.New(slog.DiscardHandler)})
 	b.issued = a.issued
 	return b
+}
+
+type shadowAgent struct {
+	NoAgent
+	live        Agent
+	setDeadline func(*session.Connection, session.ConnectionEnd)
+}
+
+func (s shadowAgent) Labels(connector string) (map[string]string, bool) {
+	return s.live.Labels(connector)
+}
+
+func (s shadowAgent) SetDeadline(c *session.Connection, end session.ConnectionEnd) {
+	s.setDeadline(c, end)
 }
 
 // decideBy gives a shadow its policy.

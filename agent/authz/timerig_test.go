@@ -17,6 +17,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/agent/authz/opa"
 	"github.com/curfew-proxy/curfew/internal/session"
 	"github.com/curfew-proxy/curfew/test/kit/memnet"
@@ -25,6 +26,7 @@ import (
 // timeRig is a running Authorizer in simulated time, with the web application "app". It implements session.Clock.
 type timeRig struct {
 	*Authorizer
+	agent  *timeAgent
 	t      *testing.T
 	began  time.Time
 	wallBy atomic.Int64 // how far the wall clock is off
@@ -47,14 +49,8 @@ func inSimulatedTime(t *testing.T, test func(*timeRig)) {
 
 		table, err := session.NewTable(session.TableConfig{Clock: r})
 		r.must(err)
-		setEnd := func(c *session.Connection, end session.ConnectionEnd) {
-			if !c.End().Reached(r.Boot()) {
-				c.SetEnd(end)
-			}
-		}
-		r.Authorizer = NewAuthorizer(AuthorizerConfig{Table: table, Clock: r, Log: slog.New(slog.DiscardHandler),
-			Count: func(_, _ string) {}, SetDeadline: setEnd,
-			Cut: func(context.Context, *session.Connection, error) { t.Error("a review calls Cut, which can block") }})
+		r.agent = &timeAgent{rig: r}
+		r.Authorizer = NewAuthorizer(AuthorizerConfig{Table: table, Clock: r, Log: slog.New(slog.DiscardHandler), Agent: r.agent})
 		r.reload(Rule{Allow: "true"})
 
 		go r.Run(t.Context())
@@ -215,4 +211,27 @@ func (r *timeRig) isOpen(c *session.Connection, at time.Duration, want bool) {
 	if end := c.End(); end.Reached(r.Boot()) == want {
 		r.t.Errorf("at %v, the connection is open: %t (%v)", at, !want, end.Why)
 	}
+}
+
+type timeAgent struct {
+	NoAgent
+	rig     *timeRig
+	offered []api.GrantNeed
+	granted []string // the user, path and grants of each request that has needed one
+}
+
+func (a *timeAgent) OfferedGrants() []api.GrantNeed { return a.offered }
+
+func (a *timeAgent) Cut(context.Context, *session.Connection, error) {
+	a.rig.t.Error("a review calls Cut, which can block")
+}
+
+func (a *timeAgent) SetDeadline(c *session.Connection, end session.ConnectionEnd) {
+	if !c.End().Reached(a.rig.Boot()) {
+		c.SetEnd(end)
+	}
+}
+
+func (a *timeAgent) RequestGranted(r *OpenRequest, s session.Session, grants []string) {
+	a.granted = append(append(a.granted, s.Identity.Subject, r.Path), grants...)
 }

@@ -96,14 +96,14 @@ func (n *Node) admit(ctx context.Context, conn *mesh.JoinConn) {
 	name, id, err := n.cfg.Identity.AdmitIf(peeked, func(name string) error { return n.checkName(ctx, name) })
 	if err != nil {
 		n.cfg.Log.Warn("a node could not join", "name", name, "from", conn.RemoteAddr(), "error", err)
-		n.cfg.Count("pki", "join_refused", 1)
-		n.cfg.Event(api.Event{Type: api.EventCluster, Detail: fmt.Sprintf("a node at %v could not join: %v", conn.RemoteAddr(), err)})
+		n.cfg.Counts.Part("pki").Inc("join_refused")
+		n.cfg.Recorder.Publish(api.Event{Type: api.EventCluster, Detail: fmt.Sprintf("a node at %v could not join: %v", conn.RemoteAddr(), err)})
 		return
 	}
 	n.members.SetName(roster.ID(id), name)
 	n.cfg.Log.Info("a node has joined", "name", name, "id", id, "from", conn.RemoteAddr())
-	n.cfg.Count("pki", "joined", 1)
-	n.cfg.Changed(api.Caller{}, fmt.Sprintf("node %s has joined from %v", name, conn.RemoteAddr()))
+	n.cfg.Counts.Part("pki").Inc("joined")
+	n.cfg.Recorder.ClusterChanged(api.Caller{}, fmt.Sprintf("node %s has joined from %v", name, conn.RemoteAddr()))
 }
 
 // checkName returns pki.ErrNameTaken if a member with a name answers. A host that was set up again can still be listed
@@ -112,7 +112,7 @@ func (n *Node) checkName(ctx context.Context, name string) error {
 	if strings.EqualFold(name, n.cfg.Name) {
 		return pki.ErrNameTaken
 	}
-	if n.cfg.IsConnector != nil && n.cfg.IsConnector(strings.ToLower(name)) {
+	if n.parts.IsConnector(strings.ToLower(name)) {
 		return errors.New("a connector has this node's name: remove that, or set another name")
 	}
 
@@ -125,7 +125,7 @@ func (n *Node) checkName(ctx context.Context, name string) error {
 	return nil
 }
 
-// Token implements control.Cluster.
+// Token implements server.Cluster.
 func (n *Node) Token(_ context.Context, req api.TokenRequest, by api.Caller) (api.TokenResult, error) {
 	if err := n.Waiting(); err != nil {
 		return api.TokenResult{}, err
@@ -136,7 +136,7 @@ func (n *Node) Token(_ context.Context, req api.TokenRequest, by api.Caller) (ap
 	}
 	expires := n.cfg.Clock.Wall().Add(req.TTL.Duration())
 	n.cfg.Log.Info("token created", "uses", req.Uses, "expires", expires, "by", by.Name)
-	n.cfg.Changed(by, fmt.Sprintf("token to join, good for %d, until %s", req.Uses, expires.UTC().Format(time.RFC3339)))
+	n.cfg.Recorder.ClusterChanged(by, fmt.Sprintf("token to join, good for %d, until %s", req.Uses, expires.UTC().Format(time.RFC3339)))
 	return api.TokenResult{Token: token.Text(), Expires: expires}, nil
 }
 
@@ -166,7 +166,7 @@ func (n *Node) authorities() []roster.Member {
 	})
 }
 
-// Change implements control.Cluster. Use Remove to learn which members have confirmed a removal.
+// Change implements server.Cluster. Use Remove to learn which members have confirmed a removal.
 func (n *Node) Change(ctx context.Context, req api.ClusterChange, by api.Caller) error {
 	var detail string
 	var err error
@@ -190,7 +190,7 @@ func (n *Node) Change(ctx context.Context, req api.ClusterChange, by api.Caller)
 		return n.explain(err)
 	}
 	n.cfg.Log.Warn("cluster changed", "change", detail, "by", by.Name)
-	n.cfg.Changed(by, detail)
+	n.cfg.Recorder.ClusterChanged(by, detail)
 	return nil
 }
 

@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"github.com/curfew-proxy/curfew/agent/api"
-	"github.com/curfew-proxy/curfew/agent/cluster/fanout"
 	"github.com/curfew-proxy/curfew/agent/cluster/roster"
 	"github.com/curfew-proxy/curfew/internal/trust/pki"
 	"github.com/curfew-proxy/curfew/internal/tunnel/dialout"
@@ -28,13 +27,10 @@ func (n *Node) SignConnector(ctx context.Context, request []byte) ([]byte, error
 }
 
 func (n *Node) signConnector(_ context.Context, _ roster.ID, request []byte) ([]byte, error) {
-	if n.cfg.SignConnector == nil {
-		return nil, fanout.ErrUnknown
-	}
 	if err := n.CheckAuthority(); err != nil {
 		return nil, err
 	}
-	return n.cfg.SignConnector(request)
+	return n.parts.Sign(request)
 }
 
 // CheckAuthority returns an error unless this node is an authority that has caught up, and so knows all removals.
@@ -80,9 +76,7 @@ func (n *Node) revoke(id, name string) error {
 }
 
 func (n *Node) revoked() {
-	if n.cfg.Revoked != nil {
-		n.cfg.Revoked()
-	}
+	n.parts.ApplyRemovals()
 }
 
 // describeRevocation returns the text for the removal of a connector or a token, and "" for that of a node.

@@ -26,17 +26,11 @@ import (
 // homeFile, in Config.Dir, says where the key belongs.
 const homeFile = keyhome.File
 
-// Host identifies a computer. A field is empty if it is unknown.
-type Host struct {
-	Hardware string `json:"hardware,omitempty"` // of the board or the virtual machine
-	System   string `json:"system,omitempty"`   // of the installation; a disk image may have it
-}
-
 // Enrolment is what Enrol needs.
 type Enrolment struct {
 	Identity       *pki.Identity
 	Dir, Advertise string // as in Config
-	Host           Host
+	Host           keyhome.Host
 	Token          string // may be empty
 	Log            *slog.Logger
 	// TokenUsed means that only a copy of this node may still join with Token.
@@ -52,7 +46,7 @@ func Enrol(ctx context.Context, e Enrolment) error {
 	if err != nil {
 		return err
 	}
-	now := keyhome.Home{Host: keyhome.Host(e.Host), Inode: info.Sys().(*syscall.Stat_t).Ino, Address: e.Advertise}
+	now := keyhome.Home{Host: e.Host, Inode: info.Sys().(*syscall.Stat_t).Ino, Address: e.Advertise}
 	path := filepath.Join(e.Dir, homeFile)
 	was, err := keyhome.Read(path)
 	if err != nil {
@@ -109,8 +103,8 @@ func NoteBehind(dir string) error { return standing.NoteBehind(dir) }
 // may grant leases before it has caught up.
 func NoteJoined(dir string) error { return standing.NoteJoined(dir) }
 
-// becameReady is replication.Config.OnReady.
-func (n *Node) becameReady() {
+// BecameReady is replication.Host.BecameReady.
+func (n engineHost) BecameReady() {
 	n.cfg.Log.Info("sessions compared with another node: serving")
 	n.startStrictTimer(0)
 	n.standing.ClearBehind()

@@ -29,7 +29,7 @@ import (
 
 const (
 	// stopReport begins a report, and is the answer. No request to join begins with "S". The signed data of a report are
-	// this text, and then the node's Config.Leftovers.
+	// this text, and then the node's Sessions.Leftovers.
 	stopReport    = "Stopped serving\n"
 	maxStopReport = 256 << 10 // bytes
 
@@ -101,7 +101,7 @@ func (n *Node) awaitStopReport(ctx context.Context, id roster.ID) {
 
 	for ; ctx.Err() == nil; wait.For(ctx, firstReportPause/5) {
 		_, warns := n.warningAbout(id)
-		if !warns || n.cfg.HasLeftovers(n.standing.LastKnownStateOf(id).Leftovers) {
+		if !warns || n.parts.HasLeftovers(n.standing.LastKnownStateOf(id).Leftovers) {
 			return
 		}
 	}
@@ -112,7 +112,7 @@ func (n *Node) awaitStopReport(ctx context.Context, id roster.ID) {
 func (n *Node) notePassed(ctx context.Context, id roster.ID) {
 	r, warns := n.warningAbout(id)
 	word := n.standing.LastKnownStateOf(id)
-	if !warns || !word.Facts.Passable || !word.StopsIfRemoved || n.cfg.HasLeftovers(word.Leftovers) {
+	if !warns || !word.Facts.Passable || !word.StopsIfRemoved || n.parts.HasLeftovers(word.Leftovers) {
 		return
 	}
 
@@ -191,7 +191,7 @@ func (n *Node) believeStopped(ctx context.Context, from, id roster.ID) error {
 	if err := n.noteStopped(ctx, r); err != nil {
 		return err
 	}
-	n.cfg.Changed(api.Caller{}, fmt.Sprintf("the removed node %s serves nobody, says %s", r.Name, n.members.NameOf(from)))
+	n.cfg.Recorder.ClusterChanged(api.Caller{}, fmt.Sprintf("the removed node %s serves nobody, says %s", r.Name, n.members.NameOf(from)))
 	return nil
 }
 
@@ -203,7 +203,7 @@ func (n *Node) sendStopReport(ctx context.Context) bool {
 	if _, err := n.cfg.Identity.AcceptRemovals([]byte("[]")); err != nil {
 		return false // the removal is not on the disk, so this node could serve after a restart
 	}
-	signed, err := n.cfg.Identity.SignStatement(append([]byte(stopReport), n.cfg.Leftovers()...))
+	signed, err := n.cfg.Identity.SignStatement(append([]byte(stopReport), n.parts.Leftovers()...))
 	if err != nil {
 		return false
 	}
@@ -272,7 +272,7 @@ func (n *Node) takeStopReport(ctx context.Context, conn peekedConn) {
 		return
 	}
 
-	if _, warns := n.warningAbout(id); warns && n.cfg.HasLeftovers(leftovers) {
+	if _, warns := n.warningAbout(id); warns && n.parts.HasLeftovers(leftovers) {
 		n.standing.NoteLastWord(id, leftovers)
 		return // the node reports again
 	}

@@ -16,54 +16,67 @@ import (
 )
 
 // This file brings the steps of a sign-in to the node where it began, because only that node can complete it. If
-// the nodes share an address, a browser may reach another one, which forwards the request and the answer. The package
-// forwards nothing else, and knows no session.
+// the nodes share an address, a browser may reach another one, which forwards the request and the answer.
 
-// askToForward carries a request to Forwarder.Serve of another node.
+// askToForward carries a request to forwarder.Serve of another node.
 var askToForward = fanout.Question[forwardedRequest, forwardedAnswer]{Kind: fanout.KindForward, Check: forwardedAnswer.check}
 
-// forwardConfig is what a Forwarder needs. The fields are described in cluster.Config.
-type forwardConfig struct {
-	Fanout      *fanout.Fanout
-	Log         *slog.Logger
-	NodeTagOf   func(*http.Request) string
-	Unreachable http.HandlerFunc
-	Deputies    Deputies
+// SignIns knows the requests of a sign-in, and which members can begin one.
+type SignIns interface {
+	// NodeTagOf returns the tag of the node where the sign-in of a request began: see Node.NodeTag.
+	NodeTagOf(*http.Request) string
+	// WriteUnreachable answers a request whose sign-in began at a node that does not answer.
+	WriteUnreachable(http.ResponseWriter, *http.Request)
+	// Begins reports whether a request is the first step of a sign-in.
+	Begins(*http.Request) bool
+	// HasRoom reports whether this node can store a session.
+	HasRoom() bool
+	// Deputies returns the IDs of the members that offer the same sign-ins as this node, the best first.
+	Deputies() []string
+}
+
+// localSignIns serves the sign-ins of this node.
+type localSignIns struct {
+	http.Handler
+	SignIns
 }
 
 // forwarder forwards requests, and serves forwarded ones. It is safe for concurrent use.
 type forwarder struct {
-	cfg     forwardConfig
+	fanout  *fanout.Fanout
+	log     *slog.Logger
 	members *roster.Roster
-	signIn  atomic.Pointer[http.Handler] // serves sign-ins here; nil until Handler is called
+	here    atomic.Pointer[localSignIns] // nil until Handler is called
 }
 
-// newForwarder returns a Forwarder. The caller makes Serve the handler of Question.
-func newForwarder(c forwardConfig) *forwarder { return &forwarder{cfg: c, members: c.Fanout.Members} }
+// newForwarder returns a forwarder. The caller makes Serve the handler of askToForward.
+func newForwarder(f *fanout.Fanout, log *slog.Logger) *forwarder {
+	return &forwarder{fanout: f, log: log, members: f.Members}
+}
 
 // Tag returns the tag of this node. Secrets of sign-ins begin with it, so that other nodes know where the sign-in began.
 func (f *forwarder) Tag() string { return f.members.Self().ID.Short() }
 
 // Handler returns a handler that forwards requests to the node where their sign-in began. The handler here answers all
 // other requests, and those from other nodes.
-func (f *forwarder) Handler(here http.Handler) http.Handler {
-	f.signIn.Store(&here)
+func (f *forwarder) Handler(here http.Handler, signIns SignIns) http.Handler {
+	f.here.Store(&localSignIns{here, signIns})
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if a, ok := f.askDeputy(r); ok {
+		if a, ok := f.askDeputy(r, signIns); ok {
 			a.write(w)
 			return
 		}
 
-		node := f.nodeOf(f.cfg.NodeTagOf(r))
+		node := f.nodeOf(signIns.NodeTagOf(r))
 		if node == "" {
 			here.ServeHTTP(w, r)
 			return
 		}
 		a, err := f.askToServe(r, node)
 		if err != nil {
-			f.cfg.Log.Warn("the node where a sign-in began does not answer", "node", f.members.NameOf(node),
+			f.log.Warn("the node where a sign-in began does not answer", "node", f.members.NameOf(node),
 				"path", strings.SplitN(r.URL.Path, "/", 3)[1], "error", err)
-			f.cfg.Unreachable(w, r)
+			signIns.WriteUnreachable(w, r)
 			return
 		}
 		a.write(w)
@@ -89,7 +102,7 @@ func (f *forwarder) askToServe(r *http.Request, node roster.ID) (forwardedAnswer
 	if err != nil {
 		return forwardedAnswer{}, err
 	}
-	return askToForward.AskOne(r.Context(), f.cfg.Fanout, node, request)
+	return askToForward.AskOne(r.Context(), f.fanout, node, request)
 }
 
 // Serve answers a forwarded request, if it is about a sign-in that began, or may begin, at this node. Ready says
@@ -100,13 +113,13 @@ func (f *forwarder) Serve(ctx context.Context, request forwardedRequest, ready b
 		return forwardedAnswer{}, fmt.Errorf("forwarded request: %w", err)
 	}
 
-	here := f.signIn.Load()
-	mayServe := here != nil && (f.cfg.NodeTagOf(r) == f.Tag() || (ready && f.servesAsDeputy(r)))
+	here := f.here.Load()
+	mayServe := here != nil && (here.NodeTagOf(r) == f.Tag() || (ready && here.Begins(r) && here.HasRoom()))
 	if !mayServe {
 		return forwardedAnswer{}, errors.New("forwarded request: the sign-in did not begin at this node")
 	}
 
 	w := &recorder{header: http.Header{}}
-	(*here).ServeHTTP(w, r)
+	here.ServeHTTP(w, r)
 	return forwardedAnswer{Status: max(w.status, http.StatusOK), Header: w.header, Body: w.body.Bytes()}, nil
 }

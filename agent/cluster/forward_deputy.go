@@ -16,13 +16,10 @@ import (
 // maxDeputies limits the members that one request is offered to.
 const maxDeputies = 3
 
-func (d *Deputies) applyTo(r *http.Request) bool { return d.BeginsSignIn != nil && d.BeginsSignIn(r) }
-
 // askDeputy returns the answer of a deputy, if the request needs one and one takes it. The body can still be read
 // afterwards.
-func (f *forwarder) askDeputy(r *http.Request) (_ forwardedAnswer, ok bool) {
-	d := &f.cfg.Deputies
-	if r.TLS == nil || !d.applyTo(r) || d.HasRoom() {
+func (f *forwarder) askDeputy(r *http.Request, signIns SignIns) (_ forwardedAnswer, ok bool) {
+	if r.TLS == nil || !signIns.Begins(r) || signIns.HasRoom() {
 		return forwardedAnswer{}, false
 	}
 
@@ -30,7 +27,7 @@ func (f *forwarder) askDeputy(r *http.Request) (_ forwardedAnswer, ok bool) {
 	rewind := func() { r.Body = io.NopCloser(bytes.NewReader(body)) }
 	defer rewind()
 
-	members := d.List()
+	members := signIns.Deputies()
 	for _, id := range members[:min(len(members), maxDeputies)] {
 		rewind()
 		a, err := f.askToServe(r, roster.ID(id))
@@ -39,9 +36,4 @@ func (f *forwarder) askDeputy(r *http.Request) (_ forwardedAnswer, ok bool) {
 		}
 	}
 	return forwardedAnswer{}, false
-}
-
-// servesAsDeputy reports whether this node takes a forwarded request that has no tag.
-func (f *forwarder) servesAsDeputy(r *http.Request) bool {
-	return f.cfg.Deputies.applyTo(r) && f.cfg.Deputies.HasRoom()
 }

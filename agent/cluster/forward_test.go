@@ -25,14 +25,13 @@ func TestRequestReachesTheNodeOfItsTag(t *testing.T) {
 	var cluster fanouttest.Cluster
 	handlers := map[roster.ID]http.Handler{}
 	for _, id := range []roster.ID{"old", "new", "front"} { // two members have one name
-		f := newForwarder(forwardConfig{Fanout: cluster.Add(id, "gw"), Log: slog.New(slog.DiscardHandler), NodeTagOf: tagOf,
-			Unreachable: func(w http.ResponseWriter, _ *http.Request) { _, _ = io.WriteString(w, "unreachable") }})
-		askToForward.Handle(f.cfg.Fanout, func(ctx context.Context, _ roster.ID, r forwardedRequest) (forwardedAnswer, error) {
+		f := newForwarder(cluster.Add(id, "gw"), slog.New(slog.DiscardHandler))
+		askToForward.Handle(f.fanout, func(ctx context.Context, _ roster.ID, r forwardedRequest) (forwardedAnswer, error) {
 			return f.Serve(ctx, r, true)
 		})
 		handlers[id] = f.Handler(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 			_, _ = io.WriteString(w, string(id))
-		}))
+		}), signIns{})
 	}
 	cluster.SetState("old", roster.Down)
 
@@ -47,7 +46,7 @@ func TestRequestReachesTheNodeOfItsTag(t *testing.T) {
 
 // A node serves a forwarded request only if the request is about a sign-in that began at this node.
 func TestServeForwarded(t *testing.T) {
-	n := newForwarder(forwardConfig{Fanout: fanout.Alone("here", "gw1"), NodeTagOf: tagOf})
+	n := newForwarder(fanout.Alone("here", "gw1"), nil)
 	about := func(uri string) forwardedRequest {
 		return forwardedRequest{Method: "GET", Host: "agent.example", URI: uri, Source: "192.0.2.1:5",
 			Header: http.Header{"Cookie": {"a=b"}}, Body: []byte("body")}
@@ -66,7 +65,7 @@ func TestServeForwarded(t *testing.T) {
 		w.Header().Set("Location", "https://idp")
 		w.WriteHeader(http.StatusSeeOther)
 	}))
-	n.Handler(here)
+	n.Handler(here, signIns{})
 	a, err := n.Serve(t.Context(), about(mine), true)
 	if err != nil || a.Status != http.StatusSeeOther || a.Header.Get("Location") != "https://idp" {
 		t.Errorf("%+v, %v", a, err)
@@ -93,4 +92,13 @@ func TestForwardedBodyIsBounded(t *testing.T) {
 	if _, err := requestOf(r); err == nil {
 		t.Error("passed on")
 	}
+}
+
+// signIns has no deputies.
+type signIns struct{ SignIns }
+
+func (signIns) NodeTagOf(r *http.Request) string { return tagOf(r) }
+func (signIns) Begins(*http.Request) bool        { return false }
+func (signIns) WriteUnreachable(w http.ResponseWriter, _ *http.Request) {
+	_, _ = io.WriteString(w, "unreachable")
 }

@@ -25,16 +25,16 @@ type question struct {
 	Reconsider *session.Match `json:"reconsider,omitempty"`
 }
 
-// resolve is replication.Config.Resolve: it answers a question of another node.
-func (n *Node) resolve(ctx context.Context, request []byte) ([]session.ID, error) {
+// Resolve is replication.Host.Resolve: it answers a question of another node.
+func (n engineHost) Resolve(ctx context.Context, request []byte) ([]session.ID, error) {
 	var q question
 	if err := json.Unmarshal(request, &q); err != nil {
 		return nil, fmt.Errorf("question of another node: %w", err)
 	}
 	if q.Reconsider != nil {
-		return n.cfg.Reconsider(ctx, *q.Reconsider)
+		return n.parts.Reconsider(ctx, *q.Reconsider)
 	}
-	ids, err := n.cfg.Match(q.KillRequest)
+	ids, err := n.parts.Match(q.KillRequest)
 	if err != nil || q.End.At.IsZero() {
 		return ids, err
 	}
@@ -108,7 +108,7 @@ func (n *Node) Announce(endings []session.Ending) (done func()) {
 	return n.engine.Announce(endings)
 }
 
-// KilledNodes implements revocation.KillCluster: it returns the outcome of a kill at each node, this one first. If no session matched,
+// KilledNodes returns the outcome of a kill at each node, this one first. If no session matched,
 // it returns only the nodes that did not answer, because they may have sessions that match, and those whose disk has failed.
 //
 // A member that has not stored the kill is always in the result, also one that the kill passes over.
@@ -119,8 +119,8 @@ func (n *Node) KilledNodes(ctx context.Context, req api.KillRequest, res api.Kil
 	return n.confirm.Kill(ctx, req, res, began, silent)
 }
 
-// skewed is replication.Config.OnSkew.
-func (n *Node) skewed(s replication.Skew) {
+// SkewChanged is replication.Host.SkewChanged.
+func (n engineHost) SkewChanged(s replication.Skew) {
 	name := n.members.NameOf(roster.ID(s.Node))
 	detail := fmt.Sprintf("the wall clock of %s is %v ahead of this node's", name, s.Ahead.Round(time.Millisecond))
 	if s.Ahead < 0 {
@@ -130,17 +130,17 @@ func (n *Node) skewed(s replication.Skew) {
 		detail = fmt.Sprintf("the wall clock of %s is right again", name)
 	}
 	n.cfg.Log.Warn("clock skew", "node", name, "ahead", s.Ahead, "skewed", s.Alarm)
-	n.cfg.Event(api.Event{Type: api.EventClockSkew, Detail: detail})
+	n.cfg.Recorder.Publish(api.Event{Type: api.EventClockSkew, Detail: detail})
 }
 
-// majority is replication.Config.OnMajority.
-func (n *Node) majority(m replication.Majority) {
+// MajorityChanged is replication.Host.MajorityChanged.
+func (n engineHost) MajorityChanged(m replication.Majority) {
 	detail := fmt.Sprintf("%d of %d nodes answer: a majority", m.Reachable, m.Known)
 	if !m.Have {
 		detail = fmt.Sprintf("%d of %d nodes answer: no majority", m.Reachable, m.Known)
 	}
 	n.cfg.Log.Warn("majority", "have", m.Have, "reachable", m.Reachable, "known", m.Known)
-	n.cfg.Event(api.Event{Type: api.EventPartition, Detail: detail})
+	n.cfg.Recorder.Publish(api.Event{Type: api.EventPartition, Detail: detail})
 	n.strict.majority(m.Have, n.cfg.Clock.Boot().Sub(m.Since))
 }
 
@@ -150,5 +150,14 @@ func (n *Node) suspended(services []string) {
 	if len(services) > 0 {
 		detail = "strict services refuse connections: " + strings.Join(services, ", ")
 	}
-	n.cfg.Event(api.Event{Type: api.EventPartition, Detail: detail})
+	n.cfg.Recorder.Publish(api.Event{Type: api.EventPartition, Detail: detail})
+}
+
+// AllNodes completes the result of KilledNodes: the members that it leaves out have stored the order, and had no
+// session to end. It marks the nodes of releases that know neither locks nor the authentication after a kill.
+func (n *Node) AllNodes(list []api.KilledNode) []api.KilledNode {
+	if n == nil {
+		return list
+	}
+	return n.confirm.AllNodes(list)
 }

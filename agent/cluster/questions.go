@@ -27,7 +27,7 @@ var (
 func (n *Node) handleQuestions() {
 	f := n.fanout
 	askStatus.Handle(f, func(context.Context, roster.ID, fanout.Nothing) (status, error) { return n.status(), nil })
-	askAppKey.Handle(f, func(context.Context, roster.ID, fanout.Nothing) ([]byte, error) { return n.cfg.AppKey() })
+	askAppKey.Handle(f, func(context.Context, roster.ID, fanout.Nothing) ([]byte, error) { return n.parts.AppKey() })
 	askSign.Handle(f, func(_ context.Context, from roster.ID, request []byte) ([]byte, error) {
 		return n.cfg.Identity.Sign(string(from), request)
 	})

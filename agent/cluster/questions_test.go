@@ -19,7 +19,7 @@ func TestANewQuestionNeedsNoChangeOfTheCluster(t *testing.T) {
 		r := newRig(t, 3)
 		greet := fanout.Question[string, string]{Topic: "greeting", Timeout: time.Second}
 		for _, n := range r.nodes {
-			f := n.ByID().Fanout
+			f := n.Fanout()
 			greet.Handle(f, func(_ context.Context, from roster.ID, word string) (string, error) {
 				return fmt.Sprintf("%s %s, from %s", word, f.Members.NameOf(from), f.Members.Self().Name), nil
 			})
@@ -28,7 +28,7 @@ func TestANewQuestionNeedsNoChangeOfTheCluster(t *testing.T) {
 		synctest.Wait()
 
 		var got []string
-		f := r.nodes[1].ByID().Fanout
+		f := r.nodes[1].Fanout()
 		for reply := range greet.Ask(t.Context(), f, f.Members.All(), "hello") {
 			got = append(got, reply.Answer)
 		}

@@ -61,8 +61,8 @@ func (n *Node) refusesAll() error {
 	return n.Removal()
 }
 
-// documents is replication.Config.Documents.
-func (n *Node) documents() []replication.Document {
+// Documents is replication.Host.Documents.
+func (n engineHost) Documents() []replication.Document {
 	var list []replication.Document
 	for _, batch := range n.cfg.Identity.Removals() {
 		list = append(list, replication.Document{Kind: documentRemovals, Data: batch})
@@ -70,8 +70,8 @@ func (n *Node) documents() []replication.Document {
 	return list
 }
 
-// document is replication.Config.Document.
-func (n *Node) document(from string, d replication.Document) error {
+// TakeDocument is replication.Host.TakeDocument.
+func (n engineHost) TakeDocument(from string, d replication.Document) error {
 	if d.Kind != documentRemovals {
 		return nil // from a newer version
 	}
@@ -105,7 +105,7 @@ func (n *Node) learnRemovals(data []byte) error {
 			continue
 		}
 		if text := n.describeRevocation(r); text != "" {
-			n.cfg.Changed(api.Caller{}, text)
+			n.cfg.Recorder.ClusterChanged(api.Caller{}, text)
 			continue
 		}
 		if roster.ID(r.Node) == n.self() {
@@ -113,7 +113,7 @@ func (n *Node) learnRemovals(data []byte) error {
 		}
 		n.standing.Forget(roster.ID(r.Node))
 		n.cfg.Log.Warn("node removed", "name", r.Name, "id", r.Node, "by", r.By)
-		n.cfg.Changed(api.Caller{}, fmt.Sprintf("node %s was removed by %s", r.Name, r.By))
+		n.cfg.Recorder.ClusterChanged(api.Caller{}, fmt.Sprintf("node %s was removed by %s", r.Name, r.By))
 	}
 	return err
 }
@@ -129,11 +129,11 @@ func (n *Node) watchRemoval(ctx context.Context) error {
 		if removal != nil && !reported {
 			n.cfg.Log.Error("this node was removed from its cluster", "error", removal, "serves", n.cfg.ServeRemoved,
 				"hint", n.rejoinHint())
-			n.cfg.Changed(api.Caller{}, "this node: "+removal.Error())
+			n.cfg.Recorder.ClusterChanged(api.Caller{}, "this node: "+removal.Error())
 		}
 		reported = removal != nil
 		if n.refusesAll() != nil || n.duplicate() != nil {
-			n.cfg.Cut(ctx, func(string) bool { return true }, session.ReasonRemoved)
+			n.parts.Cut(ctx, func(string) bool { return true }, session.ReasonRemoved)
 			again = time.After(time.Second) // for connections that were just being admitted
 		}
 		select {

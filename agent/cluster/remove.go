@@ -87,7 +87,7 @@ func (n *Node) removeAgain(ctx context.Context, text string, wait time.Duration,
 		}
 	}
 
-	takesConnectors := n.cfg.TakesConnectors != nil && n.cfg.TakesConnectors()
+	takesConnectors := n.parts.TakesConnectors()
 	mayBeConnector := generation > 0 || (wasNodeName && takesConnectors)
 	if mayBeConnector && dialout.CheckName(name) == nil {
 		id := dialout.RemovalID(name, generation.Next(n.cfg.Clock.Wall()))

@@ -38,7 +38,7 @@ func (n *Node) loadStanding() {
 // timeWithoutMajority returns how long earlier processes of this agent have served without a majority.
 func (n *Node) timeWithoutMajority() time.Duration {
 	if n.hasServed && !n.inherited.Ready {
-		return n.cfg.StrictAfter() // a crashed process cannot tell, so strict services get no new time
+		return n.cfg.Partition.StrictAfter() // a crashed process cannot tell, so strict services get no new time
 	}
 	return n.inherited.NoMajority
 }

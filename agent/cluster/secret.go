@@ -101,5 +101,5 @@ func (n *Node) replace(ctx context.Context, id roster.ID) {
 		return
 	}
 	n.cfg.Log.Warn("the earlier node of this name is removed", "id", id)
-	n.cfg.Changed(api.Caller{}, fmt.Sprintf("node %s (%s) is removed: this node replaces it", n.cfg.Name, id.Short()))
+	n.cfg.Recorder.ClusterChanged(api.Caller{}, fmt.Sprintf("node %s (%s) is removed: this node replaces it", n.cfg.Name, id.Short()))
 }

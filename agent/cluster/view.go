@@ -56,7 +56,7 @@ func (n *Node) statuses() map[roster.ID]status {
 	return all
 }
 
-// Nodes implements control.Cluster.
+// Nodes implements server.Cluster.
 func (n *Node) Nodes() api.ClusterInfo {
 	m := n.engine.Majority()
 	info := api.ClusterInfo{ID: n.cfg.Identity.Cluster(), Node: n.cfg.Name, Ready: n.engine.Ready(), Majority: m.Have,

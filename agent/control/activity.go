@@ -5,10 +5,9 @@ package control
 import (
 	"context"
 	"net/http"
-)
 
-// headerActive has the value 1 in the requests that a person causes. They keep the person's session from going idle.
-const headerActive = "X-Curfew-Active"
+	"github.com/curfew-proxy/curfew/agent/api"
+)
 
 type pollingKey struct{}
 
@@ -18,6 +17,6 @@ func Polling(ctx context.Context) context.Context { return context.WithValue(ctx
 // markActivity tells a remote agent whether a person has caused a request.
 func (c *Client) markActivity(req *http.Request) {
 	if c.remote && req.Context().Value(pollingKey{}) == nil {
-		req.Header.Set(headerActive, "1")
+		req.Header.Set(api.HeaderActive, "1")
 	}
 }

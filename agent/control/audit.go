@@ -3,78 +3,104 @@
 package control
 
 import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
 	"net/http"
-	"slices"
+	"net/url"
 	"strconv"
-	"strings"
 	"time"
 
 	"github.com/curfew-proxy/curfew/agent/api"
-	"github.com/curfew-proxy/curfew/internal/service/servicename"
+	"github.com/curfew-proxy/curfew/internal/net/stall"
 )
 
-// audit returns records of the audit trail of all nodes. The parameters are the fields of api.AuditQuery.
-func (s *Server) audit(r *http.Request) (any, error) {
-	q, err := s.auditQueryOf(r, api.MaxAuditRecords, s.placeOf)
-	if err != nil {
-		return nil, err
+// Audit returns records of the audit trail.
+func (c *Client) Audit(ctx context.Context, q api.AuditQuery) (res api.AuditResult, err error) {
+	v := url.Values{"subject": {q.Subject}, "by": {q.By}, "action": {q.Action}, "service": {q.Service}, "session": {q.Session}, "limit": {strconv.Itoa(q.Limit)}}
+	v.Set("node", q.Node)
+	if !q.Since.IsZero() {
+		v.Set("since", q.Since.Format(time.RFC3339))
 	}
-
-	found, err := s.cfg.Audit(r.Context(), q)
-	addVerdicts(found.Records)
-	return found, err
+	ctx, cancel := stall.WithHTTPTimeout(ctx, auditTimeout)
+	defer cancel()
+	err = c.roundTrip(ctx, http.MethodGet, "/v1/audit?"+v.Encode(), nil, &res)
+	return res, err
 }
 
-// auditQueryOf reads the parameters that all searches have. Limit is the default, and place is like placeOf.
-func (s *Server) auditQueryOf(r *http.Request, limit int,
-	place func(service, node string) (string, string, error)) (api.AuditQuery, error) {
-	q := api.AuditQuery{
-		Subject: r.FormValue("subject"), By: r.FormValue("by"), Person: strings.ToLower(r.FormValue("person")),
-		Action: r.FormValue("action"), Service: strings.ToLower(r.FormValue("service")),
-		Session: strings.ToLower(r.FormValue("session")), Limit: limit,
+// AuditRecords returns a page of records.
+func (c *Client) AuditRecords(ctx context.Context, q api.AuditSearch) (page api.AuditPage, err error) {
+	err = c.search(ctx, "/v1/audit/records", q, &page)
+	return page, err
+}
+
+// AuditAccesses returns a page of accesses.
+func (c *Client) AuditAccesses(ctx context.Context, q api.AuditSearch) (page api.AccessPage, err error) {
+	err = c.search(ctx, "/v1/audit/accesses", q, &page)
+	return page, err
+}
+
+func (c *Client) search(ctx context.Context, path string, q api.AuditSearch, into any) error {
+	v := url.Values{"subject": {q.Subject}, "person": {q.Person}, "by": {q.By}, "action": {q.Action},
+		"service": {q.Service}, "session": {q.Session}, "node": {q.Node}, "cursor": {q.Cursor}}
+	if q.Limit != 0 {
+		v.Set("limit", strconv.Itoa(q.Limit))
 	}
-	if q.Action != "" && !slices.Contains(api.AuditActions(), q.Action) { // an empty answer would look as if nothing had happened
-		return q, badRequest("there is no action "+strconv.Quote(q.Action),
-			"choose one of: "+strings.Join(api.AuditActions(), ", "))
-	}
-	var err error
-	node := r.FormValue("node")
-	namesHost := servicename.Host(q.Service) != ""
-	if q.Service, q.Node, err = place(q.Service, node); err != nil {
-		return q, err
-	}
-	q.OwnService = namesHost && servicename.Host(q.Service) == "" // the host is a node, whatever it serves today
-	if q.OwnService {
-		q.ServiceNode = q.Node
-	}
-	commands := []string{api.AuditGrant, api.AuditRevoke, api.AuditKill, api.AuditLock, api.AuditOrder}
-	if q.OwnService && node == "" && (q.Action == "" || slices.Contains(commands, q.Action)) {
-		q.Node = "" // the record is at the node that took the command
-	}
-	if q.Since, err = parseTime("since", r.FormValue("since")); err != nil {
-		return q, err
-	}
-	if text := r.FormValue("limit"); text != "" {
-		n, err := strconv.Atoi(text)
-		if err != nil || n < 1 || n > api.MaxAuditRecords {
-			return q, badRequest("limit: want a number from 1 to "+strconv.Itoa(api.MaxAuditRecords), "")
+	for name, t := range map[string]time.Time{"since": q.Since, "until": q.Until} {
+		if !t.IsZero() {
+			v.Set(name, t.UTC().Format(time.RFC3339Nano))
 		}
-		q.Limit = n
 	}
-	return q, nil
+
+	ctx, cancel := stall.WithHTTPTimeout(ctx, auditTimeout)
+	defer cancel()
+	return c.roundTrip(ctx, http.MethodGet, path+"?"+v.Encode(), nil, into)
 }
 
-// parseTime reads the text of a parameter. An empty one is the zero time.
-func parseTime(name, text string) (t time.Time, err error) {
-	if text != "" && t.UnmarshalText([]byte(text)) != nil {
-		return t, badRequest(name+": want a time such as 2026-03-01T12:00:00Z", "")
+// Events calls each for the events after a sequence number that the agent still has. With follow, it goes on with new events until ctx
+// is done, and then returns nil. It stops if each returns an error, and returns that.
+func (c *Client) Events(ctx context.Context, since uint64, follow bool, each func(api.Event) error) error {
+	for {
+		err := c.events(ctx, since, follow, func(ev api.Event) error {
+			since = max(since, ev.Seq)
+			return each(ev)
+		})
+		if !errors.Is(err, errAskAgain) {
+			return err
+		}
 	}
-	return t, nil
 }
 
-// addVerdicts completes the kills of earlier releases.
-func addVerdicts(records []api.AuditRecord) {
-	for i := range records {
-		records[i].Verdict = records[i].Judged()
+var errAskAgain = errors.New("an upgrade has ended the stream")
+
+func (c *Client) events(ctx context.Context, since uint64, follow bool, each func(api.Event) error) error {
+	q := url.Values{"since": {strconv.FormatUint(since, 10)}, "follow": {strconv.FormatBool(follow)}}
+	if follow {
+		ctx = Polling(ctx)
+		q.Set("keep_alive", "true")
+	}
+	resp, err := c.send(ctx, http.MethodGet, "/v1/events?"+q.Encode(), nil)
+	if err != nil {
+		return err
+	}
+	defer resp.Body.Close()
+	for dec := json.NewDecoder(resp.Body); ; {
+		var ev api.Event
+		if err := dec.Decode(&ev); err != nil {
+			switch {
+			case ctx.Err() != nil, !follow && errors.Is(err, io.EOF):
+				return nil
+			case resp.Trailer.Get(api.TrailerAskAgain) != "":
+				return errAskAgain
+			case errors.Is(err, io.EOF):
+				return c.unreachable("the agent has stopped", "", err)
+			}
+			return c.explain(fmt.Errorf("read events: %w", err))
+		}
+		if err := each(ev); err != nil {
+			return err
+		}
 	}
 }

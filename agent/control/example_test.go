@@ -11,11 +11,15 @@ import (
 	"log"
 	"log/slog"
 	"net"
+	"net/http"
 	"os"
 	"path/filepath"
 
 	"github.com/curfew-proxy/curfew/agent/api"
+	"github.com/curfew-proxy/curfew/agent/cluster/fanout"
+	"github.com/curfew-proxy/curfew/agent/config/settings"
 	"github.com/curfew-proxy/curfew/agent/control"
+	"github.com/curfew-proxy/curfew/agent/control/server"
 	"github.com/curfew-proxy/curfew/internal/session"
 )
 
@@ -63,10 +67,11 @@ func startAgent() (socket string, stop func()) {
 		log.Fatal(err)
 	}
 
-	server := control.New(control.Config{Actor: standIn{}, Owner: uint32(os.Geteuid()), Log: slog.Default()})
+	agent := server.New(server.Config{Actor: standIn{}, Fanout: fanout.Alone("", ""), Metrics: http.NotFoundHandler(),
+		Settings: settings.NewLive(&settings.Proxy{Owner: uint32(os.Geteuid())}), Log: slog.Default()})
 	ctx, cancel := context.WithCancel(context.Background())
 	done := make(chan error)
-	go func() { done <- server.Serve(ctx, listener) }()
+	go func() { done <- agent.Serve(ctx, listener, agent.AsRoot()) }()
 
 	return socket, func() {
 		cancel()
@@ -77,7 +82,7 @@ func startAgent() (socket string, stop func()) {
 }
 
 // standIn answers each kill as an agent does that has one session with two connections.
-type standIn struct{ control.Actor }
+type standIn struct{ server.Actor }
 
 func (standIn) Kill(context.Context, api.KillRequest, api.Caller) (api.KillResult, error) {
 	ended := []session.ID{session.NewID()}

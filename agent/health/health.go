@@ -10,41 +10,48 @@ import (
 	"log/slog"
 
 	"github.com/curfew-proxy/curfew/agent/api"
+	"github.com/curfew-proxy/curfew/agent/audit"
+	"github.com/curfew-proxy/curfew/agent/audit/trail"
+	"github.com/curfew-proxy/curfew/agent/authz"
 	"github.com/curfew-proxy/curfew/agent/cluster"
 	"github.com/curfew-proxy/curfew/agent/config/settings"
+	"github.com/curfew-proxy/curfew/agent/daemon/handover"
+	"github.com/curfew-proxy/curfew/agent/gateway/fleet"
+	"github.com/curfew-proxy/curfew/agent/health/drill"
 	"github.com/curfew-proxy/curfew/agent/identity"
 	"github.com/curfew-proxy/curfew/internal/session"
 	"github.com/curfew-proxy/curfew/internal/statements"
+	"github.com/curfew-proxy/curfew/proxy"
 )
 
-// Config has what a Monitor reads. Its functions must not block.
-type Config struct {
-	Settings    func() *settings.Proxy // of the moment
-	InKernel    bool                   // false with enforcement in user space
-	MaxSessions int                    // sessions.max, which is read at the start
-	Log         *slog.Logger
-
-	Cluster    *cluster.Node // nil: this node is in no cluster
-	Table      *session.Table
-	Statements *statements.List
-
-	// Drain returns why the node drains, or nil.
-	Drain func() *api.Drain
-	// Moved reports whether an upgrade has given the sessions to another process.
-	Moved func() bool
-	// GateOpen reports whether a drill has got payload through the gate.
-	GateOpen func() bool
-	// Providers returns the identity providers of all protocols.
-	Providers func() []identity.Provider
-
-	// Each returns nil while that part works.
-	Listeners, Trail, Receivers  func() error
-	EngineFailure, UpstreamError func(service string) error
-
-	// CatalogProblems returns what is wrong between the settings of the members.
-	CatalogProblems func() []api.Problem
+// Agent has the checks of the parts that a Monitor can't hold. Its methods must not block.
+type Agent interface {
+	// ReceiverError returns nil while the receivers of the audit log get their records.
+	ReceiverError() error
 	// OtherProblems returns those that parts of this node describe themselves.
-	OtherProblems func() []api.Problem
+	OtherProblems() []api.Problem
+}
+
+// Config has what a Monitor reads.
+type Config struct {
+	Settings *settings.Live
+	InKernel bool // false with enforcement in user space
+	Log      *slog.Logger
+
+	Cluster     *cluster.Node // nil: this node is in no cluster
+	Fleet       *fleet.Fleet
+	Table       *session.Table
+	Statements  *statements.List
+	Authorizer  *authz.Authorizer
+	SignIn      *identity.Handler
+	Audit       *audit.Recorder
+	Trail       *trail.Client
+	Handover    *handover.Switch
+	Participant *drill.Participant
+	Agent       Agent
+
+	// Proxy needs the Monitor itself. Set it before the first check.
+	Proxy *proxy.Proxy
 }
 
 // Monitor judges the health of this node. It is safe for concurrent use.

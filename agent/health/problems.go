@@ -41,10 +41,10 @@ func (m *Monitor) Problems() (list []api.Problem, ready bool) {
 
 // servingProblems says why this node does not serve as a member should.
 func (m *Monitor) servingProblems() (list problemList, ready bool) {
-	if err := m.Listeners(); err != nil {
+	if err := m.Proxy.Health(); err != nil {
 		list.add("listeners", err.Error(), "see the agent's log: journalctl -u curfew")
 	}
-	if d := m.Drain(); d != nil {
+	if d := m.Fleet.Drain.Current(); d != nil {
 		list = append(list, drainProblem(d))
 	}
 	if p := m.Cluster.Expired(); p != nil {
@@ -83,21 +83,21 @@ func (m *Monitor) clusterProblems() (list problemList) {
 	}
 	if names := m.Cluster.RemovedMayServe(); len(names) > 0 {
 		for i, name := range names {
-			names[i] += m.Cluster.ByID().Fanout.Members.FormerNote(name)
+			names[i] += m.Cluster.Fanout().Members.FormerNote(name)
 		}
 		list.add("cluster", "removed, but may still serve users: "+strings.Join(names, ", "),
 			"stop the agent there, or switch the host off; then run on an authority: curfew cluster confirm-stopped NODE")
 	}
-	if m.Table.Count() >= m.MaxSessions {
-		list.add("sessions", fmt.Sprintf("the limit of %d is reached, so only administrators can sign in", m.MaxSessions),
+	if m.Table.Count() >= m.Settings.Initial.Sessions.Max {
+		list.add("sessions", fmt.Sprintf("the limit of %d is reached, so only administrators can sign in", m.Settings.Initial.Sessions.Max),
 			"raise sessions.max on each node, and run there: curfew upgrade")
 	}
-	return append(list, m.CatalogProblems()...)
+	return append(list, m.Fleet.Problems()...)
 }
 
 // partProblems returns the problems of this node's parts, and of the servers that they use.
 func (m *Monitor) partProblems() (list problemList) {
-	c := m.Settings()
+	c := m.Settings.Load()
 
 	if m.Table.Suspending() && m.Cluster.Expired() == nil {
 		list.add("cluster",
@@ -114,17 +114,17 @@ func (m *Monitor) partProblems() (list problemList) {
 		list.add("password_file", text, "correct the file; the agent uses it within seconds")
 	}
 
-	return slices.Concat(Enforcement(m.InKernel, m.GateOpen()).Problems, list, m.recordingProblems(), m.statementProblems(),
-		m.serviceProblems(c.Services), m.providerProblems(), m.OtherProblems(),
+	return slices.Concat(Enforcement(m.InKernel, m.Participant.GateOpen()).Problems, list, m.recordingProblems(), m.statementProblems(),
+		m.serviceProblems(c.Services), m.providerProblems(), m.Agent.OtherProblems(),
 		diskProblems("state", c.State), diskProblems("audit.dir", c.Audit.Dir))
 }
 
 func (m *Monitor) recordingProblems() (list problemList) {
-	if err := m.Trail(); err != nil {
+	if err := m.Trail.Health(); err != nil {
 		list.add("audit trail", err.Error(),
 			"make room on the disk of audit.dir, or raise audit.max_size_mb and run: curfew reload")
 	}
-	if err := m.Receivers(); err != nil {
+	if err := m.Agent.ReceiverError(); err != nil {
 		list.add("audit receivers", err.Error(),
 			"check the receivers in audit.syslog and audit.webhook, and the way to them")
 	}
@@ -149,13 +149,13 @@ func (m *Monitor) statementProblems() (list problemList) {
 
 func (m *Monitor) serviceProblems(services []config.Service) (list problemList) {
 	for _, s := range services {
-		if err := m.EngineFailure(s.Key()); err != nil {
+		if err := m.Authorizer.EngineFailure(s.Key()); err != nil {
 			list.add("policy engine of "+s.Name, "new connections are refused, because it gives no decision: "+err.Error(),
 				"check the engine at opa.url; open connections go on for the time in opa.revalidate.grace")
 		}
 
 		about := api.AboutUpstream + s.Name
-		switch err := m.UpstreamError(s.Key()); {
+		switch err := m.Audit.UpstreamError(s.Key()); {
 		case err == nil:
 		case errors.Is(err, endtext.ErrUnnamedProvider):
 			list.add(about, err.Error(), "give each provider a name of its own on all nodes, also on stopped ones")
@@ -173,7 +173,7 @@ func (m *Monitor) serviceProblems(services []config.Service) (list problemList) 
 }
 
 func (m *Monitor) providerProblems() (list problemList) {
-	for _, provider := range m.Providers() {
+	for _, provider := range m.SignIn.Providers() {
 		about := "provider " + provider.Name()
 		switch refusal := outage.Refusal(provider); {
 		case provider.Ready():

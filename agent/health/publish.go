@@ -44,7 +44,7 @@ func Enforcement(inKernel, gateOpen bool) api.Health {
 func (m *Monitor) Own() api.Health {
 	serving, _ := m.servingProblems()
 
-	h := Enforcement(m.InKernel, m.GateOpen())
+	h := Enforcement(m.InKernel, m.Participant.GateOpen())
 	h.Problems = slices.Concat(serving, m.partProblems())
 	return h
 }

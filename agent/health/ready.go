@@ -32,7 +32,7 @@ func (m *Monitor) Check(r *http.Request) (status int, text string) {
 func (m *Monitor) WhyNotReady() string {
 	refusal := session.ReasonOf(m.Cluster.Admit("")) // no service is meant, so a lost majority does not count
 	switch {
-	case m.Drain() != nil:
+	case m.Fleet.Drain.Current() != nil:
 		return "draining"
 	case refusal == session.ReasonRemoved || m.Cluster.Removal() != nil: // also with serve_removed: it misses kills
 		return "removed"
@@ -40,7 +40,7 @@ func (m *Monitor) WhyNotReady() string {
 		return "waiting to join"
 	case refusal == session.ReasonNotReady:
 		return "catching up"
-	case m.Listeners() != nil && !m.Moved(): // after an upgrade the new process accepts
+	case m.Proxy.Health() != nil && !m.Handover.Moved(): // after an upgrade the new process accepts
 		return "not accepting"
 	}
 	return ""

@@ -4,17 +4,11 @@ package identity
 
 import (
 	"net/http"
-	"net/netip"
 	"time"
 
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/internal/session"
 )
-
-// AccessEnds returns the ends that policy sets for a session up to a limit, the earliest first. An empty service
-// means all. Allowed is false if the rules allow none of these services now.
-type AccessEnds func(s session.Session, source netip.Addr, service string, limit time.Time) (
-	_ []api.AccessEnd, allowed bool)
 
 // endsShown is how far ahead users see the ends of their services.
 const endsShown = 24 * time.Hour
@@ -54,27 +48,23 @@ func (h *Handler) endOfSite(r *http.Request, v *cookieSession) *api.AccessEnd {
 // endOfGrant returns the value of api.BrowserStatus.Grant.
 func (h *Handler) endOfGrant(r *http.Request, v *cookieSession) *api.AccessEnd {
 	site := h.siteAt(r.Host)
-	if site == nil || !v.live() || h.cfg.GrantEnd == nil {
+	if site == nil || !v.live() {
 		return nil
 	}
-	return h.cfg.GrantEnd(v.Session, sourceOf(r).Addr(), site.Service, h.cfg.Clock.Wall().Add(session.WarnBefore))
+	return h.cfg.Cluster.GrantEnd(v.Session, sourceOf(r).Addr(), site.Service, h.cfg.Clock.Wall().Add(session.WarnBefore))
 }
 
 // noticeOf returns the value of api.BrowserStatus.Notice.
 func (h *Handler) noticeOf(r *http.Request, v *cookieSession) *api.Notice {
 	site := h.siteAt(r.Host)
-	if site == nil || !v.live() || h.cfg.Notice == nil {
+	if site == nil || !v.live() {
 		return nil
 	}
-	return h.cfg.Notice(v.Session, site.Service)
+	return h.cfg.Access.Notice(v.Session, site.Service)
 }
 
 func (h *Handler) endsWithin(span time.Duration, r *http.Request, s session.Session, service string) (
 	_ []api.AccessEnd, allowed bool) {
-	if h.cfg.AccessEnds == nil {
-		return nil, true
-	}
-
 	span = min(span, s.UsableUntil().Sub(h.cfg.Clock.Boot()))
-	return h.cfg.AccessEnds(s, sourceOf(r).Addr(), service, h.cfg.Clock.Wall().Add(span))
+	return h.cfg.Access.Ends(s, sourceOf(r).Addr(), service, h.cfg.Clock.Wall().Add(span))
 }

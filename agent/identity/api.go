@@ -134,14 +134,12 @@ func (h *Handler) publicError(r *http.Request, err error) *api.Error {
 }
 
 func (h *Handler) info(w http.ResponseWriter, _ *http.Request) {
-	info := api.AgentInfo{Name: h.cfg.Name, Version: h.cfg.Version, CA: string(h.cfg.CA()), Providers: []api.ProviderInfo{}}
+	info := api.AgentInfo{Name: h.cfg.Name, Version: h.cfg.Version, CA: string(h.cfg.Cluster.Authorities()), Providers: []api.ProviderInfo{}}
 	for _, p := range h.cfg.Providers() {
 		_, device := devicesOf(p)
 		info.Providers = append(info.Providers, api.ProviderInfo{Name: p.Name(), Issuer: p.Issuer(), Ready: p.Ready(), Device: device})
 	}
-	if h.cfg.Endorsements != nil {
-		info.Endorsements = h.cfg.Endorsements()
-	}
+	info.Endorsements = h.cfg.Cluster.Endorsements()
 	info.Cluster = h.cfg.Cluster.ID()
 	if len(info.Providers) == 0 {
 		info.SignInAt = h.cfg.Cluster.Gateways()
@@ -209,13 +207,11 @@ func (h *Handler) token(r *http.Request, key session.Key) (int, any, error) {
 
 func (h *Handler) session(_ *http.Request, key session.Key) (int, any, error) {
 	s, err := h.logins.sessionOf(key)
-	if h.cfg.WithActivity != nil {
-		s = h.cfg.WithActivity(s)
-	}
+	s = h.cfg.Table.WithActivity(s)
 
 	described := h.describe(s)
-	if err == nil && s.Ended == nil && h.cfg.GrantsOf != nil {
-		described.Grants = api.GrantsInForce(h.cfg.GrantsOf(&s.Identity), h.cfg.Clock.Wall())
+	if err == nil && s.Ended == nil {
+		described.Grants = api.GrantsInForce(h.cfg.Table.GrantsOf(&s.Identity), h.cfg.Clock.Wall())
 	}
 	return http.StatusOK, described, err
 }
@@ -248,13 +244,11 @@ func (h *Handler) describe(s session.Session) api.Session {
 	d.Left, d.DeadlineLeft = api.Seconds(max(0, s.EndsAt().Sub(now))), api.Seconds(max(0, s.UsableUntil().Sub(now)))
 	d.Notice = h.cfg.Services.NoticeFor(s)
 	d.DailyEnd = h.cfg.Services.ReachesDailyEnd(s)
-	if h.cfg.Confirmation != nil {
-		left, overdue := h.cfg.Confirmation(&s)
-		d.ConfirmedLeft = api.Seconds(left)
-		if d.Unconfirmed = overdue && d.ConfirmedLeft < d.DeadlineLeft; d.Unconfirmed {
-			d.Left = min(d.Left, d.ConfirmedLeft)
-			d.Notice = strings.TrimPrefix(d.Notice+"; "+unconfirmedNotice(left), "; ")
-		}
+	left, overdue := h.cfg.Cluster.Confirmation(&s)
+	d.ConfirmedLeft = api.Seconds(left)
+	if d.Unconfirmed = overdue && d.ConfirmedLeft < d.DeadlineLeft; d.Unconfirmed {
+		d.Left = min(d.Left, d.ConfirmedLeft)
+		d.Notice = strings.TrimPrefix(d.Notice+"; "+unconfirmedNotice(left), "; ")
 	}
 	return d
 }

@@ -185,7 +185,7 @@ func TestMachineSignsIn(t *testing.T) {
 	if status, code := c.call("POST", api.PathLoginToken, token, nil); status != http.StatusForbidden || code != api.CodeTokenUsed {
 		t.Errorf("the token after the sign-out: %d %s", status, code)
 	}
-	if s.counted(machine.EventCompleted) != 1 || s.counted(machine.EventReplayed) != 1 {
+	if s.counts.Of(machine.EventCompleted) != 1 || s.counts.Of(machine.EventReplayed) != 1 {
 		t.Errorf("counts %v", s.counts)
 	}
 }

@@ -12,17 +12,10 @@ import (
 // With sessions.max_auth_age, a session ends a fixed time after the provider authenticated its user. Package registry
 // sets that deadline. The checks here make sure that the time is known, and that the session is worth having.
 
-func (l *logins) maxAuthAge() time.Duration {
-	if l.cfg.MaxAuthAge == nil {
-		return 0
-	}
-	return l.cfg.MaxAuthAge()
-}
-
 // usedUp returns "" if the authentication in an answer is recent enough for a session. Otherwise it returns a reason
 // for the user. While the agent can still ask the provider for a new one, half of the time must be left.
 func (l *logins) usedUp(s *openid.SignIn, canAskAgain bool) string {
-	limit := l.maxAuthAge()
+	limit := l.cfg.Settings.Load().Sessions.MaxAuthAge
 	if limit == 0 {
 		return ""
 	}

@@ -25,7 +25,7 @@ func TestSignInWithALimitOnTheAuthentication(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			r := newEndedRig(t, pastEnd{reason: session.ReasonSuperseded, after: []string{}})
-			r.logins.cfg.MaxAuthAge = func() time.Duration { return 12 * time.Hour }
+			r.logins.cfg.Settings.Load().Sessions.MaxAuthAge = 12 * time.Hour
 
 			passwords, refusal := r.signIn(t, tc.visitor, r.openPage(t, requirement{}))
 			if passwords != tc.passwords || (refusal == "") != (tc.refusal == "") || !strings.Contains(refusal, tc.refusal) {

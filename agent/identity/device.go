@@ -126,11 +126,11 @@ func (l *logins) claimDevice(key session.Key, handle string) (*login, *api.Devic
 	case lg == nil:
 		return nil, nil, errLoginGone
 	case now.After(lg.expires):
-		l.cfg.Count(EventLoginExpired)
+		l.cfg.Counts.Inc(EventLoginExpired)
 		l.dropLocked(lg)
 		return nil, nil, errCodeNotEntered
 	case lg.key != key:
-		l.cfg.Count(EventCodeWrongKey)
+		l.cfg.Counts.Inc(EventCodeWrongKey)
 		l.cfg.Log.Warn("device sign-in polled with another key", "client_key_sha256", key, "want", lg.key)
 		l.dropLocked(lg)
 		return nil, nil, errLoginGone
@@ -162,7 +162,7 @@ func (l *logins) recordPoll(lg *login, s openid.SignIn, err error) (*api.DeviceP
 	switch {
 	case errors.Is(err, openid.ErrNoAnswer):
 		d.failures++
-		l.cfg.Count(EventDeviceUnanswered)
+		l.cfg.Counts.Inc(EventDeviceUnanswered)
 		log.Warn("no usable answer to a poll", "error", err)
 	case errors.Is(err, openid.ErrSlowDown):
 		d.failures = 0
@@ -182,7 +182,7 @@ func (l *logins) recordPoll(lg *login, s openid.SignIn, err error) (*api.DeviceP
 func (l *logins) pollFailed(lg *login, log *slog.Logger, err error) error {
 	switch {
 	case errors.Is(err, openid.ErrExpired):
-		l.cfg.Count(EventLoginExpired)
+		l.cfg.Counts.Inc(EventLoginExpired)
 		return errCodeNotEntered
 	case errors.Is(err, openid.ErrDenied):
 		l.refused(lg, session.Identity{}, EventProviderRefused, err.Error())

@@ -95,7 +95,7 @@ func (h *Handler) admit(w http.ResponseWriter, r *http.Request, v *cookieSession
 // furtherHosts returns the other applications that need a cookie now: those that the trip names, and those that
 // their pages call. Scripts cannot follow a sign-in.
 func (h *Handler) furtherHosts(r *http.Request, v *cookieSession, t trip) (hosts []string) {
-	sites, services := h.cfg.Sites(), h.cfg.allServices(v.Session, sourceOf(r))
+	sites, services := h.cfg.Cluster.Sites(), h.cfg.allServices(v.Session, sourceOf(r))
 	inUse := func(s Site) bool {
 		return s.has(t.site) || slices.ContainsFunc(t.further, s.has)
 	}
@@ -154,7 +154,7 @@ func (h *Handler) leave(w http.ResponseWriter, r *http.Request, v *cookieSession
 
 // hostsOf returns the hosts of some web applications.
 func (h *Handler) hostsOf(services []string) (hosts []string) {
-	for _, s := range h.cfg.Sites() {
+	for _, s := range h.cfg.Cluster.Sites() {
 		if slices.Contains(services, s.Service) {
 			hosts = append(hosts, s.hostPort())
 		}

@@ -109,7 +109,7 @@ func (h *Handler) redeem(w http.ResponseWriter, r *http.Request) {
 		if given != nil {
 			event, e = EventBrowserRefused, errOtherBrowser
 		}
-		h.cfg.Count(event)
+		h.cfg.Counts.Inc(event)
 		page.WriteStep(w, statusOf(e.Code), "Not signed in", e.Message, "this site needs cookies", page.StepLink,
 			page.Link{Text: "Try again", URL: t.at("", pathSignIn) + "&keep=1"})
 		return

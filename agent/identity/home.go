@@ -19,7 +19,7 @@ func (h *Handler) home(w http.ResponseWriter, r *http.Request) {
 	content := &page.Home{Gateway: cmp.Or(h.gatewayHost(), r.Host), Script: pathBar, SignIn: EnterPath("/")}
 	if v := h.cookieSessionOf(r); v.live() {
 		if r.Header.Get("Sec-Fetch-User") != "" {
-			h.cfg.Touch(v.ID)
+			h.cfg.Table.Touch(v.ID, h.cfg.Clock.Boot())
 		}
 		h.describeHome(content, r, v)
 	} else if v != nil && v.Ended.Reason != session.ReasonSuperseded {
@@ -37,7 +37,7 @@ func (h *Handler) describeHome(content *page.Home, r *http.Request, v *cookieSes
 	if content.Extend = SignInPath("/"); !status.Extendable {
 		content.Extend, content.Notice = "", "all sessions end at that time of day, so yours cannot be extended"
 	}
-	if h.cfg.IsAdmin != nil && h.cfg.IsAdmin(v.Session, sourceOf(r)) {
+	if h.cfg.Access.UsesDashboard(v.Session, sourceOf(r)) {
 		content.Admin = api.PathAdmin
 	}
 	h.listServices(content, r, v)
@@ -50,7 +50,7 @@ const (
 
 func (h *Handler) listServices(content *page.Home, r *http.Request, v *cookieSession) {
 	links := map[string]string{}
-	for _, site := range h.cfg.Sites() {
+	for _, site := range h.cfg.Cluster.Sites() {
 		links[site.Service] = cmp.Or(links[site.Service], "https://"+site.hostPort()+"/")
 	}
 	catalog := h.catalogFor(v.Session, r, true)

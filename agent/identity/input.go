@@ -4,14 +4,10 @@ package identity
 
 import (
 	"net/http"
-	"net/netip"
 
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/internal/session"
 )
-
-// InputFunc counts the input at a user's computer as activity of a live session. Errors for the user are *api.Error.
-type InputFunc func(s session.Session, report api.InputReport, source netip.AddrPort) error
 
 func (h *Handler) input(r *http.Request, key session.Key) (int, any, error) {
 	var report api.InputReport
@@ -27,10 +23,6 @@ func (h *Handler) input(r *http.Request, key session.Key) (int, any, error) {
 	if err != nil {
 		return 0, nil, err
 	}
-	if h.cfg.Input == nil {
-		return 0, nil, &api.Error{Code: api.CodeForbidden, Message: "this agent takes no reports of input"}
-	}
-
 	answer := api.InputNoted{IdleTimeout: api.Seconds(s.IdleTimeout)}
-	return http.StatusOK, answer, h.cfg.Input(s, report, sourceOf(r))
+	return http.StatusOK, answer, h.cfg.Access.NoteInput(s, report, sourceOf(r))
 }

@@ -4,14 +4,10 @@ package identity
 
 import (
 	"net/http"
-	"net/netip"
 
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/internal/session"
 )
-
-// KeepActiveFunc counts a request as activity of a live session. Errors for the user are *api.Error.
-type KeepActiveFunc func(s session.Session, req api.KeepActiveRequest, source netip.AddrPort) (api.KeptActive, error)
 
 func (h *Handler) keepActive(r *http.Request, key session.Key) (int, any, error) {
 	var req api.KeepActiveRequest
@@ -23,10 +19,6 @@ func (h *Handler) keepActive(r *http.Request, key session.Key) (int, any, error)
 	if err != nil {
 		return 0, nil, err
 	}
-	if h.cfg.KeepActive == nil {
-		return 0, nil, &api.Error{Code: api.CodeForbidden, Message: "this agent keeps no session active"}
-	}
-
-	answer, err := h.cfg.KeepActive(s, req, sourceOf(r))
+	answer, err := h.cfg.Access.KeepActive(s, req, sourceOf(r))
 	return http.StatusOK, answer, err
 }

@@ -96,9 +96,9 @@ func (l *logins) beginAt(p Provider, key session.Key, source netip.Addr, bind bo
 
 func (l *logins) countStart(err error) {
 	if err != nil {
-		l.cfg.Count(EventLoginRefused)
+		l.cfg.Counts.Inc(EventLoginRefused)
 	} else {
-		l.cfg.Count(EventLoginStarted)
+		l.cfg.Counts.Inc(EventLoginStarted)
 	}
 }
 
@@ -200,7 +200,7 @@ func (l *logins) opened(token, browser string) (p Provider, r openid.AuthRequest
 		}
 		lg.browser, lg.since = secretOf(forBrowser, browser), l.now()
 	case lg.stage != atProvider || lg.browser != secretOf(forBrowser, browser):
-		l.cfg.Count(EventBrowserRefused)
+		l.cfg.Counts.Inc(EventBrowserRefused)
 		return nil, r, errOtherBrowser
 	}
 	if err := lg.checkProvider(); err != nil {
@@ -240,7 +240,7 @@ func (l *logins) sweepLocked() {
 	now := l.now()
 	for _, lg := range l.pending.byKey {
 		if now.After(lg.expires) {
-			l.cfg.Count(EventLoginExpired)
+			l.cfg.Counts.Inc(EventLoginExpired)
 			l.dropLocked(lg)
 		}
 	}

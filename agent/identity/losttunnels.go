@@ -3,16 +3,12 @@
 package identity
 
 import (
-	"context"
 	"fmt"
 	"net/http"
 
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/internal/session"
 )
-
-// LostTunnelsFunc ends connections of a live session that its client has lost.
-type LostTunnelsFunc func(context.Context, session.Session, api.LostTunnels) error
 
 func (h *Handler) lostTunnels(r *http.Request, key session.Key) (int, any, error) {
 	var lost api.LostTunnels
@@ -30,8 +26,8 @@ func (h *Handler) lostTunnels(r *http.Request, key session.Key) (int, any, error
 		return 0, nil, err
 	}
 
-	if h.cfg.LostTunnels != nil && len(lost.Tunnels) > 0 {
-		err = h.cfg.LostTunnels(r.Context(), s, lost)
+	if len(lost.Tunnels) > 0 {
+		err = h.cfg.Access.EndLostTunnels(r.Context(), s, lost)
 	}
 	return http.StatusOK, struct{}{}, err
 }

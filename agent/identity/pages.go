@@ -118,7 +118,7 @@ func (h *Handler) receive(w http.ResponseWriter, r *http.Request) (string, error
 	receiver, ok := h.logins.waitsFor(state, r.PathValue("provider")).(formReceiver)
 	request, pending := h.logins.requestOf(state)
 	if !ok || !pending {
-		h.cfg.Count(EventCallbackUnknown)
+		h.cfg.Counts.Inc(EventCallbackUnknown)
 		return "", errLoginGone
 	}
 	answer := receiver.ReceiveFor(r.Context(), request, r.PostForm)

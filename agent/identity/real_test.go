@@ -215,7 +215,7 @@ func testUserDeclines(t *testing.T, s *server, _ *oidc.Provider) {
 	if !errors.As(err, &e) || e.Code != api.CodeProviderFailed || !strings.Contains(e.Message, "access_denied") {
 		t.Errorf("login: %v", err)
 	}
-	if !strings.Contains(page.Body, "Not signed in") || len(s.sessions.all()) != 0 || s.counted(EventProviderRefused) != 1 {
+	if !strings.Contains(page.Body, "Not signed in") || len(s.sessions.all()) != 0 || s.counts.Of(EventProviderRefused) != 1 {
 		t.Errorf("the browser shows %s %q; %d sessions, counts %v", page.URL, page.Body, len(s.sessions.all()), s.counts)
 	}
 	if _, err := s.connect(t).SignedIn(); err == nil {
@@ -270,7 +270,7 @@ func testOneTimeCode(t *testing.T, s *server, _ *oidc.Provider) {
 	if n := len(s.sessions.all()); n != 1 {
 		t.Errorf("%d sessions", n)
 	}
-	kit.Eventually(t, "the revocations", func() bool { return s.counted("tokens-revoked") == 1 })
+	kit.Eventually(t, "the revocations", func() bool { return s.counts.Of("tokens-revoked") == 1 })
 }
 
 // An attacker starts a sign-in with his own key, and makes the victim complete it. The victim's browser takes the code to the victim's own machine, so
@@ -306,7 +306,7 @@ func testCallbackInAnotherBrowser(t *testing.T, s *server, _ *oidc.Provider) {
 			t.Errorf("the victim ends at %s: %d %q", end.URL, end.Status, end.Body)
 		}
 	}
-	if s.counted(EventBrowserRefused) != 2 || len(s.sessions.all()) != 0 {
+	if s.counts.Of(EventBrowserRefused) != 2 || len(s.sessions.all()) != 0 {
 		t.Errorf("counts %v, %d sessions", s.counts, len(s.sessions.all()))
 	}
 }
@@ -323,7 +323,7 @@ func testCodeOfAnotherSignIn(t *testing.T, s *server, _ *oidc.Provider) {
 	if q := s.walkToClient(t, b, own.URL.String()); q.Has("code") || !strings.Contains(q.Get("error_description"), "invalid_grant") {
 		t.Errorf("the browser brings %v", q)
 	}
-	if s.counted(EventTokenRefused) != 1 || len(s.sessions.all()) != 0 {
+	if s.counts.Of(EventTokenRefused) != 1 || len(s.sessions.all()) != 0 {
 		t.Errorf("counts %v, %d sessions", s.counts, len(s.sessions.all()))
 	}
 }
@@ -405,7 +405,7 @@ func testDevice(t *testing.T, s *server, p *oidc.Provider) {
 func testDeviceDeclined(t *testing.T, s *server, _ *oidc.Provider) {
 	_, err := s.signInWithCode(t, "")
 	var e *api.Error
-	if !errors.As(err, &e) || e.Code != api.CodeProviderFailed || !strings.Contains(e.Message, "declined") || len(s.sessions.all()) != 0 || s.counted(EventProviderRefused) != 1 {
+	if !errors.As(err, &e) || e.Code != api.CodeProviderFailed || !strings.Contains(e.Message, "declined") || len(s.sessions.all()) != 0 || s.counts.Of(EventProviderRefused) != 1 {
 		t.Errorf("%v; counts %v", err, s.counts)
 	}
 }
@@ -434,7 +434,7 @@ func testStepUp(t *testing.T, s *server, _ *oidc.Provider) {
 		t.Errorf("%+v, %v; the password was entered %d times", last, err, b.Passwords)
 	}
 	var e *api.Error
-	if _, _, err := s.signIn(t, b, "safe"); !errors.As(err, &e) || !strings.Contains(e.Message, "not as safe asks: acr is") || s.counted(EventStepUpRefused) != 1 {
+	if _, _, err := s.signIn(t, b, "safe"); !errors.As(err, &e) || !strings.Contains(e.Message, "not as safe asks: acr is") || s.counts.Of(EventStepUpRefused) != 1 {
 		t.Errorf("a provider without this acr: %v", err)
 	}
 	if _, _, err := s.signIn(t, b, "cache"); !errors.As(err, &e) || e.Code != api.CodeNotFound {

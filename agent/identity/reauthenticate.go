@@ -25,15 +25,9 @@ type Ends interface {
 	// Request returns how to begin a sign-in at an issuer, as long as the user is not known: whether to ask for the
 	// time of the authentication, and whether to ask for an authentication.
 	Request(issuer string) (timed, prompt bool)
-}
-
-// noEnds is the Ends of a Handler whose Config has none.
-type noEnds struct{}
-
-func (noEnds) CheckLocks(session.Identity) error   { return nil }
-func (noEnds) Request(string) (timed, prompt bool) { return false, false }
-func (noEnds) Reauthentication(session.Identity, string, string) session.Reauthentication {
-	return session.Reauthentication{}
+	// FreshSince returns when a credential of the user last changed, or zero. The provider must have authenticated the
+	// user since then.
+	FreshSince(user session.Identity, sid string) time.Time
 }
 
 // rounding is the largest error of a time of authentication that comes from whole seconds in a provider's answer.
@@ -121,7 +115,7 @@ func (l *logins) waitUntil(ctx context.Context, since time.Time) {
 func (l *logins) firstRequest(p Provider, r requirement) requirement {
 	timed, prompt := l.cfg.Ends.Request(p.Issuer())
 	r.timed, r.extends = timed, r.extends && timed // not if no end needs a new authentication
-	r.aged = l.maxAuthAge() > 0
+	r.aged = l.cfg.Settings.Load().Sessions.MaxAuthAge > 0
 	if prompt || r.extends {
 		return r.withPrompt(l.now())
 	}

@@ -103,7 +103,7 @@ func (r requirement) check(user session.Identity, now time.Time) error {
 // change counts only if the provider was asked to authenticate the user in this sign-in (requested). An earlier auth_time never counts: users
 // enter the old credential to change it, and a thief with a stolen session may do the same. An honest user whose clocks differ waits a minute.
 func (l *logins) notFresh(s *openid.SignIn, requested bool, method string) string {
-	changed := l.cfg.FreshSince(s.Identity, s.SID)
+	changed := l.cfg.Ends.FreshSince(s.Identity, s.SID)
 	if changed.IsZero() {
 		return ""
 	}

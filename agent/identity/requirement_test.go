@@ -89,16 +89,9 @@ func TestRequirementIsChecked(t *testing.T) {
 // changedRig returns a rig in which the credential of alice has changed at an instant, which tests may change.
 func changedRig(t *testing.T) (*rig, *fakeprovider.Provider, *time.Time) {
 	t.Helper()
-	changed := time.Now().Add(-time.Hour).Truncate(time.Second)
-	r, f := fakeRig(t, func(_ *rig, c *Config) {
-		c.FreshSince = func(user session.Identity, _ string) time.Time {
-			if user.Subject != "alice" {
-				return time.Time{}
-			}
-			return changed
-		}
-	})
-	return r, f, &changed
+	r, f := fakeRig(t)
+	r.agent.aliceChanged = time.Now().Add(-time.Hour).Truncate(time.Second)
+	return r, f, &r.agent.aliceChanged
 }
 
 // signedInAt makes the provider say when it has authenticated alice. With the zero time it does not say that.
@@ -151,7 +144,7 @@ func TestAuthenticateAgain(t *testing.T) {
 	if _, err := r.logins.complete(t.Context(), session.Key{2}, answer.Get("code")); !errors.Is(err, errCodeInvalid) {
 		t.Errorf("another key: %v", err)
 	}
-	if r.counted(EventFreshRequested) != 1 || r.counted(EventFreshRefused) != 0 {
+	if r.counts.Of(EventFreshRequested) != 1 || r.counts.Of(EventFreshRefused) != 0 {
 		t.Errorf("counted %v", r.counts)
 	}
 }

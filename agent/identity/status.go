@@ -18,7 +18,7 @@ const pollInterval = 5 * time.Second
 // status tells the script of a page about its session. With ?active=1, a POST reports keys or pointer.
 func (h *Handler) status(w http.ResponseWriter, r *http.Request, v *cookieSession) {
 	if v.live() && r.Method == http.MethodPost && r.URL.Query().Has("active") {
-		h.cfg.Touch(v.ID)
+		h.cfg.Table.Touch(v.ID, h.cfg.Clock.Boot())
 		if s, err := h.cfg.Sessions.Newest(v.Key); err == nil {
 			v.Session = s
 		}

@@ -38,7 +38,7 @@ func (s *Site) has(host string) bool {
 
 // siteAt returns the site of a URL's host, or nil.
 func (h *Handler) siteAt(host string) *Site {
-	for _, s := range h.cfg.Sites() {
+	for _, s := range h.cfg.Cluster.Sites() {
 		if s.has(host) {
 			return &s
 		}
@@ -103,7 +103,7 @@ func (h *Handler) tripOf(r *http.Request) (trip, error) {
 	unknown := func(host string) bool { return h.siteAt(host) == nil }
 	if t.site != "" && (unknown(t.site) || !isCookieSecret(t.binding)) ||
 		t.origin != "" && !h.isGateway(t.origin) && unknown(t.origin) ||
-		len(t.further) > len(h.cfg.Sites()) || slices.ContainsFunc(t.further, unknown) {
+		len(t.further) > len(h.cfg.Cluster.Sites()) || slices.ContainsFunc(t.further, unknown) {
 		return trip{}, errUnknownSite
 	}
 	return t, nil

@@ -22,9 +22,5 @@ func (h *Handler) tunnelEnd(r *http.Request, key session.Key) (int, any, error) 
 		request.AllNodes = false // a stranger must not cause work at other nodes
 	}
 
-	var end api.TunnelEnd
-	if h.cfg.TunnelEnd != nil {
-		end.Why = h.cfg.TunnelEnd(r.Context(), s.Identity, request)
-	}
-	return http.StatusOK, end, nil
+	return http.StatusOK, api.TunnelEnd{Why: h.cfg.Access.TunnelEnd(r.Context(), s.Identity, request)}, nil
 }

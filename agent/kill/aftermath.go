@@ -117,13 +117,13 @@ func (x *Executor) signedOut(name string) (list []session.Ended) {
 // wayBack returns why the user of a killed session can get a new one without a password, or "".
 func (x *Executor) wayBack(s session.Ended) string {
 	switch {
-	case s.Method == session.MethodControl || s.Method == session.MethodDrill || s.Method == "" || x.Reauthenticate == nil:
+	case s.Method == session.MethodControl || s.Method == session.MethodDrill || s.Method == "":
 		return ""
 	case x.Table.CheckLocks(*s.User) != nil:
 		return ""
 	case s.Method == session.MethodToken:
 		return api.ComeBackMachine
-	case !slices.Contains(x.Reauthenticate(), session.AfterKill):
+	case !x.reauthenticatesAfterKill():
 		return api.ComeBackNotRequired
 	case !x.reportsAuthTime(s.User.Issuer):
 		return api.ComeBackUnchecked

@@ -81,10 +81,6 @@ func (r *run) question() question {
 }
 
 func (x *Executor) answer(ctx context.Context, q question) (a answer) {
-	if x.Terminator == nil {
-		return a
-	}
-
 	began := cmp.Or(q.began, x.Clock.Boot().Add(-max(q.Age, 0)))
 	if q.ListProcesses {
 		return answer{Processes: x.processesFor(ctx, q, began)}
@@ -113,8 +109,8 @@ func (x *Executor) answer(ctx context.Context, q question) (a answer) {
 	a.Unknown = anyStatement && !x.Terminator.Statements.UnknownUntil().IsZero()
 	a.Forgotten = q.isAboutPeople() && x.hasForgotten(q)
 
-	if x.OfRemoved != nil && anyStatement {
-		a.Removed = x.answersOfRemoved(x.OfRemoved(), func(node string) leftoverFilter { return x.leftoversOf(q, node) })
+	if anyStatement {
+		a.Removed = x.answersOfRemoved(x.Members.LeftoversOfRemoved(""), func(node string) leftoverFilter { return x.leftoversOf(q, node) })
 	}
 
 	if q.ListConnections && q.began == 0 { // the node that takes the order has its own
@@ -192,7 +188,7 @@ func (r *run) addAnswers(all answers) {
 
 	for i, n := range res.Nodes {
 		a, hasAnswer := all[roster.ID(n.ID)]
-		if n.State == api.KillPassed && (!hasAnswer || a.silent) && r.Catalog().HasDatabases(roster.ID(n.ID)) {
+		if n.State == api.KillPassed && (!hasAnswer || a.silent) && r.Agent.Catalog().HasDatabases(roster.ID(n.ID)) {
 			res.Nodes[i].StatementsUnseen = true
 		}
 	}

@@ -34,7 +34,7 @@ func TestTheNewestStatementIsAlwaysListed(t *testing.T) {
 		all[roster.ID(fmt.Sprint("node", i))] = a
 	}
 
-	r := run{Executor: New(Config{})}
+	r := run{Executor: newTest(Config{})}
 	r.addAnswers(all)
 	if list := r.result.Running; len(list) != api.MaxListed || !list[0].Since.Equal(now) {
 		t.Errorf("the list has %d statements, and begins with %+v", len(list), list[0])
@@ -42,9 +42,9 @@ func TestTheNewestStatementIsAlwaysListed(t *testing.T) {
 }
 
 func TestAnOrderWarnsOfTheDatabasesOfASilentNode(t *testing.T) {
-	r := run{Executor: New(Config{
-		Catalog:   fakeCatalog{databases: []roster.ID{"db", "stopped"}}.get,
-		OfStopped: stoppedMember("stopped", nil),
+	r := run{Executor: newTest(Config{
+		Agent:   &fakeAgent{databases: []roster.ID{"db", "stopped"}},
+		Members: stoppedMember("stopped", nil),
 	})}
 	r.result.Verified = true
 	for _, name := range []string{"db", "web", "stopped"} {
@@ -61,10 +61,6 @@ func TestAnOrderWarnsOfTheDatabasesOfASilentNode(t *testing.T) {
 	}
 }
 
-func stoppedMember(id roster.ID, leftovers []byte) func() map[roster.ID][]byte {
-	return func() map[roster.ID][]byte { return map[roster.ID][]byte{id: leftovers} }
-}
-
 type wallClock struct{ session.Clock }
 
 func (wallClock) Wall() time.Time       { return time.Now() }
@@ -77,7 +73,7 @@ func TestStatementsThatANodeCannotPublishCountForEverybodyUntilItsRemoval(t *tes
 		running = append(running, api.RunningStatement{Until: time.Now().Add(time.Hour)})
 	}
 	published := map[string][]byte{"db": encodeLeftovers(running, nil)}
-	x := New(Config{Clock: wallClock{}, Table: new(session.Table), OfStopped: stoppedMember("db", published["db"])})
+	x := newTest(Config{Clock: wallClock{}, Table: new(session.Table), Members: stoppedMember("db", published["db"])})
 	q := question{Request: api.KillRequest{Connection: 7}}
 
 	stopped := answers{}
@@ -94,8 +90,8 @@ func TestANodeDoesNotHideTheStatementsOfAStoppedNamesake(t *testing.T) {
 		t.Fatal(err)
 	}
 	left := []api.RunningStatement{{Connection: 7, Until: time.Now().Add(time.Hour)}}
-	r := run{Executor: New(Config{Fanout: fanout.Alone("new", "db"), Table: table, Clock: wallClock{},
-		OfStopped: stoppedMember("db", encodeLeftovers(left, nil))})}
+	r := run{Executor: newTest(Config{Fanout: fanout.Alone("new", "db"), Table: table, Clock: wallClock{},
+		Members: stoppedMember("db", encodeLeftovers(left, nil))})}
 	r.Params.Connection = 7
 
 	all := answers{}
@@ -116,7 +112,7 @@ func TestSilenceDoesNotEraseAnEarlierAnswer(t *testing.T) {
 	all.put(db, first)
 	all.put(db, answer{silent: true})
 
-	r := run{Executor: New(Config{})}
+	r := run{Executor: newTest(Config{})}
 	r.result.Nodes = []api.KilledNode{{ID: "1", Name: "db", State: api.KillAcknowledged, Verified: true}}
 	r.addAnswers(all)
 	if len(r.result.Running) != 1 || !api.Judge(r.Params, r.result).Failed() {
@@ -127,7 +123,7 @@ func TestSilenceDoesNotEraseAnEarlierAnswer(t *testing.T) {
 // Both members have stored the kill. Neither may stand in for the other.
 func TestKillHearsEachMemberAboutStatements(t *testing.T) {
 	var cluster fanouttest.Cluster
-	r := run{Executor: New(Config{Fanout: cluster.Add("0", "gw"), Clock: wallClock{}})}
+	r := run{Executor: newTest(Config{Fanout: cluster.Add("0", "gw"), Clock: wallClock{}})}
 	r.result.Verified = true
 
 	for _, id := range []roster.ID{"1", "2"} {
@@ -157,7 +153,7 @@ func TestASilentMemberStillHasItsPublishedStatements(t *testing.T) {
 	all.put(db, answer{Used: []string{"ssh"}})
 	all.put(db, published)
 
-	r := run{Executor: New(Config{})}
+	r := run{Executor: newTest(Config{})}
 	r.result = api.KillResult{Verified: true, Nodes: []api.KilledNode{inState(db, api.KillPassed)}}
 	r.addAnswers(all)
 	if v := api.Judge(r.Params, r.result); !v.Has(api.ProblemStatementMayRun) || len(all["1"].Used) != 1 {

@@ -21,17 +21,3 @@ type Catalog interface {
 	ReadersOf(grant string) (all, ssh, clusters []string)
 	MayReadGrant(node, service, grant string) bool
 }
-
-// EmptyCatalog is a Catalog without members and services. Embed it to implement only some methods.
-type EmptyCatalog struct{}
-
-func (EmptyCatalog) ServedBy(string) []string                            { return nil }
-func (EmptyCatalog) HasDatabases(roster.ID) bool                         { return false }
-func (EmptyCatalog) TCPServices(roster.ID) []string                      { return nil }
-func (EmptyCatalog) Processes() roster.Tracking                          { return roster.Tracking{} }
-func (EmptyCatalog) ProcessesFor(map[roster.ID][]string) roster.Tracking { return roster.Tracking{} }
-func (EmptyCatalog) LostServiceSince(time.Time) []roster.ID              { return nil }
-func (EmptyCatalog) ReadersOf(string) (all, ssh, clusters []string)      { return nil, nil, nil }
-
-// MayReadGrant is true, as for each service that a catalog lacks.
-func (EmptyCatalog) MayReadGrant(_, _, _ string) bool { return true }

@@ -10,6 +10,7 @@ import (
 	"errors"
 	"math/rand/v2"
 	"slices"
+	"time"
 
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/agent/cluster/roster"
@@ -32,7 +33,7 @@ func StartOfConnectionIDs(last uint64) uint64 {
 // killConnection ends one connection on any node. Its session goes on.
 func (r *run) killConnection(ctx context.Context) Result {
 	req := r.Params
-	inCluster := len(r.allNodes(nil)) > 1
+	inCluster := len(r.Members.AllNodes(nil)) > 1
 
 	node, a, unsure := r.findConnection(ctx)
 	r.result = api.KillResult{Verified: true, StatementsChecked: true}
@@ -99,7 +100,7 @@ func (x *Executor) cutConnection(ctx context.Context, req api.KillRequest) *api.
 	if c == nil {
 		return nil
 	}
-	described := api.KilledConnection{ConnectionInfo: x.Describe(s, c), Outcome: api.OutcomeMatched}
+	described := api.KilledConnection{ConnectionInfo: DescribeConnection(x.Clock, s, c), Outcome: api.OutcomeMatched}
 	if req.DryRun {
 		return &api.KillResult{Connections: []api.KilledConnection{described}}
 	}
@@ -138,4 +139,26 @@ func (x *Executor) connection(id uint64) (session.Session, *session.Connection) 
 		}
 	}
 	return session.Session{}, nil
+}
+
+// DescribeConnection describes a connection of a session.
+func DescribeConnection(clock session.Clock, s session.Session, c *session.Connection) api.ConnectionInfo {
+	client, upstream := c.Sockets()
+	return api.ConnectionInfo{
+		ID: c.ID, Session: c.Session(), Subject: s.Identity.Subject, Service: c.Service, Source: c.Source,
+		Client: client, Upstream: upstream,
+		BytesFromClient: c.Activity.BytesFromClient.Load(), BytesFromUpstream: c.Activity.BytesFromUpstream.Load(),
+		Opened: c.Opened, LastActive: lastActive(clock, c), User: s.Identity.Label(), Issuer: s.Identity.Issuer,
+	}
+}
+
+func lastActive(clock session.Clock, c *session.Connection) time.Time {
+	last := c.Activity.LastUse() // the sockets of a killed connection are gone
+	if c.Activity.LastPayload != nil {
+		last = max(last, c.Activity.LastPayload(session.ClientLeg), c.Activity.LastPayload(session.UpstreamLeg))
+	}
+	if last == 0 {
+		return c.Opened
+	}
+	return clock.Wall().Add(-clock.Boot().Sub(last))
 }

@@ -86,9 +86,7 @@ func (r *run) endSelected() error {
 	}
 	endings = append(endings, r.Table.EndNow(ids, r.End)...)
 
-	if r.Announce != nil {
-		defer r.Announce(endings)()
-	}
+	defer r.Members.Announce(endings)()
 	r.stored(r.Table.Settle(endings))
 
 	if req.Session != "" {
@@ -155,11 +153,16 @@ func (r *run) cutoffTemplate() session.Cutoff {
 		template.Fresh = session.FreshFrom(*r.FreshSince)
 		template.Keep = session.MaxLifetime
 	case r.Keep == 0 && r.End.Reason == session.ReasonKilled:
-		template.Keep = max(r.Retention(), session.ReauthenticateFor)
+		template.Keep = max(r.retention(), session.ReauthenticateFor)
 	case r.Keep == 0:
-		template.Keep = max(r.Retention(), minRetention)
+		template.Keep = max(r.retention(), minRetention)
 	}
 	return template
+}
+
+// retention is longer than the lifetime of a session that is being created now, even if a reload has changed that.
+func (x *Executor) retention() time.Duration {
+	return 2 * max(x.Settings.Initial.Sessions.AbsoluteTimeout, x.Settings.Load().Sessions.AbsoluteTimeout)
 }
 
 func (r *run) endByID(id session.ID) {

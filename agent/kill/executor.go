@@ -14,12 +14,13 @@ import (
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/agent/cluster/fanout"
 	"github.com/curfew-proxy/curfew/agent/cluster/roster"
+	"github.com/curfew-proxy/curfew/agent/config/settings"
 	"github.com/curfew-proxy/curfew/agent/kill/logins"
 	"github.com/curfew-proxy/curfew/agent/kill/terminator"
 	"github.com/curfew-proxy/curfew/internal/session"
 )
 
-// Members asks the other nodes about an order. Its methods also work on a node without a cluster.
+// Members asks the other nodes about an order. It is a *cluster.Node, which is nil on a node without a cluster.
 type Members interface {
 	// FindSessions returns the sessions that a request matches on other nodes or that have this end there, and the
 	// nodes that did not answer. Found is the number of matching sessions that this node knows.
@@ -27,57 +28,49 @@ type Members interface {
 	// KilledNodes waits for the other nodes, and returns the outcome at each node.
 	KilledNodes(ctx context.Context, req api.KillRequest, here api.KillResult, began session.Instant,
 		silent []string) []api.KilledNode
+	// AllNodes adds the nodes that KilledNodes leaves out.
+	AllNodes([]api.KilledNode) []api.KilledNode
+	// Announce sends many ends to other nodes at once. Done is called when the table has settled them.
+	Announce([]session.Ending) (done func())
+
+	// LeftoversOfStopped returns the result of Executor.Leftovers for each stopped member.
+	LeftoversOfStopped() map[roster.ID][]byte
+	// LeftoversOfRemoved does so for one removed node, or for all if the name is empty. Often only the authority that
+	// has taken a node's report knows it.
+	LeftoversOfRemoved(name string) map[string][]byte
+	// RemovedMayServe and SecondCluster return those fields of api.KillResult.
+	RemovedMayServe() []string
+	SecondCluster() []string
 }
 
-// Config is what an Executor needs. Orders without a proof need only the first group of fields.
+// Agent is what an Executor asks of the parts above it.
+type Agent interface {
+	// Catalog returns the current catalog. Call it for each use.
+	Catalog() Catalog
+	// HasConnector reports whether this node knows a connector.
+	HasConnector(name string) bool
+	// ReviewGrants asks policy again about the connections of a grant's holder.
+	ReviewGrants(holder session.Identity)
+	// InHurry reports whether a stop or a handover waits for the orders. They then wait for no slow cancel.
+	InHurry() bool
+}
+
+// Config is what an Executor needs.
 type Config struct {
-	Table *session.Table
-	Clock session.Clock
+	Settings *settings.Live
+	Table    *session.Table
+	Clock    session.Clock
 	// Raise puts a cutoff in force on all nodes. It is nil on a node without a cluster.
 	Raise func(session.Cutoff) error
-	// Retention returns a time that is longer than the lifetime of a session that is being created now.
-	Retention func() time.Duration
+	// Fanout reaches the members, and has the name and ID of this node.
+	Fanout  *fanout.Fanout
+	Members Members
 
 	Terminator *terminator.Terminator
-	Members    Members
-	Describe   func(session.Session, *session.Connection) api.ConnectionInfo
+	Logins     *logins.Tracker // ends the processes on this host
 	Recorder   Recorder
-
-	// The following fields are optional.
-
-	// AllNodes adds the nodes that Members.KilledNodes leaves out, and marks outdated ones.
-	AllNodes func([]api.KilledNode) []api.KilledNode
-	// Announce sends many ends to other nodes at once. Done is called when the table has settled them.
-	Announce func([]session.Ending) (done func())
-	// Fanout reaches the members, and has the name and ID of this node. Without it, this node is alone and has neither.
-	Fanout *fanout.Fanout
-	// Catalog returns the current catalog. Call it for each use. Without it, the catalog is empty.
-	Catalog func() Catalog
-	// OfStopped returns the result of Executor.Leftovers for each stopped member.
-	OfStopped func() map[roster.ID][]byte
-	// OfRemoved is OfStopped for removed nodes, by name. Often only the authority that has taken a node's report knows it.
-	OfRemoved func() map[string][]byte
-	// Logins ends the processes on this host.
-	Logins *logins.Tracker
-	// ProtocolOf returns the protocol of this node's service with a servicename.Key, or "" if there is none.
-	ProtocolOf func(key string) string
-	// HasConnector reports whether this node knows a connector. It is needed for Request.GoneConnectors.
-	HasConnector func(name string) bool
-	// RemovedMayServe returns api.KillResult.RemovedMayServe.
-	RemovedMayServe func() []string
-	// SecondCluster returns api.KillResult.SecondCluster.
-	SecondCluster func() []string
-	// Reauthenticate returns the kinds of ends after which people must authenticate again.
-	Reauthenticate func() []string
-	// RecordRemoval is needed for a Removal.
-	RecordRemoval func(by api.Caller, change string, verdict api.Verdict)
-	// A Revocation needs these two, and Catalog.
-	ReviewGrants     func(holder session.Identity)
-	RecordRevocation func(res api.RevokeResult, by api.Caller, reason string) error
-	// InHurry reports whether a stop or a handover waits for the orders. They then wait for no slow cancel.
-	InHurry func() bool
-	// Count counts an order with a verdict.
-	Count func(kind string, over bool)
+	// Agent has parts that need the Executor themselves. Set it before the first order.
+	Agent Agent
 }
 
 // Executor carries out orders. It is safe for concurrent use.
@@ -93,13 +86,6 @@ type Executor struct {
 
 // New returns an Executor, and registers its handlers.
 func New(c Config) *Executor {
-	if c.Fanout == nil {
-		c.Fanout = fanout.Alone("", "")
-	}
-	if c.Catalog == nil {
-		c.Catalog = func() Catalog { return EmptyCatalog{} }
-	}
-
 	x := &Executor{Config: c, self: c.Fanout.Members.Self(), unproven: make(chan *run, maxUnproven),
 		used: usedServices{since: time.Now()}}
 

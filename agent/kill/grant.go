@@ -37,7 +37,7 @@ type revocation struct {
 func (x *Executor) statementsUnder(v *revocation) statementFilter {
 	return func(owner *session.Session, s api.RunningStatement) bool {
 		isHolder := personOf(&owner.Identity) == personOf(&v.Holder)
-		return isHolder && x.Catalog().MayReadGrant(x.self.Name, servicename.Plain(s.Service), v.Name)
+		return isHolder && x.Agent.Catalog().MayReadGrant(x.self.Name, servicename.Plain(s.Service), v.Name)
 	}
 }
 
@@ -97,7 +97,7 @@ func (x *Executor) Revoke(ctx context.Context, grants []session.TimedGrant, req 
 	r.addRevokedCuts(all)
 	r.addRemaining(all, grants)
 	r.addAnswers(all)
-	r.revokeResult.Services, r.revokeResult.SSHServices, r.result.Kubernetes = x.Catalog().ReadersOf(last.Name)
+	r.revokeResult.Services, r.revokeResult.SSHServices, r.result.Kubernetes = x.Agent.Catalog().ReadersOf(last.Name)
 
 	var failure error
 	if byName && len(r.revokeResult.Remaining) > 0 {

@@ -5,7 +5,6 @@
 package kill
 
 import (
-	"context"
 	"testing"
 	"time"
 
@@ -18,24 +17,14 @@ import (
 	"github.com/curfew-proxy/curfew/internal/statements"
 )
 
-// noConfirmations waits for no other node.
-type noConfirmations struct{ Members }
-
-func (noConfirmations) KilledNodes(context.Context, api.KillRequest, api.KillResult, session.Instant,
-	[]string) []api.KilledNode {
-	return nil
-}
-
 // startWithGrant starts a member that knows one grant of alice. It passes no cutoffs on.
 func startWithGrant(t *testing.T, f *fanout.Fanout, id string) *Executor {
 	clock := hostclock.Clock{}
 	ends := new(terminator.Terminator)
 	ends.Statements = statements.New(statements.Config{})
 
-	x := New(Config{Fanout: f, Clock: clock, Members: noConfirmations{}, Terminator: ends,
-		Table:            must(session.NewTable(session.TableConfig{Clock: clock})),
-		ReviewGrants:     func(session.Identity) {},
-		RecordRevocation: func(api.RevokeResult, api.Caller, string) error { return nil },
+	x := newTest(Config{Fanout: f, Clock: clock, Recorder: revocations{}, Terminator: ends,
+		Table: must(session.NewTable(session.TableConfig{Clock: clock})),
 	})
 
 	g := session.TimedGrant{ID: id, Name: "prod", User: session.Identity{Issuer: "sso", Subject: "alice"},

@@ -16,7 +16,7 @@ import (
 //
 // Only a kill of one other user locks. Locking the caller, or everybody, would shut out the people who could undo it.
 func (r *run) usersToLock() []session.Identity {
-	wantsPassword := r.Reauthenticate != nil && slices.Contains(r.Reauthenticate(), session.AfterKill)
+	wantsPassword := r.reauthenticatesAfterKill()
 	if !wantsPassword || r.Params.SpareProcesses {
 		return nil
 	}
@@ -60,4 +60,8 @@ func (x *Executor) reportsAuthTime(issuer string) bool {
 // signsInAtProvider tells users from machines and created sessions.
 func (x *Executor) signsInAtProvider(user session.Identity) bool {
 	return x.Table.IsSignedIn(user.Issuer, user.Subject) || x.Table.Reauthentication(user, "", nil).Known
+}
+
+func (x *Executor) reauthenticatesAfterKill() bool {
+	return slices.Contains(x.Settings.Load().Sessions.ReauthenticateAfter(), session.AfterKill)
 }

@@ -34,18 +34,6 @@ func must[T any](value T, err error) T {
 	return value
 }
 
-// fakeCatalog has the same tracking for all people.
-type fakeCatalog struct {
-	EmptyCatalog
-	databases []roster.ID
-	tracking  roster.Tracking
-}
-
-func (c fakeCatalog) get() Catalog                                        { return c }
-func (c fakeCatalog) HasDatabases(id roster.ID) bool                      { return slices.Contains(c.databases, id) }
-func (c fakeCatalog) Processes() roster.Tracking                          { return c.tracking }
-func (c fakeCatalog) ProcessesFor(map[roster.ID][]string) roster.Tracking { return c.tracking }
-
 // startSSHHost starts a member at which a user has one job. Its marks are fake, because the real ones see the whole host.
 func startSSHHost(t *testing.T, f *fanout.Fanout, user string, tracking roster.Tracking) *Executor {
 	clock := hostclock.Clock{}
@@ -80,8 +68,8 @@ func startSSHHost(t *testing.T, f *fanout.Fanout, user string, tracking roster.T
 	}
 	kernel.Start(must(kernel.Logins())[0].ID, "job", fakemarks.Obeys)
 
-	return New(Config{Fanout: f, Table: table, Clock: clock, Terminator: new(terminator.Terminator), Logins: tracker,
-		Catalog: fakeCatalog{tracking: tracking}.get})
+	return newTest(Config{Fanout: f, Table: table, Clock: clock, Terminator: new(terminator.Terminator), Logins: tracker,
+		Agent: &fakeAgent{tracking: tracking}})
 }
 
 // This is the row for processes of TestEachQuestionAtEachMember in test/suites/verdict.
@@ -98,7 +86,7 @@ func TestProcessesAtEachMember(t *testing.T) {
 			tracking := roster.Tracking{Nodes: []roster.Member{{ID: id}, {ID: "2"}}}
 			startSSHHost(t, cluster.Add(id, "db"), "ann", tracking)
 			namesake := startSSHHost(t, cluster.Add("2", "db"), "bob", tracking)
-			gateway := New(Config{Fanout: cluster.Add("9", "gw"), Catalog: namesake.Catalog})
+			gateway := newTest(Config{Fanout: cluster.Add("9", "gw"), Agent: namesake.Agent})
 
 			want := "[ann bob], silent: []"
 			if fault != nil {

@@ -18,18 +18,6 @@ import (
 	"github.com/curfew-proxy/curfew/internal/session"
 )
 
-// otherNodes is a Members whose nodes have no sessions of their own.
-type otherNodes func(context.Context) []api.KilledNode
-
-func (otherNodes) FindSessions(context.Context, api.KillRequest, session.End, int) ([]session.ID, []string) {
-	return nil, nil
-}
-
-func (f otherNodes) KilledNodes(ctx context.Context, _ api.KillRequest, _ api.KillResult, _ session.Instant,
-	_ []string) []api.KilledNode {
-	return f(ctx)
-}
-
 // withUsers returns an Executor at which each of some users has a session.
 func withUsers(c Config, users ...session.Identity) *Executor {
 	c.Clock = wallClock{}
@@ -37,11 +25,7 @@ func withUsers(c Config, users ...session.Identity) *Executor {
 	for i, user := range users {
 		must(c.Table.Create(session.Session{Identity: user, Key: session.Key{byte(i + 1)}}, time.Hour))
 	}
-
-	if c.Members == nil {
-		c.Members = otherNodes(func(context.Context) []api.KilledNode { return nil })
-	}
-	return New(c)
+	return newTest(c)
 }
 
 // unrecordedKill needs no Recorder.

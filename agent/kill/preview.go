@@ -35,7 +35,7 @@ func (r *run) preview(ctx context.Context) Result {
 		}
 		result.Sessions = append(result.Sessions, id)
 		for _, c := range conns {
-			matched := api.KilledConnection{ConnectionInfo: r.Describe(s, c), Outcome: api.OutcomeMatched}
+			matched := api.KilledConnection{ConnectionInfo: DescribeConnection(r.Clock, s, c), Outcome: api.OutcomeMatched}
 			result.Connections = append(result.Connections, matched)
 		}
 	}

@@ -23,7 +23,7 @@ const maxPreviewed = 500
 
 // processesFor answers a question about the processes of this node.
 func (x *Executor) processesFor(ctx context.Context, q question, began session.Instant) logins.Report {
-	if x.Logins == nil || !q.isAboutPeople() {
+	if !q.isAboutPeople() {
 		return logins.Report{}
 	}
 
@@ -110,7 +110,7 @@ func (r *run) addProcesses(all answers) {
 		}
 	}
 
-	tracking := r.Catalog().Processes()
+	tracking := r.Agent.Catalog().Processes()
 	used := r.mayHaveUsed(tracking, all)
 	res.Kubernetes = used.Kubernetes
 	if r.Params.SpareProcesses { // then it is no news that processes may go on
@@ -125,7 +125,7 @@ func (r *run) addProcesses(all answers) {
 
 	// A kill that has found nothing lists no node that it has passed over.
 	if len(tracking.Nodes) > 0 && (r.Kind == Kill || r.Kind == Webhook) {
-		for _, n := range r.allNodes(slices.Clone(res.Nodes)) {
+		for _, n := range r.Members.AllNodes(slices.Clone(res.Nodes)) {
 			isListed := slices.ContainsFunc(res.Nodes, func(listed api.KilledNode) bool { return listed.ID == n.ID })
 			switch {
 			case !isUnseen(n):
@@ -172,7 +172,7 @@ func addSurvivors(all *api.Survivors, node string, more api.Survivors) {
 
 // Processes lists what people have running on all nodes.
 func (x *Executor) Processes(ctx context.Context, query api.ProcessQuery) (api.ProcessList, error) {
-	tracking := x.Catalog().Processes()
+	tracking := x.Agent.Catalog().Processes()
 	list := api.ProcessList{Processes: []api.Process{}, Tracked: tracking.Tracked, Untracked: tracking.Untracked}
 
 	members := slices.DeleteFunc(x.Fanout.Members.Named(query.Node), func(m roster.Member) bool {

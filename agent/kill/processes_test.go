@@ -39,9 +39,9 @@ func TestProcessesOfEachNodeReachTheVerdict(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			tracking := roster.Tracking{Nodes: []roster.Member{{ID: "off"}, {ID: "there"}}, Untracked: []string{"jump"}}
-			x := New(Config{
-				Fanout: fanout.Alone("", "here"), AllNodes: func([]api.KilledNode) []api.KilledNode { return all },
-				Catalog: fakeCatalog{tracking: tracking}.get,
+			x := newTest(Config{
+				Fanout: fanout.Alone("", "here"), Members: &fakeMembers{all: all},
+				Agent: &fakeAgent{tracking: tracking},
 			})
 			r := &run{Executor: x, Request: Request{Kind: Kill, End: session.End{Reason: session.ReasonKilled}}}
 			r.result = api.KillResult{Verified: true, Nodes: slices.Clone(c.listed)}
@@ -81,7 +81,7 @@ func TestWhichKillsMeanTheLoginsOfAnEndedSession(t *testing.T) {
 	}
 	yesterday := session.Session{ID: session.NewID(), Identity: ann, Ended: &session.End{Reason: session.ReasonIdle}}
 
-	x := New(Config{Table: table, Clock: clock, Fanout: fanout.Alone("", "here")})
+	x := newTest(Config{Table: table, Clock: clock, Fanout: fanout.Alone("", "here")})
 	for req, want := range map[api.KillRequest]bool{
 		{Subject: "ann"}: true, {Group: "ops"}: true, {All: true}: true, {Session: today.ID.String()}: true,
 		{Subject: "bob"}: false, {Service: "ssh"}: false, {Node: "here"}: false,
@@ -111,7 +111,7 @@ func TestKillCountsWhateverItsAdministratorIsCalled(t *testing.T) {
 		}
 
 		kill := Request{Kind: Kill, By: api.Caller{Name: name}, Params: api.KillRequest{Subject: "bob"}, Proof: None}
-		res := New(Config{Table: table, Clock: clock}).Do(t.Context(), kill)
+		res := newTest(Config{Table: table, Clock: clock}).Do(t.Context(), kill)
 		if s, _ = table.Latest(s.ID); res.Err != nil || !s.Ended.IsKill() {
 			t.Errorf("by %s: %+v, %v", name, s.Ended, res.Err)
 		}

@@ -46,7 +46,7 @@ func (r *run) prove(ctx context.Context) {
 
 	hasEffect := len(r.Request.Locks)+len(r.result.Sessions) > 0 || statements.found()
 	if hasEffect || r.storeErr != nil {
-		r.result.Nodes = r.allNodes(r.result.Nodes)
+		r.result.Nodes = r.Members.AllNodes(r.result.Nodes)
 	}
 	r.addAnswers(statements)
 	r.result.TCPServices = r.usedTCPServices(statements)
@@ -128,7 +128,7 @@ func (r *run) spread(ctx context.Context, list ...session.Cutoff) {
 	if r.storeErr != nil {
 		r.result.Unstored = firstLine(r.storeErr)
 	}
-	r.result.Nodes = r.allNodes(r.awaitMembers(ctx, nil))
+	r.result.Nodes = r.Members.AllNodes(r.awaitMembers(ctx, nil))
 }
 
 // awaitMembers returns the outcome at the members. It leaves some of the time of ctx for the questions that follow.
@@ -142,14 +142,6 @@ func (r *run) awaitMembers(ctx context.Context, silent []string) []api.KilledNod
 		defer cancel()
 	}
 	return r.Members.KilledNodes(ctx, r.Params, r.result, r.began, silent)
-}
-
-// allNodes returns the outcome at every node, given those of KilledNodes.
-func (x *Executor) allNodes(some []api.KilledNode) []api.KilledNode {
-	if x.AllNodes == nil {
-		return some
-	}
-	return x.AllNodes(some)
 }
 
 // endOnArrival ends sessions as soon as the table has them. It returns how many have not come in time.
@@ -215,6 +207,6 @@ func (x *Executor) add(result *api.KillResult, out *terminator.Outcome) {
 	result.StatementsMayRun += out.Statements.MayRun
 	for c, outcome := range out.Connections {
 		result.Connections = append(result.Connections,
-			api.KilledConnection{ConnectionInfo: x.Describe(out.Ending.Session, c), Outcome: outcome})
+			api.KilledConnection{ConnectionInfo: DescribeConnection(x.Clock, out.Ending.Session, c), Outcome: outcome})
 	}
 }

@@ -20,6 +20,12 @@ type Recorder interface {
 	Ordered(req api.KillRequest, res api.KillResult, by api.Caller, end session.End)
 	// LockOrdered records api.AuditLock or api.AuditUnlock, as Killed does.
 	LockOrdered(action string, l api.Lock, res api.KillResult, by api.Caller, reason string) error
+	// Removed records a Removal.
+	Removed(by api.Caller, change string, verdict api.Verdict)
+	// Revoked records a Revocation, as Killed does.
+	Revoked(res api.RevokeResult, by api.Caller, reason string) error
+	// Judged counts an order with a verdict.
+	Judged(kind Kind, over bool)
 }
 
 // conclude judges and records the result. Failure is what has gone wrong on this node, or nil.
@@ -28,11 +34,11 @@ func (r *run) conclude(failure error) Result {
 		r.result.Failure = failure.Error()
 	}
 	foundConnection := r.Params.Connection != 0 && r.result.Matched() // so no removed node has it
-	if r.RemovedMayServe != nil && !foundConnection {
-		r.result.RemovedMayServe = r.RemovedMayServe()
+	if !foundConnection {
+		r.result.RemovedMayServe = r.Members.RemovedMayServe()
 	}
-	if r.SecondCluster != nil && !foundConnection {
-		r.result.SecondCluster = r.SecondCluster()
+	if !foundConnection {
+		r.result.SecondCluster = r.Members.SecondCluster()
 	}
 	r.result.TCPServices = sortedSet(r.result.TCPServices, r.cutTCPServices())
 	r.addScope()
@@ -45,9 +51,7 @@ func (r *run) conclude(failure error) Result {
 		r.result.Unrecorded = err.Error()
 		r.judge()
 	}
-	if r.Count != nil {
-		r.Count(string(r.Kind), r.result.Verdict.Over)
-	}
+	r.Recorder.Judged(r.Kind, r.result.Verdict.Over)
 	return Result{KillResult: r.result, EndedHere: len(r.ended), Err: failure}
 }
 
@@ -108,10 +112,10 @@ func (r *run) record(failure error) (err error) {
 	case r.Kind == Kill || r.Kind == Webhook:
 		err = cmp.Or(r.Recorder.Killed(r.selected(), r.result, r.By, failure), err)
 	case r.Kind == Removal:
-		r.RecordRemoval(r.By, r.End.Message, *r.result.Verdict)
+		r.Recorder.Removed(r.By, r.End.Message, *r.result.Verdict)
 	case r.Kind == Revocation:
 		r.revokeResult.Result = r.result
-		err = r.RecordRevocation(r.revokeResult, r.By, r.End.Message)
+		err = r.Recorder.Revoked(r.revokeResult, r.By, r.End.Message)
 	case isNews:
 		r.Recorder.Ordered(r.selected(), r.result, r.By, r.End)
 	}

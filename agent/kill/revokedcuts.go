@@ -63,7 +63,7 @@ func (x *Executor) proveRevocation(ctx context.Context, holder session.Identity)
 	began := x.Clock.Boot()
 	ctx, cancel := context.WithTimeout(ctx, verifyTimeout)
 	defer cancel()
-	x.ReviewGrants(holder) // the first review may still be under way
+	x.Agent.ReviewGrants(holder) // the first review may still be under way
 
 	result := &api.KillResult{Verified: true, StatementsChecked: true}
 	for of, value := range x.revokedCuts.Range {

@@ -57,7 +57,7 @@ func (x *Executor) selector(req api.KillRequest) (sel session.Selector, whereErr
 // usesNode returns the condition of api.KillRequest.Node. An empty service stands for all.
 func (x *Executor) usesNode(service, node string, own bool) func(session.Session, []*session.Connection) bool {
 	here := strings.EqualFold(node, x.self.Name)
-	served := x.Catalog().ServedBy(node)
+	served := x.Agent.Catalog().ServedBy(node)
 	wanted := func(name string) bool {
 		plain, host := api.SplitService(name)
 		if own && host != "" && !strings.EqualFold(host, node) {

@@ -46,7 +46,7 @@ func (r *run) awaitCancels(ctx context.Context, m roster.Member, q question, a a
 
 	q.OnlyStatements = true
 	for a.Cancelling && ctx.Err() == nil {
-		if r.InHurry != nil && r.InHurry() {
+		if r.Agent.InHurry() {
 			break
 		}
 

@@ -46,7 +46,7 @@ func TestAnOrderWaitsForCancelsWithinItsOwnTime(t *testing.T) {
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			var cluster fanouttest.Cluster
-			r := run{Executor: New(Config{Fanout: cluster.Add("0", "gw"), Clock: runningClock{}})}
+			r := run{Executor: newTest(Config{Fanout: cluster.Add("0", "gw"), Clock: runningClock{}})}
 			r.Params = tt.request
 
 			began := time.Now()
@@ -73,8 +73,8 @@ func (runningClock) Boot() session.Instant { return session.Instant(time.Now().U
 
 func TestAStatementCountsOnceIfItsNodeStopsDuringTheWait(t *testing.T) {
 	left := api.RunningStatement{Connection: 7, Until: time.Now().Add(time.Hour)}
-	x := New(Config{Clock: wallClock{}, Table: new(session.Table),
-		OfStopped: stoppedMember("db", encodeLeftovers([]api.RunningStatement{left}, nil))})
+	x := newTest(Config{Clock: wallClock{}, Table: new(session.Table),
+		Members: stoppedMember("db", encodeLeftovers([]api.RunningStatement{left}, nil))})
 
 	var last answer
 	last.add(left)

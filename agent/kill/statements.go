@@ -70,7 +70,7 @@ func (x *Executor) statementsOf(q question) statementFilter {
 		return func(_ *session.Session, s api.RunningStatement) bool {
 			_, host := api.SplitService(s.Service)
 			isConnector := host != "" && !strings.EqualFold(host, x.self.Name)
-			return isConnector && (host == q.Connector || (q.GoneConnectors && !x.HasConnector(host)))
+			return isConnector && (host == q.Connector || (q.GoneConnectors && !x.Agent.HasConnector(host)))
 		}
 	}
 

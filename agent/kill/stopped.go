@@ -48,7 +48,7 @@ type leftoverFilter = func(leftover) bool
 
 func everyLeftover(leftover) bool { return true }
 
-// Leftovers describes the statements that may still run, for Config.OfStopped and Request.Leftovers of other nodes.
+// Leftovers describes the statements that may still run, for Members.LeftoversOfStopped and Request.Leftovers of other nodes.
 func (x *Executor) Leftovers() []byte {
 	owners := map[uint64]person{} // by connection
 	noteOwner := func(s *session.Session, r api.RunningStatement) bool {
@@ -151,12 +151,8 @@ func (x *Executor) addLeftovers(a answer, published []byte, why string, isMeant 
 
 // answerForStopped adds the answers of the stopped nodes.
 func (x *Executor) answerForStopped(q question, all answers) {
-	if x.OfStopped == nil {
-		return
-	}
-
 	const why = "its node has stopped; end the statement at the server, and start the node so that it can see the end"
-	for id, published := range x.OfStopped() {
+	for id, published := range x.Members.LeftoversOfStopped() {
 		node := roster.Member{ID: id, Name: x.Fanout.Members.NameOf(id), State: roster.Stopped}
 		isMeant := x.leftoversOf(q, node.Name)
 

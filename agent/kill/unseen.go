@@ -31,7 +31,7 @@ func (r *run) cutTCPServices() (names []string) {
 			continue
 		}
 
-		for _, key := range r.Catalog().TCPServices(cmp.Or(roster.ID(n.ID), r.self.ID)) {
+		for _, key := range r.Agent.Catalog().TCPServices(cmp.Or(roster.ID(n.ID), r.self.ID)) {
 			if listed[key] || !listsAll {
 				names = append(names, servicename.Plain(key))
 			}
@@ -48,7 +48,7 @@ func (r *run) usedTCPServices(all answers) (names []string) {
 	}
 
 	for id, a := range all {
-		for _, key := range r.Catalog().TCPServices(id) {
+		for _, key := range r.Agent.Catalog().TCPServices(id) {
 			if slices.Contains(a.Used, key) {
 				names = append(names, servicename.Plain(key))
 			}

@@ -9,7 +9,6 @@ import (
 	"sync"
 	"time"
 
-	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/agent/cluster/roster"
 	"github.com/curfew-proxy/curfew/agent/config"
 	"github.com/curfew-proxy/curfew/internal/service/servicename"
@@ -68,12 +67,8 @@ func (x *Executor) NoteUse(user *session.Identity, service string) {
 }
 
 func (x *Executor) leavesWork(key string) bool {
-	if x.ProtocolOf == nil {
-		return false
-	}
-
-	protocol := x.ProtocolOf(key)
-	return protocol == config.ProtocolSSH || protocol == api.ProtocolKubernetes
+	s := x.Settings.Load().ServiceOf(key)
+	return s != nil && (s.Protocol == config.ProtocolSSH || s.Kubernetes != nil)
 }
 
 // isAnyGone reports whether this node no longer has one of the SSH or Kubernetes services among some used ones. Its
@@ -171,12 +166,12 @@ func (r *run) mayHaveUsed(tracking roster.Tracking, all answers) roster.Tracking
 	}
 
 	// A member that does not know can only stand for its present services. Others may serve the one that it has lost.
-	for _, id := range r.Catalog().LostServiceSince(begun) {
+	for _, id := range r.Agent.Catalog().LostServiceSince(begun) {
 		if _, knows := used[id]; !knows {
 			return tracking
 		}
 	}
-	return r.Catalog().ProcessesFor(used)
+	return r.Agent.Catalog().ProcessesFor(used)
 }
 
 // firstSignIn returns the beginning of the oldest session that the table has of some users. Sessions that have ended

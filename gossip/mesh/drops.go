@@ -8,10 +8,12 @@ import (
 	"github.com/quic-go/quic-go"
 	"github.com/quic-go/quic-go/qlog"
 	"github.com/quic-go/quic-go/qlogwriter"
+
+	"github.com/curfew-proxy/curfew/internal/util/counter"
 )
 
 // drops counts the datagrams that quic-go drops. quic-go reports them only as qlog events.
-type drops struct{ count func(string) }
+type drops struct{ counts *counter.Set }
 
 var (
 	_ qlogwriter.Recorder = drops{}
@@ -19,8 +21,8 @@ var (
 )
 
 // traceDrops returns a value for quic.Config.Tracer.
-func traceDrops(count func(string)) func(context.Context, bool, quic.ConnectionID) qlogwriter.Trace {
-	return func(context.Context, bool, quic.ConnectionID) qlogwriter.Trace { return drops{count} }
+func traceDrops(counts *counter.Set) func(context.Context, bool, quic.ConnectionID) qlogwriter.Trace {
+	return func(context.Context, bool, quic.ConnectionID) qlogwriter.Trace { return drops{counts} }
 }
 
 func (d drops) AddProducer() qlogwriter.Recorder { return d }
@@ -34,12 +36,12 @@ func (d drops) RecordEvent(event qlogwriter.Event) {
 	}
 	switch dropped.Trigger {
 	case qlog.PacketDropDuplicate:
-		d.count(EventDatagramDuplicate)
+		d.counts.Inc(EventDatagramDuplicate)
 	case qlog.PacketDropPayloadDecryptError, qlog.PacketDropProtocolViolation, qlog.PacketDropHeaderParseError:
-		d.count(EventDatagramForged)
+		d.counts.Inc(EventDatagramForged)
 	case qlog.PacketDropKeysUnavailable:
 		// Reordered packets of a handshake: normal.
 	default:
-		d.count(EventDatagramStray)
+		d.counts.Inc(EventDatagramStray)
 	}
 }

@@ -33,7 +33,7 @@ func TestSecondProcessWithAKeyIsRefused(t *testing.T) {
 		return told[2].Load()
 	})
 	exchange(t, original, a, "the original goes on")
-	if told[0].Load() || told[1].Load() || a.tally.of(EventDuplicate) == 0 {
-		t.Errorf("the original was refused, or the clone was not counted: %d", a.tally.of(EventDuplicate))
+	if told[0].Load() || told[1].Load() || a.counts.Of(EventDuplicate) == 0 {
+		t.Errorf("the original was refused, or the clone was not counted: %d", a.counts.Of(EventDuplicate))
 	}
 }

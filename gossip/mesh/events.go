@@ -2,7 +2,7 @@
 
 package mesh
 
-// Events that Config.Count is called with.
+// Events that Config.Counts has.
 const (
 	EventLinkUp       = "link_up"
 	EventLinkDown     = "link_down"     // the link that carried packets has ended

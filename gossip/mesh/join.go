@@ -62,7 +62,7 @@ func (m *Mesh) answerJoin(conn *quic.Conn) {
 	c := &JoinConn{quicStream: quicStream{stream, conn}, member: true, release: closing}
 	deadline, _ := ctx.Deadline()
 	_ = stream.SetDeadline(deadline) // fails only on a closed stream
-	m.join(ctx, c)
+	m.cfg.Join(ctx, c)
 	_ = c.Close() // the other node may have closed it
 }
 

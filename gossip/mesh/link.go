@@ -144,7 +144,7 @@ func (m *Mesh) establish(ctx context.Context, l *link, want string) (err error) 
 		return err
 	}
 	if want != "" && l.name != want {
-		m.count(EventNameRefused)
+		m.counts.Inc(EventNameRefused)
 		return fmt.Errorf("%q answered where %q was expected", l.name, want)
 	}
 	if l.boot, err = l.exchangeHellos(ctx); err != nil {
@@ -158,13 +158,13 @@ func (m *Mesh) establish(ctx context.Context, l *link, want string) (err error) 
 		return err
 	}
 	if !p.meet(l.boot) {
-		m.count(EventDuplicate)
+		m.counts.Inc(EventDuplicate)
 		return errDuplicate
 	}
 	l.peer = p
 	leaf := l.chain[0]
 	l.expiry = time.AfterFunc(time.Until(leaf.NotAfter), func() {
-		m.count(EventLinkSwept)
+		m.counts.Inc(EventLinkSwept)
 		l.close(codeRefused, "certificate expired")
 	})
 	context.AfterFunc(l.conn.Context(), func() { m.lost(l) })
@@ -196,9 +196,9 @@ func (m *Mesh) register(l *link) error {
 		switch name, err := m.verify(l.chain); {
 		case err != nil: // ignore removed nodes
 		case cause.ErrorCode == codeRemoved:
-			m.refused(cause.ErrorMessage)
-		case m.duplicate != nil:
-			m.duplicate(name)
+			m.cfg.Refused(cause.ErrorMessage)
+		case m.cfg.Duplicate != nil:
+			m.cfg.Duplicate(name)
 		}
 	})
 	return nil
@@ -209,7 +209,7 @@ func (m *Mesh) lost(l *link) {
 	l.expiry.Stop()
 	if l.peer.drop(l) {
 		m.noteLinkChange()
-		m.count(EventLinkDown)
+		m.counts.Inc(EventLinkDown)
 		m.log.Info("link is down", "peer", l.name, "cause", context.Cause(l.conn.Context()))
 	}
 }
@@ -259,7 +259,7 @@ func (l *link) exchangeHellos(ctx context.Context) (boot uint64, err error) {
 		}
 	}
 	if boot, err = readHello(stream); err != nil {
-		l.mesh.count(EventHelloRefused)
+		l.mesh.counts.Inc(EventHelloRefused)
 		return 0, err
 	}
 	stream.CancelRead(0)

@@ -22,6 +22,7 @@ import (
 	"github.com/quic-go/quic-go"
 	"golang.org/x/time/rate"
 
+	"github.com/curfew-proxy/curfew/internal/util/counter"
 	"github.com/curfew-proxy/curfew/internal/util/wait"
 )
 
@@ -82,8 +83,8 @@ type Config struct {
 	// can cause that, with any address.
 	DistrustedBy func(netip.Addr)
 
-	Log   *slog.Logger
-	Count func(event string)
+	Log    *slog.Logger
+	Counts *counter.Set
 }
 
 // Mesh connects this node to others. All methods are safe for concurrent use.
@@ -95,18 +96,12 @@ type Config struct {
 // An observer of the network sees addresses, sizes and times, and whether a node joins the cluster. Names, certificates and
 // messages are encrypted.
 type Mesh struct {
-	name  string
-	boot  uint64
-	trust Trust
-	log   *slog.Logger
-	count func(string)
-	join  func(context.Context, *JoinConn)
-
-	refused   func(reason string)
-	duplicate func(by string) // or nil
-
-	untrusted    func(peer string, chain []*x509.Certificate) // or nil
-	distrustedBy func(netip.Addr)                             // or nil
+	name   string
+	boot   uint64
+	trust  Trust
+	log    *slog.Logger
+	counts *counter.Set
+	cfg    Config
 
 	socket    *net.UDPConn
 	transport *quic.Transport
@@ -150,8 +145,7 @@ func New(cfg Config) (*Mesh, error) {
 	_, _ = rand.Read(boot[:]) // never fails
 	m := &Mesh{
 		name: cfg.Name, boot: binary.BigEndian.Uint64(boot[:]), trust: cfg.Trust,
-		log: cfg.Log, count: cfg.Count, join: cfg.Join, refused: cfg.Refused, duplicate: cfg.Duplicate,
-		untrusted: cfg.Untrusted, distrustedBy: cfg.DistrustedBy,
+		log: cfg.Log, counts: cfg.Counts, cfg: cfg,
 		socket:   socket,
 		joinRate: rate.NewLimiter(joinRate, joinBurst),
 		packets:  make(chan Packet, packetBacklog), streams: make(chan Stream, streamBacklog),

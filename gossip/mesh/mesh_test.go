@@ -8,6 +8,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"log/slog"
 	"net"
 	"net/netip"
 	"runtime"
@@ -66,7 +67,7 @@ func TestStream(t *testing.T) {
 	}
 	ctx, cancel := context.WithTimeout(t.Context(), kit.Patience)
 	defer cancel()
-	if _, err := a.Dial(ctx, Peer{Name: "c", Addr: b.LocalAddr().String()}, 7); err == nil || a.of(EventNameRefused) == 0 {
+	if _, err := a.Dial(ctx, Peer{Name: "c", Addr: b.LocalAddr().String()}, 7); err == nil || a.counts.Of(EventNameRefused) == 0 {
 		t.Errorf("b answered for c: %v", err)
 	}
 }
@@ -124,7 +125,7 @@ func TestOtherClusterIsRefused(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	kit.Eventually(t, "refusal", func() bool { return stranger.of(EventDialFailed) > 0 })
+	kit.Eventually(t, "refusal", func() bool { return stranger.counts.Of(EventDialFailed) > 0 })
 	if stranger.Up("b") {
 		t.Error("a stranger has a link")
 	}
@@ -134,7 +135,7 @@ func TestOtherClusterIsRefused(t *testing.T) {
 	mute := start(t, &member{authority: newAuthority(t), own: stranger.mustOwn()})
 	_, err := mute.transport.Dial(ctx, net.UDPAddrFromAddrPort(b.LocalAddr()), insecure(mute), mute.quicConfig())
 	t.Logf("the dial of a node that accepts any certificate: %v", err)
-	kit.Eventually(t, "refusal at b", func() bool { return b.of(EventPeerRefused) > 0 })
+	kit.Eventually(t, "refusal at b", func() bool { return b.counts.Of(EventPeerRefused) > 0 })
 	if !a.Up("b") {
 		t.Error("the member's link suffered")
 	}
@@ -157,8 +158,8 @@ func TestDeniedWhileUp(t *testing.T) {
 	if err := b.Send(a.at(), 1, []byte("let me in")); err != nil {
 		t.Fatal(err)
 	}
-	kit.Eventually(t, "refusal", func() bool { return b.of(EventDialFailed) > 0 })
-	if a.Up("b") || a.of(EventLinkSwept) == 0 {
+	kit.Eventually(t, "refusal", func() bool { return b.counts.Of(EventDialFailed) > 0 })
+	if a.Up("b") || a.counts.Of(EventLinkSwept) == 0 {
 		t.Error("denied, and up again")
 	}
 }
@@ -168,11 +169,11 @@ func TestLinkEndsWithCertificate(t *testing.T) {
 	ca := newAuthority(t)
 	a, b := start(t, ca.member(t, "a", time.Hour)), start(t, ca.member(t, "b", 2500*time.Millisecond))
 	exchange(t, a, b, "young")
-	kit.Eventually(t, "expiry", func() bool { return !a.Up("b") && a.of(EventLinkSwept) > 0 })
+	kit.Eventually(t, "expiry", func() bool { return !a.Up("b") && a.counts.Of(EventLinkSwept) > 0 })
 	if err := a.Send(b.at(), 1, []byte("old")); err != nil {
 		t.Fatal(err)
 	}
-	kit.Eventually(t, "refusal", func() bool { return a.of(EventDialFailed) > 0 })
+	kit.Eventually(t, "refusal", func() bool { return a.counts.Of(EventDialFailed) > 0 })
 }
 
 func TestRenewalLosesNothing(t *testing.T) {
@@ -276,7 +277,7 @@ func TestMovedPeer(t *testing.T) {
 	if err := a.Send(Peer{Name: "b", Addr: c.LocalAddr().String()}, 1, []byte("to b, wherever")); err != nil {
 		t.Fatal(err)
 	}
-	kit.Eventually(t, "c is found not to be b", func() bool { return a.of(EventNameRefused) > 0 })
+	kit.Eventually(t, "c is found not to be b", func() bool { return a.counts.Of(EventNameRefused) > 0 })
 	if got := <-b.Packets(); string(got.Data) != "to b, wherever" && string(got.Data) != "here" {
 		t.Errorf("b got %q", got.Data)
 	}
@@ -294,11 +295,13 @@ func TestPeerMovesDuringADial(t *testing.T) {
 	defer endDial()
 
 	a := start(t, ca.member(t, "a", time.Hour), func(c *Config) {
-		c.Count = func(event string) {
-			if event == EventLinkUp {
+		stall := func(_ []string, a slog.Attr) slog.Attr {
+			if a.Value.String() == "link is up" {
 				<-dialMayEnd.Done()
 			}
+			return a
 		}
+		c.Log = slog.New(slog.NewTextHandler(io.Discard, &slog.HandlerOptions{ReplaceAttr: stall}))
 	})
 	trust := ca.member(t, "b", time.Hour)
 	exchange(t, a, start(t, trust), "here")
@@ -309,7 +312,7 @@ func TestPeerMovesDuringADial(t *testing.T) {
 	}
 
 	endDial()
-	kit.Eventually(t, "a link to the new address", func() bool { return moved.of(EventLinkUp) > 0 })
+	kit.Eventually(t, "a link to the new address", func() bool { return moved.counts.Of(EventLinkUp) > 0 })
 }
 
 func TestCloseLeavesNothingBehind(t *testing.T) {

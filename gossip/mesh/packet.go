@@ -26,7 +26,7 @@ const (
 // to has no name, a link to its address must be up.
 func (m *Mesh) Send(to Peer, kind byte, data []byte) error {
 	if len(data) == 0 || len(data) > MaxPacket {
-		m.count(EventPacketRefused)
+		m.counts.Inc(EventPacketRefused)
 		return ErrSize
 	}
 	if to.Name == "" {
@@ -80,7 +80,7 @@ func (l *link) sendLarge(frame []byte) error {
 		_ = stream.SetWriteDeadline(time.Now().Add(largeTimeout)) // fails only on a closed stream
 		if _, err := stream.Write(frame); err != nil {
 			stream.CancelWrite(0)
-			l.mesh.count(EventPacketUnsent)
+			l.mesh.counts.Inc(EventPacketUnsent)
 			return
 		}
 		_ = stream.Close() // fails only after CancelWrite
@@ -129,7 +129,7 @@ func (l *link) receiveLarge(stream *quic.ReceiveStream) {
 	frame, err := io.ReadAll(io.LimitReader(stream, 1+MaxPacket+1))
 	if err != nil || len(frame) > 1+MaxPacket {
 		stream.CancelRead(0)
-		l.mesh.count(EventPacketRefused)
+		l.mesh.counts.Inc(EventPacketRefused)
 		return
 	}
 	l.deliver(frame)
@@ -138,7 +138,7 @@ func (l *link) receiveLarge(stream *quic.ReceiveStream) {
 // deliver passes a frame to Packets, or drops it if the channel is full.
 func (l *link) deliver(frame []byte) {
 	if len(frame) < 2 {
-		l.mesh.count(EventPacketRefused)
+		l.mesh.counts.Inc(EventPacketRefused)
 		return
 	}
 	packet := Packet{
@@ -148,6 +148,6 @@ func (l *link) deliver(frame []byte) {
 	select {
 	case l.mesh.packets <- packet:
 	default:
-		l.mesh.count(EventPacketUnread)
+		l.mesh.counts.Inc(EventPacketUnread)
 	}
 }

@@ -88,7 +88,7 @@ func (p *peer) push(addr string, frame []byte) error {
 	p.moveLocked(addr)
 	for len(p.queue) > 0 && (len(p.queue) >= queuePackets || p.bytes+len(frame) > queueBytes) {
 		p.shiftLocked()
-		p.mesh.count(EventPacketQueueFull)
+		p.mesh.counts.Inc(EventPacketQueueFull)
 	}
 	p.queue = append(p.queue, outgoing{frame: frame, since: now})
 	p.bytes += len(frame)
@@ -149,7 +149,7 @@ func (p *peer) pending() bool {
 	defer p.mu.Unlock()
 	for len(p.queue) > 0 && now.Sub(p.queue[0].since) > packetTimeout {
 		p.shiftLocked()
-		p.mesh.count(EventPacketStale)
+		p.mesh.counts.Inc(EventPacketStale)
 	}
 	p.sending = len(p.queue) > 0 && p.mesh.ctx.Err() == nil
 	return p.sending
@@ -167,7 +167,7 @@ func (p *peer) take() (outgoing, bool) {
 // unsent queues a packet again if its link has ended, but only once.
 func (p *peer) unsent(out outgoing) {
 	if out.retried {
-		p.mesh.count(EventPacketUnsent)
+		p.mesh.counts.Inc(EventPacketUnsent)
 		return
 	}
 	out.retried = true
@@ -250,7 +250,7 @@ func (p *peer) dial(d *dialing, addr string, delay time.Duration, fresh bool) {
 	pause := min(backoffFirst<<min(p.failed, 16), backoffLast)
 	p.failed++
 	p.next = time.Now().Add(pause/2 + rand.N(pause))
-	p.mesh.count(EventDialFailed)
+	p.mesh.counts.Inc(EventDialFailed)
 	p.mesh.log.Debug("dial", "peer", p.name, "addr", addr, "error", err)
 }
 
@@ -284,7 +284,7 @@ func (p *peer) adopt(l *link) {
 	p.mu.Unlock()
 	if use {
 		p.mesh.noteLinkChange()
-		p.mesh.count(EventLinkUp)
+		p.mesh.counts.Inc(EventLinkUp)
 		p.mesh.log.Info("link is up", "peer", p.name, "addr", l.conn.RemoteAddr().String(), "dialled", l.dialled)
 	}
 	if old != nil {
@@ -297,7 +297,7 @@ func (p *peer) retire(old, other *link) {
 	if !old.alive() {
 		return
 	}
-	p.mesh.count(EventLinkReplaced)
+	p.mesh.counts.Inc(EventLinkReplaced)
 	if old.boot != other.boot || !p.mesh.spawn(old.drain) {
 		old.close(codeReplaced, "replaced")
 	}

@@ -81,7 +81,7 @@ func (m *Mesh) newTransport(key *quic.StatelessResetKey) *quic.Transport {
 		DisableVersionNegotiationPackets: true,
 		VerifySourceAddress:              func(net.Addr) bool { return !free.Allow() },
 		ConnContext:                      m.admit,
-		Tracer:                           drops{m.count},
+		Tracer:                           drops{m.counts},
 	}
 }
 
@@ -89,7 +89,7 @@ func (m *Mesh) newTransport(key *quic.StatelessResetKey) *quic.Transport {
 func (m *Mesh) admit(ctx context.Context, client *quic.ClientInfo) (context.Context, error) {
 	if m.pending.Add(1) > maxPending {
 		m.pending.Add(-1)
-		m.count(EventConnRefused)
+		m.counts.Inc(EventConnRefused)
 		return nil, errTooMany
 	}
 	a := new(attempt)
@@ -108,7 +108,7 @@ func (m *Mesh) settle(a *attempt, event string) {
 	}
 	m.pending.Add(-1)
 	if event != "" {
-		m.count(event)
+		m.counts.Inc(event)
 	}
 }
 
@@ -130,7 +130,7 @@ func (m *Mesh) quicConfig() *quic.Config {
 	c.EnableDatagrams = true
 	c.MaxIncomingStreams = maxIncomingStreams
 	c.MaxIncomingUniStreams = maxIncomingStreams
-	c.Tracer = traceDrops(m.count)
+	c.Tracer = traceDrops(m.counts)
 	return c
 }
 
@@ -150,7 +150,7 @@ func (m *Mesh) serverTLS() *tls.Config {
 	joiners.VerifyConnection = nil
 	choose := members.Clone()
 	choose.GetConfigForClient = func(info *tls.ClientHelloInfo) (*tls.Config, error) {
-		if m.join != nil && slices.Contains(info.SupportedProtos, protocolJoin) {
+		if m.cfg.Join != nil && slices.Contains(info.SupportedProtos, protocolJoin) {
 			return joiners, nil
 		}
 		return members, nil
@@ -201,7 +201,7 @@ func dialError(err error) error {
 func (m *Mesh) verifyConnection(state tls.ConnectionState) error {
 	_, err := m.verify(state.PeerCertificates)
 	if err != nil {
-		m.count(EventPeerRefused)
+		m.counts.Inc(EventPeerRefused)
 	}
 	if _, ok := errors.AsType[Refusal](err); ok {
 		return nil // establish refuses the peer and sends the reason, which a failed handshake cannot do

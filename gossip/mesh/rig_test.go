@@ -18,6 +18,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/curfew-proxy/curfew/internal/util/counter"
 	"github.com/curfew-proxy/curfew/test/kit"
 )
 
@@ -126,28 +127,9 @@ func (m *member) Verify(chain []*x509.Certificate) (string, error) {
 	return leaf.Subject.CommonName, nil
 }
 
-// tally counts events.
-type tally struct {
-	mu sync.Mutex
-	n  map[string]int
-}
-
-func (c *tally) count(event string) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	c.n[event]++
-}
-
-func (c *tally) of(event string) int {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	return c.n[event]
-}
-
 // node is a running Mesh, with counters of its events.
 type node struct {
 	*Mesh
-	*tally
 	stop func()
 }
 
@@ -160,10 +142,10 @@ func at(addr netip.AddrPort) option { return func(c *Config) { c.Listen = addr }
 func start(t testing.TB, trust *member, options ...option) *node {
 	t.Helper()
 	own, _ := trust.Certificate()
-	n := &node{tally: &tally{n: make(map[string]int)}}
+	n := &node{}
 	cfg := Config{
 		Name: own.Leaf.Subject.CommonName, Listen: netip.MustParseAddrPort("127.0.0.1:0"), Trust: trust,
-		Refused: func(string) {}, Log: slog.New(slog.DiscardHandler), Count: n.tally.count,
+		Refused: func(string) {}, Log: slog.New(slog.DiscardHandler), Counts: &counter.Set{},
 	}
 	copy(cfg.ResetKey[:], cfg.Name) // the same after a restart
 	for _, o := range options {

@@ -18,7 +18,7 @@ const codeBadCertificate quic.TransportErrorCode = 0x12a
 
 // reportUntrusted makes a dial of the peer want call Config.Untrusted.
 func (m *Mesh) reportUntrusted(conf *tls.Config, want string) *tls.Config {
-	if m.untrusted == nil || want == "" {
+	if m.cfg.Untrusted == nil || want == "" {
 		return conf
 	}
 
@@ -26,7 +26,7 @@ func (m *Mesh) reportUntrusted(conf *tls.Config, want string) *tls.Config {
 	conf.VerifyConnection = func(state tls.ConnectionState) error {
 		err := verify(state)
 		if err != nil {
-			m.untrusted(want, state.PeerCertificates)
+			m.cfg.Untrusted(want, state.PeerCertificates)
 		}
 		return err
 	}
@@ -40,7 +40,7 @@ func (m *Mesh) reportDistrust(a *attempt, from net.Addr, cause error) {
 		return
 	}
 
-	if udp, ok := from.(*net.UDPAddr); ok && m.distrustedBy != nil && a.wantsLink.Load() {
-		m.distrustedBy(udp.AddrPort().Addr().Unmap())
+	if udp, ok := from.(*net.UDPAddr); ok && m.cfg.DistrustedBy != nil && a.wantsLink.Load() {
+		m.cfg.DistrustedBy(udp.AddrPort().Addr().Unmap())
 	}
 }

@@ -86,7 +86,7 @@ func (l *link) receiveStream(stream *quic.Stream) {
 }
 
 func (l *link) refuse(conn *streamConn) {
-	l.mesh.count(EventStreamRefused)
+	l.mesh.counts.Inc(EventStreamRefused)
 	conn.CancelWrite(quic.StreamErrorCode(codeRefused))
 	_ = conn.Close() // nothing was written
 }

@@ -9,7 +9,7 @@ import "math/big"
 func (m *Mesh) sweep() {
 	for _, l := range m.allLinks() {
 		if _, err := m.verify(l.chain); err != nil {
-			m.count(EventLinkSwept)
+			m.counts.Inc(EventLinkSwept)
 			l.refuseFor(err)
 			m.log.Warn("link ended: peer is not trusted", "addr", l.conn.RemoteAddr().String(), "err", err)
 		}

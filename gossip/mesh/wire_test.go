@@ -147,7 +147,7 @@ func TestReplayedDatagrams(t *testing.T) {
 
 	inject(t, w.front, b.LocalAddr(), captured)
 	silent(t, b, a, to)
-	kit.Eventually(t, "copies are counted", func() bool { return b.of(EventDatagramDuplicate) > 0 })
+	kit.Eventually(t, "copies are counted", func() bool { return b.counts.Of(EventDatagramDuplicate) > 0 })
 
 	elsewhere, err := net.ListenUDP("udp", &net.UDPAddr{IP: net.IPv4(127, 0, 0, 1)})
 	if err != nil {
@@ -158,15 +158,15 @@ func TestReplayedDatagrams(t *testing.T) {
 	silent(t, b, a, to)
 	inject(t, elsewhere, c.LocalAddr(), captured)
 	silent(t, c, a, c.at())
-	if !a.Up("b") || b.of(EventLinkDown) > 0 {
+	if !a.Up("b") || b.counts.Of(EventLinkDown) > 0 {
 		t.Error("the link suffered")
 	}
 	if n := len(c.liveLinks()); n != 1 {
 		t.Errorf("c has %d links, of which a's is one", n)
 	}
-	kit.Eventually(t, "the replayed handshake is given up", func() bool { return c.of(EventHandshakeFailed) > 0 })
-	t.Logf("b counted %d copies, %d forged, %d stray; c counted %d forged, %d stray", b.of(EventDatagramDuplicate),
-		b.of(EventDatagramForged), b.of(EventDatagramStray), c.of(EventDatagramForged), c.of(EventDatagramStray))
+	kit.Eventually(t, "the replayed handshake is given up", func() bool { return c.counts.Of(EventHandshakeFailed) > 0 })
+	t.Logf("b counted %d copies, %d forged, %d stray; c counted %d forged, %d stray", b.counts.Of(EventDatagramDuplicate),
+		b.counts.Of(EventDatagramForged), b.counts.Of(EventDatagramStray), c.counts.Of(EventDatagramForged), c.counts.Of(EventDatagramStray))
 }
 
 func TestDamagedDatagrams(t *testing.T) {
@@ -186,10 +186,10 @@ func TestDamagedDatagrams(t *testing.T) {
 	damaged = append(damaged, garbage, garbage[:1], bytes.Repeat(garbage, 40))
 	inject(t, w.front, b.LocalAddr(), damaged)
 	silent(t, b, a, to)
-	if b.of(EventDatagramForged) == 0 {
+	if b.counts.Of(EventDatagramForged) == 0 {
 		t.Error("no forged datagram was counted")
 	}
-	if !a.Up("b") || b.of(EventLinkDown) > 0 {
+	if !a.Up("b") || b.counts.Of(EventLinkDown) > 0 {
 		t.Error("the link suffered")
 	}
 }
@@ -230,12 +230,12 @@ func TestInsiderBreaksProtocol(t *testing.T) {
 		return conn
 	}
 	for _, first := range [][]byte{make([]byte, 500), append([]byte{2}, evil.hello()[1:]...)} {
-		before := b.of(EventHelloRefused)
+		before := b.counts.Of(EventHelloRefused)
 		conn := say(first)
-		kit.Eventually(t, "hello refused", func() bool { return b.of(EventHelloRefused) > before && conn.Context().Err() != nil })
+		kit.Eventually(t, "hello refused", func() bool { return b.counts.Of(EventHelloRefused) > before && conn.Context().Err() != nil })
 	}
 	say(evil.hello()[:5])
-	kit.Eventually(t, "half a hello refused", func() bool { return b.of(EventHelloRefused) > 2 })
+	kit.Eventually(t, "half a hello refused", func() bool { return b.counts.Of(EventHelloRefused) > 2 })
 	if b.Up("evil") {
 		t.Fatal("up without a hello")
 	}
@@ -243,19 +243,19 @@ func TestInsiderBreaksProtocol(t *testing.T) {
 	conn := say(evil.hello())
 	kit.Eventually(t, "up", func() bool { return b.Up("evil") })
 	for _, data := range [][]byte{nil, {1}, make([]byte, MaxPacket+2)} {
-		before := b.of(EventPacketRefused)
+		before := b.counts.Of(EventPacketRefused)
 		stream, err := conn.OpenUniStream()
 		if err != nil {
 			t.Fatal(err)
 		}
 		_, _ = stream.Write(data) // the other end stops reading
 		_ = stream.Close()        // as above
-		kit.Eventually(t, "packet refused", func() bool { return b.of(EventPacketRefused) > before })
+		kit.Eventually(t, "packet refused", func() bool { return b.counts.Of(EventPacketRefused) > before })
 	}
 	if stream, err := conn.OpenStream(); err == nil {
 		_ = stream.Close() // without a kind
 	}
-	kit.Eventually(t, "stream refused", func() bool { return b.of(EventStreamRefused) > 0 })
+	kit.Eventually(t, "stream refused", func() bool { return b.counts.Of(EventStreamRefused) > 0 })
 	if !b.Up("evil") {
 		t.Error("a bad packet ended the link: others could be blamed for it")
 	}
@@ -327,6 +327,6 @@ func TestJoinsAreBounded(t *testing.T) {
 		defer conn.release()
 		_, _ = conn.Write([]byte("x")) // refusal is counted
 	}
-	kit.Eventually(t, "joins beyond the bound are refused", func() bool { return b.of(EventJoinRefused) == 2 })
+	kit.Eventually(t, "joins beyond the bound are refused", func() bool { return b.counts.Of(EventJoinRefused) == 2 })
 	close(hold)
 }

@@ -112,7 +112,7 @@ func TestSuspendedNodeEndsNoSessionInUse(t *testing.T) {
 		time.Sleep(time.Hour)
 		// Node 1 starts again with its state from an hour ago.
 		back := newHarness(t, func(cfg *TableConfig) {
-			cfg.Clock, cfg.Timebase, cfg.OnChange = c.tables[1].cfg.Clock, c.tables[1].cfg.Timebase, func(Record) {}
+			cfg.Clock, cfg.Timebase, cfg.Peers = c.tables[1].cfg.Clock, c.tables[1].cfg.Timebase, &hooks{}
 		})
 		back.SetIdleGrace(time.Second)
 		back.SetInformedUntil(0)

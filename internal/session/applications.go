@@ -27,8 +27,8 @@ func (t *Table) NoteApplication(id ID, name string) {
 	s, r := t.sessionLocked(e), t.recordLocked(e)
 	t.mu.Unlock()
 	t.saveSoon(s)
-	if t.cfg.OnValidate != nil { // it sends the whole record
-		t.cfg.OnValidate(r)
+	if t.cfg.Peers != nil { // it sends the whole record
+		t.cfg.Peers.Validated(r)
 	}
 }
 

@@ -27,7 +27,7 @@ func (t *Table) applySoonLocked(w *storedCutoff) {
 }
 
 func (t *Table) renamedLocked(p *person) {
-	if p.live > 0 && t.cfg.OnAliases != nil {
+	if p.live > 0 {
 		t.backlog.renamed = append(t.backlog.renamed, p)
 		t.wakeForBacklog()
 	}
@@ -61,7 +61,7 @@ func (t *Table) workOffBacklog(ctx context.Context) {
 // It takes a cutoff and ends its sessions under one lock. So an empty backlog means that they have ended, whichever
 // goroutine has taken it.
 func (t *Table) applyBacklog() (endings []Ending) {
-	defer t.beginSeries()()
+	defer t.cfg.Observer.BeginSeries()()
 	for {
 		t.mu.Lock()
 		if len(t.backlog.cutoffs) == 0 {
@@ -94,6 +94,6 @@ func (t *Table) reportAliases() {
 	t.backlog.renamed = nil
 	t.mu.Unlock()
 	for _, s := range list {
-		t.cfg.OnAliases(s.id, s.number)
+		t.cfg.Observer.AliasesChanged(s.id, s.number)
 	}
 }

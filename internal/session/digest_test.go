@@ -54,8 +54,8 @@ func TestOthersAreToldBeforeTheDisk(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var order []string
 		h := newHarness(t, func(cfg *TableConfig) {
-			cfg.OnChange = func(r Record) { order = append(order, fmt.Sprint("told ", r.Revoked != nil)) }
-			cfg.OnEnd = func(Ending) { order = append(order, "shut") }
+			shared(cfg).OnChange = func(r Record) { order = append(order, fmt.Sprint("told ", r.Revoked != nil)) }
+			on(cfg).OnEnd = func(Ending) { order = append(order, "shut") }
 			cfg.Store = noting{cfg.Store, &order}
 		})
 		s := h.create(t, 1, time.Hour, 0)

@@ -30,7 +30,7 @@ func (t *Table) End(id ID, end End) (Ending, error) {
 	return Ending{}, ErrNotFound
 }
 
-// EndAll ends those of the sessions that live, and returns them. First it calls OnEnd for all of them and reports
+// EndAll ends those of the sessions that live, and returns them. First it calls Observer.Ended for all of them and reports
 // them to other nodes; then it writes them to the disk. If it returns an error, they have ended, but may come back
 // after a restart.
 func (t *Table) EndAll(ids []ID, end End) ([]Ending, error) {
@@ -109,7 +109,7 @@ func (t *Table) endEach(endings []Ending, end End, n int, at func(i int) *entry)
 // endsAtOnce is how many sessions without connections end under one lock.
 const endsAtOnce = 64
 
-// endInGroups ends those of n entries that live. It calls at with the lock held. For each group it calls OnEnd and then
+// endInGroups ends those of n entries that live. It calls at with the lock held. For each group it calls Observer.Ended and then
 // use, which must not keep the list. A session with connections closes its group, so its gate shuts at once.
 func (t *Table) endInGroups(end *End, n int, at func(i int) *entry, use func([]Ending)) {
 	group := make([]Ending, 0, min(n, endsAtOnce))
@@ -139,7 +139,7 @@ func (t *Table) endInGroups(end *End, n int, at func(i int) *entry, use func([]E
 		for _, ending := range group {
 			if len(ending.Conns) > 0 && n > 1 && !inSeries { // sessions without connections must delay no end
 				inSeries = true
-				defer t.beginSeries()()
+				defer t.cfg.Observer.BeginSeries()()
 			}
 			t.ended(ending)
 		}

@@ -13,15 +13,21 @@ import (
 
 	"github.com/curfew-proxy/curfew/agent/host/hostclock"
 	"github.com/curfew-proxy/curfew/internal/session"
+	"github.com/curfew-proxy/curfew/test/kit/faketable"
 )
+
+// printer observes the ends of sessions. The agent ends their connections here.
+type printer struct{ session.NoObserver }
+
+func (printer) Ended(e session.Ending) {
+	fmt.Println("ended the session of", e.Session.Identity.Subject)
+}
 
 // A session is found by its client's key. After its end, the same lookup says why it has ended.
 func Example() {
 	table, err := session.NewTable(session.TableConfig{
-		Clock: hostclock.Clock{},
-		OnEnd: func(e session.Ending) { // the agent ends e.Conns here
-			fmt.Println("ended the session of", e.Session.Identity.Subject)
-		},
+		Clock:    hostclock.Clock{},
+		Observer: printer{},
 	})
 	if err != nil {
 		log.Fatal(err)
@@ -61,10 +67,10 @@ func ExampleTable_Run() {
 
 	table, err := session.NewTable(session.TableConfig{
 		Clock: hostclock.Clock{},
-		OnEnd: func(e session.Ending) {
+		Observer: &faketable.Hooks{OnEnd: func(e session.Ending) {
 			fmt.Println(e.Session.Ended.Explain())
 			stop()
-		},
+		}},
 	})
 	if err != nil {
 		log.Fatal(err)

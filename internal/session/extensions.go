@@ -152,10 +152,3 @@ func (t *Table) ExtensionsCutoff(id ID) (w Cutoff, ok bool) {
 	w.Learned = 0 // meaningless on other hosts
 	return w, true
 }
-
-// EndExtensions raises the ExtensionsCutoff in this table. Other nodes get it with their next comparison.
-func (t *Table) EndExtensions(id ID) {
-	if w, ok := t.ExtensionsCutoff(id); ok {
-		_, _, _ = t.Raise(w) // it is in force also if the disk fails
-	}
-}

@@ -68,7 +68,7 @@ func TestUnconfirmedKillReachesAnExtensionWithoutItsRecord(t *testing.T) {
 		_, err := away.Create(Session{Key: old.Key, Identity: erin(), Facts: Facts{Supersedes: old.ID}}, time.Hour)
 		time.Sleep(time.Second)
 		killing.EndNow([]ID{old.ID}, End{Reason: ReasonKilled})
-		killing.EndExtensions(old.ID)
+		killing.endExtensions(t, old.ID)
 		away.mustRaise(t, killing.Cutoffs()...)
 		if err := errors.Join(mergeErr, err); err != nil || away.Count() != 0 {
 			t.Errorf("%d sessions live: %v", away.Count(), err)
@@ -113,7 +113,7 @@ func TestLogoutReachesAnExtensionThatOnlyAnotherNodeKnows(t *testing.T) {
 				here.EndNow([]ID{old.ID}, End{Reason: ReasonIdle})
 			}
 			_, _ = here.End(old.ID, End{Reason: ReasonLogout})
-			here.EndExtensions(old.ID)
+			here.endExtensions(t, old.ID)
 			_, returnErr := here.Merge(away.Records([]ID{extension.ID}))
 			if err := errors.Join(mergeErr, err, returnErr); err != nil || here.Count() != 0 {
 				t.Errorf("extended here: %t: %d sessions live: %v", extended, here.Count(), err)
@@ -139,4 +139,11 @@ func TestRepeatedLogoutIsToldAgainWithItsFirstTime(t *testing.T) {
 			t.Errorf("other nodes were told %d times", told)
 		}
 	})
+}
+
+// endExtensions raises the cutoff that a kill or a sign-out raises.
+func (h *harness) endExtensions(t *testing.T, id ID) {
+	if w, ok := h.ExtensionsCutoff(id); ok {
+		h.mustRaise(t, w)
+	}
 }

@@ -109,7 +109,7 @@ func (t *Table) Touch(id ID, at Instant) {
 	t.rescheduleLocked(e, t.nextCheckLocked(e, now))
 	s, number := t.sessionLocked(e), e.number
 	t.mu.Unlock()
-	t.moved(s.ID, number) // also without connections: the kernel keeps the entry of the session
+	t.cfg.Observer.Moved(s.ID, number) // also without connections: the kernel keeps the entry of the session
 	publish()
 	t.saveSoon(s)
 }
@@ -132,7 +132,7 @@ func (t *Table) Run(ctx context.Context) error {
 
 // fire checks every entry that is due.
 func (t *Table) fire() {
-	defer t.beginSeries()()
+	defer t.cfg.Observer.BeginSeries()()
 	t.mu.Lock()
 	t.armed = 0 // it went off
 	t.orders.expire(t.cfg.Clock.Boot())
@@ -209,7 +209,7 @@ func (t *Table) checkLocked(e *entry, now, last Instant) func() {
 	}
 	s, number := t.sessionLocked(e), e.number
 	return func() {
-		t.moved(s.ID, number)
+		t.cfg.Observer.Moved(s.ID, number)
 		publish()
 		t.saveSoon(s)
 	}
@@ -298,17 +298,11 @@ func (t *Table) timeoutEndLocked(e *entry, now Instant) End {
 	if now >= e.until {
 		return End{Reason: ReasonAbsolute, At: t.cfg.Clock.Wall()}
 	}
-	if t.cfg.OnChange == nil {
+	if t.cfg.Peers == nil {
 		return End{Reason: ReasonIdle, At: t.cfg.Clock.Wall()}
 	}
 	last := max(e.published, e.born)
 	return End{Reason: ReasonIdle, At: time.Unix(0, e.created).Add(time.Duration(last-e.born) + e.idle).UTC()}
-}
-
-func (t *Table) moved(id ID, number uint64) {
-	if t.cfg.OnMove != nil {
-		t.cfg.OnMove(id, number)
-	}
 }
 
 // saveSoon stores changes that may get lost in a crash: activity, and passed deadlines.

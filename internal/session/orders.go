@@ -42,7 +42,7 @@ type order struct {
 	began   Instant
 	ended   []Ended
 	saved   int // how many of the first are known to be on the disk
-	pending int // calls of OnEnd that have not returned
+	pending int // calls of Observer.Ended that have not returned
 }
 
 // orders is guarded by Table.mu.
@@ -79,19 +79,9 @@ func (l *orders) expire(now Instant) {
 	}
 }
 
-// beginSeries calls OnSeries.
-func (t *Table) beginSeries() (done func()) {
-	if t.cfg.OnSeries == nil {
-		return func() {}
-	}
-	return t.cfg.OnSeries()
-}
-
-// ended calls OnEnd for a result of endLocked.
+// ended calls Observer.Ended for a result of endLocked.
 func (t *Table) ended(e Ending) {
-	if t.cfg.OnEnd != nil {
-		t.cfg.OnEnd(e)
-	}
+	t.cfg.Observer.Ended(e)
 	if end := e.Session.Ended; end.isOrdered() {
 		t.mu.Lock()
 		defer t.mu.Unlock()
@@ -100,7 +90,7 @@ func (t *Table) ended(e Ending) {
 	}
 }
 
-// EndedBy returns the sessions that a recent order has ended on this node, in any goroutine. OnEnd has returned for all
+// EndedBy returns the sessions that a recent order has ended on this node, in any goroutine. Observer.Ended has returned for all
 // of them. Without an error, they are on the disk. Do not modify the list.
 func (t *Table) EndedBy(end End) ([]Ended, error) {
 	err := t.Settle(t.applyBacklog())

@@ -13,7 +13,7 @@ func TestReportWaitsForAnEndInAnotherGoroutine(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var shut atomic.Bool
 		h := newHarness(t, func(c *TableConfig) {
-			c.OnEnd = func(Ending) {
+			on(c).OnEnd = func(Ending) {
 				time.Sleep(time.Second)
 				shut.Store(true)
 			}

@@ -113,7 +113,7 @@ func (t *Table) ageActivityLocked(e *entry, by time.Duration, now Instant) {
 }
 
 // reviewAll calls change for each live session, with the lock held. Then it has Run check the session's new end, and
-// reports that to OnMove.
+// reports that to Observer.Moved.
 func (t *Table) reviewAll(change func(e *entry, now Instant)) {
 	activity := t.readActivity()
 
@@ -132,7 +132,7 @@ func (t *Table) reviewAll(change func(e *entry, now Instant)) {
 	})
 
 	for _, m := range moved {
-		t.moved(m.id, m.number)
+		t.cfg.Observer.Moved(m.id, m.number)
 	}
 	t.grantsChanged(t.grantHolders()...) // their ends move, too
 }

@@ -12,7 +12,7 @@ import "time"
 //   - when half of the remaining time has passed, if its deadline is a reading of another node's clock.
 func (t *Table) nextCheckLocked(e *entry, now Instant) Instant {
 	next := Earliest(e.endsAt(t.grace), t.steppedUntilLocked(e))
-	if e.idle != 0 && (len(e.conns) > 0 || e.active && t.cfg.OnChange != nil) {
+	if e.idle != 0 && (len(e.conns) > 0 || e.active && t.cfg.Peers != nil) {
 		for _, at := range [...]Instant{t.activityDueLocked(e), e.lastQuarter()} {
 			if now < at {
 				next = Earliest(next, at)
@@ -34,7 +34,7 @@ func (e *entry) lastQuarter() Instant { return e.lastActive.Add(e.idle - e.idle/
 
 // activityDueLocked returns from when the table, and all other nodes, must learn of new activity at once.
 func (t *Table) activityDueLocked(e *entry) Instant {
-	if t.cfg.OnChange == nil {
+	if t.cfg.Peers == nil {
 		return e.lastQuarter()
 	}
 
@@ -48,7 +48,7 @@ func (t *Table) activityDueLocked(e *entry) Instant {
 // publishLocked reports activity to other nodes if that is due. The caller must call the returned function after it
 // has released the lock.
 func (t *Table) publishLocked(e *entry, now Instant) func() {
-	if t.cfg.OnChange == nil || !e.active || now < t.activityDueLocked(e) {
+	if t.cfg.Peers == nil || !e.active || now < t.activityDueLocked(e) {
 		return func() {}
 	}
 	return t.publishNowLocked(e)
@@ -56,7 +56,7 @@ func (t *Table) publishLocked(e *entry, now Instant) func() {
 
 // PublishActivity reports and saves all activity that other nodes do not know. Call it before this node leaves the cluster.
 func (t *Table) PublishActivity() {
-	if t.cfg.OnChange == nil {
+	if t.cfg.Peers == nil {
 		return
 	}
 	for leaf := range t.leaves {
@@ -85,7 +85,7 @@ func (t *Table) publishNowLocked(e *entry) func() {
 	t.changeLocked(e, func() { e.published = at })
 	e.active = false
 	r := t.recordLocked(e)
-	return func() { t.cfg.OnChange(r) }
+	return func() { t.cfg.Peers.Changed(r) }
 }
 
 const (

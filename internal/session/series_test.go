@@ -29,8 +29,8 @@ func TestEndsWithOneCauseAreOneSeries(t *testing.T) {
 			}
 
 			h := newHarness(t, func(c *TableConfig) {
-				c.OnEnd = func(Ending) { record("e") }
-				c.OnSeries = func() func() {
+				on(c).OnEnd = func(Ending) { record("e") }
+				on(c).OnSeries = func() func() {
 					record("(")
 					return func() { record(")") }
 				}

@@ -16,7 +16,7 @@ type MergeResult struct {
 	Unknown []ID     // records that were not merged, because this node does not know their clock yet
 }
 
-// Merge adds records of other nodes to the table. OnEnd is called for the sessions that end, before anything is
+// Merge adds records of other nodes to the table. Observer.Ended is called for the sessions that end, before anything is
 // written. Without an error, everything is on the disk when Merge returns.
 func (t *Table) Merge(records []Record) (MergeResult, error) {
 	var m MergeResult
@@ -275,9 +275,9 @@ func (t *Table) toggleLocked(e *entry) {
 	e.summed = !e.summed
 }
 
-// changed reports a session to OnChange.
+// changed reports a session to Peers.Changed.
 func (t *Table) changed(id ID) {
-	if t.cfg.OnChange == nil {
+	if t.cfg.Peers == nil {
 		return
 	}
 	t.mu.Lock()
@@ -288,7 +288,7 @@ func (t *Table) changed(id ID) {
 	}
 	r := t.recordLocked(e)
 	t.mu.Unlock()
-	t.cfg.OnChange(r)
+	t.cfg.Peers.Changed(r)
 }
 
 // SetIdleGrace sets how long a session lives beyond its idle timeout, while new connections are refused. A cluster

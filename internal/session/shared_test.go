@@ -77,7 +77,7 @@ func newCluster(t *testing.T, n int, delay time.Duration) *cluster {
 		c.tables = append(c.tables, newHarness(t, func(cfg *TableConfig) {
 			cfg.Clock = clocks[name]
 			cfg.Timebase = exactTimebase{name, clocks}
-			cfg.OnChange = func(r Record) { c.tell(i, r) }
+			shared(cfg).OnChange = func(r Record) { c.tell(i, r) }
 		}))
 		c.tables[i].SetIdleGrace(time.Second)
 	}
@@ -151,7 +151,7 @@ func TestDeadlinesFireTogether(t *testing.T) {
 		var mu sync.Mutex
 		fired := map[ID][]time.Time{}
 		for _, table := range c.tables {
-			table.cfg.OnEnd = func(e Ending) {
+			on(&table.cfg).OnEnd = func(e Ending) {
 				mu.Lock()
 				defer mu.Unlock()
 				fired[e.Session.ID] = append(fired[e.Session.ID], time.Now())
@@ -294,7 +294,7 @@ func TestTakeover(t *testing.T) {
 		var mu sync.Mutex
 		taken := map[int]Takeover{}
 		for i, table := range c.tables {
-			table.cfg.OnSupersede = func(o Takeover) { mu.Lock(); taken[i] = o; mu.Unlock() }
+			on(&table.cfg).OnSupersede = func(o Takeover) { mu.Lock(); taken[i] = o; mu.Unlock() }
 		}
 		old := c.tables[0].create(t, 1, time.Hour, 0)
 		c.settle()

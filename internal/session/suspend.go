@@ -89,9 +89,7 @@ func (t *Table) suspendLocked(e *entry) func() {
 	t.followed.session(e.id)
 
 	return func() {
-		if t.cfg.OnSuspend != nil {
-			t.cfg.OnSuspend(s)
-		}
+		t.cfg.Observer.Suspended(s)
 	}
 }
 
@@ -108,7 +106,7 @@ func (e *entry) currentConnections() (list []*Connection) {
 // touchInTimeLocked is entry.touch. In a cluster it ignores activity after the timeout, such as a request that still
 // waits on a cut connection. That would bring a suspended session back.
 func (t *Table) touchInTimeLocked(e *entry, at Instant) bool {
-	if t.cfg.OnChange != nil && at >= e.endsAt(t.grace) {
+	if t.cfg.Peers != nil && at >= e.endsAt(t.grace) {
 		return false
 	}
 	return !t.steppedOver[e.id] && e.touch(at)
@@ -119,7 +117,7 @@ func (t *Table) touchInTimeLocked(e *entry, at Instant) bool {
 // clock. Otherwise Lapsed does nothing and returns false.
 func (t *Table) Lapsed(id ID, number uint64) bool {
 	t.mu.Lock()
-	if t.cfg.OnChange == nil && t.steps == nil {
+	if t.cfg.Peers == nil && t.steps == nil {
 		t.mu.Unlock()
 		return false
 	}

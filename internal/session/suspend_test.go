@@ -14,8 +14,8 @@ func newCutOffTable(t *testing.T, idle time.Duration) (*harness, Record, chan Su
 	t.Helper()
 	cuts := make(chan Suspension, 16)
 	h, _, clock := newWrongTimebase(t, func(cfg *TableConfig) {
-		cfg.OnChange = func(Record) {}
-		cfg.OnSuspend = func(s Suspension) { cuts <- s }
+		cfg.Peers = &hooks{}
+		on(cfg).OnSuspend = func(s Suspension) { cuts <- s }
 	})
 	h.SetInformedUntil(h.cfg.Clock.Boot().Add(time.Second))
 

@@ -24,28 +24,9 @@ type TableConfig struct {
 	Clock Clock
 	Alarm Alarm // optional: default is a TimerAlarm
 	Store Store // optional: without it nothing outlives the process
-	// OnEnd is called once for each session that ends, with its connections. OnMove is called when a session
-	// may have got another end; ask ByID for the time, because calls may overtake each other. All callbacks
-	// run without the lock, in the goroutine that caused the change, and must not block.
-	OnEnd  func(Ending)
-	OnMove func(id ID, number uint64)
-	// OnSeries is called before a series of ends that have one cause, and done after the last OnEnd; optional.
-	OnSeries func() (done func())
-	// OnSuspend is called when the connections of a session must end although the session has not; optional.
-	OnSuspend func(Suspension)
-	// OnSupersede is called, before OnEnd, when a session takes over the connections and the number of another.
-	OnSupersede func(Takeover)
-	// OnIdentity is called when the claims of a session's user have changed.
-	OnIdentity func(Session)
-	// OnGrant is called when the result of Table.GrantsOf has changed, but not when a grant's time is up; optional.
-	OnGrant func(holder Identity)
-	// OnAliases is called by Run when the names in Table.Aliases may have changed for a live session; optional.
-	OnAliases func(id ID, number uint64)
-	// OnChange is called with what other nodes must learn: sessions that were created or ended here, and activity. It
-	// is not called for deadlines, which every node computes itself.
-	OnChange func(Record)
-	// OnValidate is called with a session that the provider has confirmed to this node.
-	OnValidate func(Record)
+	// Observer and Peers are optional. Observe and Share set them for parts that need the table themselves.
+	Observer Observer
+	Peers    Peers
 	// EmailTrust returns Identity.EmailVouched and EmailDoubted for an issuer's sessions that have neither; optional.
 	// It is called with the table's lock held.
 	EmailTrust func(issuer string) (vouched, doubted bool)
@@ -139,6 +120,9 @@ func NewTable(cfg TableConfig) (*Table, error) {
 	}
 	if cfg.Timebase == nil {
 		cfg.Timebase = thisHost{}
+	}
+	if cfg.Observer == nil {
+		cfg.Observer = NoObserver{}
 	}
 	t := &Table{cfg: cfg, self: cfg.Timebase.Self(), backlogged: make(chan struct{}, 1),
 		number: FirstNumber(cfg.Clock.Boot()), orders: orders{byKey: map[orderKey]*order{}}, contents: newContents()}

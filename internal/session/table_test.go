@@ -72,15 +72,15 @@ type harness struct {
 func newHarness(t *testing.T, change ...func(*TableConfig)) *harness {
 	t.Helper()
 	h := &harness{clock: &bubbleClock{start: time.Now()}, store: &memoryStore{saved: map[ID]Session{}}}
-	cfg := TableConfig{Clock: h.clock, Store: h.store,
+	cfg := TableConfig{Clock: h.clock, Store: h.store, Observer: &hooks{OnSeries: NoObserver{}.BeginSeries,
 		OnEnd: func(e Ending) {
 			h.mu.Lock()
 			defer h.mu.Unlock()
 			h.ended = append(h.ended, e)
 			h.late = append(h.late, h.clock.Boot().Sub(e.Session.EndsAt()))
 		},
-		OnMove: func(ID, uint64) { h.mu.Lock(); h.moved++; h.mu.Unlock() },
-	}
+		OnMove: func() { h.mu.Lock(); h.moved++; h.mu.Unlock() },
+	}}
 	for _, f := range change {
 		f(&cfg)
 	}

@@ -31,18 +31,18 @@ func (a *deferredWork) finish(t *Table) (dirty []Session) {
 		}
 		t.mu.Unlock()
 	}
-	if a.takeover != nil && t.cfg.OnSupersede != nil {
-		t.cfg.OnSupersede(*a.takeover)
+	if a.takeover != nil {
+		t.cfg.Observer.TakenOver(*a.takeover)
 	}
 	for _, e := range a.ended {
 		t.ended(e)
 		dirty = append(dirty, e.Session)
 	}
 	if a.moved != nil {
-		t.moved(a.moved.id, a.moved.number)
+		t.cfg.Observer.Moved(a.moved.id, a.moved.number)
 	}
-	if a.identity != nil && t.cfg.OnIdentity != nil {
-		t.cfg.OnIdentity(*a.identity)
+	if a.identity != nil {
+		t.cfg.Observer.IdentityChanged(*a.identity)
 	}
 	return dirty
 }

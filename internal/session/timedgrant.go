@@ -186,12 +186,9 @@ func (t *Table) grantEndLocked(w *storedCutoff) Instant {
 	return min(end, max(announced, ifPaused))
 }
 
-// grantsChanged calls TableConfig.OnGrant.
+// grantsChanged calls Observer.GrantsChanged.
 func (t *Table) grantsChanged(holders ...Identity) {
-	if t.cfg.OnGrant == nil {
-		return
-	}
 	for _, user := range holders {
-		t.cfg.OnGrant(user)
+		t.cfg.Observer.GrantsChanged(user)
 	}
 }

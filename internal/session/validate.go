@@ -42,11 +42,11 @@ func (t *Table) Validate(id ID, identity Identity) error {
 		_, err := t.EndAll([]ID{id}, lock.End)
 		return errors.Join(&EndedError{ID: id, End: lock.End}, err)
 	}
-	if changed && t.cfg.OnIdentity != nil {
-		t.cfg.OnIdentity(s)
+	if changed {
+		t.cfg.Observer.IdentityChanged(s)
 	}
-	if t.cfg.OnValidate != nil {
-		t.cfg.OnValidate(r)
+	if t.cfg.Peers != nil {
+		t.cfg.Peers.Validated(r)
 	}
 	return t.save(s)
 }

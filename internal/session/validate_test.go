@@ -18,8 +18,8 @@ func TestValidate(t *testing.T) {
 		var mu sync.Mutex
 		said := map[int][]string{}
 		for i, table := range c.tables {
-			table.cfg.OnValidate = func(r Record) { c.tell(i, r) }
-			table.cfg.OnIdentity = func(s Session) {
+			on(&table.cfg).OnValidate = func(r Record) { c.tell(i, r) }
+			on(&table.cfg).OnIdentity = func(s Session) {
 				mu.Lock()
 				defer mu.Unlock()
 				said[i] = append(said[i], s.Identity.Groups[0])

@@ -13,7 +13,7 @@ func TestAddressThroughAnOlderNodeIsDoubted(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 2, 0)
 		origin, other := c.tables[0], c.tables[1]
-		origin.cfg.OnChange = func(Record) {}
+		origin.cfg.Peers = &hooks{}
 		for _, table := range c.tables {
 			table.cfg.EmailTrust = func(string) (vouched, doubted bool) { return false, true }
 		}

@@ -8,14 +8,10 @@ import (
 	"github.com/curfew-proxy/curfew/agent/api"
 )
 
-// drillGauges adds the metrics of the newest drill. Read may be nil.
-func (m *Metrics) drillGauges(read func() *api.LastDrill) {
-	if read == nil {
-		return
-	}
-
+// drillGauges adds the metrics of the newest drill.
+func (m *Metrics) drillGauges(src Source) {
 	gauge := func(name, help string, value func(*api.LastDrill) float64) {
-		add(m, &drillGauge{prometheus.NewDesc(namespace+"_"+name, help, nil, nil), read, value})
+		add(m, &drillGauge{prometheus.NewDesc(namespace+"_"+name, help, nil, nil), src, value})
 	}
 	gauge("drill_passed", "1 if the last drill of the cluster has passed, 0 if it has failed.",
 		func(d *api.LastDrill) float64 {
@@ -31,14 +27,14 @@ func (m *Metrics) drillGauges(read func() *api.LastDrill) {
 // drillGauge is a collector for a number about the newest drill. It has no value before the first drill.
 type drillGauge struct {
 	desc  *prometheus.Desc
-	read  func() *api.LastDrill
+	src   Source
 	value func(*api.LastDrill) float64
 }
 
 func (g *drillGauge) Describe(ch chan<- *prometheus.Desc) { ch <- g.desc }
 
 func (g *drillGauge) Collect(ch chan<- prometheus.Metric) {
-	if last := g.read(); last != nil {
+	if last := g.src.Drill(); last != nil {
 		ch <- prometheus.MustNewConstMetric(g.desc, prometheus.GaugeValue, g.value(last))
 	}
 }

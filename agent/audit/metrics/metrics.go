@@ -14,12 +14,17 @@ import (
 	"github.com/curfew-proxy/curfew/agent/kill"
 	"github.com/curfew-proxy/curfew/internal/service/servicename"
 	"github.com/curfew-proxy/curfew/internal/session"
+	"github.com/curfew-proxy/curfew/internal/util/counter"
 )
 
 const namespace = "curfew"
 
 // Metrics has the counters of one agent process.
 type Metrics struct {
+	Logins        counter.Set // steps of signing in and out
+	PolicyAnswers counter.Set // with a part for each service
+	Cluster       counter.Set // with the parts mesh, gossip, engine and pki
+
 	registry *prometheus.Registry
 	own      []prometheus.Collector // without the metrics of Go and of the process
 
@@ -34,33 +39,30 @@ type Metrics struct {
 	killSeconds      prometheus.Histogram
 	lateness         prometheus.Histogram
 	orders           *prometheus.CounterVec
-	logins           *prometheus.CounterVec
-	policyAnswers    *prometheus.CounterVec
 	storeErrors      *prometheus.CounterVec
-	cluster          *prometheus.CounterVec
 }
 
-// Sources are called when the metrics are scraped. They must be fast and safe for concurrent use.
-type Sources struct {
+// Source is the agent, as a scrape sees it. Its methods must be fast and safe for concurrent use.
+type Source interface {
 	// Sessions returns the number of live sessions.
-	Sessions func() int
+	Sessions() int
 	// State reports whether new connections are accepted, and the numbers of problems by what they are about.
-	State func() (ready bool, problems map[string]uint64)
+	State() (ready bool, problems map[string]uint64)
 	// Gate returns the packets in the kernel's gate since it was loaded, by verdict, or nil if they are unknown.
-	Gate func() map[string]uint64
+	Gate() map[string]uint64
 	// Enforcer returns counters of the privileged process: passes over all sockets, sockets that these destroyed, and missing
 	// heartbeats of the proxy process.
-	Enforcer func() (sweeps, swept, missed uint64)
-	// Unrevocable returns the numbers of sessions that their providers cannot end, by provider. It may be nil.
-	Unrevocable func() map[string]uint64
-	// Connectors returns the numbers of connectors by state. It may be nil.
-	Connectors func() map[string]uint64
-	// AwayConnectors returns for how many seconds connectors have been connected to no member, by name. It may be nil.
-	AwayConnectors func() map[string]uint64
-	// Statements returns the number of statements that may still run without a connection. It may be nil.
-	Statements func() int
-	// Drill returns the newest drill of the cluster, or nil. It may be nil.
-	Drill func() *api.LastDrill
+	Enforcer() (sweeps, swept, missed uint64)
+	// Unrevocable returns the numbers of sessions that their providers cannot end, by provider.
+	Unrevocable() map[string]uint64
+	// Connectors returns the numbers of connectors by state.
+	Connectors() map[string]uint64
+	// AwayConnectors returns for how many seconds connectors have been connected to no member, by name.
+	AwayConnectors() map[string]uint64
+	// Statements returns the number of statements that may still run without a connection.
+	Statements() int
+	// Drill returns the newest drill of the cluster, or nil.
+	Drill() *api.LastDrill
 }
 
 // fastBuckets are for durations from microseconds to seconds.
@@ -69,17 +71,16 @@ var fastBuckets = []float64{
 }
 
 // New returns the metrics of an agent of the given version.
-func New(version string, src Sources) *Metrics {
+func New(version string) *Metrics {
 	m := &Metrics{registry: prometheus.NewRegistry()}
-	m.gauges(version, src)
-	m.drillGauges(src.Drill)
+	gaugeVec(m, "build_info", "Always 1; the version is in the label.", "version").WithLabelValues(version).Set(1)
 	m.connections = gaugeVec(m, "connections", "Live connections.", "service")
 	m.connectionsTotal = counterVec(m, "connections_total", "Relayed connections that have ended, by reason.", "service", "reason")
 	m.refused = counterVec(m, "refused_total", "Refused connections, by reason. The service is empty if it is unknown.", "service", "reason")
 	m.bytes = counterVec(m, "bytes_total", "Relayed payload, by the side that sent it: client or upstream.", "service", "from")
 	m.sessionsEnded = counterVec(m, "sessions_ended_total", "Sessions that have ended.", "reason")
 	m.sockets = counterVec(m, "sockets_destroyed_total", "Destroyed sockets of ended sessions, by layer.", "layer")
-	m.socketsLeft = counter(m, "sockets_left_total", "Sockets that still existed after a kill. The value should be 0. The sweep tries again.")
+	m.socketsLeft = plainCounter(m, "sockets_left_total", "Sockets that still existed after a kill. The value should be 0. The sweep tries again.")
 	m.statements = counterVec(m, "statements_total",
 		"Database statements that were running when the agent ended their connections, by outcome: cancelled or may-run.", "outcome")
 	m.Statements(session.Statements{}) // an alert sees the first increase only if the series exists before
@@ -90,33 +91,31 @@ func New(version string, src Sources) *Metrics {
 	for _, kind := range kill.Kinds() {
 		m.orders.WithLabelValues(string(kind), "not-over")
 	}
-	m.logins = counterVec(m, "logins_total", "Steps of signing in and out, by result.", "result")
-	m.policyAnswers = counterVec(m, "policy_engine_answers_total", "Requests to the policy engine of a service, by result: "+
+	m.export(&m.Logins, "logins_total", "Steps of signing in and out, by result.", "result")
+	m.export(&m.PolicyAnswers, "policy_engine_answers_total", "Requests to the policy engine of a service, by result: "+
 		"allowed, denied, cached, undefined, malformed, timeout, error or busy.", "service", "result")
 	m.storeErrors = counterVec(m, "store_errors_total", "Errors of the store that keeps sessions across restarts.", "operation")
-	m.cluster = counterVec(m, "cluster_events_total", "Events between the nodes of the cluster, by the part that reports them: mesh, gossip, engine or pki.", "part", "event")
+	m.export(&m.Cluster, "cluster_events_total", "Events between the nodes of the cluster, by the part that reports them: mesh, gossip, engine or pki.", "part", "event")
 
 	// These series have alerts too.
 	m.storeErrors.WithLabelValues("flush")
-	m.Cluster("engine", "kills_with_silent", 0)
-	m.Cluster("engine", "messages_malformed", 0)
+	m.Cluster.Part("engine").Add("kills_with_silent", 0)
+	m.Cluster.Part("engine").Add("messages_malformed", 0)
 
 	m.registry.MustRegister(collectors.NewGoCollector(),
 		collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
 	return m
 }
 
-func (m *Metrics) gauges(version string, src Sources) {
-	build := gaugeVec(m, "build_info", "Always 1; the version is in the label.", "version")
-	build.WithLabelValues(version).Set(1)
+// Watch adds the metrics that each scrape reads from the agent. Call it once.
+func (m *Metrics) Watch(src Source) {
+	m.drillGauges(src)
 	add(m, prometheus.NewGaugeFunc(prometheus.GaugeOpts{
 		Namespace: namespace, Name: "sessions", Help: "Live sessions.",
 	}, func() float64 { return float64(src.Sessions()) }))
-	if src.Statements != nil {
-		add(m, prometheus.NewGaugeFunc(prometheus.GaugeOpts{Namespace: namespace, Name: "statements_may_run",
-			Help: "Database statements that may still run although their connections have ended.",
-		}, func() float64 { return float64(src.Statements()) }))
-	}
+	add(m, prometheus.NewGaugeFunc(prometheus.GaugeOpts{Namespace: namespace, Name: "statements_may_run",
+		Help: "Database statements that may still run although their connections have ended.",
+	}, func() float64 { return float64(src.Statements()) }))
 	add(m, prometheus.NewGaugeFunc(prometheus.GaugeOpts{
 		Namespace: namespace, Name: "ready", Help: "1 while the agent accepts new connections on all its addresses and does not drain, 0 otherwise.",
 	}, func() float64 {
@@ -130,31 +129,25 @@ func (m *Metrics) gauges(version string, src Sources) {
 		kind: prometheus.GaugeValue,
 		read: func() map[string]uint64 { _, problems := src.State(); return problems },
 	})
-	if src.Unrevocable != nil {
-		add(m, &labelled{
-			desc: prometheus.NewDesc(namespace+"_sessions_unrevocable",
-				"Live sessions that would go on if their provider disabled the user.", []string{"provider"}, nil),
-			kind: prometheus.GaugeValue,
-			read: src.Unrevocable,
-		})
-	}
-	if src.Connectors != nil {
-		add(m, &labelled{
-			desc: prometheus.NewDesc(namespace+"_connectors",
-				"Names of connectors that this node knows, by state: connected or away.", []string{"state"}, nil),
-			kind: prometheus.GaugeValue,
-			read: src.Connectors,
-		})
-	}
-	if src.AwayConnectors != nil {
-		add(m, &labelled{
-			desc: prometheus.NewDesc(namespace+"_connector_away_seconds",
-				"For how long a connector has been connected to no member. Only the last 100 to leave have a value.",
-				[]string{"connector"}, nil),
-			kind: prometheus.GaugeValue,
-			read: src.AwayConnectors,
-		})
-	}
+	add(m, &labelled{
+		desc: prometheus.NewDesc(namespace+"_sessions_unrevocable",
+			"Live sessions that would go on if their provider disabled the user.", []string{"provider"}, nil),
+		kind: prometheus.GaugeValue,
+		read: src.Unrevocable,
+	})
+	add(m, &labelled{
+		desc: prometheus.NewDesc(namespace+"_connectors",
+			"Names of connectors that this node knows, by state: connected or away.", []string{"state"}, nil),
+		kind: prometheus.GaugeValue,
+		read: src.Connectors,
+	})
+	add(m, &labelled{
+		desc: prometheus.NewDesc(namespace+"_connector_away_seconds",
+			"For how long a connector has been connected to no member. Only the last 100 to leave have a value.",
+			[]string{"connector"}, nil),
+		kind: prometheus.GaugeValue,
+		read: src.AwayConnectors,
+	})
 	m.enforcer("sweeps_total", "Sweeps: passes of the privileged process over all sockets, to find those of ended sessions.", func() uint64 { n, _, _ := src.Enforcer(); return n })
 	m.enforcer("sockets_swept_total", "Sockets of ended sessions that a sweep destroyed, because the first layer had missed them.", func() uint64 { _, n, _ := src.Enforcer(); return n })
 	m.enforcer("heartbeats_missing_total", "Missing heartbeats of the proxy process. After each, the privileged process sweeps at once.", func() uint64 { _, _, n := src.Enforcer(); return n })
@@ -177,7 +170,7 @@ func add[C prometheus.Collector](m *Metrics, c C) C {
 	return c
 }
 
-func counter(m *Metrics, name, help string) prometheus.Counter {
+func plainCounter(m *Metrics, name, help string) prometheus.Counter {
 	return add(m, prometheus.NewCounter(prometheus.CounterOpts{Namespace: namespace, Name: name, Help: help}))
 }
 
@@ -251,18 +244,5 @@ func (m *Metrics) Order(kind string, over bool) {
 	m.orders.WithLabelValues(kind, verdict).Inc()
 }
 
-// Login counts a step of signing in or out. Result must come from a fixed list.
-func (m *Metrics) Login(result string) { m.logins.WithLabelValues(result).Inc() }
-
-// PolicyAnswer counts a request to the policy engine of a service. Result must come from a fixed list.
-func (m *Metrics) PolicyAnswer(service, result string) {
-	m.policyAnswers.WithLabelValues(service, result).Inc()
-}
-
 // StoreError counts a failed operation ("load", "save", "delete") of the session store.
 func (m *Metrics) StoreError(operation string) { m.storeErrors.WithLabelValues(operation).Inc() }
-
-// Cluster counts events between the nodes of the cluster.
-func (m *Metrics) Cluster(part, event string, n int) {
-	m.cluster.WithLabelValues(part, event).Add(float64(n))
-}

@@ -22,18 +22,22 @@ func scrape(t *testing.T, m *Metrics) (status int, text string) {
 	return w.Code, w.Body.String()
 }
 
-func sources() Sources {
-	return Sources{
-		Drill:          func() *api.LastDrill { return &api.LastDrill{Passed: true, Time: time.Unix(1700, 0)} },
-		Statements:     func() int { return 1 },
-		AwayConnectors: func() map[string]uint64 { return map[string]uint64{"web1": 60} },
-		Connectors:     func() map[string]uint64 { return map[string]uint64{"away": 1} },
-		Unrevocable:    func() map[string]uint64 { return map[string]uint64{"corp": 1} },
-		Sessions:       func() int { return 7 },
-		Gate:           func() map[string]uint64 { return map[string]uint64{"session-over": 3} },
-		State:          func() (bool, map[string]uint64) { return true, map[string]uint64{"cluster": 2} },
-		Enforcer:       func() (uint64, uint64, uint64) { return 5, 4, 1 },
-	}
+type source struct{ gate map[string]uint64 }
+
+func (source) Drill() *api.LastDrill              { return &api.LastDrill{Passed: true, Time: time.Unix(1700, 0)} }
+func (source) Statements() int                    { return 1 }
+func (source) AwayConnectors() map[string]uint64  { return map[string]uint64{"web1": 60} }
+func (source) Connectors() map[string]uint64      { return map[string]uint64{"away": 1} }
+func (source) Unrevocable() map[string]uint64     { return map[string]uint64{"corp": 1} }
+func (source) Sessions() int                      { return 7 }
+func (s source) Gate() map[string]uint64          { return s.gate }
+func (source) State() (bool, map[string]uint64)   { return true, map[string]uint64{"cluster": 2} }
+func (source) Enforcer() (uint64, uint64, uint64) { return 5, 4, 1 }
+
+func watching(version string) *Metrics {
+	m := New(version)
+	m.Watch(source{gate: map[string]uint64{"session-over": 3}})
+	return m
 }
 
 // touch makes every metric appear once.
@@ -47,14 +51,14 @@ func touch(m *Metrics) {
 	m.Killed(300*time.Microsecond, 1)
 	m.DeadlineLate(time.Millisecond)
 	m.Destroyed("destroy", 2)
-	m.Cluster("engine", "sync_rounds", 1)
-	m.Login("login-completed")
-	m.PolicyAnswer("db", "denied")
+	m.Cluster.Part("engine").Inc("sync_rounds")
+	m.Logins.Inc("login-completed")
+	m.PolicyAnswers.Part("db").Inc("denied")
 	m.StoreError("save")
 }
 
 func TestCounts(t *testing.T) {
-	m := New("v1.2.3", sources())
+	m := watching("v1.2.3")
 	touch(m)
 	status, text := scrape(t, m)
 	if status != 200 {
@@ -82,6 +86,7 @@ func TestCounts(t *testing.T) {
 		`curfew_sockets_left_total 1`,
 		`curfew_logins_total{result="login-completed"} 1`,
 		`curfew_policy_engine_answers_total{result="denied",service="db"} 1`,
+		`curfew_cluster_events_total{event="sync_rounds",part="engine"} 1`,
 		`curfew_store_errors_total{operation="save"} 1`,
 		`curfew_heartbeats_missing_total 1`,
 		`curfew_sweeps_total 5`,
@@ -97,15 +102,15 @@ func TestCounts(t *testing.T) {
 
 // While the gate's counters are unknown, the metrics leave them out instead of reporting 0.
 func TestUnknownGate(t *testing.T) {
-	src := sources()
-	src.Gate = func() map[string]uint64 { return nil }
-	if status, text := scrape(t, New("v", src)); status != 200 || strings.Contains(text, "curfew_gate") {
+	m := New("v")
+	m.Watch(source{})
+	if status, text := scrape(t, m); status != 200 || strings.Contains(text, "curfew_gate") {
 		t.Errorf("status %d: %s", status, text)
 	}
 }
 
 func TestAgentsDoNotShareARegistry(t *testing.T) {
-	a, b := New("v", sources()), New("v", sources())
+	a, b := watching("v"), watching("v")
 	a.Killed(time.Millisecond, 1)
 	if _, text := scrape(t, b); !strings.Contains(text, "\ncurfew_sockets_left_total 0") {
 		t.Error("two agents share a counter")
@@ -118,7 +123,7 @@ func TestCountersWithAlertsExistFromTheStart(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	_, text := scrape(t, New("v", sources()))
+	_, text := scrape(t, watching("v"))
 
 	for _, counter := range regexp.MustCompile(`increase\((\w+)(?:\{(.*?)\})?`).FindAllStringSubmatch(string(alerts), -1) {
 		isSeries := func(line string) bool {

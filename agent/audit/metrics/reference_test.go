@@ -60,7 +60,7 @@ func TestAlertsNameOnlyMetricsThatExist(t *testing.T) {
 
 // table describes the agent's own metrics as a scrape shows them. test/rules/compat reads its first three columns.
 func table(t *testing.T) string {
-	m := New("v", sources())
+	m := watching("v")
 	touch(m)
 
 	own := prometheus.NewRegistry()
@@ -70,7 +70,7 @@ func table(t *testing.T) string {
 		t.Fatal(err)
 	}
 	if len(families) != len(m.own) {
-		t.Fatalf("only %d of %d metrics have a value: add the new one to touch or sources", len(families), len(m.own))
+		t.Fatalf("only %d of %d metrics have a value: add the new one to touch or source", len(families), len(m.own))
 	}
 
 	text := "| Name | Type | Labels | Meaning |\n|---|---|---|---|\n"

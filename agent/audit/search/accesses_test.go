@@ -25,6 +25,7 @@ import (
 	"github.com/curfew-proxy/curfew/agent/kill/terminator"
 	"github.com/curfew-proxy/curfew/internal/session"
 	"github.com/curfew-proxy/curfew/proxy"
+	"github.com/curfew-proxy/curfew/test/kit/faketable"
 )
 
 var seeds = flag.Int("seeds", 21, "the histories that TestAccessesAgreeWithTheRealConnections plays")
@@ -62,6 +63,8 @@ func (o *office) Add(r api.AuditRecord) {
 	}
 }
 
+func (o *office) HasRoom(_, _ string) bool { return !o.isShort }
+
 func (o *office) AddNow(_ context.Context, records ...api.AuditRecord) error {
 	for _, r := range records {
 		o.Add(r)
@@ -75,7 +78,7 @@ func (o *office) start(tookOver bool) {
 		o.recorder.Flush()
 	}
 	o.recorder = audit.New(audit.Config{Trail: o, Log: slog.New(slog.DiscardHandler), Metrics: o.counters,
-		Publish: func(api.Event) {}, HasRoom: func(_, _ string) bool { return !o.isShort }})
+		Publish: func(api.Event) {}, Sessions: faketable.Empty(), Used: func(*session.Identity, string) {}})
 	o.node.pending = o.recorder.Pending
 
 	if !tookOver {
@@ -163,7 +166,7 @@ func (o *office) act(random *rand.Rand, crashes bool) {
 }
 
 func TestAccessesAgreeWithTheRealConnections(t *testing.T) {
-	counters := metrics.New("test", metrics.Sources{})
+	counters := metrics.New("test")
 	for seed := range uint64(*seeds) {
 		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
 			setBlockSize(t, []int{1, 2, 3, 7, blockSize}[seed%5])

@@ -96,7 +96,7 @@ func (s *Searcher) noteUnknownService(status *api.SearchStatus, q *filter, nodes
 		}
 	}
 
-	for _, info := range s.cfg.Services() {
+	for _, info := range s.cfg.Node.Services() {
 		if len(info.Nodes) == 0 || slices.ContainsFunc(info.Nodes, isSearched) {
 			known[info.Name] = true
 			known[servicename.Plain(info.Name)] = true

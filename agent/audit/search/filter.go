@@ -44,7 +44,7 @@ func (s *Searcher) filterFor(q *api.AuditSearch, recorded *people) *filter {
 
 	if q.Person != "" {
 		fits := func(name string) bool { return strings.Contains(strings.ToLower(name), q.Person) }
-		holders, former := s.cfg.Resolve(session.Match{Name: q.Person})
+		holders, former := s.cfg.Node.Resolve(session.Match{Name: q.Person})
 		for _, user := range slices.Concat(holders, former, recorded.named(fits, fits)) {
 			f.alike.add(user)
 		}
@@ -75,13 +75,13 @@ func (s *Searcher) whoHasHad(name string, recorded *people) []session.Identity {
 
 	inTrail := recorded.named(isSubject, isName)
 	for i, user := range inTrail {
-		present, _ := s.cfg.Resolve(session.Match{Issuer: user.Issuer, Subject: user.Subject})
+		present, _ := s.cfg.Node.Resolve(session.Match{Issuer: user.Issuer, Subject: user.Subject})
 		if len(present) == 1 {
 			inTrail[i] = present[0]
 		}
 	}
 
-	holders, former := s.cfg.Resolve(session.Match{Name: name})
+	holders, former := s.cfg.Node.Resolve(session.Match{Name: name})
 	return slices.Concat(holders, former, inTrail)
 }
 

@@ -57,15 +57,7 @@ func newCluster(tb testing.TB, nodes, maxAnswer int) *testCluster {
 		n.nextFile()
 		tb.Cleanup(func() { _ = n.file.Close() })
 
-		n.Searcher = New(Config{Fanout: c.Add(n.id, n.name), Dir: n.dir,
-			Pending:          func(q *api.AuditQuery) []api.AuditRecord { return n.pending(q) },
-			Connections:      func() []api.ConnectionInfo { return slices.Clone(n.live) },
-			Resolve:          func(who session.Match) (_, _ []session.Identity) { return c.resolve(who), nil },
-			HasUnrecordedGap: func() bool { return n.isLosing },
-			Services: func() []api.ServiceInfo {
-				return []api.ServiceInfo{{Name: "db"}, {Name: "ssh.gw2", Nodes: []string{"gw2"}}}
-			},
-		})
+		n.Searcher = New(Config{Fanout: c.Add(n.id, n.name), Dir: n.dir, Node: nodeState{n}})
 		n.answerSize = maxAnswer * 3 / 4
 		n.indexer.refresh(tb.Context())
 		c.nodes = append(c.nodes, n)
@@ -149,4 +141,18 @@ func (n *testNode) allAccesses(q api.AuditSearch) (all []api.AuditedAccess) {
 
 func period(since, until time.Time, limit int) api.AuditSearch {
 	return api.AuditSearch{AuditQuery: api.AuditQuery{Since: since, Limit: limit}, Until: until}
+}
+
+// nodeState implements Node.
+type nodeState struct{ n *testNode }
+
+func (s nodeState) Pending(q *api.AuditQuery) []api.AuditRecord { return s.n.pending(q) }
+func (s nodeState) Connections() []api.ConnectionInfo           { return slices.Clone(s.n.live) }
+func (s nodeState) Resolve(who session.Match) (_, _ []session.Identity) {
+	return s.n.cluster.resolve(who), nil
+}
+func (s nodeState) HasUnrecordedGap() bool { return s.n.isLosing }
+
+func (nodeState) Services() []api.ServiceInfo {
+	return []api.ServiceInfo{{Name: "db"}, {Name: "ssh.gw2", Nodes: []string{"gw2"}}}
 }

@@ -36,20 +36,25 @@ import (
 // refreshInterval is how often Run looks for new files.
 const refreshInterval = 5 * time.Minute
 
+// Node has what this node knows besides the files of its trail.
+type Node interface {
+	// Pending returns the sums of repeated records that are not in the trail yet.
+	Pending(*api.AuditQuery) []api.AuditRecord
+	// HasUnrecordedGap is trail.Client.HasUnrecordedGap.
+	HasUnrecordedGap() bool
+	// Connections returns the live connections of this node.
+	Connections() []api.ConnectionInfo
+	// Services returns the services that the members have now.
+	Services() []api.ServiceInfo
+	// Resolve is session.Table.Resolve.
+	Resolve(session.Match) (list, spared []session.Identity)
+}
+
 // Config of a Searcher. All fields are needed.
 type Config struct {
 	Fanout *fanout.Fanout
 	Dir    string // of this node's trail
-	// Pending returns the sums of repeated records that are not in the trail yet.
-	Pending func(*api.AuditQuery) []api.AuditRecord
-	// Connections returns the live connections of this node.
-	Connections func() []api.ConnectionInfo
-	// Services returns the services that the members have now.
-	Services func() []api.ServiceInfo
-	// Resolve is session.Table.Resolve.
-	Resolve func(session.Match) (list, spared []session.Identity)
-	// HasUnrecordedGap is trail.Client.HasUnrecordedGap.
-	HasUnrecordedGap func() bool
+	Node   Node
 }
 
 // Searcher searches the trails. It is safe for concurrent use.

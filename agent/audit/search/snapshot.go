@@ -64,10 +64,10 @@ func (s *Searcher) takeSnapshot(ctx context.Context, kind resultKind) (*snapshot
 		load = s.indexer.load
 	}
 
-	snap := &snapshot{node: s.self.Name, taken: time.Now(), unwritten: s.cfg.Pending(&api.AuditQuery{})}
+	snap := &snapshot{node: s.self.Name, taken: time.Now(), unwritten: s.cfg.Node.Pending(&api.AuditQuery{})}
 	if kind == kindAccesses {
 		isDrill := func(c api.ConnectionInfo) bool { return c.Service == session.DrillService }
-		snap.live = slices.DeleteFunc(s.cfg.Connections(), isDrill)
+		snap.live = slices.DeleteFunc(s.cfg.Node.Connections(), isDrill)
 	}
 
 	var err error
@@ -77,7 +77,7 @@ func (s *Searcher) takeSnapshot(ctx context.Context, kind resultKind) (*snapshot
 	}
 
 	snap.gaps = snap.index.gaps()
-	if s.cfg.HasUnrecordedGap() {
+	if s.cfg.Node.HasUnrecordedGap() {
 		snap.gaps = append(snap.gaps, snap.index.gapUntil(snap.taken))
 	}
 

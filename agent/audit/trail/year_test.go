@@ -26,6 +26,7 @@ import (
 	"github.com/curfew-proxy/curfew/internal/session"
 	"github.com/curfew-proxy/curfew/proxy"
 	"github.com/curfew-proxy/curfew/test/kit"
+	"github.com/curfew-proxy/curfew/test/kit/faketable"
 )
 
 var (
@@ -45,7 +46,7 @@ type office struct {
 	noRoom  int // sums for lack of room
 }
 
-func (o *office) hasRoom(issuer, subject string) bool {
+func (o *office) HasRoom(issuer, subject string) bool {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 
@@ -174,7 +175,7 @@ func TestAdvisedSizeHoldsAnExactYear(t *testing.T) {
 func simulateYear(t *testing.T, maxSize int64, used float64) (noRoom int) {
 	kit.SkipIfShort(t, "is slow")
 	defaults := agentconfig.Default().Audit
-	counters := metrics.New("test", metrics.Sources{})
+	counters := metrics.New("test")
 	synctest.Test(t, func(t *testing.T) {
 		w := open(t, Config{Dir: t.TempDir(), Keep: defaults.Keep, MaxSize: maxSize})
 		defer w.Close()
@@ -184,7 +185,7 @@ func simulateYear(t *testing.T, maxSize int64, used float64) (noRoom int) {
 		o := &office{shares: shares{byUser: map[account]*usage{}, all: w.state.Used,
 			limits: func() (time.Duration, int64) { return defaults.Keep, maxSize }}}
 		o.Recorder = audit.New(audit.Config{Node: "gateway-1", Trail: o, Log: slog.New(slog.DiscardHandler), Metrics: counters,
-			Publish: func(api.Event) {}, HasRoom: o.hasRoom})
+			Publish: func(api.Event) {}, Sessions: faketable.Empty(), Used: func(*session.Identity, string) {}})
 		var size [classes]float64
 		for hour := range 24 * *simulatedDays {
 			for minute := range 60 {

@@ -32,7 +32,7 @@ func comparePolicies(ctx context.Context, t *testing.T, old, next authz.Policy, 
 	}
 
 	a := authz.NewAuthorizer(authz.AuthorizerConfig{Table: table, Clock: stillClock{}, Log: slog.New(slog.DiscardHandler),
-		Labels: func(name string) (map[string]string, bool) { return map[string]string{"host": name}, true }})
+		Agent: agent{}})
 	use, err := a.Prepare(old)
 	must(t, err)
 	use()

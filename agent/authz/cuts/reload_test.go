@@ -41,7 +41,7 @@ func cutOneConnection(t *testing.T) (*Reload, weak.Pointer[session.Connection]) 
 	must(t, err)
 
 	a := authz.NewAuthorizer(authz.AuthorizerConfig{Table: table, Clock: stillClock{}, Log: slog.New(slog.DiscardHandler),
-		SetDeadline: func(c *session.Connection, end session.ConnectionEnd) { c.SetEnd(end) }})
+		Agent: agent{}})
 	use, err := a.Prepare(authz.Policy{})
 	must(t, err)
 	use()
@@ -64,3 +64,11 @@ func TestFinishedReloadKeepsOnlyItsReport(t *testing.T) {
 		t.Errorf("the report: %+v", cuts)
 	}
 }
+
+// agent knows every connector, and notes the ends of connections.
+type agent struct{ authz.NoAgent }
+
+func (agent) Labels(name string) (map[string]string, bool) {
+	return map[string]string{"host": name}, true
+}
+func (agent) SetDeadline(c *session.Connection, end session.ConnectionEnd) { c.SetEnd(end) }

@@ -206,7 +206,7 @@ func (in *inquiry) notes(s *session.Session, a *api.SessionAccess) (list []strin
 	idle("the session", s.IdleTimeout)
 	idle("a connection", in.service.IdleTimeout)
 
-	if _, connector := api.SplitService(in.name); connector != "" && !in.ConnectorReady(connector) {
+	if _, connector := api.SplitService(in.name); connector != "" && !in.Agent.ConnectorReady(connector) {
 		list = append(list, "the connector is away from this node, so a connection would fail now")
 	}
 	if len(in.service.PlainListen) > 0 {

@@ -21,6 +21,7 @@ import (
 	"github.com/curfew-proxy/curfew/agent/cluster/fanout"
 	"github.com/curfew-proxy/curfew/agent/cluster/roster"
 	"github.com/curfew-proxy/curfew/agent/config"
+	"github.com/curfew-proxy/curfew/agent/config/settings"
 	"github.com/curfew-proxy/curfew/internal/session"
 	"github.com/curfew-proxy/curfew/internal/util/listing"
 	"github.com/curfew-proxy/curfew/internal/util/shell"
@@ -37,27 +38,30 @@ const (
 	stillNow = 2 * time.Minute
 )
 
+// Agent knows what the other parts of this node know.
+type Agent interface {
+	// Services returns those of all nodes.
+	Services() []api.ServiceInfo
+	// HasOffer reports whether a member has published its services yet.
+	HasOffer(roster.ID) bool
+	// Admit returns an error if this node refuses all connections to a service.
+	Admit(service string) error
+	// ConnectorReady reports whether a connector is connected to this node.
+	ConnectorReady(name string) bool
+	// Near returns names of users that resemble a name.
+	Near(name string) []string
+	// WayAround says where the server of a service listens. It takes a second at most.
+	WayAround(context.Context, *config.Service) api.WayAround
+}
+
 // Config of an Explainer.
 type Config struct {
 	Fanout     *fanout.Fanout
 	Table      *session.Table
 	Clock      session.Clock
 	Authorizer *authz.Authorizer
-	// Service finds a service of this node by a name in Services, and returns the name that policy has for it. The
-	// service is nil if there is none.
-	Service func(name string) (_ *config.Service, forPolicy string)
-	// Services returns those of all nodes.
-	Services func() []api.ServiceInfo
-	// Admit returns an error if this node refuses all connections to a service.
-	Admit func(service string) error
-	// ConnectorReady reports whether a connector is connected to this node.
-	ConnectorReady func(name string) bool
-	// Near returns names of users that resemble a name.
-	Near func(name string) []string
-	// Unlisted reports whether a member is too old to publish its services.
-	Unlisted func(roster.ID) bool
-	// WayAround says where the server of a service listens. It takes a second at most.
-	WayAround func(context.Context, *config.Service) api.WayAround
+	Settings   *settings.Live
+	Agent      Agent
 }
 
 // Explainer answers questions about access. It is safe for concurrent use.
@@ -109,7 +113,7 @@ func (x *Explainer) Explain(ctx context.Context, q api.ExplainQuery) (api.Explan
 
 // find returns a service with the nodes to ask. NAME.NODE also selects one replica.
 func (x *Explainer) find(wanted string) (api.ServiceInfo, error) {
-	all := x.Services()
+	all := x.Agent.Services()
 	for _, s := range all {
 		if strings.EqualFold(s.Name, wanted) {
 			return s, nil
@@ -134,7 +138,7 @@ func (x *Explainer) find(wanted string) (api.ServiceInfo, error) {
 		}
 	}
 
-	if own, _ := x.Service(name); len(ofConnectors) > 0 || own != nil && own.Connectors != nil {
+	if own, _ := x.Settings.Load().FindService(name); len(ofConnectors) > 0 || own != nil && own.Connectors != nil {
 		return api.ServiceInfo{}, needsConnector(name, ofConnectors)
 	}
 	return api.ServiceInfo{}, notFound(fmt.Sprintf("there is no service %q", wanted), near, "list them with: curfew services")
@@ -153,7 +157,7 @@ func needsConnector(service string, names []string) error {
 // unknownPerson is the error for a name that no node knows.
 func (x *Explainer) unknownPerson(name string) error {
 	err := notFound(fmt.Sprintf("nobody with the name %q has signed in lately, and no lock has that name", name),
-		x.Near(name), "rules need the claims of a sign-in: let the person run curfew login, and ask again")
+		x.Agent.Near(name), "rules need the claims of a sign-in: let the person run curfew login, and ask again")
 	err.Hint += "; if a sign-in was refused, see why: curfew audit --action refusal --subject " + shell.Quote(name)
 	return err
 }

@@ -20,6 +20,7 @@ import (
 	"github.com/curfew-proxy/curfew/agent/config"
 	"github.com/curfew-proxy/curfew/internal/session"
 	"github.com/curfew-proxy/curfew/internal/util/listing"
+	"github.com/curfew-proxy/curfew/test/kit/fakesettings"
 )
 
 type stillClock struct{}
@@ -40,18 +41,14 @@ func newNode(t *testing.T, db config.Service, accounts ...authz.AccountRule) *Ex
 	table, err := session.NewTable(session.TableConfig{Clock: stillClock{}})
 	must(t, err)
 
-	authorizer := authz.NewAuthorizer(authz.AuthorizerConfig{Table: table, Clock: stillClock{}})
+	authorizer := authz.NewAuthorizer(authz.AuthorizerConfig{Agent: authz.NoAgent{}, Table: table, Clock: stillClock{}})
 	use, err := authorizer.Prepare(authz.Policy{
 		Rules: map[string]authz.Rule{"db": {Allow: `"dba" in identity.groups`, Accounts: accounts}}})
 	must(t, err)
 	use()
 
 	return New(Config{Fanout: fanout.Alone("1", "gw1"), Table: table, Clock: stillClock{}, Authorizer: authorizer,
-		WayAround: func(context.Context, *config.Service) api.WayAround { return api.WayAround{} },
-		Service:   func(string) (*config.Service, string) { return &db, "db" },
-		Services:  func() []api.ServiceInfo { return []api.ServiceInfo{{Name: "db", Nodes: []string{"gw1"}}} },
-		Admit:     func(string) error { return nil },
-		Unlisted:  func(roster.ID) bool { return false }})
+		Settings: fakesettings.Of(config.Config{Services: []config.Service{db}}), Agent: agent{}})
 }
 
 func signIn(t *testing.T, x *Explainer, issuer, name, group string, bound ...netip.Addr) {
@@ -140,3 +137,13 @@ func TestPlainListenersGoByTheAddress(t *testing.T) {
 		}
 	}
 }
+
+type agent struct{ Agent }
+
+func (agent) WayAround(context.Context, *config.Service) api.WayAround { return api.WayAround{} }
+func (agent) Services() []api.ServiceInfo {
+	return []api.ServiceInfo{{Name: "db", Nodes: []string{"gw1"}}}
+}
+func (agent) Admit(string) error { return nil }
+
+func (agent) HasOffer(roster.ID) bool { return true }

@@ -36,7 +36,7 @@ type question struct {
 // only its own connections. So if it lacks an address that another node has, it is asked again with that address.
 func (x *Explainer) askNodes(ctx context.Context, q api.ExplainQuery, names []string) (api.Explanation, error) {
 	members := x.Fanout.Members.Select(func(m roster.Member) bool {
-		return slices.Contains(names, m.Name) || (m.State != roster.Stopped && x.Unlisted(m.ID))
+		return slices.Contains(names, m.Name) || (m.State != roster.Stopped && !x.Agent.HasOffer(m.ID))
 	})
 	replies := slices.Collect(askToExplain.Ask(ctx, x.Fanout, members, question{ExplainQuery: q}))
 
@@ -89,8 +89,6 @@ func (x *Explainer) explanationOf(q api.ExplainQuery, replies []reply) (api.Expl
 			return e, r.Err
 		case r.Stopped():
 			e.Stopped = append(e.Stopped, members.Label(r.Member))
-		case r.TooOld():
-			e.Outdated = append(e.Outdated, members.Label(r.Member))
 		default:
 			e.Silent = append(e.Silent, members.Label(r.Member))
 		}

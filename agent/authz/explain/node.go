@@ -67,7 +67,7 @@ func (x *Explainer) explainHere(ctx context.Context, q question) (api.NodeExplan
 	}
 
 	in := &inquiry{Explainer: x, query: q, at: cmp.Or(q.At, x.Clock.Wall())}
-	in.service, in.name = x.Service(q.Service)
+	in.service, in.name = x.Settings.Load().FindService(q.Service)
 	if in.service == nil {
 		return api.NodeExplanation{}, notFound(fmt.Sprintf("%s has no service %q", x.node, q.Service), nil,
 			"list them with: curfew services")
@@ -80,7 +80,7 @@ func (x *Explainer) explainHere(ctx context.Context, q question) (api.NodeExplan
 	in.trial = x.Authorizer.Trial(ctx, in.name, request, in.at)
 	in.gates = in.nodeGates()
 
-	around := x.WayAround(ctx, in.service) // first, because policy engines can use up the time
+	around := x.Agent.WayAround(ctx, in.service) // first, because policy engines can use up the time
 	answer := in.named
 	if q.Subject == "" {
 		answer = in.everybody
@@ -93,7 +93,7 @@ func (x *Explainer) explainHere(ctx context.Context, q question) (api.NodeExplan
 
 // nodeGates returns the conditions about this node that are worth showing.
 func (in *inquiry) nodeGates() (list []gate) {
-	if err := in.Admit(in.name); err != nil || in.service.Partition == config.PartitionStrict {
+	if err := in.Agent.Admit(in.name); err != nil || in.service.Partition == config.PartitionStrict {
 		list = append(list, newGate("node", in.node+" takes connections to the service", err))
 	}
 

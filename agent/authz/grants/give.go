@@ -31,7 +31,7 @@ const (
 
 // Give gives a grant, and waits a moment for the other nodes. An error means that nothing has changed.
 func (k *Keeper) Give(ctx context.Context, req api.GrantRequest, by api.Caller) (api.GrantResult, error) {
-	if err := k.cfg.Waiting(); err != nil {
+	if err := k.cfg.Cluster.Waiting(); err != nil {
 		return api.GrantResult{}, err
 	}
 	declared, err := k.find(req.Name, by)
@@ -60,7 +60,7 @@ func (k *Keeper) Give(ctx context.Context, req api.GrantRequest, by api.Caller) 
 
 	res := api.GrantResult{Grant: api.DescribeGrant(g, now), Longer: k.namesakesAt(&g, g.Until)}
 	res.Revoke = k.revocationFor(&holder, g.Name)
-	res.Services, _, _ = k.cfg.ReadersOf(g.Name)
+	res.Services, _, _ = k.cfg.Cluster.ReadersOf(g.Name)
 	if err := k.cfg.Recorder.Granted(res, by); err != nil {
 		return api.GrantResult{}, &api.Error{Code: api.CodeUnavailable, Cause: err,
 			Message: "nothing was given, because the audit trail cannot be written: " + err.Error(),
@@ -77,7 +77,7 @@ func isRoot(by api.Caller) bool { return by.User == nil }
 func (k *Keeper) find(name string, by api.Caller) (config.Grant, error) {
 	var choices []string
 	isDeclared := false
-	for _, g := range k.cfg.Declared() {
+	for _, g := range k.cfg.Settings.Load().Grants {
 		mayUse := isRoot(by) || slices.Contains(by.MayGive, g.Name) || slices.Contains(by.MayTake, g.Name)
 		if mayUse && g.Name == name {
 			return g, nil

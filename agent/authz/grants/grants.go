@@ -13,8 +13,17 @@ import (
 
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/agent/config"
+	"github.com/curfew-proxy/curfew/agent/config/settings"
 	"github.com/curfew-proxy/curfew/internal/session"
 )
+
+// Cluster is a *fleet.Fleet.
+type Cluster interface {
+	OfferedGrants() []api.GrantNeed
+	ReadersOf(grant string) (all, ssh, clusters []string)
+	// Waiting returns an error while this node cannot take orders.
+	Waiting() error
+}
 
 // Config is what a Keeper needs.
 type Config struct {
@@ -22,16 +31,11 @@ type Config struct {
 	Clock    session.Clock
 	Orders   Orders
 	Recorder Recorder
-	// Declared returns the section "grants" of this node's configuration.
-	Declared func() []config.Grant
-	// Offered and ReadersOf are the methods of catalog.Catalog.
-	Offered   func() []api.GrantNeed
-	ReadersOf func(grant string) (all, ssh, clusters []string)
-	// Waiting returns an error while this node cannot take orders.
-	Waiting func() error
+	Settings *settings.Live
+	Cluster  Cluster
 }
 
-// Orders is an order.Executor.
+// Orders is a *kill.Executor.
 type Orders interface {
 	SpreadGrant(context.Context, session.Cutoff) (unconfirmed []string)
 	Revoke(context.Context, []session.TimedGrant, api.RevokeRequest, api.Caller) api.RevokeResult
@@ -44,7 +48,7 @@ type Recorder interface {
 	RoleMissing(by api.Caller, role, request string)
 }
 
-// Keeper implements control.Grants. It is safe for concurrent use.
+// Keeper implements server.Grants. It is safe for concurrent use.
 type Keeper struct {
 	cfg    Config
 	limits limits
@@ -79,11 +83,11 @@ func (k *Keeper) namesakesAt(g *session.TimedGrant, at time.Time) []api.Grant {
 
 // otherNode returns a hint if only another node declares a grant, and else "".
 func (k *Keeper) otherNode(name string) string {
-	if slices.ContainsFunc(k.cfg.Declared(), func(g config.Grant) bool { return g.Name == name }) {
+	if slices.ContainsFunc(k.cfg.Settings.Load().Grants, func(g config.Grant) bool { return g.Name == name }) {
 		return ""
 	}
 
-	for _, need := range k.cfg.Offered() {
+	for _, need := range k.cfg.Cluster.OfferedGrants() {
 		if need.Name != name {
 			continue
 		}

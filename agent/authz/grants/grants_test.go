@@ -14,6 +14,7 @@ import (
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/agent/config"
 	"github.com/curfew-proxy/curfew/internal/session"
+	"github.com/curfew-proxy/curfew/test/kit/fakesettings"
 )
 
 // rig is a Keeper with a real table. It implements session.Clock, Orders and Recorder.
@@ -57,12 +58,8 @@ func newRig(t *testing.T) *rig {
 	r := &rig{t: t}
 	r.table, _ = session.NewTable(session.TableConfig{Clock: r})
 	r.Keeper = New(Config{Table: r.table, Clock: r, Orders: r, Recorder: r,
-		Declared: func() []config.Grant {
-			return []config.Grant{{Name: "prod", Max: 4 * time.Hour}, {Name: "brief", Max: 10 * time.Minute}}
-		},
-		Offered:   func() []api.GrantNeed { return []api.GrantNeed{{Name: "far", Node: "gw2"}} },
-		ReadersOf: func(string) (_, _, _ []string) { return nil, nil, nil },
-		Waiting:   func() error { return nil },
+		Cluster: r, Settings: fakesettings.Of(config.Config{
+			Grants: []config.Grant{{Name: "prod", Max: 4 * time.Hour}, {Name: "brief", Max: 10 * time.Minute}}}),
 	})
 
 	named := func(name string) *session.Identity {
@@ -264,3 +261,7 @@ func TestRevocationCanArriveFirst(t *testing.T) {
 		}
 	}
 }
+
+func (*rig) OfferedGrants() []api.GrantNeed      { return []api.GrantNeed{{Name: "far", Node: "gw2"}} }
+func (*rig) ReadersOf(string) (_, _, _ []string) { return nil, nil, nil }
+func (*rig) Waiting() error                      { return nil }

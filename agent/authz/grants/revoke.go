@@ -16,7 +16,7 @@ import (
 
 // Revoke ends one grant on all nodes, or all that a person has of one name. An error means that nothing has changed.
 func (k *Keeper) Revoke(ctx context.Context, req api.RevokeRequest, by api.Caller) (api.RevokeResult, error) {
-	if err := k.cfg.Waiting(); err != nil {
+	if err := k.cfg.Cluster.Waiting(); err != nil {
 		return api.RevokeResult{}, err
 	}
 

@@ -32,7 +32,7 @@ func TestPermissionsAreCached(t *testing.T) {
 	r := newRig(t, Config{Cache: 30 * time.Second}, says(`{"decision_id":"d-1","result":true}`))
 	mustAsk(t, r, question(), 1)
 	r.clock.pass(30*time.Second - 1)
-	if decision, err := r.Ask(question()); decision != "d-1" || err != nil || r.outcome(OutcomeCached) != 1 {
+	if decision, err := r.Ask(question()); decision != "d-1" || err != nil || r.outcomes.Of(OutcomeCached) != 1 {
 		t.Errorf("decision %q, error %v, outcomes %v", decision, err, r.outcomes)
 	}
 	r.clock.pass(1)
@@ -177,7 +177,7 @@ func TestTooManyRequests(t *testing.T) {
 	r.waitAsked(t, maxAsking)
 	_, err := r.Ask(other(200))
 	mustDeny(t, err, "64 requests are waiting for it already")
-	if r.outcome(OutcomeBusy) != 1 {
+	if r.outcomes.Of(OutcomeBusy) != 1 {
 		t.Errorf("outcomes %v", r.outcomes)
 	}
 	asking.Go(func() {

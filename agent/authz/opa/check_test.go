@@ -31,7 +31,7 @@ func TestCheckFindsABrokenEngineAtEachReload(t *testing.T) {
 		defer server.Close()
 
 		engines := func(list ...Config) *Engines {
-			es, err := New(list, "gw", hostclock.Clock{}, func(_, _ string) {})
+			es, err := New(list, "gw", hostclock.Clock{}, nil)
 			if err != nil {
 				t.Fatal(err)
 			}

@@ -16,6 +16,7 @@ import (
 
 	"github.com/curfew-proxy/curfew/internal/session"
 	"github.com/curfew-proxy/curfew/internal/trust/jose"
+	"github.com/curfew-proxy/curfew/internal/util/counter"
 )
 
 // Outcomes of a request, for metrics.
@@ -54,7 +55,7 @@ type engine struct {
 	timeout    time.Duration
 	perRequest bool
 	client     *http.Client
-	count      func(outcome string)
+	counts     *counter.Set
 	asking     chan struct{} // holds one element for each request
 	flight     singleflight.Group
 	cache      cache
@@ -78,7 +79,7 @@ func (e *engine) decide(in input, flight *singleflight.Group, since session.Inst
 	}
 	v, err, _ := flight.Do(string(k[:]), func() (any, error) {
 		if a, ok := e.cache.get(k, since); ok {
-			e.count(OutcomeCached)
+			e.counts.Inc(OutcomeCached)
 			return a, nil
 		}
 		asked := e.cache.clock.Boot()
@@ -88,7 +89,7 @@ func (e *engine) decide(in input, flight *singleflight.Group, since session.Inst
 		if err == nil {
 			e.cache.put(k, a, asked)
 		}
-		e.count(outcomeOf(a, err))
+		e.counts.Inc(outcomeOf(a, err))
 		return a, err
 	})
 	return v.(answer), err

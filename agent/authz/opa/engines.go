@@ -13,6 +13,7 @@ import (
 	"github.com/curfew-proxy/curfew/internal/service/servicename"
 	"github.com/curfew-proxy/curfew/internal/session"
 	"github.com/curfew-proxy/curfew/internal/trust/jose"
+	"github.com/curfew-proxy/curfew/internal/util/counter"
 )
 
 // Config of the engine of a service.
@@ -62,8 +63,8 @@ type Engines struct {
 	heard  func(Question, Result) // see Trial; may be nil
 }
 
-// New returns an Engines. Node is the name of this node in requests. Count is called with the outcome of each request, and must not block.
-func New(list []Config, node string, clock session.Clock, count func(service, outcome string)) (*Engines, error) {
+// New returns an Engines. Node is the name of this node in requests. Counts gets the outcome of each request.
+func New(list []Config, node string, clock session.Clock, counts *counter.Set) (*Engines, error) {
 	es := &Engines{node: node, clock: clock, byName: make(map[string]*engine, len(list))}
 	var errs []error
 	for _, c := range list {
@@ -75,7 +76,7 @@ func New(list []Config, node string, clock session.Clock, count func(service, ou
 		es.byName[c.Service] = &engine{
 			url: c.URL, token: c.Token, ca: c.CA, timeout: c.Timeout, client: client, perRequest: c.PerRequest,
 			ownOnly:    c.OwnOnly,
-			count:      func(outcome string) { count(servicename.Plain(c.Service), outcome) },
+			counts:     counts.Part(servicename.Plain(c.Service)),
 			asking:     make(chan struct{}, maxAsking),
 			revalidate: c.Revalidate, reviewing: make(chan struct{}, maxReviewing),
 			cache: cache{life: c.Cache, clock: clock, kept: map[key]kept{}},

@@ -9,12 +9,12 @@ import (
 	"net/http/httptest"
 	"net/netip"
 	"strings"
-	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
 
 	"github.com/curfew-proxy/curfew/internal/session"
+	"github.com/curfew-proxy/curfew/internal/util/counter"
 	"github.com/curfew-proxy/curfew/test/kit"
 	"github.com/curfew-proxy/curfew/test/kit/memnet"
 )
@@ -33,14 +33,7 @@ type rig struct {
 	clock *fakeClock
 	asked atomic.Int64 // requests to the engine
 
-	mu       sync.Mutex
-	outcomes map[string]int
-}
-
-func (r *rig) outcome(name string) int {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	return r.outcomes[name]
+	outcomes *counter.Set
 }
 
 func newRig(t *testing.T, c Config, serve http.HandlerFunc) *rig {
@@ -63,7 +56,7 @@ func newSimulatedRig(t *testing.T, c Config, serve http.HandlerFunc) *rig {
 
 func startRig(t *testing.T, c Config, serve http.HandlerFunc, listen func(http.Handler) (url string)) *rig {
 	t.Helper()
-	r := &rig{clock: &fakeClock{}, outcomes: map[string]int{}}
+	r := &rig{clock: &fakeClock{}}
 	url := listen(http.HandlerFunc(func(w http.ResponseWriter, req *http.Request) {
 		r.asked.Add(1)
 		serve(w, req)
@@ -75,11 +68,9 @@ func startRig(t *testing.T, c Config, serve http.HandlerFunc, listen func(http.H
 		c.Timeout = kit.Patience
 	}
 	var err error
-	r.Engines, err = New([]Config{c}, "node-1", r.clock, func(service, outcome string) {
-		r.mu.Lock()
-		defer r.mu.Unlock()
-		r.outcomes[outcome]++
-	})
+	counts := &counter.Set{}
+	r.outcomes = counts.Part(c.Service)
+	r.Engines, err = New([]Config{c}, "node-1", r.clock, counts)
 	if err != nil {
 		t.Fatal(err)
 	}

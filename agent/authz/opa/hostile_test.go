@@ -78,7 +78,7 @@ func TestAnswers(t *testing.T) {
 			if decision != tc.decision {
 				t.Errorf("decision %q, want %q", decision, tc.decision)
 			}
-			if r.outcome(tc.outcome) != 1 {
+			if r.outcomes.Of(tc.outcome) != 1 {
 				t.Errorf("outcomes %v, want %s", r.outcomes, tc.outcome)
 			}
 		})
@@ -102,7 +102,7 @@ func TestTimeout(t *testing.T) {
 			r := newRig(t, Config{Timeout: 50 * time.Millisecond, Cache: time.Hour}, serve)
 			_, err := r.Ask(question())
 			mustDeny(t, err, "no answer within 50ms")
-			if r.outcome(OutcomeTimeout) != 1 {
+			if r.outcomes.Of(OutcomeTimeout) != 1 {
 				t.Errorf("outcomes %v", r.outcomes)
 			}
 		})

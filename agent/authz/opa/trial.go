@@ -20,7 +20,6 @@ func (es *Engines) Trial(ctx context.Context, clock session.Clock, heard func(Qu
 			url:     e.url, token: e.token, ca: e.ca, timeout: e.timeout, client: e.client, perRequest: e.perRequest,
 			revalidate: e.revalidate,
 			lifetime:   ctx,
-			count:      func(string) {},
 			asking:     make(chan struct{}, maxAsking),
 			reviewing:  make(chan struct{}, maxReviewing),
 			cache:      cache{clock: clock},

@@ -28,18 +28,20 @@ import (
 // askTimeout limits the wait for one round of answers, where the caller has set no time.
 const askTimeout = 3 * time.Second
 
+// Engine is a *replication.Engine.
+type Engine interface {
+	Nodes() []replication.Node
+	Kill(context.Context, []session.ID) []replication.NodeKill
+	Confirm(ctx context.Context, since, until session.Instant) []string
+	Unstored(within time.Duration) error
+}
+
 // Config is what a Confirmer needs.
 type Config struct {
 	Fanout   *fanout.Fanout
 	Standing *standing.Keeper
 	Clock    session.Clock
-
-	// These are the methods of replication.Engine.
-	Nodes        func() []replication.Node
-	Kill         func(context.Context, []session.ID) []replication.NodeKill
-	Confirm      confirmFunc
-	ConfirmUntil func(ctx context.Context, since, until session.Instant) []string
-	Unstored     func(within time.Duration) error
+	Engine   Engine
 }
 
 // Confirmer waits for the members. It is safe for concurrent use.
@@ -90,7 +92,7 @@ type confirmFunc func(ctx context.Context, since session.Instant) []string
 // ended. It marks those that the order passes over.
 func (c *Confirmer) unconfirmed(ctx context.Context, since session.Instant, confirm confirmFunc,
 	list []missingNode) []missingNode {
-	nodes := c.cfg.Nodes() // first, so that a node which appears meanwhile is unconfirmed or unknown
+	nodes := c.cfg.Engine.Nodes() // first, so that a node which appears meanwhile is unconfirmed or unknown
 	if since != 0 {
 		list = c.withNodes(list, confirm(ctx, since))
 	}

@@ -30,24 +30,43 @@ import (
 type site struct {
 	fanouttest.Cluster
 	*Confirmer
-	t *testing.T
+	t      *testing.T
+	engine *engine
+}
+
+type engine struct {
+	members *roster.Roster
+	kill    func() []replication.NodeKill
+	confirm func(until session.Instant) []string // nil: all reachable members confirm
+}
+
+func (e *engine) Unstored(time.Duration) error                              { return nil }
+func (e *engine) Kill(context.Context, []session.ID) []replication.NodeKill { return e.kill() }
+
+func (e *engine) Nodes() (list []replication.Node) {
+	for _, m := range e.members.Others() {
+		list = append(list, replication.Node{Name: string(m.ID), State: replication.MemberState(m.State)})
+	}
+	return list
+}
+
+func (e *engine) Confirm(_ context.Context, _, until session.Instant) []string {
+	if e.confirm != nil {
+		return e.confirm(until)
+	}
+	return roster.IDs(slices.DeleteFunc(e.members.Others(), roster.Member.MayAnswer))
+}
+
+// missing returns the members that don't confirm a kill without sessions.
+func (s *site) missing() []api.KilledNode {
+	return s.Kill(s.t.Context(), api.KillRequest{}, api.KillResult{}, 1, nil)
 }
 
 func newSite(t *testing.T) *site {
 	s := &site{t: t}
 	f, keeper := s.add(0, "gw")
-	nodes := func() (list []replication.Node) {
-		for _, m := range f.Members.Others() {
-			list = append(list, replication.Node{Name: string(m.ID), State: replication.MemberState(m.State)})
-		}
-		return list
-	}
-	unconfirmed := func(context.Context, session.Instant) []string {
-		return roster.IDs(slices.DeleteFunc(f.Members.Others(), roster.Member.MayAnswer))
-	}
-
-	s.Confirmer = New(Config{Fanout: f, Standing: keeper, Clock: hostclock.Clock{},
-		Nodes: nodes, Confirm: unconfirmed})
+	s.engine = &engine{members: f.Members}
+	s.Confirmer = New(Config{Fanout: f, Standing: keeper, Clock: hostclock.Clock{}, Engine: s.engine})
 	return s
 }
 
@@ -92,14 +111,14 @@ func TestRemovalHasAnOutcomeForEachMember(t *testing.T) {
 func TestOrderWaitsForAMemberThatOnlyAnotherNodeKnows(t *testing.T) {
 	s := newSite(t)
 	other := s.addMember(1, "db", nil)
-	if missing := s.Ends(t.Context(), 1); len(missing) > 0 {
+	if missing := s.missing(); len(missing) > 0 {
 		t.Fatalf("all have stored the order, but it names %+v", missing)
 	}
 
 	for n := range 2 * maxUnknown {
 		other.Members.Introduce(roster.Entry{ID: idOf(100 + n), Name: "new"})
 	}
-	missing := s.Ends(t.Context(), 1)
+	missing := s.missing()
 	if len(missing) != maxUnknown || missing[0].Name != "new" || missing[0].State != api.KillSilent {
 		t.Errorf("the order names %d members: %+v", len(missing), missing)
 	}
@@ -112,7 +131,7 @@ func TestAMemberDoesNotConfirmForItsNamesake(t *testing.T) {
 	s.SetState(idOf(1), roster.Down)
 
 	want := map[roster.ID]string{idOf(0): api.KillAcknowledged, idOf(1): api.KillSilent, idOf(2): api.KillAcknowledged}
-	if got := statesOf(s.AllNodes(s.Ends(t.Context(), 1))); !maps.Equal(got, want) {
+	if got := statesOf(s.AllNodes(s.missing())); !maps.Equal(got, want) {
 		t.Errorf("the outcomes are %v, want %v", got, want)
 	}
 }
@@ -143,7 +162,7 @@ func TestKillBlamesNoMemberForTheTimeThatAnotherHasUsed(t *testing.T) {
 				s.SetRoundTrip(roundTrip)
 
 				var nextOrder session.Instant
-				s.cfg.Kill = func(context.Context, []session.ID) []replication.NodeKill {
+				s.engine.kill = func() []replication.NodeKill {
 					time.Sleep(test.takes)
 					nextOrder = s.cfg.Clock.Boot()
 					s.SetState(slow, test.state)
@@ -155,7 +174,7 @@ func TestKillBlamesNoMemberForTheTimeThatAnotherHasUsed(t *testing.T) {
 					}
 					return outcomes
 				}
-				s.cfg.ConfirmUntil = func(_ context.Context, _, until session.Instant) (missing []string) {
+				s.engine.confirm = func(until session.Instant) (missing []string) {
 					if test.silent {
 						missing = append(missing, string(slow))
 					}

@@ -20,25 +20,9 @@ func (c *Confirmer) Kill(ctx context.Context, req api.KillRequest, res api.KillR
 	silent []string) []api.KilledNode {
 	ordered := c.cfg.Clock.Boot() // the kill has raised its cutoffs by now
 	confirm := func(ctx context.Context, since session.Instant) []string {
-		return c.cfg.ConfirmUntil(ctx, since, ordered)
+		return c.cfg.Engine.Confirm(ctx, since, ordered)
 	}
-	return c.confirmKill(ctx, req, res, began, silent, confirm)
-}
 
-// Ends waits until all members have stored this node's ends and cutoffs since an instant. It returns those that have not.
-func (c *Confirmer) Ends(ctx context.Context, since session.Instant) []api.KilledNode {
-	return c.confirmKill(ctx, api.KillRequest{}, api.KillResult{}, since, nil, c.cfg.Confirm)
-}
-
-// Timeout returns how long other nodes may take to end sessions. Unless the request sets it, it grows with the
-// number of sessions, because a node that gets them one by one verifies about two thousand ends a second.
-func Timeout(req api.KillRequest, sessions int) time.Duration {
-	return cmp.Or(req.Timeout.Duration(), replication.KillTimeout+time.Duration(sessions)*time.Millisecond)
-}
-
-// confirmKill is Kill. Confirm covers the changes besides the ends of res.Sessions.
-func (c *Confirmer) confirmKill(ctx context.Context, req api.KillRequest, res api.KillResult, began session.Instant,
-	silent []string, confirm confirmFunc) []api.KilledNode {
 	timeout := Timeout(req, len(res.Sessions))
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
@@ -52,7 +36,7 @@ func (c *Confirmer) confirmKill(ctx context.Context, req api.KillRequest, res ap
 	diskErrors := c.watchDisks(ctx, began, timeout/2)
 	var outcomes []replication.NodeKill
 	if len(res.Sessions) > 0 {
-		outcomes = c.cfg.Kill(ctx, res.Sessions)
+		outcomes = c.cfg.Engine.Kill(ctx, res.Sessions)
 	}
 	missing := c.silentNodes(silent, outcomes, !req.NoWait)
 	if !req.NoWait && !slices.ContainsFunc(outcomes, isUnreported) {
@@ -65,6 +49,12 @@ func (c *Confirmer) confirmKill(ctx context.Context, req api.KillRequest, res ap
 		missing[i].passed = p.passed && quorum.Covers(p.lapsed, hasCutoff)
 	}
 	return append(list, c.killedElsewhere(outcomes, missing, diskErrors())...)
+}
+
+// Timeout returns how long other nodes may take to end sessions. Unless the request sets it, it grows with the
+// number of sessions, because a node that gets them one by one verifies about two thousand ends a second.
+func Timeout(req api.KillRequest, sessions int) time.Duration {
+	return cmp.Or(req.Timeout.Duration(), replication.KillTimeout+time.Duration(sessions)*time.Millisecond)
 }
 
 // killedElsewhere describes the outcomes at other nodes, and the nodes that have not stored the kill.
@@ -111,7 +101,7 @@ func (c *Confirmer) killedAt(k replication.NodeKill) api.KilledNode {
 
 // killSent returns the other nodes for a kill that does not wait for them.
 func (c *Confirmer) killSent() (list []api.KilledNode) {
-	for _, x := range c.cfg.Nodes() {
+	for _, x := range c.cfg.Engine.Nodes() {
 		list = append(list, api.KilledNode{ID: x.Name, Name: c.memberOf(x).Name, State: api.KillSent,
 			Stopped: x.State == replication.Left})
 	}
@@ -130,7 +120,7 @@ func (c *Confirmer) silentNodes(silent []string, outcomes []replication.NodeKill
 		add(k.Node, k.State, k.Acked < k.Sessions || k.State != replication.Alive && k.Silent)
 	}
 	if len(outcomes) == 0 {
-		for _, x := range c.cfg.Nodes() {
+		for _, x := range c.cfg.Engine.Nodes() {
 			add(x.Name, x.State, x.State != replication.Alive && !(asks && mayAnswer(x.State)))
 		}
 	}

@@ -25,7 +25,7 @@ func (c *Confirmer) UnknownMembers(ctx context.Context) []roster.Entry {
 	ctx, cancel := context.WithTimeout(ctx, askTimeout)
 	defer cancel()
 
-	unknown, _ := c.unknownMembers(ctx, c.cfg.Nodes())
+	unknown, _ := c.unknownMembers(ctx, c.cfg.Engine.Nodes())
 	return unknown
 }
 

@@ -38,7 +38,7 @@ func (c *Confirmer) watchDisks(ctx context.Context, began session.Instant,
 		}
 
 		var late []roster.Member
-		for _, x := range c.cfg.Nodes() {
+		for _, x := range c.cfg.Engine.Nodes() {
 			if x.Outbox > 0 {
 				late = append(late, c.memberOf(x))
 			}
@@ -64,7 +64,7 @@ func (c *Confirmer) answerUnstored(_ context.Context, _ roster.ID, request []byt
 	if err != nil {
 		return nil, fmt.Errorf("question about the disk: %w", err)
 	}
-	if failure := c.cfg.Unstored(age); failure != nil {
+	if failure := c.cfg.Engine.Unstored(age); failure != nil {
 		return []byte(failure.Error()), nil
 	}
 	return nil, nil

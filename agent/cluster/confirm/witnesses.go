@@ -52,7 +52,7 @@ func (c *Confirmer) hearWitnesses(ctx context.Context, nodes []replication.Node,
 
 // PassesOver reports whether the witnesses agree that a node, which can be a removed one, serves nobody.
 func (c *Confirmer) PassesOver(ctx context.Context, id roster.ID) bool {
-	nodes := c.cfg.Nodes()
+	nodes := c.cfg.Engine.Nodes()
 	missing := []missingNode{c.missing(string(id), false)}
 	for _, x := range nodes {
 		if !mayAnswer(x.State) {

@@ -162,10 +162,6 @@ func (e *Escrow) Leave() {
 
 // sealKey stores an envelope with the present key, and returns its deposit. It returns none if there are no tokens.
 func (e *Escrow) sealKey() ([]Deposit, error) {
-	if e.cfg.Tokens == nil {
-		return nil, nil
-	}
-
 	e.file.Lock() // first, because an Unlock may be adding tokens
 	defer e.file.Unlock()
 	key, useful := e.cfg.Tokens.Key()
@@ -199,7 +195,7 @@ func (e *Escrow) answerTickets(context.Context, roster.ID, fanout.Nothing) ([]st
 
 // takeSecret opens the envelope that a returned secret fits. There is none if another member was faster.
 func (e *Escrow) takeSecret(secret []byte) error {
-	if len(secret) != secretSize || e.cfg.Tokens == nil {
+	if len(secret) != secretSize {
 		return errors.New("not a secret of this node")
 	}
 
@@ -236,7 +232,7 @@ func (e *Escrow) expireEnvelopes(ctx context.Context) {
 	for _, envelope := range e.envelopes() {
 		longest = max(longest, envelope.Keep)
 	}
-	if longest == 0 || e.cfg.Tokens == nil {
+	if longest == 0 {
 		return
 	}
 	wait.For(ctx, longest)

@@ -98,7 +98,7 @@ func (f *Fanout) handlerFor(r route) handler {
 	return f.handlers[r]
 }
 
-// Serve answers the request of another node. It is replication.Config.Answer.
+// Serve answers the request of another node. It is replication.Host.Answer.
 func (f *Fanout) Serve(ctx context.Context, from string, request []byte) ([]byte, error) {
 	if len(request) == 0 {
 		return nil, errors.New("empty request")

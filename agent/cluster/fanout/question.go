@@ -31,6 +31,9 @@ type Question[Q, A any] struct {
 	Shorten func(*A) bool
 }
 
+// Raw is a question whose caller encodes the request and decodes the answer.
+type Raw = Question[[]byte, []byte]
+
 // Nothing is the type of an empty request or answer.
 type Nothing struct{}
 

@@ -27,8 +27,6 @@ type Config struct {
 
 	// WatchWall calls set at first, and then whenever the wall clock was set, until ctx is done.
 	WatchWall func(ctx context.Context, set func()) error
-	// Changed is called when the result of Table.Missed may have changed. More is by how much it has grown.
-	Changed func(more time.Duration)
 }
 
 // Watcher follows the wall clock, keeps a ledger on the disk, and tells the table which steps count.
@@ -56,12 +54,13 @@ func NewWatcher(cfg Config) *Watcher {
 	return w
 }
 
-// Run works until ctx is done.
-func (w *Watcher) Run(ctx context.Context) error {
+// Run works until ctx is done. It calls changed when the result of Table.Missed may have changed, with how much that
+// has grown.
+func (w *Watcher) Run(ctx context.Context, changed func(more time.Duration)) error {
 	group, ctx := errgroup.WithContext(ctx)
 	group.Go(func() error { return w.cfg.WatchWall(ctx, w.cfg.Ledger.wake) })
 
-	w.cfg.Changed(0) // for the connections of an old process
+	changed(0) // for the connections of an old process
 	for {
 		select {
 		case <-ctx.Done():
@@ -70,7 +69,7 @@ func (w *Watcher) Run(ctx context.Context) error {
 		}
 
 		if before := w.missed; w.apply() {
-			w.cfg.Changed(max(w.missed-before, 0))
+			changed(max(w.missed-before, 0))
 		}
 		if err := atomicfile.Write(w.path(), w.cfg.Ledger.encode(w.cfg.BootID)); err != nil {
 			w.cfg.Log.Warn("clocks not stored: a restart may forget a pause of this host", "error", err)

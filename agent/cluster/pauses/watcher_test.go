@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/curfew-proxy/curfew/internal/session"
+	"github.com/curfew-proxy/curfew/test/kit/faketable"
 )
 
 const admitted session.Reason = ""
@@ -35,19 +36,20 @@ func onHost(t *testing.T, test func(*testing.T, *host)) {
 	synctest.Test(t, func(t *testing.T) {
 		h := &host{t: t, started: time.Now()}
 		h.ledger = NewLedger(session.Origin{}, h)
-		h.Table, _ = session.NewTable(session.TableConfig{Clock: h, OnEnd: func(session.Ending) { h.ended.Add(1) },
+		h.Table, _ = session.NewTable(session.TableConfig{Clock: h, Observer: &faketable.Hooks{
+			OnEnd: func(session.Ending) { h.ended.Add(1) },
 			OnSuspend: func(s session.Suspension) {
 				if session.ReasonOf(s.Err) == session.ReasonClockStep {
 					h.cut.Add(int64(len(s.Conns)))
 				}
-			}})
+			}}})
 		w := NewWatcher(Config{Ledger: h.ledger, Table: h.Table, Dir: t.TempDir(), Log: slog.New(slog.DiscardHandler),
-			WatchWall: func(context.Context, func()) error { return nil }, Changed: func(time.Duration) {}})
+			WatchWall: func(context.Context, func()) error { return nil }})
 
 		var running sync.WaitGroup
 		t.Cleanup(running.Wait)
 		running.Go(func() { _ = h.Run(t.Context()) }) // both return nil
-		running.Go(func() { _ = w.Run(t.Context()) })
+		running.Go(func() { _ = w.Run(t.Context(), func(time.Duration) {}) })
 		test(t, h)
 	})
 }

@@ -141,7 +141,7 @@ func (list items) without(hashes []uint64) items {
 }
 
 func (e *Engine) documents() (list items) {
-	for _, d := range e.cfg.Documents() {
+	for _, d := range e.cfg.Host.Documents() {
 		if it, ok := e.encoded(encodeDocument(d)); ok {
 			list = append(list, it)
 		}

@@ -11,10 +11,10 @@ import (
 	"github.com/curfew-proxy/curfew/agent/cluster/replication/wire"
 )
 
-// MaxAnswer is the maximum length of the result of Config.Answer, in bytes.
+// MaxAnswer is the maximum length of the result of Host.Answer, in bytes.
 const MaxAnswer = maxChunk
 
-// Ask calls Config.Answer of another node, and returns the answer. The request may be as long as an answer, but
+// Ask calls Host.Answer of another node, and returns the answer. The request may be as long as an answer, but
 // earlier releases take only 60 KiB. Ask gives up after 10 seconds without progress.
 func (e *Engine) Ask(ctx context.Context, node string, request []byte) ([]byte, error) {
 	p := e.peer(node)
@@ -42,7 +42,7 @@ func (e *Engine) serveAsk(ctx context.Context, p *peer, body []byte) (proto.Mess
 	if len(m.Data) > maxChunk {
 		return nil, fmt.Errorf("request: %w", errTooLong)
 	}
-	answer, err := e.cfg.Answer(ctx, p.name, m.Data)
+	answer, err := e.cfg.Host.Answer(ctx, p.name, m.Data)
 	if err == nil && len(answer) > MaxAnswer {
 		err = fmt.Errorf("answer: %w", errTooLong)
 	}

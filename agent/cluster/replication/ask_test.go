@@ -12,7 +12,7 @@ import (
 func TestAsk(t *testing.T) {
 	simulate(t, func(t *testing.T) {
 		s := newSim(t, 3, func(c *Config) {
-			c.Answer = func(_ context.Context, from string, request []byte) ([]byte, error) {
+			hostOf(c).answer = func(_ context.Context, from string, request []byte) ([]byte, error) {
 				switch string(request) {
 				case "no":
 					return nil, errors.New("no")

@@ -38,7 +38,7 @@ var errNotCovered = errors.New("the node has not ended and stored all sessions")
 type bulk struct {
 	ids  []session.ID
 	end  session.End
-	made session.Instant // the items that may follow count as made then: see Engine.ConfirmUntil
+	made session.Instant // the items that may follow count as made then: see Engine.Confirm
 }
 
 // newBulk returns nil if there are few sessions, or their ends differ.

@@ -69,7 +69,7 @@ func TestLargeKillIsStoredAndReported(t *testing.T) {
 				s.ready(t)
 				n0, ids := s.nodes["n0"], s.createMany(t, 2*killWindow+1)
 				s.nodes["n1"].store.takes(100 * time.Millisecond)
-				before := n0.counted(CountSent)
+				before := n0.counts.Of(CountSent)
 				n0.announce(t, ids)
 				for _, r := range n0.engine.Kill(t.Context(), ids) {
 					want := map[string]int{"n2": len(ids)}[r.Node]
@@ -77,7 +77,7 @@ func TestLargeKillIsStoredAndReported(t *testing.T) {
 						t.Errorf("%+v", r)
 					}
 				}
-				if sent := n0.counted(CountSent) - before; !older && sent > 10 {
+				if sent := n0.counts.Of(CountSent) - before; !older && sent > 10 {
 					t.Errorf("%d packets were sent", sent)
 				}
 				s.same(t, 5*time.Second)
@@ -132,7 +132,7 @@ func TestConfirmWaitsForAnnouncements(t *testing.T) {
 		s.nodes["n1"].store.takes(time.Second)
 		since := n0.clock.Boot()
 		n0.announce(t, ids)
-		if left := n0.engine.Confirm(t.Context(), since); len(left) > 0 || !s.nodes["n1"].store.hasEnds(ids) {
+		if left := n0.engine.Confirm(t.Context(), since, session.Forever); len(left) > 0 || !s.nodes["n1"].store.hasEnds(ids) {
 			t.Errorf("not confirmed by %v, or not stored", left)
 		}
 	})
@@ -158,9 +158,9 @@ func TestStalledAnnouncementIsFollowedByItems(t *testing.T) {
 		n0.announce(t, ids)
 		time.Sleep(100 * time.Millisecond)
 		s.setDeaf("n1", false) // the request stays without an answer
-		before := n0.counted(CountSent)
+		before := n0.counts.Of(CountSent)
 		time.Sleep(500 * time.Millisecond)
-		if sent := n0.counted(CountSent) - before; sent < minBulk/32 { // a comparison can bring the ends too, by chance
+		if sent := n0.counts.Of(CountSent) - before; sent < minBulk/32 { // a comparison can bring the ends too, by chance
 			t.Errorf("%d packets cannot hold the items", sent)
 		}
 		if !s.nodes["n1"].store.hasEnds(ids) || n0.engine.bulks.Load() != 0 {

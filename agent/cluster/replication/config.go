@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/curfew-proxy/curfew/internal/session"
+	"github.com/curfew-proxy/curfew/internal/util/counter"
 )
 
 // Network sends messages between members, and guarantees the name of the sender. It is safe for concurrent use.
@@ -63,66 +64,63 @@ type Outcome struct {
 	Statements session.Statements // that were running on the connections
 }
 
-// Config configures an Engine. Only Peers, Alone, Comparing and CaughtUp are optional. The engine calls the functions
-// without locks. They must not block, unless their comments allow it.
+// Host is the node that an Engine works for. The engine calls its methods without locks. They must not block, unless
+// their comments allow it.
+type Host interface {
+	// IsFormer reports whether a node was removed from the cluster. It must say so before Engine.Forget is called, and
+	// must not call the engine.
+	IsFormer(node string) bool
+
+	// Outcome waits until the connections of sessions have been destroyed that another node has ended.
+	Outcome(context.Context, []EndedSession) (Outcome, error)
+	// Resolve returns the sessions that match a request of another node. It may block. It is called once for each 65,536
+	// sessions.
+	Resolve(ctx context.Context, request []byte) ([]session.ID, error)
+	// Answer answers a call of Engine.Ask at another node. It may block.
+	Answer(ctx context.Context, from string, request []byte) ([]byte, error)
+	// Documents returns all documents for the other nodes, each with at most 60 KiB.
+	Documents() []Document
+	// TakeDocument gets those of other nodes, also known and forged ones. It may block.
+	TakeDocument(from string, d Document) error
+
+	// Comparing is called before each comparison with a node, which fails with its error. It may block. Due is false for
+	// the regular comparisons with random nodes. The engine calls done if the comparison was complete.
+	Comparing(ctx context.Context, node string, due bool) (done func(), err error)
+	// HasCaughtUp is a further condition for Engine.Ready. It is asked after comparisons and removals.
+	HasCaughtUp() bool
+
+	// SkewChanged is called when the wall clocks of this node and another differ by more than a second, and when that is over.
+	SkewChanged(Skew)
+	// MajorityChanged is called when a majority stops answering, and when it answers again.
+	MajorityChanged(Majority)
+	// BecameReady is called once.
+	BecameReady()
+}
+
+// Config configures an Engine. Only Peers, Alone and Counts are optional.
 type Config struct {
 	Clock      session.Clock
 	Timebase   *Timebase // knows this node's Origin
 	Table      *session.Table
 	Network    Network
 	Membership Membership
+	Host       Host
 
 	// Peers are the names of the other members when this node last ran. Alone means that the engine is ready at once, without
 	// comparing its sessions with another node.
 	Peers []string
 	Alone bool
-	// Removed reports whether a node was removed from the cluster. It must say so before Engine.Forget is called, and
-	// must not call the engine.
-	Removed func(node string) bool
 
-	// Outcome waits until the connections of sessions have been destroyed that another node has ended.
-	Outcome func(context.Context, []EndedSession) (Outcome, error)
-	// Resolve returns the sessions that match a request of another node. It may block. It is called once for each 65,536
-	// sessions.
-	Resolve func(ctx context.Context, request []byte) ([]session.ID, error)
-	// Answer answers a call of Engine.Ask at another node. It may block.
-	Answer func(ctx context.Context, from string, request []byte) ([]byte, error)
-	// Documents returns all documents for the other nodes, each with at most 60 KiB. Document gets those of other nodes,
-	// also known and forged ones. It may block.
-	Documents func() []Document
-	Document  func(from string, d Document) error
-
-	// Comparing is called before each comparison with a node, which fails with its error. It may block. Due is false for
-	// the regular comparisons with random nodes. The engine calls done if the comparison was complete.
-	Comparing func(ctx context.Context, node string, due bool) (done func(), err error)
-	// CaughtUp is a further condition for Engine.Ready. It is asked after comparisons and removals.
-	CaughtUp func() bool
-
-	// OnSkew is called when the wall clocks of this node and another differ by more than a second, and when that is over.
-	// OnMajority is called when a majority stops answering, and when it answers again. OnReady is called once.
-	OnSkew     func(Skew)
-	OnMajority func(Majority)
-	OnReady    func()
-
-	Count func(name string, n int) // adds n to a counter
-	Log   *slog.Logger
+	Counts *counter.Set
+	Log    *slog.Logger
 }
 
 func (c *Config) validate() error {
 	switch {
-	case c.Clock == nil, c.Timebase == nil, c.Table == nil, c.Network == nil, c.Membership == nil:
-		return errors.New("replication: Clock, Timebase, Table, Network and Membership are required")
+	case c.Clock == nil, c.Timebase == nil, c.Table == nil, c.Network == nil, c.Membership == nil, c.Host == nil:
+		return errors.New("replication: Clock, Timebase, Table, Network, Membership and Host are required")
 	case !validNode(c.Timebase.Self().Node):
 		return errors.New("replication: the timebase's node needs a name of 1 to 64 bytes")
-	}
-	if c.Comparing == nil {
-		c.Comparing = func(context.Context, string, bool) (func(), error) { return func() {}, nil }
-	}
-	if c.Removed == nil {
-		c.Removed = func(string) bool { return false }
-	}
-	if c.CaughtUp == nil {
-		c.CaughtUp = func() bool { return true }
 	}
 	return nil
 }

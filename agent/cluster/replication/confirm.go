@@ -4,7 +4,6 @@ package replication
 
 import (
 	"context"
-	"math"
 	"slices"
 	"time"
 
@@ -14,30 +13,18 @@ import (
 // confirmEvery is how often Confirm looks at the outboxes.
 const confirmEvery = time.Millisecond
 
-// Confirm waits until all other nodes have stored the ends and cutoffs that this node has made since an instant, or ctx
-// is done. It returns the nodes for which that is not certain, by name. It does not wait for nodes that were dead or
-// stopped at any time since then: they learn of the ends by a comparison, which nobody acknowledges.
-func (e *Engine) Confirm(ctx context.Context, since session.Instant) (unconfirmed []string) {
-	return e.confirm(ctx, since, math.MaxInt64, true)
-}
-
-// ConfirmCutoffs is Confirm after Kill. The ends of a large kill may not fit into an outbox, but Kill has delivered them.
-func (e *Engine) ConfirmCutoffs(ctx context.Context, since session.Instant) (unconfirmed []string) {
-	return e.ConfirmUntil(ctx, since, math.MaxInt64)
-}
-
-// ConfirmUntil is ConfirmCutoffs for the changes up to a second instant. It does not wait for those of later orders,
-// which can keep the outbox of a healthy node busy for any time.
-func (e *Engine) ConfirmUntil(ctx context.Context, since, until session.Instant) (unconfirmed []string) {
-	return e.confirm(ctx, since, until, false)
-}
-
-func (e *Engine) confirm(ctx context.Context, since, until session.Instant, ends bool) (unconfirmed []string) {
+// Confirm waits until all other nodes have stored the ends and cutoffs that this node has made between two instants, or
+// ctx is done. It returns the nodes for which that is not certain, by name. Call it after Kill, which delivers the ends
+// that do not fit into an outbox.
+//
+// It does not wait for later changes, which can keep the outbox of a healthy node busy for any time. Nor does it wait for
+// nodes that were dead or stopped in between: they learn of the ends by a comparison, which nobody acknowledges.
+func (e *Engine) Confirm(ctx context.Context, since, until session.Instant) (unconfirmed []string) {
 	waiting := e.allPeers()
 	for {
 		waiting = slices.DeleteFunc(waiting, func(p *peer) bool {
-			announcing := p.isAnnouncing(until)                // before the outbox, into which a failed announcement goes
-			busy, dropped := p.outbox.urgentState(until, ends) // first, because an outbox that is closed is empty, too
+			announcing := p.isAnnouncing(until)          // before the outbox, into which a failed announcement goes
+			busy, dropped := p.outbox.urgentState(until) // first, because an outbox that is closed is empty, too
 			if dropped >= since || !p.wasToldSince(since) {
 				unconfirmed = append(unconfirmed, p.name)
 				return true

@@ -33,7 +33,7 @@ func TestConfirm(t *testing.T) {
 			t.Helper()
 			ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 			defer cancel()
-			if got := here.engine.Confirm(ctx, since); !slices.Equal(got, want) {
+			if got := here.engine.Confirm(ctx, since, session.Forever); !slices.Equal(got, want) {
 				t.Errorf("unconfirmed: %v, want %v", got, want)
 			}
 		}
@@ -59,7 +59,7 @@ func TestConfirm(t *testing.T) {
 	})
 }
 
-// An end that did not fit into an outbox is not confirmed. That does not fail a kill, which delivers its ends itself.
+// An end that did not fit into an outbox does not fail a kill, which delivers its ends itself.
 func TestConfirmAfterAnOverflow(t *testing.T) {
 	simulate(t, func(t *testing.T) {
 		s := newSim(t, 2, nil)
@@ -69,10 +69,7 @@ func TestConfirmAfterAnOverflow(t *testing.T) {
 		for range limits[classUrgent] + 1 { // due later, so that none is sent
 			o.put(sessionKey(session.NewID()), item{kind: wire.Item_REVOKE}, since.Add(time.Hour), nil, nil)
 		}
-		if got := e.Confirm(t.Context(), since); len(got) != 1 {
-			t.Errorf("unconfirmed ends: %v", got)
-		}
-		if got := e.ConfirmCutoffs(t.Context(), since); len(got) != 0 {
+		if got := e.Confirm(t.Context(), since, session.Forever); len(got) != 0 {
 			t.Errorf("unconfirmed cutoffs: %v", got)
 		}
 	})
@@ -108,10 +105,10 @@ func TestConfirmUntilIgnoresLaterOrders(t *testing.T) {
 
 		timedOut, cancel := context.WithTimeout(t.Context(), 0)
 		defer cancel()
-		if got := e.ConfirmUntil(timedOut, since, until); len(got) != 0 {
+		if got := e.Confirm(timedOut, since, until); len(got) != 0 {
 			t.Errorf("unconfirmed: %v", got)
 		}
-		if got := e.ConfirmUntil(timedOut, since, e.cfg.Clock.Boot()); len(got) != 2 {
+		if got := e.Confirm(timedOut, since, e.cfg.Clock.Boot()); len(got) != 2 {
 			t.Errorf("only %v lack the later orders", got)
 		}
 	})
@@ -151,7 +148,7 @@ func TestConfirmUntilWaitsForAReplacement(t *testing.T) {
 
 				ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 				defer cancel()
-				if got := e.ConfirmUntil(ctx, since, until); !slices.Equal(got, []string{"n1"}) {
+				if got := e.Confirm(ctx, since, until); !slices.Equal(got, []string{"n1"}) {
 					t.Errorf("unconfirmed: %v, want n1", got)
 				}
 			})
@@ -181,7 +178,7 @@ func TestConfirmUntilWaitsForTheItemsOfAFailedAnnouncement(t *testing.T) {
 
 		ctx, cancel := context.WithTimeout(t.Context(), KillTimeout)
 		defer cancel()
-		if got := e.ConfirmUntil(ctx, now, now); !slices.Equal(got, []string{"n1"}) {
+		if got := e.Confirm(ctx, now, now); !slices.Equal(got, []string{"n1"}) {
 			t.Errorf("unconfirmed: %v, want n1", got)
 		}
 	})

@@ -62,7 +62,7 @@ func TestFewOfManyCutoffs(t *testing.T) {
 		if few := bytes.Load(); few > all/10 {
 			t.Errorf("%d bytes for 20 cutoffs, %d for %d", few, all, many)
 		}
-		if bad := a.counted(CountMalformed) + b.counted(CountMalformed) + a.counted(CountRoundErrors) + b.counted(CountRoundErrors); bad > 0 {
+		if bad := a.counts.Of(CountMalformed) + b.counts.Of(CountMalformed) + a.counts.Of(CountRoundErrors) + b.counts.Of(CountRoundErrors); bad > 0 {
 			t.Errorf("%d errors", bad)
 		}
 	})

@@ -123,7 +123,7 @@ func (e *Engine) peer(name string) *peer {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	p := e.peers[name]
-	if p == nil && len(e.peers) < maxPeers && !e.cfg.Removed(name) {
+	if p == nil && len(e.peers) < maxPeers && !e.cfg.Host.IsFormer(name) {
 		p = newPeer(name)
 		e.peers[name] = p
 	}
@@ -225,7 +225,7 @@ func (e *Engine) Forget(node string) {
 }
 
 // Ready reports whether this node may accept clients. After a start it must first compare its sessions with half of the other
-// nodes, but at most four. Config.CaughtUp can ask for more.
+// nodes, but at most four. Host.HasCaughtUp can ask for more.
 func (e *Engine) Ready() bool {
 	e.mu.Lock()
 	defer e.mu.Unlock()
@@ -258,7 +258,7 @@ func (e *Engine) becomeReady() {
 	if e.MissingComparisons() > 0 {
 		return
 	}
-	if !e.cfg.CaughtUp() {
+	if !e.cfg.Host.HasCaughtUp() {
 		return
 	}
 	e.mu.Lock()
@@ -266,7 +266,7 @@ func (e *Engine) becomeReady() {
 	e.ready = true
 	e.mu.Unlock()
 	if !was {
-		e.cfg.OnReady()
+		e.cfg.Host.BecameReady()
 	}
 }
 
@@ -275,7 +275,7 @@ func (e *Engine) writer() *stateWriter { return newStateWriter(e.self, e.epoch, 
 
 // send sends a packet, which may get lost.
 func (e *Engine) send(to string, data []byte) {
-	e.cfg.Count(CountSent, 1)
+	e.cfg.Counts.Inc(CountSent)
 	_ = e.cfg.Network.Send(to, data) // like a lost packet
 }
 
@@ -286,10 +286,10 @@ func (e *Engine) deliver(p *peer, now session.Instant) session.Instant {
 		e.send(p.name, b)
 	}
 	if again > 0 {
-		e.cfg.Count(CountRetransmits, again)
+		e.cfg.Counts.Add(CountRetransmits, again)
 	}
 	if p.outbox.overflowed() {
-		e.cfg.Count(CountOverflow, 1)
+		e.cfg.Counts.Inc(CountOverflow)
 		p.mu.Lock()
 		p.appeared = true
 		p.mu.Unlock()

@@ -233,6 +233,6 @@ func (e *Engine) noteWall(p *peer, ahead, trip time.Duration) {
 	is := p.skewed
 	p.mu.Unlock()
 	if is != was {
-		e.cfg.OnSkew(Skew{Node: p.name, Ahead: ahead, Alarm: is})
+		e.cfg.Host.SkewChanged(Skew{Node: p.name, Ahead: ahead, Alarm: is})
 	}
 }

@@ -16,10 +16,10 @@ func TestClocksAreCompared(t *testing.T) {
 		s := newSim(t, 5, nil)
 		s.ready(t)
 		time.Sleep(time.Second)
-		before := s.nodes["n0"].counted(CountSent)
+		before := s.nodes["n0"].counts.Of(CountSent)
 		time.Sleep(10 * time.Second)
 		// An idle node begins an exchange with each peer every second, and answers as many.
-		if sent := s.nodes["n0"].counted(CountSent) - before; sent < 72 || sent > 88 {
+		if sent := s.nodes["n0"].counts.Of(CountSent) - before; sent < 72 || sent > 88 {
 			t.Errorf("%d packets in ten idle seconds", sent)
 		}
 		for _, n := range s.nodes {
@@ -71,7 +71,7 @@ func TestWallClocksOnlyAlarm(t *testing.T) {
 		s := newSim(t, 2, nil)
 		s.nodes["n0"].down()
 		s.nodes["n0"].conf = func(c *Config) {
-			c.OnSkew = func(k Skew) { mu.Lock(); alarms = append(alarms, k); mu.Unlock() }
+			hostOf(c).skew = func(k Skew) { mu.Lock(); alarms = append(alarms, k); mu.Unlock() }
 		}
 		s.nodes["n0"].start()
 		s.ready(t)
@@ -96,7 +96,7 @@ func TestWallClocksOnlyAlarm(t *testing.T) {
 
 func TestSkewDoesNotFlap(t *testing.T) {
 	var alarms int
-	e := &Engine{cfg: Config{OnSkew: func(Skew) { alarms++ }}}
+	e := &Engine{cfg: Config{Host: &fakeHost{skew: func(Skew) { alarms++ }}}}
 	p := newPeer("b")
 	for _, ms := range []int{900, 1050, 990, 1010, 950, 1001, 890, 950, 999} {
 		e.noteWall(p, time.Duration(ms)*time.Millisecond, 0)

@@ -40,7 +40,7 @@ func newFinds() *finds {
 func (e *Engine) Find(key session.Key) bool {
 	found, _, _ := e.finds.running.Do(string(key[:]), func() (any, error) {
 		if !e.finds.allow(key, e.cfg.Clock.Boot()) {
-			e.cfg.Count(CountFindsLimited, 1)
+			e.cfg.Counts.Inc(CountFindsLimited)
 			return false, nil
 		}
 		found := e.ask(key)
@@ -71,7 +71,7 @@ func (s *finds) miss(key session.Key, now session.Instant) {
 
 // ask asks all nodes for a key, and reports whether one of them knows it.
 func (e *Engine) ask(key session.Key) bool {
-	e.cfg.Count(CountFinds, 1)
+	e.cfg.Counts.Inc(CountFinds)
 	ctx, cancel := context.WithTimeout(e.lifetime, findTimeout)
 	defer cancel()
 	live := e.livePeers()
@@ -83,7 +83,7 @@ func (e *Engine) ask(key session.Key) bool {
 	for range live { // wait for every goroutine
 		if <-answers && !found {
 			found = true
-			e.cfg.Count(CountFound, 1)
+			e.cfg.Counts.Inc(CountFound)
 			cancel()
 		}
 	}

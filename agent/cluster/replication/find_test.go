@@ -37,7 +37,7 @@ func TestFind(t *testing.T) {
 		if _, err := n2.table.ByKey(v.Key); err != nil {
 			t.Error(err)
 		}
-		if n := n2.counted(CountFinds); n != 1 {
+		if n := n2.counts.Of(CountFinds); n != 1 {
 			t.Errorf("others were asked %d times for one key", n)
 		}
 		start := time.Now()
@@ -46,14 +46,14 @@ func TestFind(t *testing.T) {
 				t.Error("found a key that no node knows")
 			}
 		}
-		if took := time.Since(start); took > 100*time.Millisecond || n2.counted(CountFinds) != 2 {
-			t.Errorf("a stranger made the cluster work %d times, %v", n2.counted(CountFinds)-1, took)
+		if took := time.Since(start); took > 100*time.Millisecond || n2.counts.Of(CountFinds) != 2 {
+			t.Errorf("a stranger made the cluster work %d times, %v", n2.counts.Of(CountFinds)-1, took)
 		}
 		for i := range 1000 {
 			n2.engine.Find(session.Key{1, byte(i), byte(i >> 8), 1})
 		}
 		spent := time.Since(start).Seconds()
-		if n, most := n2.counted(CountFinds), findBurst+int(findPerSec*spent)+2; n > most || n2.counted(CountFindsLimited) == 0 {
+		if n, most := n2.counts.Of(CountFinds), findBurst+int(findPerSec*spent)+2; n > most || n2.counts.Of(CountFindsLimited) == 0 {
 			t.Errorf("strangers made the cluster work %d times in %v s", n, spent)
 		}
 		// A node that does not answer delays the search by at most a second.
@@ -71,7 +71,7 @@ func TestResolve(t *testing.T) {
 	simulate(t, func(t *testing.T) {
 		s := newSim(t, 4, func(c *Config) {
 			name := c.Timebase.Self().Node
-			c.Resolve = func(_ context.Context, request []byte) ([]session.ID, error) {
+			hostOf(c).resolve = func(_ context.Context, request []byte) ([]session.ID, error) {
 				if string(request) == "fail" {
 					return nil, errors.New("no such service")
 				}
@@ -108,7 +108,7 @@ func TestResolveMoreThanFitsInAReply(t *testing.T) {
 		}
 		simulate(t, func(t *testing.T) {
 			s := newSim(t, 2, func(c *Config) {
-				c.Resolve = func(context.Context, []byte) ([]session.ID, error) { return slices.Concat(all, all[:3]), nil }
+				hostOf(c).resolve = func(context.Context, []byte) ([]session.ID, error) { return slices.Concat(all, all[:3]), nil }
 			})
 			s.ready(t)
 			ids, silent := s.nodes["n0"].engine.Resolve(t.Context(), []byte("group=all"))

@@ -153,7 +153,7 @@ func (e *Engine) merge(batch []arrival, records []session.Record, indexes []int,
 	result, err := e.cfg.Table.Merge(records)
 	e.recent.add(result.Ended, e.cfg.Clock.Boot())
 	if err != nil {
-		e.cfg.Count(CountMergeErrors, 1)
+		e.cfg.Counts.Inc(CountMergeErrors)
 		e.cfg.Log.Error("sessions of other nodes not stored", "error", err)
 	}
 	unknown := map[session.ID]bool{}
@@ -181,7 +181,7 @@ func (e *Engine) merge(batch []arrival, records []session.Record, indexes []int,
 func (e *Engine) knowsClock(a *arrival) bool {
 	_, _, ok := e.cfg.Timebase.Offset(a.rec.Origin)
 	if !ok {
-		e.cfg.Count(CountNoClock, 1)
+		e.cfg.Counts.Inc(CountNoClock)
 		e.askClock(a.peer)
 	}
 	return ok
@@ -195,13 +195,13 @@ func (e *Engine) applyCutoff(a *arrival) bool {
 		return false // checked when it was received
 	}
 	if _, _, ok := e.cfg.Timebase.Offset(w.Origin); !ok && w.NeedsClock() && (w.Fresh == 0 || !a.clockless) {
-		e.cfg.Count(CountNoClock, 1)
+		e.cfg.Counts.Inc(CountNoClock)
 		e.askClock(a.peer)
 		return false
 	}
 	news, err := e.raise(w)
 	if err != nil {
-		e.cfg.Count(CountMergeErrors, 1)
+		e.cfg.Counts.Inc(CountMergeErrors)
 		e.noteUnstored(err)
 		e.cfg.Log.Error("cutoff of another node not stored", "subject", w.Subject, "error", err)
 		return false
@@ -212,13 +212,13 @@ func (e *Engine) applyCutoff(a *arrival) bool {
 	return true
 }
 
-// applyDocument calls Config.Document. A refused document counts as applied, so that the sender does not send it again.
+// applyDocument calls Host.TakeDocument. A refused document counts as applied, so that the sender does not send it again.
 func (e *Engine) applyDocument(a *arrival) bool {
 	d, err := a.it.document()
 	if err != nil {
 		return false
 	}
-	if err := e.cfg.Document(a.from, d); err != nil {
+	if err := e.cfg.Host.TakeDocument(a.from, d); err != nil {
 		e.cfg.Log.Warn("document of another node refused", "from", a.from, "kind", d.Kind, "error", err)
 	}
 	return true

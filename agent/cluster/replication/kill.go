@@ -193,7 +193,7 @@ func (t *killTask) results() []NodeKill {
 	}
 	slices.SortFunc(list, func(a, b NodeKill) int { return cmp.Compare(a.Node, b.Node) })
 	if slices.ContainsFunc(list, func(n NodeKill) bool { return n.Silent }) {
-		t.engine.cfg.Count(CountKillsSilent, 1)
+		t.engine.cfg.Counts.Inc(CountKillsSilent)
 	}
 	return list
 }

@@ -11,7 +11,7 @@ import (
 	"github.com/curfew-proxy/curfew/internal/session"
 )
 
-// Changed sends a change of a session to all nodes. Call it from session.TableConfig.OnChange. It does not block.
+// Changed sends a change of a session to all nodes. Call it from session.Peers.Changed. It does not block.
 func (e *Engine) Changed(r session.Record) {
 	switch {
 	case r.Revoked != nil:
@@ -32,7 +32,7 @@ func (e *Engine) Changed(r session.Record) {
 	}
 }
 
-// Validated sends a session that the provider has confirmed to all nodes. Call it from session.TableConfig.OnValidate.
+// Validated sends a session that the provider has confirmed to all nodes. Call it from session.Peers.Validated.
 func (e *Engine) Validated(r session.Record) {
 	if it, ok := e.encoded(encodeCreate(&r)); ok {
 		e.tell(sessionKey(r.ID), it, 0, nil)
@@ -45,7 +45,7 @@ func revokeName(id session.ID) string { return "r/" + string(id[:]) }
 // encoded returns false and logs the error if an item could not be encoded.
 func (e *Engine) encoded(it item, err error) (item, bool) {
 	if err != nil {
-		e.cfg.Count(CountTooLong, 1)
+		e.cfg.Counts.Inc(CountTooLong)
 		e.cfg.Log.Error("session not sent to other nodes", "error", err)
 	}
 	return it, err == nil

@@ -26,8 +26,8 @@ type outbox struct {
 	byNumber map[uint64]*outgoing
 	classes  [classCount]class
 	overflow bool // items were dropped
-	// The latest instants at which a dropped REVOKE and a dropped CUTOFF were due.
-	droppedEnd, droppedCutoff session.Instant
+	// The latest instant at which a dropped CUTOFF was due.
+	droppedCutoff session.Instant
 }
 
 // outboxKey identifies the subject of an item.
@@ -161,10 +161,7 @@ func (o *outbox) dropLocked(c int) {
 			continue
 		}
 		o.removeLocked(g)
-		switch g.it.kind {
-		case wire.Item_REVOKE:
-			o.droppedEnd = max(o.droppedEnd, g.due)
-		case wire.Item_CUTOFF:
+		if g.it.kind == wire.Item_CUTOFF {
 			o.droppedCutoff = max(o.droppedCutoff, g.due)
 		}
 	}
@@ -313,17 +310,13 @@ func (o *outbox) length() int {
 }
 
 // urgentState reports whether items that end sessions, and were made until an instant, still wait for their
-// acknowledgement. Dropped is when the last dropped cutoff was due, or with ends also the last dropped end.
-func (o *outbox) urgentState(until session.Instant, ends bool) (waiting bool, dropped session.Instant) {
+// acknowledgement. Dropped is when the last dropped cutoff was due.
+func (o *outbox) urgentState(until session.Instant) (waiting bool, dropped session.Instant) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	c := &o.classes[classUrgent]
-	if dropped = o.droppedCutoff; ends {
-		dropped = max(dropped, o.droppedEnd)
-	}
-
 	isAwaited := func(g *outgoing) bool { return g.made <= until }
-	return slices.ContainsFunc(c.sent, isAwaited) || slices.ContainsFunc(c.fresh, isAwaited), dropped
+	return slices.ContainsFunc(c.sent, isAwaited) || slices.ContainsFunc(c.fresh, isAwaited), o.droppedCutoff
 }
 
 // overflowed reports whether items were dropped since the last call.

@@ -136,7 +136,7 @@ func (e *Engine) quorumLoop(ctx context.Context) {
 		m := e.quorum.count(now, answerTimeout+turn, func(node string) session.Instant { return e.answered(node, now, turn) })
 		if m.Have != reported {
 			reported = m.Have
-			e.cfg.OnMajority(m)
+			e.cfg.Host.MajorityChanged(m)
 		}
 	}
 }

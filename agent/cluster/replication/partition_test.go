@@ -81,7 +81,7 @@ func TestMinorityIsReported(t *testing.T) {
 		n4.down()
 		n4.conf = func(c *Config) {
 			c.Peers = []string{"n0", "n1", "n2", "n3"}
-			c.OnMajority = func(m Majority) { mu.Lock(); told = append(told, m); mu.Unlock() }
+			hostOf(c).majority = func(m Majority) { mu.Lock(); told = append(told, m); mu.Unlock() }
 		}
 		n4.start()
 		s.ready(t)
@@ -150,7 +150,7 @@ func TestMajorityIsReportedInOrder(t *testing.T) {
 			if c.Timebase.Self().Node != "n0" {
 				return
 			}
-			c.OnMajority = func(m Majority) {
+			hostOf(c).majority = func(m Majority) {
 				if !m.Have {
 					time.Sleep(time.Millisecond) // gives the other change time to overtake this one
 				}

@@ -10,7 +10,7 @@ import (
 // Receive handles a packet from a member. It owns data, and does not block.
 func (e *Engine) Receive(from string, data []byte) {
 	now := e.cfg.Clock.Boot()
-	e.cfg.Count(CountReceived, 1)
+	e.cfg.Counts.Inc(CountReceived)
 	p := e.peer(from)
 	if p == nil {
 		return // from this node itself, or from a removed one
@@ -25,7 +25,7 @@ func (e *Engine) Receive(from string, data []byte) {
 		case wire.Kind_CLOCK:
 			err = e.receiveClock(p, body, now)
 		default:
-			e.cfg.Count(CountUnknown, 1)
+			e.cfg.Counts.Inc(CountUnknown)
 		}
 	}
 	if err != nil {
@@ -35,7 +35,7 @@ func (e *Engine) Receive(from string, data []byte) {
 
 // refused counts and logs an invalid message.
 func (e *Engine) refused(from string, err error) {
-	e.cfg.Count(CountMalformed, 1)
+	e.cfg.Counts.Inc(CountMalformed)
 	e.cfg.Log.Warn("invalid message from another node", "from", from, "error", err)
 }
 
@@ -81,9 +81,9 @@ func (e *Engine) take(p *peer, a arrival) (done bool) {
 		if e.inbox.of(&a).put(a) {
 			return false // finish acknowledges it
 		}
-		e.cfg.Count(CountInboxFull, 1)
+		e.cfg.Counts.Inc(CountInboxFull)
 	default:
-		e.cfg.Count(CountUnknownItems, 1)
+		e.cfg.Counts.Inc(CountUnknownItems)
 		done = true // so that it is not sent again
 	}
 	p.settled(a.epoch, a.it.number, done)
@@ -156,7 +156,7 @@ func (e *Engine) Gossiped(data []byte) (news bool) {
 	kind, body, err := openMessage(data, maxMessage)
 	switch {
 	case err != nil && len(data) > 1 && data[0] != wireVersion, err == nil && kind != wire.Kind_STATE:
-		e.cfg.Count(CountUnknown, 1)
+		e.cfg.Counts.Inc(CountUnknown)
 		return true // other nodes may know this version or kind
 	case err == nil:
 		err = e.gossiped(body)
@@ -181,7 +181,7 @@ func (e *Engine) gossiped(body []byte) error {
 		switch a.it.kind {
 		case wire.Item_CREATE, wire.Item_REVOKE, wire.Item_ACTIVITY, wire.Item_CUTOFF, wire.Item_OPAQUE:
 			if !e.inbox.of(&a).put(a) {
-				e.cfg.Count(CountInboxFull, 1) // the outbox of its sender delivers it, too
+				e.cfg.Counts.Inc(CountInboxFull) // the outbox of its sender delivers it, too
 			}
 		}
 	}

@@ -65,9 +65,9 @@ func TestMalformedMessagesAreRefused(t *testing.T) {
 			stateOf(session.Origin{Node: "n1", Boot: 1}, 7, create, bad),
 			make([]byte, maxMessage+1),
 		} {
-			before := n.counted(CountMalformed)
+			before := n.counts.Of(CountMalformed)
 			n.engine.Receive("n1", b)
-			if n.counted(CountMalformed) != before+1 {
+			if n.counts.Of(CountMalformed) != before+1 {
 				t.Errorf("message %d was not refused", i)
 			}
 		}
@@ -89,11 +89,11 @@ func TestUnknownKinds(t *testing.T) {
 		p := n.engine.peer("n1")
 		n.engine.put(p, outboxKey{kind: 99}, item{kind: 99, body: []byte("later")}, n.clock.Boot(), nil, nil)
 		eventually(t, time.Second, "acknowledged", func() bool { return p.outbox.length() == 0 })
-		if s.nodes["n1"].counted(CountUnknownItems) != 1 {
+		if s.nodes["n1"].counts.Of(CountUnknownItems) != 1 {
 			t.Error("not counted")
 		}
 		n.engine.Receive("n1", []byte{wireVersion, 200, 1, 2, 3})
-		if n.counted(CountUnknown) != 1 {
+		if n.counts.Of(CountUnknown) != 1 {
 			t.Error("an unknown message is not counted")
 		}
 		mixed := stateOf(originB, 7, item{kind: 99, body: []byte("later")})
@@ -155,7 +155,7 @@ func TestAcknowledgementsOfAnEarlierRun(t *testing.T) {
 }
 
 func TestReportsOnceForEachSession(t *testing.T) {
-	e := &Engine{cfg: Config{Clock: &handClock{}, Count: func(string, int) {}}, recent: newRecentEndings(recentRoom), deliveries: newScheduler()}
+	e := &Engine{cfg: Config{Clock: &handClock{}}, recent: newRecentEndings(recentRoom), deliveries: newScheduler()}
 	r := newReporter(e)
 	p := newPeer("b")
 	order := func(id byte, durable bool) bool {

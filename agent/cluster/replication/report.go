@@ -76,7 +76,7 @@ func (r *recentEndings) of(ids []session.ID, now session.Instant) (list []EndedS
 	return list, len(list) == len(ids) || r.overflown == 0 || now.Sub(r.overflown) > recentAge
 }
 
-// Ended notes that a session has ended on this node. Call it from session.TableConfig.OnEnd.
+// Ended notes that a session has ended on this node. Call it from session.Observer.Ended.
 func (e *Engine) Ended(ending session.Ending) {
 	e.recent.add([]session.Ending{ending}, e.cfg.Clock.Coarse())
 }
@@ -253,7 +253,7 @@ func (r *reporter) fill(ctx context.Context, report *wire.Report, ids []session.
 	endings, all := r.endings(ctx, ids)
 	report.StatementsChecked = all
 	if len(endings) > 0 {
-		o, err := e.cfg.Outcome(ctx, endings)
+		o, err := e.cfg.Host.Outcome(ctx, endings)
 		report.Destroyed, report.Gone, report.Left = uint32(o.Destroyed), uint32(o.Gone), uint32(o.Left)
 		report.StatementsCancelled, report.StatementsMayRun = uint32(o.Statements.Cancelled), uint32(o.Statements.MayRun)
 		report.Unverified = !o.Verified

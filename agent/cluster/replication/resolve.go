@@ -14,7 +14,7 @@ import (
 	"github.com/curfew-proxy/curfew/internal/session"
 )
 
-// Resolve calls Config.Resolve of all other nodes. It returns the sessions, each once, and the names of the nodes that did not
+// Resolve calls Host.Resolve of all other nodes. It returns the sessions, each once, and the names of the nodes that did not
 // answer in time.
 func (e *Engine) Resolve(ctx context.Context, request []byte) (ids []session.ID, silent []string) {
 	ctx, cancel := context.WithTimeout(ctx, KillTimeout)

@@ -69,7 +69,7 @@ func (e *Engine) serve(ctx context.Context, p *peer, kind wire.Kind, body []byte
 	case wire.Kind_ASK:
 		return e.serveAsk(ctx, p, body)
 	}
-	e.cfg.Count(CountUnknown, 1)
+	e.cfg.Counts.Inc(CountUnknown)
 	return nil, fmt.Errorf("kind %d: %w", kind, errUnknown)
 }
 
@@ -208,7 +208,7 @@ func (e *Engine) serveResolve(ctx context.Context, body []byte) (proto.Message, 
 	if len(m.Selector) > maxOpaque {
 		return nil, fmt.Errorf("selector: %w", errTooLong)
 	}
-	ids, err := e.cfg.Resolve(ctx, m.Selector)
+	ids, err := e.cfg.Host.Resolve(ctx, m.Selector)
 	if err != nil {
 		return nil, err
 	}

@@ -17,6 +17,8 @@ import (
 
 	"github.com/curfew-proxy/curfew/agent/cluster/pauses"
 	"github.com/curfew-proxy/curfew/internal/session"
+	"github.com/curfew-proxy/curfew/internal/util/counter"
+	"github.com/curfew-proxy/curfew/test/kit/faketable"
 )
 
 // simClock is the clock of a host that booted at another time, drifts, and has a wrong wall clock.
@@ -143,7 +145,7 @@ type simNode struct {
 	up     bool
 	engine *Engine
 	table  *session.Table
-	count  map[string]int
+	counts counter.Set
 	conns  map[session.ID]int // connections that Outcome finds destroyed
 	stop   func()
 }
@@ -187,7 +189,7 @@ func newSim(t *testing.T, n int, conf func(*Config)) *sim {
 
 func (s *sim) add(name string, conf func(*Config)) *simNode {
 	i := len(s.names)
-	node := &simNode{sim: s, name: name, conf: conf, count: map[string]int{}, conns: map[session.ID]int{},
+	node := &simNode{sim: s, name: name, conf: conf, conns: map[session.ID]int{},
 		clock: &simClock{start: time.Now(), boot: time.Duration(1+i*i) * time.Hour, ppm: int64(50 * (i%3 - 1))},
 		store: &simStore{sessions: map[session.ID]session.Session{}, slow: time.Millisecond}}
 	s.mu.Lock()
@@ -197,17 +199,6 @@ func (s *sim) add(name string, conf func(*Config)) *simNode {
 	return node
 }
 
-// withDefaults adds functions that do nothing.
-func withDefaults(c Config) Config {
-	c.Outcome = func(context.Context, []EndedSession) (Outcome, error) { return Outcome{}, nil }
-	c.Resolve = func(context.Context, []byte) ([]session.ID, error) { return nil, nil }
-	c.Answer = func(context.Context, string, []byte) ([]byte, error) { return nil, nil }
-	c.Documents, c.Document = func() []Document { return nil }, func(string, Document) error { return nil }
-	c.OnSkew, c.OnMajority, c.OnReady = func(Skew) {}, func(Majority) {}, func() {}
-	c.Count, c.Log = func(string, int) {}, slog.New(slog.DiscardHandler)
-	return c
-}
-
 // start boots the node's processes, from what its store has.
 func (n *simNode) start() {
 	t := n.sim.t
@@ -215,8 +206,9 @@ func (n *simNode) start() {
 	origin := session.Origin{Node: n.name, Boot: uint64(n.clock.boot)}
 	base := NewTimebase(origin, n.clock)
 	var e *Engine
+	hooks := &faketable.Hooks{OnChange: func(r session.Record) { e.Changed(r) }, OnEnd: func(x session.Ending) { e.Ended(x) }}
 	table, err := session.NewTable(session.TableConfig{Clock: n.clock, Store: n.store, Cutoffs: n.store, Timebase: base,
-		OnChange: func(r session.Record) { e.Changed(r) }, OnEnd: func(x session.Ending) { e.Ended(x) }})
+		Observer: hooks, Peers: hooks})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -224,8 +216,7 @@ func (n *simNode) start() {
 	var watcher *pauses.Watcher
 	if n.dir != "" {
 		watcher = pauses.NewWatcher(pauses.Config{Ledger: base.Pauses(), Table: table, Dir: n.dir,
-			BootID: n.clock.boot.String(), Log: slog.New(slog.DiscardHandler), WatchWall: n.clock.watch,
-			Changed: func(time.Duration) {}})
+			BootID: n.clock.boot.String(), Log: slog.New(slog.DiscardHandler), WatchWall: n.clock.watch})
 	}
 	n.store.mu.Lock()
 	for _, w := range n.store.cutoffs {
@@ -241,8 +232,8 @@ func (n *simNode) start() {
 	}
 	n.store.mu.Unlock()
 	cfg := withDefaults(Config{Clock: n.clock, Timebase: base, Table: table, Network: n, Membership: n})
-	cfg.Count = func(name string, k int) { n.mu.Lock(); n.count[name] += k; n.mu.Unlock() }
-	cfg.Outcome = func(ctx context.Context, list []EndedSession) (o Outcome, err error) {
+	cfg.Counts = &n.counts
+	hostOf(&cfg).outcome = func(ctx context.Context, list []EndedSession) (o Outcome, err error) {
 		n.mu.Lock()
 		defer n.mu.Unlock()
 		for _, ending := range list {
@@ -262,7 +253,7 @@ func (n *simNode) start() {
 	wg.Go(func() { _ = table.Run(ctx) }) // nil always
 	wg.Go(func() { _ = e.Run(ctx) })
 	if watcher != nil {
-		wg.Go(func() { _ = watcher.Run(ctx) })
+		wg.Go(func() { _ = watcher.Run(ctx, func(time.Duration) {}) })
 	}
 	n.mu.Lock()
 	n.engine, n.table, n.up = e, table, true
@@ -287,12 +278,6 @@ func (n *simNode) running() (*Engine, bool) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	return n.engine, n.up
-}
-
-func (n *simNode) counted(name string) int {
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	return n.count[name]
 }
 
 // membership calls MembersChanged on all nodes.

@@ -103,7 +103,7 @@ func (e *Engine) syncWith(ctx context.Context, p *peer, timeout time.Duration) {
 	p.mu.Unlock()
 	began := e.cfg.Clock.Boot()
 	first, cancel := stall.WithTimeout(ctx, timeout)
-	done, err := e.cfg.Comparing(first, p.name, due)
+	done, err := e.cfg.Host.Comparing(first, p.name, due)
 	cancel()
 	if err == nil {
 		err = e.round(ctx, p, timeout)
@@ -111,7 +111,7 @@ func (e *Engine) syncWith(ctx context.Context, p *peer, timeout time.Duration) {
 	now := e.cfg.Clock.Boot()
 	switch {
 	case err == nil:
-		e.cfg.Count(CountRounds, 1)
+		e.cfg.Counts.Inc(CountRounds)
 		done()
 		p.roundCompleted(began, now)
 		if due {
@@ -120,16 +120,16 @@ func (e *Engine) syncWith(ctx context.Context, p *peer, timeout time.Duration) {
 		e.becomeReady()
 	case ctx.Err() != nil:
 	case errors.Is(err, errBusy):
-		e.cfg.Count(CountBusy, 1)
+		e.cfg.Counts.Inc(CountBusy)
 		p.roundAgain(now.Add(servingLease + rand.N(servingLease)))
 	case errors.Is(err, errNoClock):
-		e.cfg.Count(CountIncomplete, 1)
+		e.cfg.Counts.Inc(CountIncomplete)
 		p.roundAgain(now.Add(syncSpacing + rand.N(syncSpacing)))
 	case errors.Is(err, errLeft):
-		e.cfg.Count(CountIncomplete, 1)
+		e.cfg.Counts.Inc(CountIncomplete)
 		p.roundAgain(now.Add(servingLease + rand.N(servingLease)))
 	default:
-		e.cfg.Count(CountRoundErrors, 1)
+		e.cfg.Counts.Inc(CountRoundErrors)
 		e.cfg.Log.Warn("comparison of sessions failed", "node", p.name, "error", err)
 		p.roundFailed()
 		wait.Wake(e.retryWake)
@@ -275,7 +275,7 @@ const pullAtOnce = 4096
 func (e *Engine) pull(ctx context.Context, p *peer, want []session.ID) (left error) {
 	return e.pullAll(ctx, p, len(want), wire.Kind_PULL,
 		func(from, to int) proto.Message { return &wire.IDs{Ids: joinIDs(want[from:to])} },
-		func(n int) { e.cfg.Count(CountPulled, n) })
+		func(n int) { e.cfg.Counts.Add(CountPulled, n) })
 }
 
 // pullAll fetches a number of items from a peer. ask returns the request for a range of them, and got is called with the number of
@@ -311,7 +311,7 @@ func (e *Engine) pushRecords(ctx context.Context, p *peer, give []session.ID) er
 		if err := e.push(ctx, p, items); err != nil {
 			return err
 		}
-		e.cfg.Count(CountPushed, len(items))
+		e.cfg.Counts.Add(CountPushed, len(items))
 		give = give[n:]
 	}
 	return nil

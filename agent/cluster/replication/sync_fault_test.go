@@ -90,9 +90,9 @@ func TestOneBadMemberDoesNotStarveTheOthers(t *testing.T) {
 				n0, n1 := s.nodes["n0"], s.nodes["n1"]
 				eventually(t, 5*time.Second, "ready", func() bool { return n0.engine.Ready() && n1.engine.Ready() })
 				time.Sleep(30 * time.Second)
-				before := n0.counted(CountRounds) + n1.counted(CountRounds)
+				before := n0.counts.Of(CountRounds) + n1.counts.Of(CountRounds)
 				time.Sleep(time.Minute)
-				if n := n0.counted(CountRounds) + n1.counted(CountRounds) - before; n < 20 {
+				if n := n0.counts.Of(CountRounds) + n1.counts.Of(CountRounds) - before; n < 20 {
 					t.Errorf("%d rounds in a minute", n)
 				}
 			})

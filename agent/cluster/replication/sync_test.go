@@ -42,8 +42,8 @@ func TestSyncOfManySessions(t *testing.T) {
 		time.Sleep(10 * time.Second)
 		pulled := 0
 		for _, n := range s.nodes {
-			pulled += n.counted(CountPulled) + n.counted(CountPushed)
-			if bad := n.counted(CountMalformed) + n.counted(CountRoundErrors); bad > 0 {
+			pulled += n.counts.Of(CountPulled) + n.counts.Of(CountPushed)
+			if bad := n.counts.Of(CountMalformed) + n.counts.Of(CountRoundErrors); bad > 0 {
 				t.Errorf("%s: %d errors", n.name, bad)
 			}
 		}
@@ -235,7 +235,7 @@ func TestAloneIsReady(t *testing.T) {
 	})
 	simulate(t, func(t *testing.T) {
 		readied := 0
-		s := newSim(t, 2, func(c *Config) { c.OnReady = func() { readied++ } })
+		s := newSim(t, 2, func(c *Config) { hostOf(c).ready = func() { readied++ } })
 		s.nodes["n1"].down()
 		s.nodes["n0"].down()
 		readied = 0
@@ -268,7 +268,7 @@ func TestComparisonAfterAnOverflow(t *testing.T) {
 			}
 		}
 		time.Sleep(20 * time.Second)
-		if n0.counted(CountOverflow) == 0 {
+		if n0.counts.Of(CountOverflow) == 0 {
 			t.Fatal("no overflow")
 		}
 		s.setDeaf("n1", false)
@@ -315,7 +315,7 @@ func TestDocumentsReachAllNodes(t *testing.T) {
 				b = &documentBox{list: map[string]Document{}}
 				boxes[c.Timebase.Self().Node] = b
 			}
-			c.Documents, c.Document = b.all, b.take
+			hostOf(c).documents, hostOf(c).take = b.all, b.take
 		}
 		s := newSim(t, 3, conf)
 		s.ready(t)

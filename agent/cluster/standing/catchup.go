@@ -65,7 +65,7 @@ func (k *Keeper) Progress() quorum.CatchUp {
 // IsCaughtUp reports whether HasCaughtUp has ever returned true.
 func (k *Keeper) IsCaughtUp() bool { return k.catchUp.done.Load() }
 
-// HasCaughtUp is replication.Config.CaughtUp.
+// HasCaughtUp is replication.Host.HasCaughtUp.
 func (k *Keeper) HasCaughtUp() bool {
 	if k.catchUp.done.Load() {
 		return true

@@ -84,7 +84,7 @@ func (k *Keeper) index() (map[string]quorum.Stamp, []byte) {
 	return index, digestOf(lines)
 }
 
-// Comparing is replication.Config.Comparing.
+// Comparing is replication.Host.Comparing.
 func (k *Keeper) Comparing(ctx context.Context, node string, due bool) (done func(), err error) {
 	id := roster.ID(node)
 	now := k.cfg.Clock.Boot()
@@ -150,7 +150,7 @@ func (k *Keeper) learnRecords(list []sealed) (news bool) {
 	for _, s := range list {
 		r, err := s.open(k.cfg.Identity)
 		if err != nil {
-			k.cfg.Count("pki", "record_refused", 1)
+			k.cfg.Counts.Part("pki").Inc("record_refused")
 			continue
 		}
 		if k.members.IsRemoved(r.id) || !k.records.put(r) {

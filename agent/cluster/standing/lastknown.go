@@ -18,7 +18,7 @@ const KeepLastKnownState = time.Hour
 type LastKnownState struct {
 	Facts          quorum.Member // without a lease
 	StopsIfRemoved bool
-	Leftovers      []byte // see Config.Leftovers
+	Leftovers      []byte // see Agent.Leftovers
 
 	heard time.Time
 }

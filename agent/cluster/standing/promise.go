@@ -33,7 +33,7 @@ func (k *Keeper) AnnounceStop(ready bool) {
 	members := k.promiseTo()
 	canPromise := current && members != nil && k.handOn(ctx)
 
-	leftovers := k.cfg.Leftovers()
+	leftovers := k.cfg.Agent.Leftovers()
 	k.signing.Lock()
 	k.leftovers = leftovers
 	k.signing.Unlock()
@@ -70,7 +70,7 @@ func (k *Keeper) handOn(ctx context.Context) bool {
 		if len(staying) == 0 {
 			return false
 		}
-		if k.cfg.Connections() == 0 && k.handOnToAny(ctx, staying) {
+		if k.cfg.Table.Connections() == 0 && k.handOnToAny(ctx, staying) {
 			return true
 		}
 	}
@@ -117,7 +117,7 @@ func (k *Keeper) promise(members []string) error {
 	return k.records.store(own)
 }
 
-// Leftovers returns what the stopped members have published of Config.Leftovers. A member with a promise has an entry
+// Leftovers returns what the stopped members have published of Agent.Leftovers. A member with a promise has an entry
 // even if it has left nothing.
 func (k *Keeper) Leftovers() map[roster.ID][]byte {
 	all := map[roster.ID][]byte{}

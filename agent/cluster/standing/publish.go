@@ -19,12 +19,10 @@ const spreadTimeout = 3 * time.Second
 // OffersChanged is called when the members or their records have changed. It does not block.
 func (k *Keeper) OffersChanged() {
 	wait.Wake(k.leasing)
-	if k.cfg.OffersChanged != nil {
-		k.cfg.OffersChanged()
-	}
+	k.cfg.Agent.OffersChanged()
 }
 
-// Publish reads Config.Offer again, and spreads it if it has changed. It does not block.
+// Publish reads Agent.Offer again, and spreads it if it has changed. It does not block.
 func (k *Keeper) Publish() {
 	wait.Wake(k.publishing)
 	wait.Wake(k.leasing)
@@ -78,10 +76,7 @@ func (k *Keeper) ownRecord() Record {
 }
 
 func (k *Keeper) offer() []byte {
-	if k.cfg.Offer == nil {
-		return nil
-	}
-	data := k.cfg.Offer()
+	data := k.cfg.Agent.Offer()
 	if len(data) > MaxOffer {
 		k.cfg.Log.Error("too many services: other nodes do not list them", "bytes", len(data), "limit", MaxOffer)
 		return nil

@@ -15,7 +15,7 @@ import (
 	"github.com/curfew-proxy/curfew/internal/trust/pki"
 )
 
-// MaxOffer is the largest result of Config.Offer, in bytes.
+// MaxOffer is the largest result of Agent.Offer, in bytes.
 const MaxOffer = 256 << 10
 
 // maxRecord limits a record, in bytes. Each member has one, and only authorities make members.
@@ -37,7 +37,7 @@ type claims struct {
 	Promise  []string `json:"promise,omitempty"`
 	Passable bool     `json:"passable,omitempty"` // it has served nobody since the promise
 
-	// Leftovers comes with Stopped: see Config.Leftovers.
+	// Leftovers comes with Stopped: see Agent.Leftovers.
 	Leftovers []byte `json:"leftovers,omitempty"`
 }
 

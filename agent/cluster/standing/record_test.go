@@ -15,7 +15,9 @@ import (
 
 	"github.com/curfew-proxy/curfew/agent/cluster/fanout/fanouttest"
 	"github.com/curfew-proxy/curfew/agent/cluster/roster"
+	"github.com/curfew-proxy/curfew/internal/session"
 	"github.com/curfew-proxy/curfew/internal/trust/pki"
+	"github.com/curfew-proxy/curfew/test/kit/fakenode"
 )
 
 // readyEngine has compared its sessions with all nodes.
@@ -44,11 +46,13 @@ func newMembers(t *testing.T, secret string) (first, second, third *Keeper) {
 		must(t, err)
 		must(t, identity.JoinBySecretWithout(nil, strings.Repeat(secret, 32), false, func() error { return nil }))
 
+		table, err := session.NewTable(session.TableConfig{Clock: stoppedClock{}})
+		must(t, err)
+
 		cluster.Removals = identity
 		k := New(Config{Dir: dir, Fanout: cluster.Add(roster.ID(identity.ID()), fmt.Sprint("node", i)), Identity: identity,
 			Clock: stoppedClock{}, Paused: func() time.Duration { return 0 }, Log: slog.New(slog.DiscardHandler),
-			Count: func(string, string, int) {}, Connections: func() int { return 0 },
-			Leftovers: func() []byte { return []byte("a statement") }})
+			Table: table, Agent: withLeftovers{}, Partition: withLeftovers{}})
 		must(t, k.Load(netip.MustParseAddrPort("10.0.0.1:1"), nil))
 		k.Connect(readyEngine{})
 		k.catchUp.done.Store(true)
@@ -126,3 +130,7 @@ func TestOnlyANodeThatHasServedPromises(t *testing.T) {
 		}
 	}
 }
+
+type withLeftovers struct{ fakenode.Agent }
+
+func (withLeftovers) Leftovers() []byte { return []byte("a statement") }

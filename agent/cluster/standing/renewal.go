@@ -56,13 +56,13 @@ func (k *Keeper) LeaseOver(lengths time.Duration) bool {
 
 // wantedTerms returns the zero terms if no order could pass this node over.
 func (k *Keeper) wantedTerms() quorum.LeaseTerms {
-	if k.cfg.OnlyStrict == nil || !k.cfg.OnlyStrict() {
+	if !k.cfg.Partition.OnlyStrict() {
 		return quorum.LeaseTerms{}
 	}
 	members := k.promiseTo()
 	runs := func(node string) bool { return !k.records.get(roster.ID(node)).Stopped }
 	stopped := slices.DeleteFunc(slices.Clone(members), runs)
-	return quorum.NewLeaseTerms(string(k.self), members, stopped, max(k.cfg.StrictAfter(), minLease)*renewals/(renewals-1))
+	return quorum.NewLeaseTerms(string(k.self), members, stopped, max(k.cfg.Partition.StrictAfter(), minLease)*renewals/(renewals-1))
 }
 
 // keepLease renews the grants and changes the terms, until ctx is done. It rests while there are no terms.
@@ -89,7 +89,7 @@ func (k *Keeper) keepLease(ctx context.Context) {
 				once(string(m.ID), func() { k.renewGrant(ctx, m) })
 			}
 			if k.LeaseOver(2) {
-				k.cfg.Cut(ctx, func(string) bool { return true }, session.ReasonNoMajority)
+				k.cfg.Agent.Cut(ctx, func(string) bool { return true }, session.ReasonNoMajority)
 			}
 		}
 		select {
@@ -108,7 +108,7 @@ func (k *Keeper) changeTerms(wanted quorum.LeaseTerms) {
 	}
 	body, _ := json.Marshal(list) // strings and numbers: never fails
 	if err := atomicfile.Write(filepath.Join(k.cfg.Dir, leaseFile), body); err != nil {
-		k.cfg.Count("engine", "lease_unstored", 1) // the old terms stay
+		k.cfg.Counts.Part("engine").Inc("lease_unstored") // the old terms stay
 		return
 	}
 	k.lease.bind(list)

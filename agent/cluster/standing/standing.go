@@ -26,7 +26,22 @@ import (
 	"github.com/curfew-proxy/curfew/agent/cluster/roster"
 	"github.com/curfew-proxy/curfew/internal/session"
 	"github.com/curfew-proxy/curfew/internal/trust/pki"
+	"github.com/curfew-proxy/curfew/internal/util/counter"
 )
+
+// Agent has the methods of cluster.Parts that a Keeper uses.
+type Agent interface {
+	Cut(ctx context.Context, match func(service string) bool, reason session.Reason)
+	Leftovers() []byte
+	Offer() []byte
+	OffersChanged()
+}
+
+// Partition has the methods of cluster.Partition that a Keeper uses.
+type Partition interface {
+	StrictAfter() time.Duration
+	OnlyStrict() bool
+}
 
 // Config is what a Keeper needs. Most fields are described in cluster.Config.
 type Config struct {
@@ -41,18 +56,11 @@ type Config struct {
 	Boot     uint64               // names the current boot of the host
 	Paused   func() time.Duration // how long the clock has stood still
 	Log      *slog.Logger
-	Count    func(part, event string, n int)
+	Counts   *counter.Set
 
-	Connections func() int // the number of live ones at this node
-	Cut         func(ctx context.Context, match func(service string) bool, reason session.Reason)
-	Leftovers   func() []byte
-	StrictAfter func() time.Duration
-
-	// The following fields are optional.
-
-	Offer         func() []byte
-	OffersChanged func()
-	OnlyStrict    func() bool
+	Table     *session.Table
+	Agent     Agent
+	Partition Partition
 }
 
 // Engine has the sessions. *replication.Engine implements it.

@@ -2,8 +2,8 @@
 
 //go:build linux
 
-// Package settings has what the privileged process tells the proxy process. The two can be of different versions, so
-// fields may only be added. The package imports neither side.
+// Package settings has the configuration of the proxy process, as the privileged process sends it. The two can be of
+// different versions, so fields may only be added. The parts of the proxy process read it through Live.
 package settings
 
 import (
@@ -16,10 +16,9 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/curfew-proxy/curfew/agent/cluster"
 	"github.com/curfew-proxy/curfew/agent/config"
 	"github.com/curfew-proxy/curfew/agent/host/servercert"
-	"github.com/curfew-proxy/curfew/agent/identity/tokenstore"
+	"github.com/curfew-proxy/curfew/internal/trust/keyhome"
 )
 
 // Proxy is the configuration of the proxy process, with the contents of the files that it names. The proxy's user cannot
@@ -34,11 +33,11 @@ type Proxy struct {
 	TokenKey []byte `json:"token_key"`
 	Version  int    `json:"version"`
 
-	Host cluster.Host `json:"host"`
+	Host keyhome.Host `json:"host"`
 	// Renewal is nil in the settings of a start, a reload or an upgrade.
 	Renewal *Renewal `json:"renewal,omitempty"`
-	// Authorities has the fingerprint of each service's authority, by config.Service.Key. Earlier releases wrote
-	// plain names. The authorities' keys stay in the privileged process.
+	// Authorities has the fingerprint of each service's authority, by config.Service.Key.
+	// The authorities' keys stay in the privileged process.
 	Authorities map[string]string `json:"authorities,omitempty"`
 	// Owner is the user of the privileged process. It is 0 unless the agent runs without root.
 	Owner uint32 `json:",omitzero"`
@@ -46,6 +45,8 @@ type Proxy struct {
 	PasswordProblems []string `json:"password_problems,omitempty"`
 	// InPod means that the agent runs in Kubernetes, where hints name other commands.
 	InPod bool `json:"in_pod,omitempty"`
+
+	givenName string // Name before UseName: the explicit one, or that of the host
 }
 
 // Renewal has the operator's certificates and the passwords of accounts, as the privileged process has found them since
@@ -63,7 +64,7 @@ type Renewal struct {
 const version = 1
 
 // TokenKeySize is the length of Proxy.TokenKey in bytes.
-const TokenKeySize = tokenstore.KeySize
+const TokenKeySize = 32
 
 // WallOffsetEnv sets the wall clock of an agent wrong, for tests: a duration. A change of it counts as a step.
 const WallOffsetEnv = "CURFEW_TEST_WALL_OFFSET"
@@ -108,6 +109,7 @@ func Read(f io.Reader) (*Proxy, error) {
 	if r.Config == nil {
 		return nil, errors.New("read configuration: it is empty")
 	}
+	r.givenName = r.Name
 	return r, nil
 }
 

@@ -139,7 +139,7 @@ func (s *Switch) keyOf(m *httpRequest) (session.Key, error) {
 	if err != nil {
 		return session.Key{}, err
 	}
-	if key, ok := s.cfg.KeyOf(r); ok {
+	if key, ok := s.pages.KeyOf(r); ok {
 		return key, nil
 	}
 	return session.Key{}, session.ErrUnknownKey

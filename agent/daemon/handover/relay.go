@@ -104,7 +104,7 @@ func (s *Switch) Reconfigured() {
 }
 
 func (r *relay) tellAccounts() {
-	_ = r.link.tell(kindAccounts, r.owner.cfg.Proxy().CancelAccounts()) // the reader notices the end of the link
+	_ = r.link.tell(kindAccounts, r.owner.proxy.CancelAccounts()) // the reader notices the end of the link
 }
 
 // OlderThan returns the connections of the old processes that have reached an age.
@@ -125,7 +125,7 @@ func (s *Switch) OlderThan(age time.Duration) (list []*session.Connection) {
 
 func (s *Switch) stopTooOld() {
 	for _, r := range s.oldProcesses() {
-		if age := s.cfg.Clock.Boot().Sub(r.since); age >= s.cfg.MaxAge() {
+		if age := s.cfg.Clock.Boot().Sub(r.since); age >= s.cfg.Settings.Load().Limits.OldProcessAge {
 			s.cfg.Log.Warn("an old proxy process has reached limits.old_process_age: its connections end", "pid", r.pid)
 			r.stop()
 		}
@@ -218,7 +218,7 @@ func (s *Switch) OldProcesses() (list []api.OldProcess) {
 		since := wall.Add(r.since.Sub(now))
 		r.mu.Lock()
 		list = append(list, api.OldProcess{PID: r.pid, Version: r.version, Since: since,
-			Until: since.Add(s.cfg.MaxAge()), Connections: len(r.conns)})
+			Until: since.Add(s.cfg.Settings.Load().Limits.OldProcessAge), Connections: len(r.conns)})
 		r.mu.Unlock()
 	}
 	return list

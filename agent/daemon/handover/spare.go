@@ -6,9 +6,10 @@ package handover
 
 import (
 	"context"
-	"errors"
 	"net"
 	"time"
+
+	"github.com/curfew-proxy/curfew/internal/net/tcpstate"
 )
 
 // Connectors reach only the newest process, because it has the listeners. An old process borrows their connections, for
@@ -56,17 +57,14 @@ func (a *spareLent) takeSocket(f *frame) (err error) {
 
 // lend answers Borrow.
 func (r *relay) lend(id uint64, m spareWanted) {
-	if r.owner.cfg.Lend == nil {
-		r.link.finish(id, spareLent{Err: faultOf(errors.ErrUnsupported)})
-		return
-	}
 	ctx, cancel := context.WithTimeout(context.Background(), min(m.Timeout, maxLendWait))
 	defer cancel()
-	tcp, instance, err := r.owner.cfg.Lend(ctx, m.Connector, m.Instance)
+	spare, err := r.owner.cfg.Hub.Lend(ctx, m.Connector, m.Instance)
 	if err != nil {
 		r.reply(id, spareLent{Err: faultOf(err)}, err)
 		return
 	}
+	tcp := tcpstate.Socket(spare.Conn)
 	defer tcp.Close()
-	r.link.finish(id, spareLent{Instance: instance}, tcp)
+	r.link.finish(id, spareLent{Instance: spare.Instance}, tcp)
 }

@@ -43,7 +43,7 @@ func newStandIn(r *relay, m *connection) *standIn {
 	v.Accounts = m.Accounts
 	v.Grants = m.Grants
 	v.Tunnel = m.Tunnel
-	v.Database = m.Database || r.owner.cfg.Proxy().IsDatabase(m.Service)
+	v.Database = m.Database || r.owner.proxy.IsDatabase(m.Service)
 	if v.Activity.Both = m.Both; m.Cancels { // the others are browsers, whose payload says nothing
 		v.Activity.LastPayload = func(leg session.Leg) session.Instant {
 			return session.Instant(c.payload[leg-session.ClientLeg].Load())
@@ -88,7 +88,7 @@ func (r *relay) add(c *standIn) {
 }
 
 // count changes the number that max_connections limits.
-func (c *standIn) count(n int) { c.relay.owner.cfg.Proxy().CountElsewhere(c.record.Service, n) }
+func (c *standIn) count(n int) { c.relay.owner.proxy.CountElsewhere(c.record.Service, n) }
 
 func (c *standIn) describe() connection {
 	m := describe(c.record)
@@ -118,7 +118,7 @@ func (c *standIn) note(a activity) {
 	c.record.Activity.Mirror(a.State)
 	if c.unpublish == nil && a.Name != (proxy.CancelName{}) {
 		c.name = a.Name
-		c.unpublish = c.relay.owner.cfg.Proxy().PublishElsewhere(a.Name, c.record, c.relay.forwardCancel)
+		c.unpublish = c.relay.owner.proxy.PublishElsewhere(a.Name, c.record, c.relay.forwardCancel)
 	}
 }
 

@@ -22,7 +22,7 @@ func TestSilentProcessMayRunStatementsOnlyAtDatabases(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer p.Close()
-	old := &relay{owner: &Switch{cfg: Config{Proxy: func() *proxy.Proxy { return p }}}}
+	old := &relay{owner: &Switch{proxy: p}}
 
 	followed := activity{State: session.ActivityState{Followed: true}}
 	for name, c := range map[string]struct {

@@ -84,7 +84,7 @@ func (n *successor) describe(conns []*session.Connection, requests []*authz.Open
 }
 
 func (n *successor) activityOf(c *session.Connection, askSockets bool) activity {
-	a := activity{ID: c.ID, State: c.Activity.State(), Name: n.owner.cfg.Proxy().CancelNameOf(c)}
+	a := activity{ID: c.ID, State: c.Activity.State(), Name: n.owner.proxy.CancelNameOf(c)}
 	if last := c.Activity.LastPayload; last != nil && askSockets {
 		a.Payload = [2]session.Instant{last(session.ClientLeg), last(session.UpstreamLeg)}
 	}
@@ -203,7 +203,7 @@ func (s *Switch) Relay(ctx context.Context) error {
 		case <-tick.C:
 		}
 		n.report(turn)
-		if quiet += reportInterval; s.cfg.Proxy().Connections() > 0 || n.busy.Load() > 0 || n.used.Swap(false) {
+		if quiet += reportInterval; s.proxy.Connections() > 0 || n.busy.Load() > 0 || n.used.Swap(false) {
 			quiet = 0
 		}
 	}
@@ -263,10 +263,10 @@ func (n *successor) obey(f *frame) error {
 		return with(f, n.endRequest)
 	case kindCancel:
 		return with(f, func(name proxy.CancelName) {
-			go func(id uint64) { n.reply(id, decision{Err: faultOf(n.owner.cfg.Proxy().ForwardCancel(name))}) }(f.id)
+			go func(id uint64) { n.reply(id, decision{Err: faultOf(n.owner.proxy.ForwardCancel(name))}) }(f.id)
 		})
 	case kindAccounts:
-		return with(f, n.owner.cfg.Proxy().UseCancelAccounts)
+		return with(f, n.owner.proxy.UseCancelAccounts)
 	case kindStop:
 		wait.Wake(n.stop)
 		return nil

@@ -12,13 +12,15 @@ import (
 	"net/netip"
 	"sync"
 	"sync/atomic"
-	"time"
 
 	"github.com/curfew-proxy/curfew/agent/authz"
+	"github.com/curfew-proxy/curfew/agent/config/settings"
+	"github.com/curfew-proxy/curfew/agent/gateway/hub"
 	"github.com/curfew-proxy/curfew/agent/kill/terminator"
 	"github.com/curfew-proxy/curfew/bpf"
 	"github.com/curfew-proxy/curfew/internal/session"
 	"github.com/curfew-proxy/curfew/proxy"
+	"github.com/curfew-proxy/curfew/proxy/web"
 )
 
 // Observer is a proxy.Observer that also hears of the connections that have begun under an earlier process.
@@ -29,12 +31,11 @@ type Observer interface {
 
 // Config has the parts of this process. All fields are needed, except Kernel with enforcement in user space.
 type Config struct {
-	Version string
-	Clock   session.Clock
-	Log     *slog.Logger
-	Kernel  *bpf.Tagger
-	// MaxAge returns how long an old process may go on.
-	MaxAge func() time.Duration
+	Version  string
+	Clock    session.Clock
+	Log      *slog.Logger
+	Kernel   *bpf.Tagger
+	Settings *settings.Live
 
 	Table      *session.Table
 	Terminator *terminator.Terminator
@@ -43,10 +44,7 @@ type Config struct {
 	Sessions   proxy.Sessions
 	Policy     proxy.Policy
 	Observer   Observer
-	KeyOf      func(*http.Request) (session.Key, bool) // web.Pages.KeyOf
-	Proxy      func() *proxy.Proxy                     // that uses the Switch
-	// Lend returns the socket of a connector, and its instance: see hub.Hub.Lend. It may be nil.
-	Lend func(ctx context.Context, connector, instance string) (*net.TCPConn, string, error)
+	Hub        *hub.Hub
 }
 
 // Switch stands between the proxy and all that decides about its connections. It leads to the parts of this process,
@@ -54,6 +52,8 @@ type Config struct {
 // Observer, and is safe for concurrent use.
 type Switch struct {
 	cfg      Config
+	proxy    *proxy.Proxy // see Connect
+	pages    web.Pages
 	handlers [targets]http.Handler
 	doors    [2]door // for the network, and for root
 
@@ -72,6 +72,9 @@ type Switch struct {
 
 // New returns a Switch that leads to this process.
 func New(c Config) *Switch { return &Switch{cfg: c, moved: make(chan struct{})} }
+
+// Connect gives the Switch the proxy that uses it, and the pages that know the keys of browsers. Call it before they run.
+func (s *Switch) Connect(p *proxy.Proxy, pages web.Pages) { s.proxy, s.pages = p, pages }
 
 // Moved reports whether another process has the sessions.
 func (s *Switch) Moved() bool { return s.next.Load() != nil }
@@ -127,7 +130,7 @@ func (s *Switch) lookUpHere(q lookUp) (session.Session, error) {
 // KeyOf is web.Pages.KeyOf.
 func (s *Switch) KeyOf(r *http.Request) (key session.Key, ok bool) {
 	if !s.Moved() {
-		if key, ok = s.cfg.KeyOf(r); ok || s.settled(session.ErrUnknownKey) {
+		if key, ok = s.pages.KeyOf(r); ok || s.settled(session.ErrUnknownKey) {
 			return key, ok
 		}
 	}

@@ -14,7 +14,6 @@ import (
 	"github.com/curfew-proxy/curfew/agent/audit/configaudit"
 	"github.com/curfew-proxy/curfew/agent/audit/trail"
 	"github.com/curfew-proxy/curfew/agent/authz"
-	"github.com/curfew-proxy/curfew/agent/cluster"
 	"github.com/curfew-proxy/curfew/agent/config"
 	"github.com/curfew-proxy/curfew/agent/config/settings"
 	"github.com/curfew-proxy/curfew/agent/daemon/enforcer"
@@ -158,6 +157,6 @@ func proxyEnv(hasTokens bool) []string {
 }
 
 // readHost returns what tells this host from one with a copy of its disk. Only root can read the ID of the hardware.
-func readHost() cluster.Host {
-	return cluster.Host{Hardware: keyhome.HashOf(keyhome.HardwareID), System: keyhome.HashOf(keyhome.SystemID)}
+func readHost() keyhome.Host {
+	return keyhome.Host{Hardware: keyhome.HashOf(keyhome.HardwareID), System: keyhome.HashOf(keyhome.SystemID)}
 }

@@ -53,7 +53,7 @@ func (h *Hub) Accept(conn net.Conn, leaf *x509.Certificate, source netip.AddrPor
 		claims, err = h.welcome(ctx, hello, leaf, &w)
 	}
 	if err == nil && hello.Join == nil && hello.Spare && hello.Process != "" {
-		w.ProbeEvery = h.cfg.ProbeEvery()
+		w.ProbeEvery = h.cfg.Settings.Load().KeepAlive
 		err = h.refuseCopy(ctx, claims.Name, processOf(hello, leaf), source.Addr())
 		w.Duplicate = errors.Is(err, errDuplicate)
 	}
@@ -79,7 +79,7 @@ func (h *Hub) verify(leaf *x509.Certificate) (dialout.Claims, error) {
 	if leaf == nil {
 		return dialout.Claims{}, errors.New("the connector has neither a certificate nor a token")
 	}
-	return dialout.Verify(leaf, h.cfg.Identity.Root(), h.cfg.Now())
+	return dialout.Verify(leaf, h.cfg.Identity.Root(), h.cfg.Clock.Wall())
 }
 
 // welcome answers a connector with a certificate.
@@ -96,7 +96,7 @@ func (h *Hub) welcome(ctx context.Context, hello dialout.Hello, leaf *x509.Certi
 			w.Removals = append(w.Removals, removal)
 		}
 	}
-	w.Members = h.cfg.Catalog().Hubs()
+	w.Members = h.cfg.Catalog.Get().Hubs()
 	switch self := h.cfg.Identity.ID(); {
 	case hello.Renew:
 		err = h.askAuthority(ctx, signRequest{Certificate: leaf.Raw}, w)

@@ -118,7 +118,7 @@ func (h *Hub) noteCopy(name string, c refusedCopy) {
 	h.mu.Unlock()
 
 	if isNews {
-		h.cfg.Record(api.Caller{}, c.describe(name))
+		h.agent.Record(api.Caller{}, c.describe(name))
 	}
 }
 

@@ -27,7 +27,7 @@ func (h *Hub) Dial(ctx context.Context, d proxy.ConnectorDial) (net.Conn, proxy.
 	for {
 		s, callback, err := h.take(ctx, d.Connector, waiter{wants: wants, urgent: isCancel, mayCallBack: !isCancel})
 		if errors.Is(err, errRetired) {
-			s, err = h.cfg.Borrow(ctx, d.Connector, d.Route.Instance)
+			s, err = h.agent.Borrow(ctx, d.Connector, d.Route.Instance)
 		}
 		if err != nil {
 			return nil, d.Route, refusal(d.Connector, err)

@@ -29,8 +29,10 @@ import (
 	"golang.org/x/time/rate"
 
 	"github.com/curfew-proxy/curfew/agent/api"
+	"github.com/curfew-proxy/curfew/agent/config/settings"
 	"github.com/curfew-proxy/curfew/agent/gateway/catalog"
 	"github.com/curfew-proxy/curfew/agent/kill"
+	"github.com/curfew-proxy/curfew/internal/session"
 	"github.com/curfew-proxy/curfew/internal/trust/pki"
 	"github.com/curfew-proxy/curfew/internal/util/wait"
 )
@@ -42,26 +44,31 @@ type Cluster interface {
 	RemoveConnector(ctx context.Context, id, name string) (api.KillResult, error)
 }
 
+// Agent has the parts that need the Hub themselves.
+type Agent interface {
+	// PublishConnectors gets the roster after a change. Lost says that a connector was removed or forgotten. Calls do
+	// not overlap.
+	PublishConnectors(roster []catalog.Connector, lost bool)
+	// Record adds a change to the audit trail. By is the operator, or empty.
+	Record(by api.Caller, change string)
+	// Conclude judges and records a removal.
+	Conclude(kill.Request) api.KillResult
+	// Borrow gets a connection from the newest process, after Retire: see Lend.
+	Borrow(ctx context.Context, name, instance string) (Spare, error)
+}
+
+// Connect gives the hub its Agent. Call it before Load, and before the cluster can call the hub.
+func (h *Hub) Connect(a Agent) { h.agent = a }
+
 // Config configures a Hub. All fields are required.
 type Config struct {
 	Dir      string // for the roster
 	Identity *pki.Identity
 	Cluster  Cluster
-	Catalog  func() *catalog.Catalog
-	Now      func() time.Time // the wall clock
+	Catalog  *catalog.Source
+	Settings *settings.Live
+	Clock    session.Clock
 	Log      *slog.Logger
-
-	// ProbeEvery returns the longest time for which a new spare stays silent.
-	ProbeEvery func() time.Duration
-
-	// Publish gets the roster after a change. Lost says that a connector was removed or forgotten. Calls do not overlap.
-	Publish func(roster []catalog.Connector, lost bool)
-	// Record adds a change to the audit trail. By is the operator, or empty.
-	Record func(by api.Caller, change string)
-	// Conclude judges and records a removal.
-	Conclude func(kill.Request) api.KillResult
-	// Borrow gets a connection from the newest process, after Retire: see Lend.
-	Borrow func(ctx context.Context, name, instance string) (Spare, error)
 }
 
 // Hub is safe for concurrent use.
@@ -69,6 +76,7 @@ type Hub struct {
 	readers Watcher // of the spares
 
 	cfg     Config
+	agent   Agent
 	news    atomic.Int64  // counts the changes and removals of members, which connectors must hear of
 	asking  chan struct{} // has an element for each request to an authority
 	changed chan struct{} // has room for one: the roster has changed
@@ -110,9 +118,9 @@ func (h *Hub) Run(ctx context.Context) error {
 	})
 
 	defer h.sweep()
-	before, told := h.cfg.Catalog(), h.news.Load()
+	before, told := h.cfg.Catalog.Get(), h.news.Load()
 	for {
-		now := h.cfg.Catalog()
+		now := h.cfg.Catalog.Get()
 		h.follow(before, now)
 		before = now
 		if news := h.news.Load(); news != told {

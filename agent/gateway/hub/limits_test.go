@@ -12,7 +12,9 @@ import (
 	"time"
 
 	"github.com/curfew-proxy/curfew/agent/api"
+	"github.com/curfew-proxy/curfew/agent/cluster"
 	"github.com/curfew-proxy/curfew/agent/gateway/catalog"
+	"github.com/curfew-proxy/curfew/agent/host/hostclock"
 	"github.com/curfew-proxy/curfew/internal/trust/pki"
 	"github.com/curfew-proxy/curfew/internal/tunnel/dialout"
 )
@@ -27,8 +29,22 @@ func must[T any](value T, err error) T {
 func newTestHub(t *testing.T) *Hub {
 	dir := must(os.MkdirTemp(t.TempDir(), "")) // only for its owner
 	node := must(pki.Open(pki.Config{Dir: dir, Name: "gw", Hosts: func() []string { return nil }}))
-	return New(Config{Dir: dir, Identity: must(node, node.NewRoot()), Now: time.Now,
-		Catalog: func() *catalog.Catalog { return new(catalog.Catalog) }, Record: func(api.Caller, string) {}})
+	alone := catalog.NewSource(func() catalog.Member { return catalog.Member{} }, func() []cluster.Offer { return nil })
+	h := New(Config{Dir: dir, Identity: must(node, node.NewRoot()), Clock: hostclock.Clock{}, Catalog: alone})
+	h.Connect(&fakeAgent{})
+	return h
+}
+
+// fakeAgent keeps the origin of the first connector in each published roster.
+type fakeAgent struct {
+	Agent
+	origins []dialout.Origin
+}
+
+func (*fakeAgent) Record(api.Caller, string) {}
+
+func (a *fakeAgent) PublishConnectors(roster []catalog.Connector, _ bool) {
+	a.origins = append(a.origins, roster[0].Origin)
 }
 
 func claimsOf(i int) dialout.Claims {
@@ -86,7 +102,7 @@ func TestAUsedUpTokenReplacesNoConnector(t *testing.T) {
 	h := newTestHub(t)
 	must(0, h.enter(dialout.Claims{Name: "web0", Holder: "old", Token: "other", MaxNames: 1}))
 	must(0, h.enter(dialout.Claims{Name: "web1", Holder: "own", Token: "replacing", MaxNames: 1}))
-	h.cfg.Now = func() time.Time { return time.Now().Add(time.Hour) }
+	h.cfg.Clock = hostclock.Clock{WallOffset: time.Hour}
 
 	err := h.makeRoom(dialout.Claims{Name: "web0", Holder: "new", Token: "replacing", MaxNames: 1}, nil)
 	if err == nil || !strings.Contains(err.Error(), "limit of names") {

@@ -20,15 +20,15 @@ const (
 	maxTokenAddresses = 6
 )
 
-// List implements control.Connectors.
-func (h *Hub) List() []api.ConnectorInfo { return h.cfg.Catalog().Connectors() }
+// List implements server.Connectors.
+func (h *Hub) List() []api.ConnectorInfo { return h.cfg.Catalog.Get().Connectors() }
 
-// Token implements control.Connectors.
+// Token implements server.Connectors.
 func (h *Hub) Token(req api.ConnectorTokenRequest, by api.Caller) (res api.ConnectorTokenResult, err error) {
 	req.Name = strings.ToLower(req.Name)
 	ttl, cluster := cmp.Or(req.TTL.Duration(), time.Hour), h.cfg.Identity.Cluster()
 	g := dialout.Grant{ID: dialout.NewTokenID(cluster), Name: req.Name, Labels: req.Labels,
-		MaxNames: cmp.Or(req.Uses, defaultNames), Expires: h.cfg.Now().Add(ttl).Unix()}
+		MaxNames: cmp.Or(req.Uses, defaultNames), Expires: h.cfg.Clock.Wall().Add(ttl).Unix()}
 	g.Generation = h.generationOf(req.Name)
 	g.Replace = req.Replace && g.IsPattern() // without a star, a rebuilt host is a stand-in anyway
 	switch err := g.Check(); {
@@ -51,7 +51,7 @@ func (h *Hub) Token(req api.ConnectorTokenRequest, by api.Caller) (res api.Conne
 	res.ID, res.Expires = g.ID, time.Unix(g.Expires, 0)
 	res.Token = dialout.Token{Addresses: h.addresses(), Root: cluster, Grant: g, Secret: authority.Secret(g)}.Text()
 	res.Replace = req.Replace
-	if upstreams := h.cfg.Catalog().UpstreamsFor(g.Labels); len(upstreams) > 0 {
+	if upstreams := h.cfg.Catalog.Get().UpstreamsFor(g.Labels); len(upstreams) > 0 {
 		res.Upstreams = &upstreams
 	}
 
@@ -60,13 +60,13 @@ func (h *Hub) Token(req api.ConnectorTokenRequest, by api.Caller) (res api.Conne
 	if g.Replace {
 		change += "; they may replace absent ones"
 	}
-	h.cfg.Record(by, change)
+	h.agent.Record(by, change)
 	return res, nil
 }
 
 // addresses returns those for a token. The addresses of the url come first, because they outlive nodes.
 func (h *Hub) addresses() (list []string) {
-	c := h.cfg.Catalog()
+	c := h.cfg.Catalog.Get()
 	var public, direct []string
 	for _, m := range c.Hubs() {
 		public, direct = append(public, m.Address), append(direct, m.Direct)
@@ -79,7 +79,7 @@ func (h *Hub) addresses() (list []string) {
 	return list
 }
 
-// Revoke implements control.Connectors.
+// Revoke implements server.Connectors.
 func (h *Hub) Revoke(req api.ConnectorRevocation, by api.Caller) (res api.ConnectorRevocationResult, err error) {
 	id, name := strings.ToLower(strings.TrimSpace(req.Token)), strings.ToLower(req.Name)
 	if t, err := dialout.ParseToken(req.Token); err == nil {
@@ -96,13 +96,13 @@ func (h *Hub) Revoke(req api.ConnectorRevocation, by api.Caller) (res api.Connec
 	case name == "" && req.WithConnectors: // this also refuses each further join
 		o.GoneConnectors = true
 		name, change = dialout.AllOf(id), "token "+id+" is withdrawn, and its connectors are removed"
-		id = dialout.RemovalID(name, h.generationOf(name).Next(h.cfg.Now()))
+		id = dialout.RemovalID(name, h.generationOf(name).Next(h.cfg.Clock.Wall()))
 	case name == "":
 		name, change = "token", "token "+id+" is withdrawn"
 	case dialout.CheckName(name) != nil:
 		return res, badRequest(dialout.CheckName(name).Error(), "list them with: curfew connectors")
 	default:
-		id = dialout.RemovalID(name, h.generationOf(name).Next(h.cfg.Now()))
+		id = dialout.RemovalID(name, h.generationOf(name).Next(h.cfg.Clock.Wall()))
 	}
 
 	o.End.Message = change
@@ -122,7 +122,7 @@ func (h *Hub) remove(o kill.Request, id, name string) (res api.ConnectorRevocati
 		return res, err
 	}
 
-	concluded := h.cfg.Conclude(o)
+	concluded := h.agent.Conclude(o)
 	res.Silent = api.UnsettledNodes(o.Removed.Nodes)
 	res.Verdict = concluded.Verdict
 	res.Running = concluded.Running

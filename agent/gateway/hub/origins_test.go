@@ -8,15 +8,13 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/curfew-proxy/curfew/agent/gateway/catalog"
 	"github.com/curfew-proxy/curfew/internal/tunnel/dialout"
 )
 
 func TestNewOriginsArePublishedSeldomAndStored(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		var published []dialout.Origin
 		h := newTestHub(t)
-		h.cfg.Publish = func(roster []catalog.Connector, _ bool) { published = append(published, roster[0].Origin) }
+		agent := h.agent.(*fakeAgent)
 		h.cluster = h.cfg.Identity.Cluster()
 		must(0, h.enter(claimsOf(0)))
 
@@ -36,15 +34,15 @@ func TestNewOriginsArePublishedSeldomAndStored(t *testing.T) {
 		for i := range 121 {
 			connectFrom(origin(i))
 		}
-		if len(published) != 3 || published[0] != origin(0) || published[2] != origin(120) {
-			t.Fatalf("in two minutes of new addresses: %v", published)
+		if len(agent.origins) != 3 || agent.origins[0] != origin(0) || agent.origins[2] != origin(120) {
+			t.Fatalf("in two minutes of new addresses: %v", agent.origins)
 		}
 
 		for i := range 121 {
 			connectFrom(origin(120), origin(i))
 		}
-		if len(published) != 3 {
-			t.Errorf("a stand-in has replaced an origin that is still connected: %v", published)
+		if len(agent.origins) != 3 {
+			t.Errorf("a stand-in has replaced an origin that is still connected: %v", agent.origins)
 		}
 
 		restarted := New(h.cfg)

@@ -43,7 +43,7 @@ func (h *Hub) probe(ctx context.Context) {
 		var tick <-chan time.Time
 		arrival := h.spared
 		if h.probeDue(time.Now()) > 0 {
-			tick = time.After(passEvery(h.cfg.ProbeEvery()))
+			tick = time.After(passEvery(h.cfg.Settings.Load().KeepAlive))
 			arrival = nil
 		}
 

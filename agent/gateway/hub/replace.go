@@ -37,7 +37,7 @@ func (h *Hub) makeRoom(c dialout.Claims, join *rate.Limiter) error {
 		return nil
 	}
 
-	now := h.cfg.Now()
+	now := h.cfg.Clock.Wall()
 	for _, other := range others {
 		switch {
 		case !maps.Equal(other.Labels, c.Labels):
@@ -72,7 +72,7 @@ func (h *Hub) makeRoom(c dialout.Claims, join *rate.Limiter) error {
 
 // otherHolders returns what the members know of other hosts with a name.
 func (h *Hub) otherHolders(c dialout.Claims) []catalog.Connector {
-	list := h.cfg.Catalog().OtherHolders(c.Name, c.Holder)
+	list := h.cfg.Catalog.Get().OtherHolders(c.Name, c.Holder)
 
 	h.mu.Lock()
 	defer h.mu.Unlock()

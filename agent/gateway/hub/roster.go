@@ -84,7 +84,7 @@ func (h *Hub) Load() {
 
 // enter adds a connector to the roster, unless its name is taken or a limit is reached.
 func (h *Hub) enter(c dialout.Claims) error {
-	conflict := h.cfg.Catalog().CheckConnector(c.Name, c.Holder)
+	conflict := h.cfg.Catalog.Get().CheckConnector(c.Name, c.Holder)
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	switch known := h.hosts[c.Name]; {
@@ -106,7 +106,7 @@ func (h *Hub) enter(c dialout.Claims) error {
 	case h.namesOfLocked(c.Token) >= c.MaxNames:
 		return tooManyNames(c)
 	}
-	h.hosts[c.Name] = &host{entry: entry{Claims: c, AwaySince: h.cfg.Now()}}
+	h.hosts[c.Name] = &host{entry: entry{Claims: c, AwaySince: h.cfg.Clock.Wall()}}
 	h.changedLocked()
 	return nil
 }
@@ -143,7 +143,7 @@ func (h *Hub) Labels(name string) (labels map[string]string, known bool) {
 func (h *Hub) sweep() int {
 	h.publishing.Lock()
 	defer h.publishing.Unlock()
-	cluster, now := h.cfg.Identity.Cluster(), h.cfg.Now()
+	cluster, now := h.cfg.Identity.Cluster(), h.cfg.Clock.Wall()
 	var invalid []*spare
 	h.mu.Lock()
 	before := len(h.hosts)
@@ -193,7 +193,7 @@ func (h *Hub) publish(file stored, lost bool) {
 		roster[i] = catalog.Connector{Name: e.Name, Labels: e.Labels, Token: e.Token, Holder: e.Holder,
 			AwaySince: e.AwaySince.Truncate(time.Second), Origin: e.Origin}
 	}
-	h.cfg.Publish(roster, lost)
+	h.agent.PublishConnectors(roster, lost)
 	body, _ := json.Marshal(file) // strings and numbers: never fails
 	if err := atomicfile.Write(filepath.Join(h.cfg.Dir, rosterFile), body); err != nil {
 		h.cfg.Log.Error("the list of connectors is not stored", "error", err)

@@ -88,7 +88,7 @@ func (h *Hub) Sign(request []byte) ([]byte, error) {
 }
 
 func (h *Hub) join(authority *dialout.Authority, j *dialout.Join, source netip.AddrPort) ([]byte, error) {
-	grant, err := authority.Redeem(j.Token, h.cfg.Now())
+	grant, err := authority.Redeem(j.Token, h.cfg.Clock.Wall())
 	if err != nil {
 		return nil, err
 	}
@@ -105,7 +105,7 @@ func (h *Hub) join(authority *dialout.Authority, j *dialout.Join, source netip.A
 		return nil, errBusy
 	}
 	claims := grant.ClaimsFor(j.Name, j.Key, generation)
-	certificate, err := authority.Issue(claims, j.Key, h.cfg.Now())
+	certificate, err := authority.Issue(claims, j.Key, h.cfg.Clock.Wall())
 	if err != nil {
 		return nil, err
 	}
@@ -118,7 +118,7 @@ func (h *Hub) join(authority *dialout.Authority, j *dialout.Join, source netip.A
 		return nil, err
 	}
 	joins.Reserve() // only now, so that a refused host does not hold up the others
-	h.cfg.Record(api.Caller{}, fmt.Sprintf("connector %s has joined from %v, with the token %s", j.Name, source, grant.ID))
+	h.agent.Record(api.Caller{}, fmt.Sprintf("connector %s has joined from %v, with the token %s", j.Name, source, grant.ID))
 	return certificate, nil
 }
 
@@ -138,12 +138,12 @@ func (h *Hub) renew(authority *dialout.Authority, der []byte) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
-	claims, err := dialout.Verify(leaf, h.cfg.Identity.Root(), h.cfg.Now())
+	claims, err := dialout.Verify(leaf, h.cfg.Identity.Root(), h.cfg.Clock.Wall())
 	if err != nil {
 		return nil, err
 	}
 	if h.removalsOf(claims) != nil {
 		return nil, errRemoved
 	}
-	return authority.Issue(claims, leaf.RawSubjectPublicKeyInfo, h.cfg.Now())
+	return authority.Issue(claims, leaf.RawSubjectPublicKeyInfo, h.cfg.Clock.Wall())
 }

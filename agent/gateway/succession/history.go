@@ -115,7 +115,7 @@ func (k *Keeper) readHistory(path string) history {
 		return h
 	}
 
-	if k.cfg.Node.Status().GatewayExpires.After(k.cfg.Now()) {
+	if k.cfg.Node.Status().GatewayExpires.After(k.cfg.Clock.Wall()) {
 		return history{Now: summary{Anchor: k.root(), Root: k.root()}}
 	}
 	return history{}

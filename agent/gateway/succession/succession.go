@@ -16,6 +16,7 @@ import (
 
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/agent/gateway/catalog"
+	"github.com/curfew-proxy/curfew/internal/session"
 	"github.com/curfew-proxy/curfew/internal/trust/endorsement"
 	"github.com/curfew-proxy/curfew/internal/trust/pki"
 	"github.com/curfew-proxy/curfew/internal/util/wait"
@@ -27,18 +28,23 @@ const (
 	pause     = time.Second // between two looks of Run, each of which can build a catalog
 )
 
+// Member is this node, as a member of the catalog.
+type Member interface {
+	// Shown returns what its gateway shows now. Each change of that must also change the catalog.
+	Shown() Gateway
+	// Publish tells the other members that Own has changed. It must not block.
+	Publish()
+}
+
 // Config has what a Keeper needs from the other parts.
 type Config struct {
 	State string // the state directory
 	Node  *pki.Identity
-	Now   func() time.Time
+	Clock session.Clock
 	Log   *slog.Logger
 
-	// Gateway returns what this node shows now. Each change of that must also change the Catalog.
-	Gateway func() Gateway
-	Catalog func() *catalog.Catalog
-	// Publish tells the other members that Own has changed. It must not block.
-	Publish func()
+	Catalog *catalog.Source
+	Member  Member
 }
 
 // Keeper has the endorsements of a cluster, and the last change of this node's certificate. It is safe for concurrent
@@ -113,13 +119,13 @@ func (k *Keeper) look() view {
 	k.looking.Lock()
 	defer k.looking.Unlock()
 
-	v := view{catalog: k.cfg.Catalog(), authority: k.cfg.Node.Status().Authority, at: k.cfg.Now().Round(0)}
+	v := view{catalog: k.cfg.Catalog.Get(), authority: k.cfg.Node.Status().Authority, at: k.cfg.Clock.Wall().Round(0)}
 	sameRole := v.authority == k.last.authority && k.root() == k.last.history.Now.Root
 	if sameRole && v.catalog == k.last.catalog && v.at.Sub(k.last.at).Abs() < lookEvery {
 		return k.last
 	}
 
-	v.gateway = k.cfg.Gateway()
+	v.gateway = k.cfg.Member.Shown()
 	if v.authority {
 		if err := k.endorse(v); err != nil {
 			k.cfg.Log.Error("certificate not endorsed: clients cannot follow a change of it", "error", err)
@@ -162,7 +168,7 @@ func (k *Keeper) endorse(v view) error {
 	}
 
 	k.own.Store(&signed{next, text})
-	k.cfg.Publish()
+	k.cfg.Member.Publish()
 	return nil
 }
 

@@ -16,7 +16,7 @@ const warnFor = 24 * time.Hour
 // Warnings says who must act because the certificate or the port has changed lately.
 func (k *Keeper) Warnings() []api.Problem {
 	v := k.look()
-	if k.cfg.Now().Sub(v.history.Changed) > warnFor {
+	if k.cfg.Clock.Wall().Sub(v.history.Changed) > warnFor {
 		return nil
 	}
 	return k.warnings(v, v.history.Before, v.gateway)

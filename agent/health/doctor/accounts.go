@@ -38,7 +38,7 @@ func (d *Doctor) checkAccounts(ctx context.Context) []api.Check {
 	ctx, cancel := context.WithTimeout(ctx, longestTrials)
 	defer cancel()
 	var services []config.Service
-	for _, s := range d.Settings().Services {
+	for _, s := range d.Settings.Load().Services {
 		services = append(services, d.sampleOf(s)...)
 	}
 	checks := make([][]api.Check, len(services))
@@ -115,9 +115,9 @@ func (d *Doctor) checkAccount(ctx context.Context, s *config.Service, a config.A
 	var remedy string
 	var err error
 	if s.Protocol == config.ProtocolSSH {
-		remedy, err = d.TrySSH(ctx, s, a.Name, doctor)
+		remedy, err = d.trySSH(ctx, s, a.Name, doctor)
 	} else {
-		remedy, err = d.TryAccount(ctx, s.Name, a.Name, doctor)
+		remedy, err = d.Relay.TryAccount(ctx, s.Name, a.Name, doctor)
 	}
 
 	if err != nil && ctx.Err() != nil {

@@ -25,7 +25,7 @@ func (d *Doctor) sampleOf(s config.Service) (list []config.Service) {
 	if s.Connectors == nil {
 		return []config.Service{s}
 	}
-	roster := d.Connectors()
+	roster := d.Fleet.Connectors()
 	for _, i := range rand.Perm(len(roster)) {
 		if c := roster[i]; c.AwaySince.IsZero() && c.Labels.Include(s.Connectors) && len(list) < connectorsTried {
 			list = append(list, s.At(c.Name))
@@ -36,7 +36,7 @@ func (d *Doctor) sampleOf(s config.Service) (list []config.Service) {
 
 // connectorChecks returns the checks of the upstreams that connectors reach.
 func (d *Doctor) connectorChecks() (checks []check) {
-	for _, rule := range d.Settings().Services {
+	for _, rule := range d.Settings.Load().Services {
 		if rule.Connectors == nil {
 			continue
 		}

@@ -16,7 +16,7 @@ import (
 // checkTLS shows whether the traffic to a database without upstream_tls is encrypted. The service works either way, so
 // no result is a failure.
 func (d *Doctor) checkTLS(ctx context.Context, s *config.Service) []api.Check {
-	trial, err := d.TryTLS(ctx, s.Name)
+	trial, err := d.Relay.TryTLS(ctx, s.Name)
 	c := api.Check{Name: "encryption " + s.Name, OK: true}
 
 	switch {

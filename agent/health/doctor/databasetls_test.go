@@ -20,10 +20,17 @@ func TestDoctorShowsWhetherADatabaseIsEncrypted(t *testing.T) {
 		"unencrypted: none":  {Refusal: errors.New("none")},
 		"partly unencrypted": {Fallbacks: 2},
 	} {
-		d := New(Config{TryTLS: func(context.Context, string) (*proxy.TLSTrial, error) { return &trial, nil }})
+		d := New(Config{Relay: tlsRelay{trial: &trial}})
 		checks := d.checkTLS(t.Context(), &config.Service{Name: "db"})
 		if len(checks) != 1 || !checks[0].OK || !strings.HasPrefix(checks[0].Detail, want) {
 			t.Errorf("got %+v, want %q", checks, want)
 		}
 	}
 }
+
+type tlsRelay struct {
+	Relay
+	trial *proxy.TLSTrial
+}
+
+func (r tlsRelay) TryTLS(context.Context, string) (*proxy.TLSTrial, error) { return r.trial, nil }

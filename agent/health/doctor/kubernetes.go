@@ -41,7 +41,7 @@ type review struct {
 func (d *Doctor) checkKubernetes(ctx context.Context, s *config.Service) []api.Check {
 	c := api.Check{Name: "kubernetes " + s.Name}
 	file := s.Kubernetes.TokenFile
-	token := d.Password(file)
+	token := d.Settings.Load().Password(file)
 	if token == "" {
 		c.Detail = "the agent has no token"
 		c.Hint = "correct " + file + "; to see what is wrong with it, run: curfew status"
@@ -80,7 +80,7 @@ func (d *Doctor) checkKubernetes(ctx context.Context, s *config.Service) []api.C
 }
 
 func (d *Doctor) reviewSelf(ctx context.Context, s *config.Service, token string) (answer review, _ error) {
-	conn, err := d.DialUpstream(ctx, s.Name) // the end of ctx closes it
+	conn, err := d.Relay.DialUpstream(ctx, s.Name) // the end of ctx closes it
 	if err != nil {
 		return answer, err
 	}

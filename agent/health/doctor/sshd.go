@@ -21,8 +21,8 @@ import (
 	"github.com/curfew-proxy/curfew/internal/service/sshpenalty"
 )
 
-// ErrCertificateRefused is in the error of Config.TrySSH after a failed login.
-var ErrCertificateRefused = errors.New("the server refuses the certificate")
+// errCertificateRefused is in the error of trySSH after a failed login.
+var errCertificateRefused = errors.New("the server refuses the certificate")
 
 const (
 	// maxGreeting limits what is read of a server, which can send other lines before its version.
@@ -61,7 +61,7 @@ func (d *Doctor) checkSSH(ctx context.Context, s *config.Service) []api.Check {
 func (d *Doctor) readGreeting(ctx context.Context, service string) (string, error) {
 	ctx, cancel := context.WithTimeout(ctx, checkTimeout/3)
 	defer cancel()
-	conn, err := d.DialUpstream(ctx, service)
+	conn, err := d.Relay.DialUpstream(ctx, service)
 	if err != nil {
 		return "", err
 	}
@@ -95,12 +95,12 @@ func (d *Doctor) checkAccountsWithCare(ctx context.Context, s *config.Service, h
 				return nil
 			}
 
-			remedy, err := d.TrySSH(ctx, s, a.Name, doctor)
+			remedy, err := d.trySSH(ctx, s, a.Name, doctor)
 			if err != nil && ctx.Err() != nil && i >= maxFailedLogins {
 				checks[i].Detail = "not tried: the other accounts have used up the time"
 				return nil
 			}
-			if errors.Is(err, ErrCertificateRefused) {
+			if errors.Is(err, errCertificateRefused) {
 				refused.Store(true)
 			}
 			checks[i] = judgeLogin(s, a, remedy, err)

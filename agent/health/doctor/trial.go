@@ -15,6 +15,9 @@ import (
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/agent/authz"
 	"github.com/curfew-proxy/curfew/agent/config"
+	"github.com/curfew-proxy/curfew/agent/config/settings"
+	"github.com/curfew-proxy/curfew/agent/gateway/fleet"
+	"github.com/curfew-proxy/curfew/agent/health"
 	"github.com/curfew-proxy/curfew/agent/identity"
 	"github.com/curfew-proxy/curfew/agent/identity/openid"
 	"github.com/curfew-proxy/curfew/agent/identity/registry"
@@ -28,23 +31,19 @@ import (
 // maxListed is how many groups or services a check names.
 const maxListed = 12
 
-// Trials implements control.Trials: the sign-ins of "curfew doctor", which create no session.
+// Trials implements server.Trials: the sign-ins of "curfew doctor", which create no session.
 type Trials struct {
-	Settings   func() *config.Config // of the moment
-	Clock      session.Clock
-	SignIn     *identity.Handler
-	Registry   *registry.Registry
-	Authorizer *authz.Authorizer
-	SCIM       *scim.Service
-	// RefreshHint says how to get refresh tokens from a provider.
-	RefreshHint func(config.Provider) string
-	// HasSender reports whether a system is configured to tell the agent about the users of an issuer.
-	HasSender func(issuer string) bool
-	// CatalogFor returns the services of all nodes that a session may use.
-	CatalogFor func(session.Session, netip.AddrPort) api.Catalog
+	Settings     *settings.Live
+	Clock        session.Clock
+	SignIn       *identity.Handler
+	Registry     *registry.Registry
+	Authorizer   *authz.Authorizer
+	SCIM         *scim.Service
+	Fleet        *fleet.Fleet
+	Revalidation *health.Revalidation
 }
 
-// BeginTrial implements control.Trials.
+// BeginTrial implements server.Trials.
 func (ts *Trials) BeginTrial(req api.TrialRequest) (api.Trial, error) {
 	id, err := ts.SignIn.BeginTrial(req.Provider)
 	if err != nil {
@@ -53,7 +52,7 @@ func (ts *Trials) BeginTrial(req api.TrialRequest) (api.Trial, error) {
 	return ts.Trial(id)
 }
 
-// Trial implements control.Trials.
+// Trial implements server.Trials.
 func (ts *Trials) Trial(id string) (api.Trial, error) {
 	found, err := ts.SignIn.Trial(id)
 	if err != nil {
@@ -63,18 +62,18 @@ func (ts *Trials) Trial(id string) (api.Trial, error) {
 	if !found.Done {
 		return t, nil
 	}
-	c := ts.Settings()
+	c := ts.Settings.Load()
 	i := slices.IndexFunc(c.Providers, func(c config.Provider) bool { return c.Name == t.Provider })
 	if found.User == nil || i < 0 {
 		failed := api.Check{Name: "sign-in", Detail: cmp.Or(found.Failure, "the provider was removed") + described(found),
 			Hint: failureHint(found)}
 		if i >= 0 && strings.Contains(failed.Detail, "require_refresh_token") {
-			failed.Hint = ts.RefreshHint(c.Providers[i])
+			failed.Hint = ts.Revalidation.Hint(c.Providers[i])
 		}
 		t.Checks = []api.Check{failed}
 		return t, nil
 	}
-	r := trialReport{Trial: found, config: c, provider: c.Providers[i], refreshHint: ts.RefreshHint(c.Providers[i])}
+	r := trialReport{Trial: found, config: c.Config, provider: c.Providers[i], refreshHint: ts.Revalidation.Hint(c.Providers[i])}
 	if provider, ok := found.Provider.(*openid.Provider); ok {
 		r.advice = provider.Advice()
 	}
@@ -82,9 +81,9 @@ func (ts *Trials) Trial(id string) (api.Trial, error) {
 		return ts.SCIM.Finds(scim.ProvisionerConfig{Name: s.Name, Issuer: s.Issuer, UserName: s.UserName,
 			ExternalID: s.ExternalID}, *found.User)
 	})
-	r.hasSender = ts.HasSender(r.provider.Issuer)
+	r.hasSender = c.HasSender(r.provider.Issuer)
 	t.Identity = found.User
-	t.Checks = slices.Concat([]api.Check{r.signIn(), r.names(), r.groups()}, ts.checkAccess(c, *found.User),
+	t.Checks = slices.Concat([]api.Check{r.signIn(), r.names(), r.groups()}, ts.checkAccess(c.Config, *found.User),
 		[]api.Check{r.refresh(), r.reauthentication(), r.disabledUser()})
 	return t, nil
 }
@@ -128,7 +127,7 @@ func (ts *Trials) checkAccess(c *config.Config, user session.Identity) []api.Che
 	s := session.Session{Identity: user, Facts: session.Facts{Method: session.MethodBrowser}, Created: now,
 		Deadline: now.Add(c.Sessions.AbsoluteTimeout)}
 	var names []string
-	for _, service := range ts.CatalogFor(s, source).Services {
+	for _, service := range ts.Fleet.CatalogFor(s, source).Services {
 		if service.Missing != "" {
 			service.Name += " (after another sign-in)"
 		}

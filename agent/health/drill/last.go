@@ -26,7 +26,7 @@ const maxFailures = 500
 // summarize returns what the members publish of a drill.
 func (l *Leader) summarize(res api.DrillResult, by api.Caller) *api.LastDrill {
 	last := &api.LastDrill{Number: 1, Time: res.Time, Node: res.Node, By: by.Name, Passed: res.Verdict.Over}
-	if before := l.Newest(); before != nil {
+	if before := l.Fleet.Get().LastDrill(); before != nil {
 		last.Number = before.Number + 1
 	}
 
@@ -54,7 +54,7 @@ func describe(last *api.LastDrill) string {
 
 // keep publishes a result, and stores it for the next start.
 func (l *Leader) keep(last *api.LastDrill) {
-	l.Publish(last)
+	l.Fleet.PublishDrill(last)
 
 	data, _ := json.Marshal(last) // nothing in it can fail to encode
 	if err := atomicfile.Write(filepath.Join(l.State, lastFile), data); err != nil {
@@ -76,5 +76,5 @@ func (l *Leader) restore() {
 		l.Log.Warn("result of the last drill not read: the next drill replaces it", "file", lastFile, "error", err)
 		return
 	}
-	l.Publish(&last)
+	l.Fleet.PublishDrill(&last)
 }

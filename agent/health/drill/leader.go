@@ -14,8 +14,10 @@ import (
 	"time"
 
 	"github.com/curfew-proxy/curfew/agent/api"
+	"github.com/curfew-proxy/curfew/agent/audit"
 	"github.com/curfew-proxy/curfew/agent/cluster/fanout"
 	"github.com/curfew-proxy/curfew/agent/cluster/roster"
+	"github.com/curfew-proxy/curfew/agent/gateway/fleet"
 	"github.com/curfew-proxy/curfew/agent/kill"
 	"github.com/curfew-proxy/curfew/internal/session"
 	"github.com/curfew-proxy/curfew/internal/util/listing"
@@ -49,12 +51,8 @@ type Config struct {
 	Participant *Participant
 	Orders      kill.Doer
 	Fanout      *fanout.Fanout
-
-	// Record adds a drill to the audit trail, and waits for the disk.
-	Record func(res api.DrillResult, summary string, by api.Caller) error
-	// Newest returns the newest drill that any member has published, or nil. Publish sets that of this node.
-	Newest  func() *api.LastDrill
-	Publish func(*api.LastDrill)
+	Fleet       *fleet.Fleet
+	Recorder    *audit.Recorder
 }
 
 // Leader leads drills. It is safe for concurrent use.
@@ -107,7 +105,7 @@ func (l *Leader) Drill(ctx context.Context, by api.Caller) (api.DrillResult, err
 	if res.Verdict.Has(api.ProblemDrillRepeated) {
 		summary += "; this was the second attempt, because the first was disturbed"
 	}
-	if err := l.Record(res, summary, by); err != nil {
+	if err := l.Recorder.Drilled(res, summary, by); err != nil {
 		res.Verdict.Problems = append(res.Verdict.Problems, api.OrderProblem{Kind: api.ProblemNotRecorded,
 			Text: "the audit trail does not have this drill: " + err.Error(), Hint: "see: curfew status"})
 	}

@@ -55,7 +55,7 @@ type ParticipantConfig struct {
 	Timebase session.Timebase
 	// Ready returns an error while this node accepts no users.
 	Ready func() error
-	// Serve is proxy.Proxy.ServeDrill.
+	// Serve is proxy.Proxy.ServeDrill. It must be set before Ready returns nil.
 	Serve func(client *net.TCPConn, s session.Session, upstream netip.AddrPort) error
 	// TestGate returns bpf.ErrGateOpen if the gate lets payload through. It is nil with enforcement in user space.
 	TestGate func() error

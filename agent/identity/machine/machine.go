@@ -19,9 +19,10 @@ import (
 	"github.com/curfew-proxy/curfew/internal/net/quota"
 	"github.com/curfew-proxy/curfew/internal/session"
 	"github.com/curfew-proxy/curfew/internal/trust/jose"
+	"github.com/curfew-proxy/curfew/internal/util/counter"
 )
 
-// Events that Config.Count gets.
+// Events that Config.Counts has.
 const (
 	EventCompleted     = "machine-completed"   // a token has created a session
 	EventRefused       = "machine-refused"     // the token is not valid
@@ -44,7 +45,7 @@ type Config struct {
 	Issuers  []Issuer
 	Sessions Sessions
 	Log      *slog.Logger
-	Count    func(event string)
+	Counts   *counter.Set
 	// Refused records a refused sign-in in the audit trail. Subject is empty if the user is not known. It must not block.
 	Refused func(subject string, source netip.Addr, event, message string)
 }
@@ -106,20 +107,20 @@ func (a *Authenticator) SignIn(ctx context.Context, key session.Key, source neti
 		s, err = a.createSession(ctx, i, key, source, req.Token)
 	}
 	if err != nil && !a.failures.Allow(source, time.Now()) { // a good token passes, because jobs share addresses
-		a.cfg.Count(EventLimited)
+		a.cfg.Counts.Inc(EventLimited)
 		return session.Session{}, &api.Error{Code: api.CodeTooMany, Message: "too many tokens from this address were refused",
 			Hint: "wait a minute; the agent's log says what was wrong with them"}
 	}
 	if err != nil {
 		event, answer := explain(err)
 		a.failures.Add(source, time.Now())
-		a.cfg.Count(event)
+		a.cfg.Counts.Inc(event)
 		a.cfg.Refused(s.Identity.Subject, source, event, jose.Printable(err.Error()))
 		a.cfg.Log.Warn("machine token refused", "reason", event, "machine", jose.Printable(name), "source", source,
 			"client_key_sha256", key, "error", jose.Printable(err.Error()))
 		return session.Session{}, answer
 	}
-	a.cfg.Count(EventCompleted)
+	a.cfg.Counts.Inc(EventCompleted)
 	a.cfg.Log.Info("machine signed in", "session", s.ID, "machine", name, "subject", s.Identity.Subject, "source", source)
 	return s, nil
 }

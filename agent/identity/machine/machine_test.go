@@ -101,7 +101,7 @@ func TestTokenReplayed(t *testing.T) {
 		}
 		_, err := r.present(t, 2, token)
 		wantCode(t, name, err, api.CodeTokenUsed, "another client key")
-		if r.counts[EventReplayed] != 1 || r.counts[EventCompleted] != 2 {
+		if r.counts.Of(EventReplayed) != 1 || r.counts.Of(EventCompleted) != 2 {
 			t.Errorf("%s: counts %v", name, r.counts)
 		}
 	}
@@ -232,7 +232,7 @@ func TestRules(t *testing.T) {
 			continue
 		}
 		wantCode(t, tc.name, err, api.CodeForbidden, "may not sign in")
-		if r.counts[EventDenied] != 1 || strings.Contains(fmt.Sprintf("%+v", err), "SECRET") {
+		if r.counts.Of(EventDenied) != 1 || strings.Contains(fmt.Sprintf("%+v", err), "SECRET") {
 			t.Errorf("%s: counted %v, answered %v", tc.name, r.counts, err)
 		}
 	}
@@ -313,7 +313,7 @@ func TestSessionNotCreated(t *testing.T) {
 		r.table.fail = tc.err
 		_, err := r.present(t, 1, c.token(t, nil))
 		var e *api.Error
-		if !errors.As(err, &e) || e.Code != tc.code || !strings.Contains(e.Message, tc.want) || e.Hint == "" || r.counts[tc.event] != 1 {
+		if !errors.As(err, &e) || e.Code != tc.code || !strings.Contains(e.Message, tc.want) || e.Hint == "" || r.counts.Of(tc.event) != 1 {
 			t.Errorf("%v: %v, %v", tc.err, err, r.counts)
 		}
 	}
@@ -327,7 +327,7 @@ func TestFailuresAreLimited(t *testing.T) {
 			t.Fatal("accepted")
 		}
 	}
-	if n := r.counts[EventRefused]; n > 100 || r.counts[EventLimited] != 1000-n {
+	if n := r.counts.Of(EventRefused); n > 100 || r.counts.Of(EventLimited) != 1000-n {
 		t.Errorf("counts %v", r.counts)
 	}
 	if _, err := r.SignIn(t.Context(), session.Key{2}, pod, api.LoginToken{Token: c.token(t, nil)}); err != nil {

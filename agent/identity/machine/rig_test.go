@@ -21,6 +21,7 @@ import (
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/agent/identity/registry"
 	"github.com/curfew-proxy/curfew/internal/session"
+	"github.com/curfew-proxy/curfew/internal/util/counter"
 	"github.com/curfew-proxy/curfew/test/kit/jwt"
 )
 
@@ -118,16 +119,16 @@ func (s *fakeSessions) end(k session.Key, end session.End) {
 type rig struct {
 	*Authenticator
 	table  *fakeSessions
-	counts map[string]int
+	counts *counter.Set
 	log    bytes.Buffer
 }
 
 func newRig(t *testing.T, issuers ...Issuer) *rig {
 	t.Helper()
-	r := &rig{counts: map[string]int{}, table: &fakeSessions{byKey: map[session.Key]session.Session{}, credentials: map[session.Credential]session.Key{}}}
+	r := &rig{counts: &counter.Set{}, table: &fakeSessions{byKey: map[session.Key]session.Session{}, credentials: map[session.Credential]session.Key{}}}
 	var err error
 	r.Authenticator, err = New(Config{Issuers: issuers, Sessions: r.table, Refused: func(string, netip.Addr, string, string) {},
-		Log: slog.New(slog.NewTextHandler(&r.log, nil)), Count: func(e string) { r.counts[e]++ }})
+		Log: slog.New(slog.NewTextHandler(&r.log, nil)), Counts: r.counts})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -152,7 +153,7 @@ func (r *rig) present(t *testing.T, key byte, token string) (session.Session, er
 }
 
 func (r *rig) total() (n int) {
-	for _, c := range r.counts {
+	for _, c := range r.counts.All() {
 		n += c
 	}
 	return n

@@ -24,6 +24,7 @@ import (
 	"github.com/curfew-proxy/curfew/internal/net/quota"
 	"github.com/curfew-proxy/curfew/internal/session"
 	"github.com/curfew-proxy/curfew/internal/trust/jose"
+	"github.com/curfew-proxy/curfew/internal/util/counter"
 )
 
 // Paths that providers call. The name of the provider follows.
@@ -36,7 +37,7 @@ const (
 // Paths returns the paths below which a Handler must be served.
 func Paths() []string { return []string{pathBackChannel, pathFrontChannel, pathSAML} }
 
-// Events that Config.Count gets.
+// Events that Config.Counts has.
 const (
 	EventLogout  = "provider-logout"
 	EventRefused = "logout-refused"
@@ -62,6 +63,16 @@ type Revoker interface {
 	EndFor(ctx context.Context, who session.Match, end session.End, remember time.Duration) (int, error)
 	// Known reports whether a live session is part of a provider's session.
 	Known(issuer, sid string) bool
+	// EndSignOn ends the sessions that began with the same authentication as those that match, and returns how many.
+	EndSignOn(ctx context.Context, who session.Match, end session.End) (int, error)
+	// FindSessions returns the live and ended sessions that match.
+	FindSessions(matches func(*session.Session) bool) []session.Session
+
+	// NoteLogout notes a logout for some time, on all nodes and across restarts. A copy of it would otherwise end the
+	// sessions that its user has begun since.
+	NoteLogout(issuer, id string, keep time.Duration) error
+	// LogoutUsed reports whether a node has noted the logout of an issuer with an ID.
+	LogoutUsed(issuer, id string) bool
 }
 
 // Config of a Handler.
@@ -69,16 +80,10 @@ type Config struct {
 	Providers *openid.Providers
 	SAML      *saml.Providers
 	Revoker   Revoker
-	// EndSignOn ends the sessions that began with the same authentication as those that match, and returns how many.
-	EndSignOn func(ctx context.Context, who session.Match, end session.End) (int, error)
-	// FindSessions returns the live and ended sessions that match. If it is nil, a SAML logout needs the right NameID.
-	FindSessions func(matches func(*session.Session) bool) []session.Session
-	// Used may be nil. Then only this Handler refuses a logout that it has seen.
-	Used UsedLogouts
 	// DropSignIns drops the unfinished sign-ins that match, and returns their number.
 	DropSignIns func(who session.Match) int
 	Log         *slog.Logger
-	Count       func(event string)
+	Counts      *counter.Set
 }
 
 // Handler serves Paths. It is safe for concurrent use.
@@ -159,7 +164,7 @@ func isUnavailable(err error) bool {
 
 // refuse counts and logs a refused logout. It returns false if the source has sent so many that it gets no reason.
 func (h *Handler) refuse(r *http.Request, p provider, err error) (explain bool) {
-	h.cfg.Count(EventRefused)
+	h.cfg.Counts.Inc(EventRefused)
 	source := sourceOf(r)
 	if !h.failures.Allow(source, time.Now()) {
 		return false
@@ -181,7 +186,7 @@ func (h *Handler) frontChannel(w http.ResponseWriter, r *http.Request) {
 	}
 	source := sourceOf(r)
 	if !h.failures.Allow(source, time.Now()) { // otherwise somebody could guess session IDs
-		h.cfg.Count(EventRefused)
+		h.cfg.Counts.Inc(EventRefused)
 		http.Error(w, "too many logouts from this address were refused", http.StatusTooManyRequests)
 		return
 	}
@@ -209,7 +214,7 @@ func (h *Handler) frontChannel(w http.ResponseWriter, r *http.Request) {
 		http.Error(w, "try again", http.StatusServiceUnavailable)
 		return
 	}
-	h.cfg.Count(EventLogout)
+	h.cfg.Counts.Inc(EventLogout)
 	w.WriteHeader(http.StatusOK)
 }
 

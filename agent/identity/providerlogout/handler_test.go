@@ -31,6 +31,16 @@ type fakeRevoker struct {
 	orders  []session.Match
 	fail    error
 	unknown map[string]bool
+	signOns []session.Match
+}
+
+func (*fakeRevoker) FindSessions(func(*session.Session) bool) []session.Session { return nil }
+func (*fakeRevoker) NoteLogout(string, string, time.Duration) error             { return nil }
+func (*fakeRevoker) LogoutUsed(string, string) bool                             { return false }
+
+func (r *fakeRevoker) EndSignOn(_ context.Context, who session.Match, _ session.End) (int, error) {
+	r.signOns = append(r.signOns, who)
+	return 0, nil
 }
 
 func (r *fakeRevoker) End(_ context.Context, who session.Match, _ session.End) (int, error) {
@@ -64,7 +74,7 @@ func (r *fakeRevoker) take() []session.Match {
 func newHandler(t *testing.T, providers *openid.Providers) (*Handler, *fakeRevoker) {
 	r := &fakeRevoker{}
 	return New(Config{Providers: providers, Revoker: r, DropSignIns: func(session.Match) int { return 0 },
-		Log: slog.New(slog.NewTextHandler(t.Output(), nil)), Count: func(string) {}}), r
+		Log: slog.New(slog.NewTextHandler(t.Output(), nil))}), r
 }
 
 func start(t *testing.T) (*fakeprovider.Provider, *Handler, *fakeRevoker) {

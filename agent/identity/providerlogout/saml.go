@@ -58,27 +58,25 @@ func (h *Handler) endForSAML(p *saml.Provider, r *http.Request) (to string, err 
 	if err != nil {
 		return "", err
 	}
-	if h.usedElsewhere(p, order.ID) {
+	if h.cfg.Revoker.LogoutUsed(p.Issuer(), order.ID) {
 		return "", errReplayed
 	}
 	id := p.Issuer() + "\x00" + order.ID
 	if !h.replays.add(id, time.Now()) {
 		return "", errReplayed
 	}
-	if h.cfg.FindSessions != nil {
-		order.Who = append(order.Who, order.ByIndex(h.cfg.FindSessions)...)
-	}
+	order.Who = append(order.Who, order.ByIndex(h.cfg.Revoker.FindSessions)...)
 	var errs []error
 	for _, who := range order.Who {
 		const how = "single logout"
 		errs = append(errs, h.endSignedOut(r.Context(), p, who, how))
-		_, err := h.end(r.Context(), h.cfg.EndSignOn, p, who, how) // after the named session, because this looks at all
+		_, err := h.end(r.Context(), h.cfg.Revoker.EndSignOn, p, who, how) // after the named session, because this looks at all
 		errs = append(errs, err)
 	}
 	failure := errors.Join(errs...) // the log has it
 	if failure == nil {
 		h.noteUsed(p, order.ID)
-		h.cfg.Count(EventLogout)
+		h.cfg.Counts.Inc(EventLogout)
 	} else {
 		h.replays.remove(id)
 	}

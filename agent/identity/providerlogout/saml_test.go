@@ -3,7 +3,6 @@
 package providerlogout
 
 import (
-	"context"
 	"errors"
 	"net/http/httptest"
 	"strings"
@@ -19,11 +18,6 @@ func TestSAMLLogout(t *testing.T) {
 	idp := fakesaml.New(t)
 	h, r := newHandler(t, fakeprovider.Connect(t))
 	h.cfg.SAML = idp.Connect(t)
-	var signOns []session.Match
-	h.cfg.EndSignOn = func(_ context.Context, who session.Match, _ session.End) (int, error) {
-		signOns = append(signOns, who)
-		return 0, nil
-	}
 	send := func(path, query string) *httptest.ResponseRecorder {
 		w := httptest.NewRecorder()
 		h.ServeHTTP(w, httptest.NewRequestWithContext(t.Context(), "GET", pathSAML+path+"?"+query, nil))
@@ -42,7 +36,7 @@ func TestSAMLLogout(t *testing.T) {
 	if orders := r.take(); len(orders) != 1 || orders[0].Issuer != fakesaml.Issuer || orders[0].SID == "" || orders[0] == (session.Match{}) {
 		t.Errorf("orders = %+v", orders)
 	}
-	if len(signOns) != 2 || signOns[1].SID == "" {
+	if signOns := r.signOns; len(signOns) != 2 || signOns[1].SID == "" {
 		t.Errorf("sign-ons = %+v", signOns)
 	}
 	for name, w := range map[string]*httptest.ResponseRecorder{"the same again": send("fake", query), "not signed": send("fake", "SAMLRequest=x"), "another provider": send("other", query), "nothing": send("fake", "")} {

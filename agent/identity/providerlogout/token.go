@@ -41,7 +41,7 @@ func (h *Handler) acceptToken(ctx context.Context, p *openid.Provider, raw strin
 		return err
 	}
 	id := p.Issuer() + "\x00" + t.jti
-	if h.usedElsewhere(p, t.jti) || !h.replays.add(id, time.Now()) {
+	if h.cfg.Revoker.LogoutUsed(p.Issuer(), t.jti) || !h.replays.add(id, time.Now()) {
 		return errReplayed
 	}
 	if err := h.endSignedOut(ctx, p, t.who, "back-channel logout"); err != nil {
@@ -49,7 +49,7 @@ func (h *Handler) acceptToken(ctx context.Context, p *openid.Provider, raw strin
 		return err
 	}
 	h.noteUsed(p, t.jti)
-	h.cfg.Count(EventLogout)
+	h.cfg.Counts.Inc(EventLogout)
 	return nil
 }
 

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/internal/session"
@@ -93,4 +94,9 @@ func (r *Registry) locksName(name string) bool {
 func errLockApplies(cause error) error {
 	return &api.Error{Code: api.CodeForbidden, Message: "a lock applies to this subject or one of these groups",
 		Hint: "see: curfew locks", Cause: cause}
+}
+
+// FreshSince implements identity.Ends.
+func (r *Registry) FreshSince(user session.Identity, sid string) time.Time {
+	return r.Table.FreshSince(user, sid)
 }

@@ -89,7 +89,7 @@ func (r *Registry) createWithinLimits(s session.Session, lifetime time.Duration,
 	s.Created = r.Clock.Wall() // for the rules about roles
 	s.Deadline = s.Created.Add(lifetime)
 	person := s.Method == session.MethodBrowser || s.Method == session.MethodDevice
-	if !person || r.IsAdmin == nil || !r.IsAdmin(s, netip.AddrPortFrom(from, 0)) {
+	if !person || !r.Policy.IsAdmin(s, netip.AddrPortFrom(from, 0)) {
 		return session.Session{}, fmt.Errorf("create session: %w", err)
 	}
 	s, err = r.Table.Create(s, lifetime)

@@ -3,7 +3,6 @@
 package registry
 
 import (
-	"net/netip"
 	"testing"
 	"time"
 
@@ -13,7 +12,6 @@ import (
 func TestOneUserCannotTakeAllSessions(t *testing.T) {
 	r, settings, _ := newRegistry(t)
 	settings.Max, settings.MaxPerUser = 5, 3
-	r.IsAdmin = func(s session.Session, _ netip.AddrPort) bool { return s.Identity.Subject == "admin" }
 	for i, c := range []struct {
 		user           string
 		accepted, live int

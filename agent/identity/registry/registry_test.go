@@ -14,6 +14,7 @@ import (
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/agent/host/hostclock"
 	"github.com/curfew-proxy/curfew/internal/session"
+	"github.com/curfew-proxy/curfew/test/kit/faketable"
 )
 
 // newRegistry returns a Registry on a real session table, with an absolute timeout of an hour. Change its settings through the second
@@ -21,14 +22,23 @@ import (
 func newRegistry(t *testing.T) (*Registry, *Settings, *[]session.Takeover) {
 	t.Helper()
 	takeovers := new([]session.Takeover)
-	table, err := session.NewTable(session.TableConfig{Clock: hostclock.Clock{}, OnSupersede: func(o session.Takeover) { *takeovers = append(*takeovers, o) }})
+	table, err := session.NewTable(session.TableConfig{Clock: hostclock.Clock{},
+		Observer: &faketable.Hooks{OnSupersede: func(o session.Takeover) { *takeovers = append(*takeovers, o) }}})
 	if err != nil {
 		t.Fatal(err)
 	}
 	settings := &Settings{AbsoluteTimeout: time.Hour}
 	return New(Config{Table: table, Clock: hostclock.Clock{}, Settings: func() Settings { return *settings },
-		Ready: func() error { return nil }, Find: func(session.Key) bool { return false }, Created: func(session.Session, string, netip.Addr) {}}), settings, takeovers
+		Cluster: alone{}, Policy: alone{}, Created: func(session.Session, string, netip.Addr) {}}), settings, takeovers
 }
+
+// alone is a node without a cluster, whose only administrator is "admin".
+type alone struct{ Policy }
+
+func (alone) Ready() error                                     { return nil }
+func (alone) Find(session.Key) bool                            { return false }
+func (alone) CheckSize(*session.Session) error                 { return nil }
+func (alone) IsAdmin(s session.Session, _ netip.AddrPort) bool { return s.Identity.Subject == "admin" }
 
 func aMachine(key byte, notAfter time.Time) NewSession {
 	return NewSession{Identity: session.Identity{Issuer: "https://ci.example", Subject: "job"}, Key: session.Key{key}, Method: "token",

@@ -11,17 +11,20 @@ import (
 
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/agent/authz"
+	"github.com/curfew-proxy/curfew/agent/host/hostclock"
 	"github.com/curfew-proxy/curfew/internal/session"
 )
 
 // Users see the services that they may use, and those that they could use after a stronger sign-in, with what is missing.
 func TestServicesThatAskForMore(t *testing.T) {
 	require := session.Requirement{ACR: []string{"mfa"}, MaxAge: 15 * time.Minute}
-	set, err := authz.NewSet(map[string]authz.Rule{"db": {Allow: `true`}, "vault": {Allow: `true`, Require: require}, "safe": {Allow: `false`, Require: require}}, time.Now)
+	policy := authz.NewAuthorizer(authz.AuthorizerConfig{Clock: hostclock.Clock{}, Agent: authz.NoAgent{}})
+	use, err := policy.Prepare(authz.Policy{Rules: map[string]authz.Rule{"db": {Allow: `true`}, "vault": {Allow: `true`, Require: require}, "safe": {Allow: `false`, Require: require}}})
 	if err != nil {
 		t.Fatal(err)
 	}
-	r := New(Config{CheckRules: set.Authorize, Settings: func() Settings {
+	use()
+	r := New(Config{Policy: policy, Settings: func() Settings {
 		return Settings{Services: []api.Service{{Name: "db"}, {Name: "vault", Require: api.RequireOf(require)}, {Name: "safe"}}}
 	}})
 	for _, tc := range []struct {

@@ -12,11 +12,7 @@ import (
 
 // refuseTooLarge returns an *api.Error for a new session that could not reach the other nodes.
 func (r *Registry) refuseTooLarge(s *session.Session) error {
-	if r.CheckSize == nil {
-		return nil
-	}
-
-	if err := r.CheckSize(s); err != nil {
+	if err := r.Cluster.CheckSize(s); err != nil {
 		return &api.Error{Code: api.CodeForbidden, Message: err.Error(), Cause: err,
 			Hint: "tell the operator: the provider should send only the groups that rules use"}
 	}
@@ -26,12 +22,12 @@ func (r *Registry) refuseTooLarge(s *session.Session) error {
 // endIfTooLarge ends a session whose new claims could not reach the other nodes. It then returns a *session.EndedError.
 func (r *Registry) endIfTooLarge(id session.ID, who session.Identity) error {
 	s, err := r.Table.ByID(id)
-	if r.CheckSize == nil || !session.NotEnded(err) {
+	if !session.NotEnded(err) {
 		return nil
 	}
 
 	s.Identity = who
-	tooLarge := r.CheckSize(&s)
+	tooLarge := r.Cluster.CheckSize(&s)
 	if tooLarge == nil {
 		return nil
 	}

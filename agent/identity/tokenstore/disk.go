@@ -10,12 +10,13 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/curfew-proxy/curfew/agent/config/settings"
 	"github.com/curfew-proxy/curfew/agent/identity/openid"
 	"github.com/curfew-proxy/curfew/internal/session"
 )
 
 // KeySize is the length of Config.Key in bytes.
-const KeySize = 32
+const KeySize = settings.TokenKeySize
 
 // storedGrant is what the disk has of a grant: as JSON, encrypted with AES-256-GCM, and bound to the ID of the session. The key is not on
 // the disk, so a copy of the disk is useless.
@@ -81,7 +82,7 @@ func (s *Store) save(id session.ID) {
 		err = s.cfg.Disk.PutTokens(id, encrypted)
 	}
 	if err != nil {
-		s.cfg.Count(EventTokensNotStored)
+		s.cfg.Counts.Inc(EventTokensNotStored)
 		s.cfg.Log.Error("tokens not stored: the session cannot be revalidated after a restart", "session", id, "error", err)
 	}
 	s.mu.Lock()
@@ -108,7 +109,7 @@ func (s *Store) Load() (orphaned []session.ID, err error) {
 		return nil, fmt.Errorf("token store: %w", err)
 	}
 
-	keyMayReturn := s.cfg.AwaitsKey != nil && s.cfg.AwaitsKey()
+	keyMayReturn := s.cfg.People.AwaitsKey()
 	for id, encrypted := range stored {
 		if s.load(id, encrypted, keyMayReturn) {
 			orphaned = append(orphaned, id)
@@ -139,7 +140,7 @@ func (s *Store) load(id session.ID, encrypted []byte, keyMayReturn bool) (isOrph
 		return false
 	}
 
-	s.cfg.Count(EventTokensLost)
+	s.cfg.Counts.Inc(EventTokensLost)
 	s.deleteStored(id)
 	return isOrphan
 }

@@ -86,7 +86,7 @@ func (s *Store) DropLocked() {
 
 	for id := range locked {
 		s.cfg.Log.Warn("tokens dropped: no other node has returned their key", "session", id)
-		s.cfg.Count(EventTokensLost)
+		s.cfg.Counts.Inc(EventTokensLost)
 		s.deleteStored(id)
 	}
 }

@@ -14,7 +14,7 @@ func (r *rig) reboot(t *testing.T) {
 	t.Helper()
 	c := r.config(t)
 	c.Key = bytes.Repeat([]byte{1}, KeySize)
-	c.AwaitsKey = func() bool { return true }
+	c.People = &nobody{awaitsKey: true}
 
 	var err error
 	if r.Store, err = New(c); err != nil {

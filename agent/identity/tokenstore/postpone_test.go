@@ -47,9 +47,7 @@ func TestLateRevocationsYieldToPendingSignIns(t *testing.T) {
 			t.Run(name+" "+tc.name, func(t *testing.T) {
 				r := newRig(t, nil)
 				queue(t, r)
-				r.cfg.SignInsAt = func() map[Provider]bool {
-					return map[Provider]bool{r.providers.All()[0]: tc.pendingHere, &openid.Provider{}: true}
-				}
+				r.cfg.People = &nobody{pending: map[Provider]bool{r.providers.All()[0]: tc.pendingHere, &openid.Provider{}: true}}
 				_, wait, revoked := r.nextRevocation(time.Now().Add(tc.after))
 				if revoked != tc.revoked || wait > postponeCheck {
 					t.Errorf("revoked: %v; the next check comes after %v", revoked, wait)
@@ -61,7 +59,7 @@ func TestLateRevocationsYieldToPendingSignIns(t *testing.T) {
 
 func TestPendingSignInDoesNotDelayTheRevocationOfAKill(t *testing.T) {
 	r := newRig(t, nil)
-	r.cfg.SignInsAt = func() map[Provider]bool { return map[Provider]bool{r.providers.All()[0]: true} }
+	r.cfg.People = &nobody{pending: map[Provider]bool{r.providers.All()[0]: true}}
 	r.RevokeSession(session.ID{1})
 	if _, _, due := r.nextRevocation(time.Now()); !due {
 		t.Error("the revocation waits")

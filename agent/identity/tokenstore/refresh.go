@@ -39,7 +39,7 @@ func (s *Store) refresh(ctx context.Context, e *entry) {
 	log := s.cfg.Log.With("session", e.Session, "provider", e.Provider.Registration().Provider)
 	switch {
 	case err == nil:
-		s.cfg.Count(EventRevalidated)
+		s.cfg.Counts.Inc(EventRevalidated)
 		if s.confirm(log, e.Session, user); hasOneToken(e.Provider) {
 			s.confirmOthers(log, e, user)
 			s.mu.Lock()
@@ -51,7 +51,7 @@ func (s *Store) refresh(ctx context.Context, e *entry) {
 	case refused && hasOneToken(e.Provider):
 		s.oneTokenRefused(ctx, log, e, user)
 	case refused:
-		s.cfg.Count(EventGrantRevoked)
+		s.cfg.Counts.Inc(EventGrantRevoked)
 		s.endSession(ctx, log, e.Provider, e.Session, session.ReasonProvider, grantRevoked)
 	case ctx.Err() == nil: // otherwise the caller no longer waits for the answer
 		s.failed(ctx, log, e, err)
@@ -107,17 +107,17 @@ func (s *Store) userRefused(e *entry, began time.Time, err error) bool {
 
 // failed acts on a refresh that says nothing about the user: the session goes on for the grace time.
 func (s *Store) failed(ctx context.Context, log *slog.Logger, e *entry, err error) {
-	s.cfg.Count(EventRevalidateFailed)
+	s.cfg.Counts.Inc(EventRevalidateFailed)
 	silent := time.Since(e.confirmed).Round(time.Second)
 	message := "no refresh has worked for " + silent.String() + "; the agent's log says why"
 	if errors.Is(err, openid.ErrClientRefused) || errors.Is(err, openid.ErrRequestRefused) {
-		s.cfg.Count(EventClientRefused)
+		s.cfg.Counts.Inc(EventClientRefused)
 		message = "the provider refuses the agent's requests, and has not confirmed the session for " + silent.String()
 	} else if outage.Is(err) {
 		message = "the provider has not answered for " + silent.String()
 	}
 	log.Warn("session not revalidated", "error", err, "last_confirmed", silent)
-	if hasOneToken(e.Provider) && !s.cfg.Informed() {
+	if hasOneToken(e.Provider) && !s.cfg.People.Informed() {
 		return // a newer token at another node may vouch for the session
 	}
 	if timeout := e.Provider.Revalidation().Timeout(); timeout > 0 && time.Since(e.confirmed) >= timeout {

@@ -93,13 +93,13 @@ func (s *Store) tryRevoke(ctx context.Context, g *Grant) error {
 	switch {
 	case errors.Is(err, ErrShared):
 		s.Discard(*g)
-		s.cfg.Count(EventRevokeShared)
+		s.cfg.Counts.Inc(EventRevokeShared)
 	case err == nil:
-		s.cfg.Count(EventTokensRevoked)
+		s.cfg.Counts.Inc(EventTokensRevoked)
 	case errors.Is(err, openid.ErrCannotRevoke):
-		s.cfg.Count(EventRevokeNotSupported)
+		s.cfg.Counts.Inc(EventRevokeNotSupported)
 	default:
-		s.cfg.Count(EventRevokeFailed)
+		s.cfg.Counts.Inc(EventRevokeFailed)
 		s.cfg.Log.Warn("tokens not revoked", "session", g.Session, "provider", g.Provider.Registration().Provider, "error", err)
 		return err
 	}
@@ -142,7 +142,7 @@ func (s *Store) runRevocations(ctx context.Context) {
 
 // nextRevocation removes a revocation that is due from its queue, for a new worker. If there is none, it returns how long to wait.
 func (s *Store) nextRevocation(now time.Time) (r revocation, wait time.Duration, ok bool) {
-	signingIn := s.cfg.SignInsAt() // first, because its owner calls the store with a lock held
+	signingIn := s.cfg.People.SignInsAt() // first, because its owner calls the store with a lock held
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	wait = maxRevocationWait
@@ -182,7 +182,7 @@ func (s *Store) work(ctx context.Context, r revocation) {
 	r.Tokens.Wipe()
 	s.deleteStored(r.Session)
 	s.cfg.OnWipe()
-	s.cfg.Count(EventRevokeGivenUp)
+	s.cfg.Counts.Inc(EventRevokeGivenUp)
 	s.cfg.Log.Error("tokens wiped without being revoked", "session", r.Session, "provider", r.Provider.Registration().Provider)
 }
 

@@ -9,6 +9,7 @@ import (
 	"net/http"
 	"sync"
 	"testing"
+	"time"
 
 	"github.com/curfew-proxy/curfew/agent/identity/openid"
 	"github.com/curfew-proxy/curfew/internal/session"
@@ -51,7 +52,7 @@ func (r *rig) config(t *testing.T) Config {
 		return nil
 	}
 	return Config{Providers: r.providers, Find: find, Sessions: r.sessions, Refreshes: noRefreshes{}, Disk: r.disk, Key: make([]byte, KeySize),
-		Log: slog.New(slog.NewTextHandler(t.Output(), nil)), Count: func(string) {}, OnWipe: func() {}}
+		Log: slog.New(slog.NewTextHandler(t.Output(), nil)), OnWipe: func() {}, People: &nobody{}}
 }
 
 // restart replaces the store by one that loads what is on the disk.
@@ -160,3 +161,17 @@ type noRefreshes struct{}
 
 func (noRefreshes) NeedsRefresh(_, _ string, hasToken bool) bool { return hasToken }
 func (noRefreshes) AwaitRefresh(session.ID) error                { return nil }
+
+// nobody is the People of a node where no user has a second session.
+type nobody struct {
+	pending               map[Provider]bool
+	uninformed, awaitsKey bool
+}
+
+func (*nobody) IsSignedIn(string, string) bool                     { return false }
+func (*nobody) SessionsOf(string, string) []session.Session        { return nil }
+func (*nobody) Unconfirmed(*session.Session) (time.Duration, bool) { return 0, false }
+func (*nobody) Unseen(string, string) (bool, bool)                 { return false, false }
+func (n *nobody) SignInsAt() map[Provider]bool                     { return n.pending }
+func (n *nobody) Informed() bool                                   { return !n.uninformed }
+func (n *nobody) AwaitsKey() bool                                  { return n.awaitsKey }

@@ -35,15 +35,13 @@ type People interface {
 	// Unseen reports whether a person may have tokens that belong to none of these sessions: because a sign-in is
 	// almost complete, or because a node does not answer.
 	Unseen(issuer, subject string) (signingIn, silentNode bool)
+	// SignInsAt returns the providers with a pending sign-in whose user is not known yet.
+	SignInsAt() map[Provider]bool
+	// Informed is session.Table.Informed.
+	Informed() bool
+	// AwaitsKey reports whether other nodes may still return the key: Unlock or DropLocked will follow Load.
+	AwaitsKey() bool
 }
-
-// alone is the People of a Store whose Config has none.
-type alone struct{}
-
-func (alone) IsSignedIn(string, string) bool                     { return false }
-func (alone) SessionsOf(string, string) []session.Session        { return nil }
-func (alone) Unconfirmed(*session.Session) (time.Duration, bool) { return 0, false }
-func (alone) Unseen(string, string) (bool, bool)                 { return false, false }
 
 // checkShared returns ErrShared if it could harm another session to revoke a grant. It is no remedy to wait for a silent
 // node: a late revocation can break the user's next sign-in at the provider.
@@ -123,7 +121,7 @@ func (s *Store) oneTokenRefused(ctx context.Context, log *slog.Logger, e *entry,
 		s.forget(e)
 		return
 	}
-	s.cfg.Count(EventGrantRevoked)
+	s.cfg.Counts.Inc(EventGrantRevoked)
 	for _, other := range list {
 		if other.ID != e.Session {
 			s.endSession(ctx, log, e.Provider, other.ID, session.ReasonProvider, grantRevoked)

@@ -20,6 +20,7 @@ import (
 // company is a provider with several users, and the sessions of all nodes. A refresh token is the name of its user and a
 // number.
 type company struct {
+	nobody
 	*rig
 	mu                    sync.Mutex
 	live                  []session.Session
@@ -175,9 +176,9 @@ func TestCutOffNodeMayLackTheOneToken(t *testing.T) {
 	c.answers["alice2"] = "server_error"
 	c.entries[session.ID{2}].confirmed = time.Now().Add(-3 * time.Hour)
 
-	c.cfg.Informed = func() bool { return false }
+	c.uninformed = true
 	c.ask(t, []byte{2}, 2)
-	c.cfg.Informed = func() bool { return true }
+	c.uninformed = false
 	c.ask(t, []byte{2})
 }
 

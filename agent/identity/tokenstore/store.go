@@ -16,9 +16,10 @@ import (
 
 	"github.com/curfew-proxy/curfew/agent/identity/openid"
 	"github.com/curfew-proxy/curfew/internal/session"
+	"github.com/curfew-proxy/curfew/internal/util/counter"
 )
 
-// Events that Config.Count gets.
+// Events that Config.Counts has.
 const (
 	EventRevalidated        = "revalidated"        // a provider has confirmed a session
 	EventGrantRevoked       = "revalidate-revoked" // a provider no longer accepts the tokens of a session
@@ -62,15 +63,9 @@ type Config struct {
 	Disk      Disk
 	Key       []byte // encrypts the tokens on the disk; KeySize bytes
 	Log       *slog.Logger
-	Count     func(event string)
+	Counts    *counter.Set
 	OnWipe    func() // is called when tokens were wiped from memory; must not block
-	People    People // optional: without it, no user has a second session
-	// SignInsAt returns the providers with a pending sign-in whose user is not known yet. It is optional.
-	SignInsAt func() map[Provider]bool
-	// Informed is session.Table.Informed. It is optional.
-	Informed func() bool
-	// AwaitsKey reports whether Unlock or DropLocked will be called after Load. It is optional.
-	AwaitsKey func() bool
+	People    People
 }
 
 // Provider issues tokens.
@@ -121,15 +116,6 @@ func New(cfg Config) (*Store, error) {
 	aead, err := newAEAD(cfg.Key)
 	if err != nil {
 		return nil, fmt.Errorf("token store: %w", err)
-	}
-	if cfg.People == nil {
-		cfg.People = alone{}
-	}
-	if cfg.SignInsAt == nil {
-		cfg.SignInsAt = func() map[Provider]bool { return nil }
-	}
-	if cfg.Informed == nil {
-		cfg.Informed = func() bool { return true }
 	}
 	return &Store{cfg: cfg, aead: aead, wake: make(chan struct{}, 1), entries: map[session.ID]*entry{},
 		queues: map[Provider]*revocationQueue{}, refreshed: map[Provider]time.Time{}, locked: map[session.ID][]byte{}}, nil

@@ -15,6 +15,7 @@ import (
 
 	"github.com/curfew-proxy/curfew/agent/identity/openid"
 	"github.com/curfew-proxy/curfew/internal/session"
+	"github.com/curfew-proxy/curfew/internal/util/counter"
 	"github.com/curfew-proxy/curfew/test/kit"
 	"github.com/curfew-proxy/curfew/test/kit/fakeprovider"
 )
@@ -163,18 +164,15 @@ func TestStolenDisk(t *testing.T) {
 		"shorter than a nonce": {key, map[session.ID][]byte{{1}: encrypted[:3]}, 0},
 		"empty":                {key, map[session.ID][]byte{{1}: nil}, 0},
 	} {
-		c, lost := r.config(t), 0
+		c := r.config(t)
 		c.Key, c.Disk = tc.key, &fakeDisk{tokens: tc.disk}
-		c.Count = func(e string) {
-			if e == EventTokensLost {
-				lost++
-			}
-		}
+		c.Counts = &counter.Set{}
 		s, err := New(c)
 		if err != nil {
 			t.Fatal(err)
 		}
-		if _, err := s.Load(); err != nil || len(s.entries) != tc.want || lost != 1-tc.want || s.queued() != 0 || len(tc.disk) != tc.want {
+		_, err = s.Load()
+		if lost := c.Counts.Of(EventTokensLost); err != nil || len(s.entries) != tc.want || lost != 1-tc.want || s.queued() != 0 || len(tc.disk) != tc.want {
 			t.Errorf("%s: %v; %d read, %d lost, %d queued, %d left on the disk", name, err, len(s.entries), lost, s.queued(), len(tc.disk))
 		}
 	}

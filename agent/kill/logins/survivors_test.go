@@ -154,7 +154,10 @@ func TestMaintenanceShieldsNoJobFromALaterOrder(t *testing.T) {
 	job := r.job(ann, onKill)
 	bound := r.job(ann, withSession)
 	r.end(ann, r.endFor(session.ReasonMaintenance))
-	r.Table.EndExtensions(ann.ID)
+	cutoff, _ := r.Table.ExtensionsCutoff(ann.ID)
+	if _, _, err := r.Table.Raise(cutoff); err != nil {
+		t.Fatal(err)
+	}
 
 	r.order("ann", session.ReasonProvider)
 	r.wantEnded("the job that ends with its session", bound)

@@ -11,11 +11,12 @@ import (
 
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/internal/session"
+	"github.com/curfew-proxy/curfew/test/kit/fakekill"
 )
 
 // olderNodes are other nodes that have the same sessions, and know no issuer in a kill.
 type olderNodes struct {
-	alone
+	fakekill.Alone
 	killer *killer
 }
 

@@ -5,7 +5,6 @@
 package revocation
 
 import (
-	"context"
 	"errors"
 	"fmt"
 	"slices"
@@ -18,23 +17,6 @@ import (
 	"github.com/curfew-proxy/curfew/internal/session"
 )
 
-// alone is the kill.Members of a node without a cluster.
-type alone struct{}
-
-func (alone) FindSessions(context.Context, api.KillRequest, session.End, int) ([]session.ID, []string) {
-	return nil, nil
-}
-func (alone) KilledNodes(context.Context, api.KillRequest, api.KillResult, session.Instant, []string) []api.KilledNode {
-	return nil
-}
-
-// noRecords is an kill.Recorder.
-type noRecords struct{}
-
-func (noRecords) Killed(api.KillRequest, api.KillResult, api.Caller, error) error        { return nil }
-func (noRecords) Ordered(api.KillRequest, api.KillResult, api.Caller, session.End)       {}
-func (noRecords) LockOrdered(string, api.Lock, api.KillResult, api.Caller, string) error { return nil }
-
 // killer takes the orders of operators and of providers.
 type killer struct {
 	*kill.Executor
@@ -44,9 +26,7 @@ type killer struct {
 func newKiller(t *testing.T, after ...string) *killer {
 	t.Helper()
 	r, _ := newRevoker(t)
-	r.Orders.Members = alone{}
-	r.Orders.Recorder = noRecords{}
-	r.Orders.Reauthenticate = func() []string { return after }
+	r.Orders.Settings.Load().Sessions.Reauthenticate = &after
 	return &killer{r.Orders, r}
 }
 

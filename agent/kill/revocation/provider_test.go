@@ -10,7 +10,9 @@ import (
 
 	"github.com/curfew-proxy/curfew/agent/cluster/replication"
 	"github.com/curfew-proxy/curfew/agent/host/hostclock"
+	"github.com/curfew-proxy/curfew/agent/kill"
 	"github.com/curfew-proxy/curfew/internal/session"
+	"github.com/curfew-proxy/curfew/test/kit/fakekill"
 )
 
 // A session ends when its provider's last answer is too old, but only if that provider is asked at all.
@@ -21,7 +23,8 @@ func TestOverdue(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	r := New(Config{Table: table, Clock: clock, Issuers: func() map[string]time.Duration {
+	orders := fakekill.Executor(kill.Config{Table: table, Clock: clock})
+	r := New(Config{Table: table, Clock: clock, Orders: orders, Issuers: func() map[string]time.Duration {
 		return map[string]time.Duration{"https://idp": time.Minute, "https://other": 0}
 	}})
 	at := session.OriginTime(clock.Boot().Add(-61 * time.Second))

@@ -10,10 +10,12 @@ import (
 
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/internal/session"
+	"github.com/curfew-proxy/curfew/test/kit/fakekill"
 )
 
 // newerNode has a session that this node does not know until it has asked what a kill has ended.
 type newerNode struct {
+	fakekill.Alone
 	table  *session.Table
 	record session.Record
 	proved []session.ID
@@ -70,7 +72,7 @@ func TestOrdersSpareTheFormerOwnerOfAnAddress(t *testing.T) {
 
 func TestTheLockInAHintSparesTheSameSubjectAtAnotherProvider(t *testing.T) {
 	k, stranger := newKiller(t), session.Identity{Issuer: "https://other.example", Subject: frank.Subject}
-	k.Reauthenticate = func() []string { return nil }
+	k.Settings.Load().Sessions.Reauthenticate = &[]string{}
 	k.mustKill(t, api.KillRequest{Subject: frank.Email}, frank, stranger)
 	res := k.mustKill(t, api.KillRequest{Subject: frank.Email}) // he is signed out
 	if len(res.ComeBack) != 1 {
@@ -84,7 +86,7 @@ func TestTheLockInAHintSparesTheSameSubjectAtAnotherProvider(t *testing.T) {
 
 // passingCluster passes a node over, and notes the cutoffs that its last proof has covered.
 type passingCluster struct {
-	alone
+	fakekill.Alone
 	table  *session.Table
 	proved []session.Cutoff
 }

@@ -47,7 +47,7 @@ type Config struct {
 	// Providers returns the providers of all nodes. Nil: all nodes have Issuers. ProvidersChanged is optional, too.
 	Providers        func() Providers
 	ProvidersChanged <-chan struct{}
-	// Orders carries out, proves and records the orders. Simulations leave it nil, and can then only use Run.
+	// Orders carries out, proves and records the orders.
 	Orders *kill.Executor
 }
 
@@ -56,9 +56,6 @@ type Revoker struct{ Config }
 
 // New returns a Revoker.
 func New(c Config) *Revoker {
-	if c.Orders == nil {
-		c.Orders = kill.New(kill.Config{Table: c.Table, Clock: c.Clock})
-	}
 	return &Revoker{c}
 }
 

@@ -14,6 +14,7 @@ import (
 	"github.com/curfew-proxy/curfew/agent/host/hostclock"
 	"github.com/curfew-proxy/curfew/agent/kill"
 	"github.com/curfew-proxy/curfew/internal/session"
+	"github.com/curfew-proxy/curfew/test/kit/fakekill"
 )
 
 // newRevoker returns the Revoker of a node in no cluster, and sessions by name.
@@ -39,7 +40,7 @@ func newRevoker(t *testing.T) (*Revoker, map[string]session.Session) {
 		}
 		made[[]string{"alice1", "alice2", "other", "bob", "unnamed", "named"}[i]] = s
 	}
-	orders := kill.New(kill.Config{Table: table, Clock: clock, Retention: func() time.Duration { return 0 }})
+	orders := fakekill.Executor(kill.Config{Table: table, Clock: clock})
 	return New(Config{Table: table, Clock: clock, Orders: orders}), made
 }
 

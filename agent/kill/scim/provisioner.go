@@ -17,6 +17,7 @@ import (
 	"github.com/curfew-proxy/curfew/agent/kill/scim/directory"
 	"github.com/curfew-proxy/curfew/internal/session"
 	"github.com/curfew-proxy/curfew/internal/trust/jose"
+	"github.com/curfew-proxy/curfew/internal/util/counter"
 )
 
 const (
@@ -27,7 +28,7 @@ const (
 	retryAfter     = "10" // seconds
 )
 
-// Outcomes of requests, for the log and for ProvisionerConfig.Count.
+// Outcomes of requests, for the log and for ProvisionerConfig.Counts.
 const (
 	Ended        = "scim-ended"
 	Reactivated  = "scim-reactivated"
@@ -51,7 +52,7 @@ type ProvisionerConfig struct {
 
 	Sessions Sessions
 	Orders   kill.Doer
-	Count    func(outcome string)
+	Counts   *counter.Set
 	Log      *slog.Logger
 }
 
@@ -146,7 +147,7 @@ func (p *Provisioner) fail(w http.ResponseWriter, r *http.Request, err error) {
 	e, refused := errors.AsType[*requestError](err)
 	switch {
 	case !refused:
-		p.Count(Failed)
+		p.Counts.Inc(Failed)
 		p.Log.Error("provisioning", "outcome", Failed, "method", r.Method, "error", err)
 		e = &requestError{http.StatusServiceUnavailable, "", "the request is not carried out on all nodes: try again"}
 		if notOver, ok := errors.AsType[notOverError](err); ok {
@@ -157,7 +158,7 @@ func (p *Provisioner) fail(w http.ResponseWriter, r *http.Request, err error) {
 		}
 	case e.status != http.StatusNotFound:
 		from, _ := netip.ParseAddrPort(r.RemoteAddr) // only for the log
-		p.Count(Refused)
+		p.Counts.Inc(Refused)
 		p.Log.Warn("provisioning", "outcome", Refused, "method", r.Method, "source", from.Addr(),
 			"reason", jose.Printable(e.detail))
 	}
@@ -166,7 +167,7 @@ func (p *Provisioner) fail(w http.ResponseWriter, r *http.Request, err error) {
 
 // done logs and counts a change that was carried out.
 func (p *Provisioner) done(outcome, change string, r *directory.Record, sessions int) {
-	p.Count(outcome)
+	p.Counts.Inc(outcome)
 	p.Log.Info("provisioning", "outcome", outcome, "change", change, "issuer", p.Issuer, "subject", label(r),
 		"sessions", sessions)
 }

@@ -24,6 +24,7 @@ import (
 	"github.com/curfew-proxy/curfew/agent/kill"
 	"github.com/curfew-proxy/curfew/agent/kill/scim/directory"
 	"github.com/curfew-proxy/curfew/internal/session"
+	"github.com/curfew-proxy/curfew/test/kit/fakekill"
 )
 
 const issuer = "https://idp.example"
@@ -44,6 +45,8 @@ func rename(to string) string { return `{"op":"Replace","path":"userName","value
 // node is a Provisioner with a real session table. Its sessions have no refresh tokens, so a check ends them.
 type node struct {
 	*Provisioner
+	fakekill.NoRecords
+	fakekill.Alone
 	t       *testing.T
 	table   *session.Table
 	policy  []string // the groups in its policy
@@ -78,9 +81,7 @@ func newNode(t *testing.T, change ...func(*ProvisionerConfig)) *node {
 		t.Fatal(err)
 	}
 	c := ProvisionerConfig{Name: "hr", Issuer: issuer, UserName: meansName, Sessions: n, Log: log,
-		Count: func(string) {},
-		Orders: kill.New(kill.Config{Table: n.table, Clock: clock, Raise: n.raiseAll, Members: n, Recorder: n,
-			Retention: func() time.Duration { return time.Hour }})}
+		Orders: fakekill.Executor(kill.Config{Table: n.table, Clock: clock, Raise: n.raiseAll, Members: n, Recorder: n})}
 	for _, f := range change {
 		f(&c)
 	}
@@ -128,19 +129,12 @@ func (n *node) raiseAll(w session.Cutoff) error {
 	return err
 }
 
-func (n *node) FindSessions(context.Context, api.KillRequest, session.End, int) ([]session.ID, []string) {
-	return nil, nil
-}
-
 func (n *node) KilledNodes(context.Context, api.KillRequest, api.KillResult, session.Instant, []string) []api.KilledNode {
 	if n.unconfirmed != nil {
 		return []api.KilledNode{{Name: "other", State: api.KillSilent}}
 	}
 	return nil
 }
-
-func (n *node) Killed(api.KillRequest, api.KillResult, api.Caller, error) error  { return nil }
-func (n *node) Ordered(api.KillRequest, api.KillResult, api.Caller, session.End) {}
 
 func (n *node) LockOrdered(action string, l api.Lock, _ api.KillResult, by api.Caller, _ string) error {
 	n.mu.Lock()

@@ -132,7 +132,7 @@ func TestPollWithExpiringToken(t *testing.T) {
 	kit.Eventually(t, "a new token is used", func() bool { return issued.Load() == 2 })
 	g.event(t, o, alice())
 	kit.Eventually(t, "the second event is acknowledged", func() bool { return o.left() == 0 })
-	if n := g.counts.of(PollFailed); n != 1 {
+	if n := g.counts.Of(PollFailed); n != 1 {
 		t.Errorf("%d polls failed", n)
 	}
 }

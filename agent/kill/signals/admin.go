@@ -13,7 +13,7 @@ import (
 	"github.com/curfew-proxy/curfew/internal/util/shell"
 )
 
-// Admin implements control.Streams: it manages the event streams of transmitters for operators.
+// Admin implements server.Streams: it manages the event streams of transmitters for operators.
 type Admin struct {
 	Signals *Reloadable
 	URL     func() string // returns the URL of the gateway
@@ -25,7 +25,7 @@ const verifyTimeout = 30 * time.Second
 // streamStatuses maps the commands of operators to the statuses of transmitters.
 var streamStatuses = map[string]string{api.StreamsEnable: statusEnabled, api.StreamsPause: statusPaused, api.StreamsDisable: statusDisabled}
 
-// Streams implements control.Streams.
+// Streams implements server.Streams.
 func (s *Admin) Streams(ctx context.Context, req api.StreamsRequest) ([]api.StreamInfo, error) {
 	of, err := s.Signals.current.Load().Streams(req.Transmitter)
 	if err != nil {

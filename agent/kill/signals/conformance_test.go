@@ -293,7 +293,7 @@ func (s *suite) behindQueue() {
 		return append(list, one(state)...)
 	}
 	s.verify()
-	kit.Eventually(s.t, "all are done", func() bool { return s.counts.of(EventEnded) == 3 })
+	kit.Eventually(s.t, "all are done", func() bool { return s.counts.Of(EventEnded) == 3 })
 	s.delete()
 }
 

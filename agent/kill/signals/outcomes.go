@@ -4,7 +4,7 @@ package signals
 
 import "github.com/curfew-proxy/curfew/agent/kill/scim"
 
-// Outcomes that Config.Count gets.
+// Outcomes that Config.Counts has.
 const (
 	// Outcomes of a security event, or of an attempt to deliver one.
 	EventEnded           = "event-ended"           // the sessions of its subject were ended, if there were any

@@ -59,7 +59,7 @@ func (p *poller) run(ctx context.Context) {
 		} else {
 			p.backoff = min(max(2*p.backoff, p.firstRetry), pollMaxRetry)
 			delay = max(delay, p.backoff)
-			p.count(PollFailed)
+			p.counts.Inc(PollFailed)
 			p.log.Warn("security events not polled", "error", err, "retry_in", delay)
 		}
 		wait.For(ctx, delay-rand.N(delay/4+1))

@@ -39,7 +39,7 @@ func TestPoll(t *testing.T) {
 		header.Get("Content-Type") != "application/json" || header.Get("Accept") != "application/json" {
 		t.Errorf("asked %+v with %v", q, header)
 	}
-	if strings.Contains(g.logs.String(), "poll-token") || g.counts.of(PollFailed) > 0 {
+	if strings.Contains(g.logs.String(), "poll-token") || g.counts.Of(PollFailed) > 0 {
 		t.Errorf("%s", g.logs)
 	}
 }
@@ -91,7 +91,7 @@ func TestPollAcknowledgesAfterTheEnd(t *testing.T) {
 	g.sessions.set(errors.New("disk full"))
 	jti := g.event(t, o, alice())
 	g.polling()
-	kit.Eventually(t, "it was tried twice", func() bool { return g.counts.of(EventFailed) >= 2 })
+	kit.Eventually(t, "it was tried twice", func() bool { return g.counts.Of(EventFailed) >= 2 })
 	if acked, errs := o.told(); len(acked)+len(errs) > 0 {
 		t.Fatalf("acknowledged %q, refused %v", acked, errs)
 	}
@@ -201,12 +201,12 @@ func TestPollFaults(t *testing.T) {
 				}
 			})
 			kit.Eventually(t, "the event is acknowledged", func() bool { return o.left() == 0 })
-			failures := g.counts.of(PollFailed)
+			failures := g.counts.Of(PollFailed)
 			if name == "slow" { // on a busy machine, a good answer can miss that timeout too
 				failures = min(failures, 2)
 			}
 			if acked, _ := o.told(); !slices.Contains(acked, jti) || failures != 2 || len(g.sessions.taken()) != 1 {
-				t.Errorf("acknowledged %q, %d failures", acked, g.counts.of(PollFailed))
+				t.Errorf("acknowledged %q, %d failures", acked, g.counts.Of(PollFailed))
 			}
 		})
 	}
@@ -247,13 +247,13 @@ func TestPollKeepsAcknowledgements(t *testing.T) {
 	g.sessions.before = func() { broken.Store(true) }
 	g.event(t, o, alice())
 	g.polling()
-	kit.Eventually(t, "acknowledgements fail", func() bool { return g.counts.of(PollFailed) >= 2 })
+	kit.Eventually(t, "acknowledgements fail", func() bool { return g.counts.Of(PollFailed) >= 2 })
 	if o.left() != 1 {
 		t.Fatal("the event was acknowledged")
 	}
 	broken.Store(false)
 	kit.Eventually(t, "the event is acknowledged", func() bool { return o.left() == 0 })
-	if did := g.sessions.taken(); len(did) != 1 || g.counts.of(EventRepeated) > 0 {
+	if did := g.sessions.taken(); len(did) != 1 || g.counts.Of(EventRepeated) > 0 {
 		t.Errorf("did %q", did)
 	}
 }

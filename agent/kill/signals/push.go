@@ -21,7 +21,7 @@ func (s *Signals) push(w http.ResponseWriter, r *http.Request) {
 	token := bearer(r)
 	switch s.checkers.push.admit(r, to.tokens.accept(token)) {
 	case limited:
-		s.cfg.Count(EventLimited)
+		s.cfg.Counts.Inc(EventLimited)
 		writeError(w, http.StatusTooManyRequests, api.CodeTooMany, "too many attempts from this address were refused")
 		return
 	case denied:
@@ -29,7 +29,7 @@ func (s *Signals) push(w http.ResponseWriter, r *http.Request) {
 		if s.isTransmitter(token) {
 			code = codeDenied
 		}
-		s.cfg.Count(EventUnauthenticated)
+		s.cfg.Counts.Inc(EventUnauthenticated)
 		to.log.Warn("security event", "outcome", EventUnauthenticated, "source", source(r), "code", code)
 		writeRefusal(w, refuse(code, "the bearer token is not that of this transmitter"))
 		return

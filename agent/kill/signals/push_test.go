@@ -153,7 +153,7 @@ func TestPushIsTriedAgainLater(t *testing.T) {
 	}
 	g.server.Close()
 	w = push(g.signals(), token)
-	if w.Code != http.StatusServiceUnavailable || g.counts.of(EventUnavailable) != 1 {
+	if w.Code != http.StatusServiceUnavailable || g.counts.Of(EventUnavailable) != 1 {
 		t.Errorf("without keys: %d %s", w.Code, w.Body)
 	}
 }
@@ -211,7 +211,7 @@ func TestPushLimit(t *testing.T) {
 			t.Fatal(code)
 		}
 	}
-	if code := wrong("192.0.2.1:2"); code != http.StatusTooManyRequests || g.counts.of(EventLimited) != 1 {
+	if code := wrong("192.0.2.1:2"); code != http.StatusTooManyRequests || g.counts.Of(EventLimited) != 1 {
 		t.Errorf("the 61st: %d", code)
 	}
 	if code := wrong("192.0.2.2:1"); code != http.StatusBadRequest {

@@ -16,6 +16,7 @@ import (
 
 	"github.com/curfew-proxy/curfew/internal/session"
 	"github.com/curfew-proxy/curfew/internal/trust/jose"
+	"github.com/curfew-proxy/curfew/internal/util/counter"
 )
 
 // actTimeout limits how long it may take to end the sessions of one message.
@@ -37,7 +38,7 @@ type receiver struct {
 	checks   *verifications
 	sessions Sessions
 	log      *slog.Logger
-	count    func(string)
+	counts   *counter.Set
 	quiet    time.Duration // pollQuiet, but in tests
 }
 
@@ -53,7 +54,7 @@ func newReceiver(cfg Transmitter, c *Config) (*receiver, error) {
 		cfg.Issuers = []string{cfg.Issuer}
 	}
 	r := &receiver{cfg: cfg, tokens: secretsOf(cfg.Tokens), client: client, subjects: subjectsOf(&cfg), sessions: c.Sessions,
-		seen: newReplayCache(cfg.MaxAge+2*jose.Leeway, c.Now), checks: newVerifications(&cfg), log: c.Log.With("transmitter", cfg.Name), count: c.Count, quiet: pollQuiet}
+		seen: newReplayCache(cfg.MaxAge+2*jose.Leeway, c.Now), checks: newVerifications(&cfg), log: c.Log.With("transmitter", cfg.Name), counts: c.Counts, quiet: pollQuiet}
 	r.access = newAccessTokens(cfg.Access, r.client)
 	r.reader = newSetReader(&cfg, keysOf(&cfg, r.locateKeys, r.client, c.Now), c.Now)
 	return r, nil
@@ -81,7 +82,7 @@ func (r *receiver) take(ctx context.Context, token, how string) error {
 	case errors.Is(err, errReused):
 		return r.failed(log, &refusal{codeRequest, err})
 	case again && err == nil:
-		r.count(EventRepeated)
+		r.counts.Inc(EventRepeated)
 		log.Info("security event", "outcome", EventRepeated)
 		return nil
 	case errors.Is(err, errFull):
@@ -103,7 +104,7 @@ func (r *receiver) failed(log *slog.Logger, err error) error {
 	case errors.Is(err, jose.ErrNoKeys):
 		outcome = EventUnavailable
 	}
-	r.count(outcome)
+	r.counts.Inc(outcome)
 	log.Warn("security event", "outcome", outcome, "reason", jose.Printable(err.Error()))
 	return err
 }
@@ -131,7 +132,7 @@ func (r *receiver) actOnSubject(ctx context.Context, log *slog.Logger, s *set) e
 	var none *unmatched
 	switch {
 	case errors.As(err, &none):
-		r.count(none.outcome)
+		r.counts.Inc(none.outcome)
 		log.Warn("security event", "outcome", none.outcome, "reason", none.reason)
 		return nil
 	case err != nil:
@@ -153,7 +154,7 @@ func (r *receiver) actOnSubject(ctx context.Context, log *slog.Logger, s *set) e
 }
 
 func (r *receiver) done(log *slog.Logger, outcome string) {
-	r.count(outcome)
+	r.counts.Inc(outcome)
 	log.Info("security event", "outcome", outcome)
 }
 
@@ -165,7 +166,7 @@ func (r *receiver) streamUpdated(log *slog.Logger, s *set, payload jose.Claims) 
 	if err := errors.Join(err1, err2, err3); err != nil {
 		return r.failed(log, &refusal{codeRequest, err})
 	}
-	r.count(EventStreamUpdated)
+	r.counts.Inc(EventStreamUpdated)
 	level := slog.LevelWarn // no events come any more
 	if status == statusEnabled {
 		level = slog.LevelInfo

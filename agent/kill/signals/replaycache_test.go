@@ -183,7 +183,7 @@ func TestEventsAreRememberedAcrossConfigurations(t *testing.T) {
 		t.Errorf("with two headers: %d", w.Code)
 	}
 	w := ask(second, "POST", "/v1/signals/corp", token, "Authorization", "Bearer "+g.cfg.Tokens[0], "Content-Type", "application/secevent+jwt")
-	if did := g.sessions.taken(); w.Code != http.StatusAccepted || len(did) != 1 || g.counts.of(EventRepeated) != 1 {
+	if did := g.sessions.taken(); w.Code != http.StatusAccepted || len(did) != 1 || g.counts.Of(EventRepeated) != 1 {
 		t.Errorf("again: %d, did %q", w.Code, did)
 	}
 	if keep := second.receivers["corp"].seen.keep; keep < 48*time.Hour || second.cfg.Before != nil {

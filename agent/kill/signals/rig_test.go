@@ -16,8 +16,9 @@ import (
 	"testing"
 	"time"
 
-	"github.com/curfew-proxy/curfew/agent/kill/killtest"
 	"github.com/curfew-proxy/curfew/internal/session"
+	"github.com/curfew-proxy/curfew/internal/util/counter"
+	"github.com/curfew-proxy/curfew/test/kit/fakekill"
 	"github.com/curfew-proxy/curfew/test/kit/jwt"
 )
 
@@ -107,34 +108,18 @@ func (s *sessions) set(fail error) {
 
 // counts counts outcomes.
 type counts struct {
-	mu sync.Mutex
-	n  map[string]int
-}
-
-func (c *counts) add(event string) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	if c.n == nil {
-		c.n = map[string]int{}
-	}
-	c.n[event]++
-}
-
-func (c *counts) of(event string) int {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	return c.n[event]
+	counter.Set
 }
 
 // all returns the counts since the last call of all, such as "event-ended:1".
 func (c *counts) all() string {
-	c.mu.Lock()
-	defer c.mu.Unlock()
 	var list []string
-	for name, n := range c.n {
-		list = append(list, fmt.Sprintf("%s:%d", name, n))
+	for name, n := range c.All() {
+		if n > 0 {
+			c.Add(name, -n)
+			list = append(list, fmt.Sprintf("%s:%d", name, n))
+		}
 	}
-	c.n = nil
 	slices.Sort(list)
 	return strings.Join(list, " ")
 }
@@ -230,7 +215,7 @@ func (g *rig) issuer() string { return g.server.URL + "/tenant" }
 // config returns the configuration of a Signals with the rig's transmitter.
 func (g *rig) config() Config {
 	return Config{Transmitters: []Transmitter{g.cfg}, Sessions: g.sessions,
-		Orders: killtest.Adapter{EndMatching: g.sessions.End}, Log: slog.New(slog.NewTextHandler(g.logs, nil)), Count: g.counts.add, Now: g.clock.now}
+		Orders: fakekill.Doer{EndMatching: g.sessions.End}, Log: slog.New(slog.NewTextHandler(g.logs, nil)), Counts: &g.counts.Set, Now: g.clock.now}
 }
 
 func (g *rig) receiver(change ...func(*Transmitter)) *receiver {

@@ -28,7 +28,7 @@ type provisioner struct {
 func (s *Signals) addProvisioner(p Provisioner) {
 	s.provisioners[p.Name] = &provisioner{secretsOf(p.Tokens), s.cfg.SCIM.Provisioner(scim.ProvisionerConfig{
 		Name: p.Name, Issuer: p.Issuer, UserName: p.UserName, ExternalID: p.ExternalID,
-		Sessions: s.cfg.Sessions, Orders: s.cfg.Orders, Count: s.cfg.Count,
+		Sessions: s.cfg.Sessions, Orders: s.cfg.Orders, Counts: s.cfg.Counts,
 		Log: s.cfg.Log.With("provisioner", p.Name),
 	})}
 }
@@ -43,10 +43,10 @@ func (s *Signals) scim(w http.ResponseWriter, r *http.Request) {
 	}
 	switch s.checkers.scim.admit(r, p.tokens.accept(bearer(r))) {
 	case limited:
-		s.cfg.Count(ScimLimited)
+		s.cfg.Counts.Inc(ScimLimited)
 		scim.WriteError(w, http.StatusTooManyRequests, "too many attempts from this address were refused")
 	case denied:
-		s.cfg.Count(ScimUnauthenticated)
+		s.cfg.Counts.Inc(ScimUnauthenticated)
 		s.cfg.Log.Warn("provisioning", "provisioner", name, "outcome", ScimUnauthenticated, "source", source(r))
 		scim.WriteError(w, http.StatusUnauthorized, "the bearer token is not that of this provisioner")
 	default:

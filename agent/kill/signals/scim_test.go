@@ -50,7 +50,7 @@ func TestScimInMemory(t *testing.T) {
 		t.Fatalf("%d %s", w.Code, w.Body)
 	}
 	want := []string{"end name a@x.example at " + provider, endAlice}
-	if did := g.sessions.taken(); !slices.Equal(did, want) || g.counts.of(ScimEnded) != 1 {
+	if did := g.sessions.taken(); !slices.Equal(did, want) || g.counts.Of(ScimEnded) != 1 {
 		t.Errorf("did %q, counted %s", did, g.counts.all())
 	}
 	s = g.signals(func(c *Config) { c.Provisioners, c.Before = s.cfg.Provisioners, s })
@@ -58,7 +58,7 @@ func TestScimInMemory(t *testing.T) {
 		t.Errorf("after a reload: %v", got)
 	}
 	if w := askScim(s, "POST", "Groups", `{"displayName":"g","members":[{"value":"`+both+`"}]}`); w.Code != 201 ||
-		g.counts.of(ScimReconsidered) != 1 {
+		g.counts.Of(ScimReconsidered) != 1 {
 		t.Errorf("%d %s", w.Code, w.Body)
 	}
 }
@@ -87,7 +87,7 @@ func TestScimRefusals(t *testing.T) {
 	g.sessions.set(errors.New("disk full"))
 	if w := askScim(s, "DELETE", "Users/"+both, ""); w.Code != http.StatusServiceUnavailable ||
 		w.Header().Get("Retry-After") == "" || strings.Contains(w.Body.String(), "disk") ||
-		g.counts.of(ScimFailed) != 1 {
+		g.counts.Of(ScimFailed) != 1 {
 		t.Errorf("sessions that cannot be ended: %d %s", w.Code, w.Body)
 	}
 	g.sessions.set(nil)
@@ -95,7 +95,7 @@ func TestScimRefusals(t *testing.T) {
 	for range 100 {
 		codes[ask(s, "GET", "/scim/v2/hr/Users", "", "Authorization", "Bearer x").Code]++
 	}
-	if codes[http.StatusTooManyRequests] < 30 || g.counts.of(ScimLimited) != codes[http.StatusTooManyRequests] {
+	if codes[http.StatusTooManyRequests] < 30 || g.counts.Of(ScimLimited) != codes[http.StatusTooManyRequests] {
 		t.Errorf("answers to a hundred wrong tokens: %v", codes)
 	}
 	if w := askScim(s, "GET", "Users", ""); w.Code != http.StatusOK {

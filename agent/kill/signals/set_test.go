@@ -153,7 +153,7 @@ func TestKeysOfTransmitter(t *testing.T) {
 	g.counts.all()
 	g.server.Close()
 	g.clock.add(2 * time.Hour)
-	if err := r.take(t.Context(), g.sign(g.claims(revoked, alice(), nil)), "test"); !errors.Is(err, jose.ErrNoKeys) || errors.As(err, &refused) && g.counts.of(EventUnavailable) != 1 {
+	if err := r.take(t.Context(), g.sign(g.claims(revoked, alice(), nil)), "test"); !errors.Is(err, jose.ErrNoKeys) || errors.As(err, &refused) && g.counts.Of(EventUnavailable) != 1 {
 		t.Errorf("keys out of reach: %v; want an error that asks for another attempt", err)
 	}
 }

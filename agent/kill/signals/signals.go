@@ -13,6 +13,7 @@ import (
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/agent/kill"
 	"github.com/curfew-proxy/curfew/agent/kill/scim"
+	"github.com/curfew-proxy/curfew/internal/util/counter"
 )
 
 // Config of a Signals. Package config has checked the transmitters, provisioners and webhooks.
@@ -23,8 +24,8 @@ type Config struct {
 
 	Sessions Sessions
 	Log      *slog.Logger
-	Count    func(event string) // may be nil; the events are in outcomes.go
-	Now      func() time.Time   // the wall clock; default: time.Now
+	Counts   *counter.Set     // the events are in outcomes.go
+	Now      func() time.Time // the wall clock; default: time.Now
 	// Orders carries out webhooks and deactivations.
 	Orders kill.Doer
 	// SCIM keeps provisioned users and their locks. Without it, users are only in memory, and there are no locks.
@@ -49,9 +50,6 @@ func Paths() []string { return []string{api.PathSignals, api.PathKill, api.PathS
 
 // New returns a Signals.
 func New(c Config) (*Signals, error) {
-	if c.Count == nil {
-		c.Count = func(string) {}
-	}
 	if c.Now == nil {
 		c.Now = time.Now
 	}

@@ -91,7 +91,7 @@ func TestVerifyByPush(t *testing.T) {
 	if err := s.Verify(t.Context(), "stream-1"); err != nil {
 		t.Error(err)
 	}
-	if answers := m.answered(); !slices.Equal(answers, []string{"Accepted"}) || g.counts.of(EventVerification) != 1 || len(s.checks.waiting) != 0 {
+	if answers := m.answered(); !slices.Equal(answers, []string{"Accepted"}) || g.counts.Of(EventVerification) != 1 || len(s.checks.waiting) != 0 {
 		t.Errorf("answered %q", answers)
 	}
 }

@@ -58,11 +58,11 @@ func (s *Signals) kill(w http.ResponseWriter, r *http.Request) {
 	h := s.hookOf(bearer(r))
 	switch s.checkers.kill.admit(r, h != nil) {
 	case limited:
-		s.cfg.Count(WebhookLimited)
+		s.cfg.Counts.Inc(WebhookLimited)
 		writeError(w, http.StatusTooManyRequests, api.CodeTooMany, "too many attempts from this address were refused")
 		return
 	case denied:
-		s.cfg.Count(WebhookUnauthenticated)
+		s.cfg.Counts.Inc(WebhookUnauthenticated)
 		s.cfg.Log.Warn("webhook", "outcome", WebhookUnauthenticated, "source", source(r))
 		writeError(w, http.StatusUnauthorized, api.CodeUnauthenticated, "no webhook has this bearer token")
 		return
@@ -70,7 +70,7 @@ func (s *Signals) kill(w http.ResponseWriter, r *http.Request) {
 	log := s.cfg.Log.With("webhook", h.cfg.Name, "source", source(r))
 	who, reason, err := h.read(w, r)
 	if err != nil {
-		s.cfg.Count(WebhookRefused)
+		s.cfg.Counts.Inc(WebhookRefused)
 		log.Warn("webhook", "outcome", WebhookRefused, "reason", jose.Printable(err.Error()))
 		writeError(w, http.StatusBadRequest, api.CodeBadRequest, err.Error())
 		return
@@ -87,7 +87,7 @@ func (s *Signals) kill(w http.ResponseWriter, r *http.Request) {
 		log = log.With("session", who.ID)
 	}
 	if res.NeedsRetry() {
-		s.cfg.Count(WebhookFailed)
+		s.cfg.Counts.Inc(WebhookFailed)
 		log.Error("webhook", "outcome", WebhookFailed, "error", res.Problems())
 
 		answer := api.Error{Code: api.CodeUnavailable, Verdict: res.Verdict,
@@ -99,7 +99,7 @@ func (s *Signals) kill(w http.ResponseWriter, r *http.Request) {
 		writeJSON(w, "application/json", http.StatusServiceUnavailable, answer)
 		return
 	}
-	s.cfg.Count(WebhookEnded)
+	s.cfg.Counts.Inc(WebhookEnded)
 	log.Info("webhook", "outcome", WebhookEnded, "reason", reason)
 
 	answer := api.KillSignaled{Ended: res.EndedHere, Unseen: killreport.UnseenWork(res.KillResult)}

@@ -150,7 +150,7 @@ func TestWebhookRefusals(t *testing.T) {
 			t.Errorf("%s: %d %s", name, w.Code, w.Body)
 		}
 	}
-	if n := g.counts.of(WebhookUnauthenticated); n != 6 || len(g.sessions.taken()) > 0 {
+	if n := g.counts.Of(WebhookUnauthenticated); n != 6 || len(g.sessions.taken()) > 0 {
 		t.Errorf("counted %d", n)
 	}
 	for method, want := range map[string]int{"GET": 405, "PUT": 405, "DELETE": 405} {
@@ -162,14 +162,14 @@ func TestWebhookRefusals(t *testing.T) {
 		t.Errorf("form: %d", w.Code)
 	}
 	g.sessions.set(errors.New("disk full"))
-	if w := postKill(s, anyToken, `{"subject":"alice"}`); w.Code != http.StatusServiceUnavailable || strings.Contains(w.Body.String(), "disk") || g.counts.of(WebhookFailed) != 1 {
+	if w := postKill(s, anyToken, `{"subject":"alice"}`); w.Code != http.StatusServiceUnavailable || strings.Contains(w.Body.String(), "disk") || g.counts.Of(WebhookFailed) != 1 {
 		t.Errorf("sessions that cannot be ended: %d %s", w.Code, w.Body)
 	}
 	codes := map[int]int{}
 	for range 100 {
 		codes[postKill(s, "x", "").Code]++
 	}
-	if codes[http.StatusTooManyRequests] < 30 || g.counts.of(WebhookLimited) != codes[http.StatusTooManyRequests] {
+	if codes[http.StatusTooManyRequests] < 30 || g.counts.Of(WebhookLimited) != codes[http.StatusTooManyRequests] {
 		t.Errorf("answers to a hundred wrong tokens: %v", codes)
 	}
 }

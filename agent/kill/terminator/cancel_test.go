@@ -74,7 +74,7 @@ func (r *databaseRelay) destroy(_ context.Context, _ uint64, sockets []session.S
 // start returns a running Terminator and a connection of the relay. Call it in a synctest bubble.
 func (r *databaseRelay) start(t *testing.T, userspace bool) (*Terminator, *session.Connection) {
 	r.began = time.Now()
-	term := New(Config{Clock: hostclock.Clock{}, State: t.TempDir(), Ended: func(Outcome) {}})
+	term := newTest(Config{Clock: hostclock.Clock{}, State: t.TempDir()}, &fakeAgent{})
 	if !userspace {
 		term.Destroy = r.destroy
 	}
@@ -138,16 +138,15 @@ func TestCutCancelsBeforeItDestroys(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			r := &databaseRelay{running: tc.running, takes: tc.takes, silent: tc.silent}
 			term, conn := r.start(t, tc.userspace)
-			var statements session.Statements
-			term.StatementsCut = func(_ *session.Connection, s session.Statements) { statements = s }
+			statements := &agentOf(term).statements
 			term.Cut(t.Context(), conn, errors.New("denied"))
 			if took := time.Since(r.began); took > 0 {
 				t.Errorf("%s: Cut waits for %v", tc.name, took)
 			}
 			time.Sleep(time.Minute)
 			synctest.Wait()
-			if got, want := r.history(), "cancel goodbye"+tc.end; got != want || statements != tc.want {
-				t.Errorf("%s: %q, %+v; want %q, %+v", tc.name, got, statements, want, tc.want)
+			if got, want := r.history(), "cancel goodbye"+tc.end; got != want || *statements != tc.want {
+				t.Errorf("%s: %q, %+v; want %q, %+v", tc.name, got, *statements, want, tc.want)
 			}
 		})
 	}

@@ -68,9 +68,7 @@ func (t *Terminator) shutConnection(c *session.Connection, why error) *job {
 }
 
 func (t *Terminator) reportCut(c *session.Connection, why error) {
-	if t.Cutting != nil {
-		t.Cutting(c, why)
-	}
+	t.Observer.Cutting(c, why)
 }
 
 // finishCut reports the outcome of a cut.
@@ -80,7 +78,7 @@ func (t *Terminator) finishCut(j *job) {
 		t.Log.Error("connection not ended", "session", c.Session(), "connection", c.ID, "error", j.outcome.Err)
 		c.Relay.Abort()
 	}
-	if len(j.cancels) > 0 && !j.repeated && t.StatementsCut != nil {
-		t.StatementsCut(c, j.outcome.Statements)
+	if len(j.cancels) > 0 && !j.repeated {
+		t.Observer.StatementsCut(c, j.outcome.Statements)
 	}
 }

@@ -66,13 +66,13 @@ func clientSocketOf(c *session.Connection) ownedSocket {
 	return ownedSocket{socket, c, session.ClientLeg}
 }
 
-// End is session.TableConfig.OnEnd. When it returns, no payload of the session passes. Run does the rest.
+// End is session.Observer.Ended. When it returns, no payload of the session passes. Run does the rest.
 func (t *Terminator) End(e session.Ending) {
 	if t.gate.retired.Load() {
 		return
 	}
 	if e.OneOfMany { // a job would cost more than all that is left to do
-		t.Ended(Outcome{Ending: e, Err: t.gate.shut(e.Number), Verified: true})
+		t.Observer.SessionEnded(Outcome{Ending: e, Err: t.gate.shut(e.Number), Verified: true})
 		return
 	}
 	j := &job{Ending: e, began: t.Clock.Boot(), done: make(chan struct{})}
@@ -191,7 +191,7 @@ func (t *Terminator) carryOut(ctx context.Context, j *job) {
 func (t *Terminator) begin(j *job) []ownedSocket {
 	j.begun = true
 	j.outcome.Verified = true
-	if t.Destroy != nil && !t.gateIsOpen() {
+	if t.Destroy != nil && !t.GateOpen() {
 		j.outcome.addLayer(LayerGate)
 	}
 
@@ -215,15 +215,13 @@ func (t *Terminator) awaitClients(j *job) {
 	t.countDown(j)
 }
 
-func (t *Terminator) gateIsOpen() bool { return t.GateOpen != nil && t.GateOpen() }
-
 // finish reports the outcome of a job.
 func (t *Terminator) finish(j *job) {
 	defer close(j.done)
 
 	out := &j.outcome
 	out.Took = t.Clock.Boot().Sub(j.began)
-	if j.timeout && out.allGone() && !t.gateIsOpen() {
+	if j.timeout && out.allGone() && !t.GateOpen() {
 		// This process was stopped at the deadline. The gate was shut without it, and the sweep destroyed the sockets.
 		out.Swept, out.Late, out.Took, out.Layers = true, 0, 0, []string{LayerGate, LayerSweep}
 	}
@@ -236,7 +234,7 @@ func (t *Terminator) finish(j *job) {
 		t.finishCut(j)
 		return
 	}
-	t.Ended(j.outcome)
+	t.Observer.SessionEnded(j.outcome)
 	if len(j.Conns) > 0 {
 		time.AfterFunc(keepOutcome, func() { t.forget(j.Number) })
 	}

@@ -31,10 +31,10 @@ func TestEndWhileStoppedIsNotReportedAsLate(t *testing.T) {
 	}{{bpf.Gone, true}, {bpf.Destroyed, false}} {
 		clock := hostclock.Clock{}
 		reports := make(chan Outcome, 1)
-		term := New(Config{Clock: clock, State: t.TempDir(), Ended: func(o Outcome) { reports <- o },
+		term := newTest(Config{Clock: clock, State: t.TempDir(),
 			Destroy: func(context.Context, uint64, []session.Socket) ([]bpf.Outcome, error) {
 				return []bpf.Outcome{tc.outcome, tc.outcome}, nil
-			}})
+			}}, &fakeAgent{reports: reports})
 		ctx, cancel := context.WithCancel(t.Context())
 		stopped := make(chan error)
 		go func() { stopped <- term.Run(ctx) }()

@@ -102,7 +102,7 @@ func (t *Terminator) Adopt(entries []Entry, adoptConnections func()) {
 
 // AdoptConnection is Register for a connection whose sockets are tagged already.
 func (t *Terminator) AdoptConnection(c *session.Connection) (release func(session.Reason, error), err error) {
-	_, c.Activity.Ignored = t.idleRules(c)
+	_, c.Activity.Ignored = t.Limits.IdleRules(c.Service)
 	number, err := t.Table.AdoptConnection(c)
 	if err != nil {
 		return nil, err

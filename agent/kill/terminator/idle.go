@@ -15,17 +15,10 @@ import (
 // firstReport is the time that an old process gets to report the activity of its connections.
 const firstReport = 500 * time.Millisecond
 
-func (t *Terminator) idleRules(c *session.Connection) (timeout time.Duration, ignored bool) {
-	if t.Idle == nil {
-		return 0, false
-	}
-	return t.Idle(c.Service)
-}
-
 // cutWhenIdle ends the connection when it has had no activity for the idle timeout of its service. Age is
 // how long another process has had the connection. Stop is nil without such a timeout.
 func (t *Terminator) cutWhenIdle(c *session.Connection, age time.Duration) (stop func()) {
-	timeout, _ := t.idleRules(c)
+	timeout, _ := t.Limits.IdleRules(c.Service)
 	if timeout == 0 {
 		return nil
 	}

@@ -43,7 +43,7 @@ func TestAnUpgradeDoesNotRestartTheIdleTimeout(t *testing.T) {
 		used := time.Now()
 		time.Sleep(10 * time.Minute)
 
-		next := New(Config{Table: table, Clock: clock, Idle: func(string) (time.Duration, bool) { return timeout, false }})
+		next := newTest(Config{Table: table, Clock: clock}, &fakeAgent{idle: timeout})
 		if _, err := next.AdoptConnection(c); err != nil {
 			t.Fatal(err)
 		}

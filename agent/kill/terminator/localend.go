@@ -36,10 +36,9 @@ func (t *Terminator) endLocally(k localKill) error {
 		}
 	}
 	_, err := t.Table.EndAll(ids, session.End{Reason: session.ReasonKilled, By: byLocalKill, Message: k.Reason})
-	if res.Sessions = ids; t.KilledLocally != nil {
-		req := api.KillRequest{All: k.All, Session: k.Session, Subject: k.Subject, Reason: k.Reason}
-		t.KilledLocally(req, res, api.Caller{Name: byLocalKill}, k.At)
-	}
+	res.Sessions = ids
+	req := api.KillRequest{All: k.All, Session: k.Session, Subject: k.Subject, Reason: k.Reason}
+	t.Observer.KilledLocally(req, res, api.Caller{Name: byLocalKill}, k.At)
 	return err
 }
 

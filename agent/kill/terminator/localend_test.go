@@ -14,6 +14,7 @@ import (
 	"github.com/curfew-proxy/curfew/agent/host/hostclock"
 	"github.com/curfew-proxy/curfew/bpf"
 	"github.com/curfew-proxy/curfew/internal/session"
+	"github.com/curfew-proxy/curfew/test/kit/faketable"
 )
 
 func TestLabelsMatchAsTheTableDoes(t *testing.T) {
@@ -69,7 +70,7 @@ func TestLateRenewalIsATimeout(t *testing.T) {
 		clock := hostclock.Clock{}
 		var got session.End
 		table, err := session.NewTable(session.TableConfig{Clock: clock,
-			OnEnd: func(e session.Ending) { got = *e.Session.Ended }})
+			Observer: &faketable.Hooks{OnEnd: func(e session.Ending) { got = *e.Session.Ended }}})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -77,7 +78,7 @@ func TestLateRenewalIsATimeout(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		term := New(Config{Table: table, Clock: clock, State: t.TempDir(), Log: slog.New(slog.DiscardHandler)})
+		term := newTest(Config{Table: table, Clock: clock, State: t.TempDir(), Log: slog.New(slog.DiscardHandler)}, &fakeAgent{})
 		e := term.gate.entry(1)
 		e.open, s.IdleUntil = true, clock.Boot().Add(left)
 		e.setDeadline(&s)

@@ -32,7 +32,7 @@ const (
 	cutHold = 100 * time.Millisecond
 )
 
-// BeginSeries is session.TableConfig.OnSeries. Until done is called, no end frees the locks of a database connection.
+// BeginSeries is session.Observer.BeginSeries. Until done is called, no end frees the locks of a database connection.
 func (t *Terminator) BeginSeries() (done func()) { return t.announceCancels(anyCause) }
 
 // announceCancels makes locks and other cancels wait for cancels that have yet to begin.
@@ -123,7 +123,7 @@ func (t *Terminator) keepLocks(j *job, conn *session.Connection, relay session.R
 
 func (t *Terminator) fixedHold(j *job, inTransaction bool) time.Duration {
 	switch {
-	case inTransaction && (j.cut || (t.HasPeers != nil && t.HasPeers())):
+	case inTransaction && (j.cut || t.Cluster.HasPeers()):
 		return transactionHold
 	case j.cut:
 		return cutHold

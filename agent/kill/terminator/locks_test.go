@@ -137,7 +137,7 @@ func TestLocksAreFreedAfterTheCancels(t *testing.T) {
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			r := newLockRig(t, c.inTransaction, cancelTakes)
-			r.HasPeers = func() bool { return c.inCluster }
+			agentOf(r.Terminator).hasPeers = c.inCluster
 
 			c.end(r)
 			time.Sleep(time.Minute)
@@ -183,7 +183,7 @@ func TestACancelWaitsForTheRestOfAnotherNodesOrder(t *testing.T) {
 }
 
 func TestDatabasesComeFirstInALargeKill(t *testing.T) {
-	term := New(Config{Clock: hostclock.Clock{}, State: t.TempDir()})
+	term := newTest(Config{Clock: hostclock.Clock{}, State: t.TempDir()}, &fakeAgent{})
 	for number := range uint64(10) {
 		term.End(session.Ending{Number: number, Conns: []*session.Connection{{Database: number == 7}},
 			Session: session.Session{Ended: &session.End{Reason: session.ReasonKilled}}})

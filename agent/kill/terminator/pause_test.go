@@ -46,7 +46,7 @@ func TestPauseCountsForTheLimitsOfAService(t *testing.T) {
 			if idle == 0 {
 				c.Deadline = c.Since.Add(limit)
 			}
-			term := New(Config{Table: table, Clock: clock, Idle: func(string) (time.Duration, bool) { return idle, false }})
+			term := newTest(Config{Table: table, Clock: clock}, &fakeAgent{idle: idle})
 			if _, err := term.AdoptConnection(c); err != nil {
 				t.Fatal(err)
 			}

@@ -21,13 +21,11 @@ func (t *Terminator) Register(c *session.Connection, client, upstream *net.TCPCo
 	if err := t.ApplyLocalKills(); err != nil {
 		return nil, refusal(err)
 	}
-	if err := t.Admit(c.Service); err != nil {
+	if err := t.Cluster.Admit(c.Service); err != nil {
 		return nil, err
 	}
 	t.setLimits(c)
-	if t.GrantsBehind != nil {
-		c.Grants = t.GrantsBehind(c)
-	}
+	c.Grants = t.Policy.GrantsBehind(c)
 	number, _, err := t.Table.Attach(c)
 	if err != nil {
 		return nil, err
@@ -37,8 +35,8 @@ func (t *Terminator) Register(c *session.Connection, client, upstream *net.TCPCo
 		return nil, err
 	}
 	err = t.gate.admit(number, c, client, upstream)
-	if err == nil && t.Claim != nil {
-		err = t.Claim(c, upstream)
+	if err == nil {
+		err = t.Logins.Claim(c, upstream)
 	}
 	if err == nil && t.endingAll.Load() > 0 { // the sockets may have been tagged after ShutAll
 		err = errEndingAll
@@ -67,19 +65,16 @@ func (t *Terminator) releaser(c *session.Connection, number uint64, age time.Dur
 // checkPolicy returns an error if the decision about a connection no longer stands. The connection is in the table, so
 // later changes of policy find it.
 func (t *Terminator) checkPolicy(c *session.Connection) error {
-	if t.Stale(c) {
+	if t.Policy.Stale(c) {
 		return session.ErrStale
 	}
-	if t.Watch == nil {
-		return nil
-	}
-	return t.Watch(c)
+	return t.Policy.Watch(c)
 }
 
 func (t *Terminator) setLimits(c *session.Connection) {
-	maxDuration, both := t.Limits(c.Service)
+	maxDuration, both := t.Limits.ConnectionLimits(c.Service)
 	c.Activity.Both = both
-	_, c.Activity.Ignored = t.idleRules(c)
+	_, c.Activity.Ignored = t.Limits.IdleRules(c.Service)
 	if maxDuration > 0 {
 		c.Deadline = t.Clock.Boot().Add(maxDuration)
 	}
@@ -113,7 +108,7 @@ func (t *Terminator) release(c *session.Connection, number uint64, reason sessio
 	} else if ended == nil {
 		t.Moved(c.Session(), number) // the last activity of the connection can have put off the idle timeout
 	}
-	t.Closed(c, reason, err, ended)
+	t.Observer.ConnectionClosed(c, reason, err, ended)
 }
 
 // findLocalKill finds out whether "curfew kill --local" destroyed a connection: the session's entry in the kernel is gone then.
@@ -130,7 +125,7 @@ func (t *Terminator) findLocalKill(id session.ID, number uint64) *session.End {
 	return nil
 }
 
-// Moved is session.TableConfig.OnMove: it brings the new end of a session into the kernel.
+// Moved is session.Observer.Moved: it brings the new end of a session into the kernel.
 func (t *Terminator) Moved(id session.ID, number uint64) {
 	err := t.gate.move(id, number)
 	if errors.Is(err, bpf.ErrGone) {
@@ -140,14 +135,14 @@ func (t *Terminator) Moved(id session.ID, number uint64) {
 	}
 }
 
-// Relabel is session.TableConfig.OnAliases: it lets "curfew kill --local" find a session by its user's new names.
+// Relabel is session.Observer.AliasesChanged: it lets "curfew kill --local" find a session by its user's new names.
 func (t *Terminator) Relabel(id session.ID, number uint64) {
 	if err := t.gate.relabel(number, id); err != nil && !errors.Is(err, bpf.ErrGone) {
 		t.Log.Error("names not changed in the kernel: kill --local knows the old ones", "session", id, "error", err)
 	}
 }
 
-// TakenOver is for session.TableConfig.OnSupersede: it gives the entry of the old session in the kernel to the new one. The
+// TakenOver is for session.Observer.TakenOver: it gives the entry of the old session in the kernel to the new one. The
 // sockets keep their tags.
 func (t *Terminator) TakenOver(o session.Takeover) {
 	err := t.gate.rename(o)

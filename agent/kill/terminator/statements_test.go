@@ -79,7 +79,7 @@ func testCancelOfAnOldProcess(t *testing.T, missedFirst bool) {
 		old.Retire()
 
 		config.Changed = func(_ statements.Entry, c statements.Change) { changes = append(changes, c) }
-		term := New(Config{Clock: clock, State: t.TempDir(), Ended: func(Outcome) {}, Statements: statements.New(config)})
+		term := newTest(Config{Clock: clock, State: t.TempDir(), Statements: statements.New(config)}, &fakeAgent{})
 		go func() { _ = term.Run(t.Context()) }()
 		synctest.Wait() // its first look at the files must not come between the steps below
 

@@ -8,7 +8,7 @@ import (
 	"github.com/curfew-proxy/curfew/internal/session"
 )
 
-// Suspend is session.TableConfig.OnSuspend. When it returns, the gate lets no payload of the connections pass.
+// Suspend is session.Observer.Suspended. When it returns, the gate lets no payload of the connections pass.
 func (t *Terminator) Suspend(s session.Suspension) {
 	if err := t.gate.shut(s.Number); err != nil {
 		t.Log.Error("gate not shut for a suspended session", "session", s.ID, "error", err)

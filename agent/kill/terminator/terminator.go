@@ -30,7 +30,6 @@ package terminator
 import (
 	"context"
 	"log/slog"
-	"net"
 	"os"
 	"sync"
 	"sync/atomic"
@@ -39,10 +38,40 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/curfew-proxy/curfew/agent/api"
+	"github.com/curfew-proxy/curfew/agent/authz"
+	"github.com/curfew-proxy/curfew/agent/kill/logins"
 	"github.com/curfew-proxy/curfew/bpf"
 	"github.com/curfew-proxy/curfew/internal/session"
 	"github.com/curfew-proxy/curfew/internal/statements"
 )
+
+// Cluster is a *cluster.Node, which may be nil.
+type Cluster interface {
+	// Admit refuses connections to a service while the cluster does not allow them.
+	Admit(service string) error
+	// HasPeers reports whether other nodes may serve connections of the same sessions.
+	HasPeers() bool
+}
+
+// Limits is a *settings.Live.
+type Limits interface {
+	ConnectionLimits(service string) (maxDuration time.Duration, countUpstream bool)
+	IdleRules(service string) (timeout time.Duration, ignored bool)
+}
+
+// Observer hears of each end. Its methods must not block.
+type Observer interface {
+	// Cutting reports why a connection ends whose session goes on. Cut calls it before the client can notice.
+	Cutting(c *session.Connection, why error)
+	// ConnectionClosed reports a relayed connection that is closed. Ended is the end of its session, or nil.
+	ConnectionClosed(c *session.Connection, reason session.Reason, err error, ended *session.End)
+	// SessionEnded reports the end of a session when it is verified.
+	SessionEnded(Outcome)
+	// StatementsCut reports the statements that were running on a connection that Cut has ended.
+	StatementsCut(*session.Connection, session.Statements)
+	// KilledLocally reports "curfew kill --local" when its note is applied.
+	KilledLocally(req api.KillRequest, res api.KillResult, by api.Caller, at time.Time)
+}
 
 // Config of a Terminator. All fields are needed, except where they say something else.
 type Config struct {
@@ -61,42 +90,16 @@ type Config struct {
 	// Destroy makes the privileged process destroy sockets of a session, and check that they are gone. It returns an outcome for
 	// each socket. Nil with enforcement in user space.
 	Destroy func(ctx context.Context, number uint64, sockets []session.Socket) ([]bpf.Outcome, error)
-	// GateOpen reports whether the gate is known not to work. No outcome then names it as a layer. It may be nil.
+	// GateOpen reports whether the gate is known not to work. No outcome then names it as a layer.
 	GateOpen func() bool
 
-	// HasPeers reports whether other nodes may serve connections of the same sessions. It may be nil.
-	HasPeers func() bool
+	Cluster Cluster
+	Limits  Limits
+	Logins  *logins.Tracker
 
-	// Admit refuses connections to a service while the cluster does not allow them.
-	Admit func(service string) error
-	// Limits returns the longest duration of a connection to a service, zero for no limit, and whether payload from the upstream
-	// counts as activity.
-	Limits func(service string) (maxDuration time.Duration, countUpstream bool)
-	// Idle returns the idle timeout of a connection to a service, zero for none, and whether its session ignores its
-	// activity. It may be nil.
-	Idle func(service string) (timeout time.Duration, ignored bool)
-	// Stale reports whether policy changed after it allowed a connection.
-	Stale func(*session.Connection) bool
-	// Watch lets policy call SetDeadline before the sockets of a connection are tagged. An error refuses the connection.
-	// It may be nil.
-	Watch func(*session.Connection) error
-	// GrantsBehind returns session.Connection.Grants for a new connection. It may be nil.
-	GrantsBehind func(*session.Connection) []string
-	// Claim is called when both sockets are tagged, and before the upstream gets a byte of the client. An error refuses
-	// the connection. It may be nil.
-	Claim func(c *session.Connection, upstream *net.TCPConn) error
-
-	// Cutting reports why a connection ends whose session goes on. Cut calls it before the client can notice. It must
-	// not block, and may be nil.
-	Cutting func(c *session.Connection, why error)
-	// Closed reports a relayed connection that is closed. Ended is the end of its session, or nil.
-	Closed func(c *session.Connection, reason session.Reason, err error, ended *session.End)
-	// Ended reports the end of a session when it is verified.
-	Ended func(Outcome)
-	// StatementsCut reports the statements that were running on a connection that Cut has ended. It may be nil.
-	StatementsCut func(*session.Connection, session.Statements)
-	// KilledLocally reports "curfew kill --local" when its note is applied. It must not block, and may be nil.
-	KilledLocally func(req api.KillRequest, res api.KillResult, by api.Caller, at time.Time)
+	// These need the Terminator themselves. Set them before it gets a connection or an end.
+	Policy   *authz.Authorizer
+	Observer Observer
 }
 
 // Terminator ends connections and sessions. Safe for concurrent use.

@@ -21,7 +21,7 @@ func (t *Terminator) RegisterUpstream(c *session.Connection, upstream *net.TCPCo
 	if err := t.ApplyLocalKills(); err != nil {
 		return nil, refusal(err)
 	}
-	if err := t.Admit(c.Service); err != nil {
+	if err := t.Cluster.Admit(c.Service); err != nil {
 		return nil, err
 	}
 	release, err = t.gate.admitUpstream(c, upstream)

@@ -14,6 +14,7 @@ import (
 
 	"github.com/curfew-proxy/curfew/agent/authz"
 	"github.com/curfew-proxy/curfew/agent/config"
+	"github.com/curfew-proxy/curfew/agent/host/hostclock"
 	"github.com/curfew-proxy/curfew/internal/session"
 	"github.com/curfew-proxy/curfew/test/kit"
 )
@@ -75,16 +76,18 @@ func TestRulesOfTheGuideEndWhenItSays(t *testing.T) {
 
 func TestIdleRecipeAsksForThePassword(t *testing.T) {
 	s := recipe(t, "A password after 15 idle minutes", "").Services[0]
-	user := session.Session{Identity: session.Identity{Groups: []string{"finance"}, AuthTime: time.Now()}}
-	afterTheCut := func() time.Time { return user.Identity.AuthTime.Add(s.IdleTimeout + time.Second) }
-	rules, err := authz.NewSet(map[string]authz.Rule{s.Name: {Allow: s.Allow, Require: session.Requirement(s.Require)}},
-		afterTheCut)
+	user := session.Session{Identity: session.Identity{Groups: []string{"finance"}}}
+	user.Identity.AuthTime = time.Now().Add(-s.IdleTimeout - time.Second)
+	rules := authz.NewAuthorizer(authz.AuthorizerConfig{Clock: hostclock.Clock{}, Agent: authz.NoAgent{}})
+	use, err := rules.Prepare(authz.Policy{
+		Rules: map[string]authz.Rule{s.Name: {Allow: s.Allow, Require: session.Requirement(s.Require)}}})
 	must(t, err)
+	use()
 
-	if err := rules.Authorize(user, s.Name, netip.AddrPort{}); session.ReasonOf(err) != session.ReasonStepUp {
+	if err := rules.CheckRules(user, s.Name, netip.AddrPort{}); session.ReasonOf(err) != session.ReasonStepUp {
 		t.Errorf("a new connection: %v", err)
 	}
-	if err := rules.Reauthorize(user, s.Name, netip.AddrPort{}); err != nil {
+	if err := rules.CheckOpen(user, s.Name, netip.AddrPort{}); err != nil {
 		t.Errorf("a connection in use: %v", err)
 	}
 }

@@ -14,16 +14,22 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/agent/authz"
 	"github.com/curfew-proxy/curfew/agent/authz/opa"
 	"github.com/curfew-proxy/curfew/agent/cluster"
 	"github.com/curfew-proxy/curfew/agent/cluster/replication"
+	"github.com/curfew-proxy/curfew/agent/kill"
+	"github.com/curfew-proxy/curfew/agent/kill/logins"
 	"github.com/curfew-proxy/curfew/agent/kill/revocation"
 	"github.com/curfew-proxy/curfew/agent/kill/terminator"
 	"github.com/curfew-proxy/curfew/gossip"
 	"github.com/curfew-proxy/curfew/gossip/mesh"
 	"github.com/curfew-proxy/curfew/internal/session"
 	"github.com/curfew-proxy/curfew/internal/session/store"
+	"github.com/curfew-proxy/curfew/test/kit/fakekill"
+	"github.com/curfew-proxy/curfew/test/kit/fakenode"
+	"github.com/curfew-proxy/curfew/test/kit/faketable"
 	"github.com/curfew-proxy/curfew/test/kit/memnet"
 )
 
@@ -73,6 +79,7 @@ func (h *simHost) start(rebooted bool) {
 	p.restoreSessions()
 
 	revoker := revocation.New(revocation.Config{Table: p.table, Clock: h, Log: quiet, HasTokens: p.hasTokens,
+		Orders: fakekill.Executor(kill.Config{Table: p.table, Clock: h}),
 		Issuers: func() map[string]time.Duration {
 			return map[string]time.Duration{simulatedIssuer: simulated.every + simulated.grace}
 		}})
@@ -112,7 +119,7 @@ func (p *process) openTable() {
 	must(h.site.t, err)
 
 	p.timebase = cluster.NewTimebase(h.name, bootID, h)
-	p.table, err = session.NewTable(session.TableConfig{Clock: h, Store: p.store, Cutoffs: p.store, Timebase: p.timebase,
+	hooks := &faketable.Hooks{
 		OnChange:   func(r session.Record) { p.engine.Changed(r) },
 		OnValidate: func(r session.Record) { p.engine.Validated(r) },
 		OnSuspend:  func(s session.Suspension) { p.terminator.Suspend(s) },
@@ -125,7 +132,9 @@ func (p *process) openTable() {
 			p.terminator.TakenOver(o)
 			p.authorizer.ReviewSoon(o.New.ID)
 		},
-	})
+	}
+	p.table, err = session.NewTable(session.TableConfig{Clock: h, Store: p.store, Cutoffs: p.store, Timebase: p.timebase,
+		Observer: hooks, Peers: hooks})
 	must(h.site.t, err)
 	p.table.SetIdleGrace(idleGrace)
 }
@@ -150,19 +159,34 @@ func (p *process) restoreSessions() {
 
 func (p *process) setUpPolicy() {
 	p.terminator = terminator.New(terminator.Config{Table: p.table, Clock: p.host, Log: quiet, State: p.host.dir,
-		Admit: func(string) error { return nil },
-		Limits: func(service string) (time.Duration, bool) {
-			return p.host.site.settings.Load().limits[slices.Index(serviceNames[:], service)], false
-		},
-		Stale:  func(c *session.Connection) bool { return p.authorizer.Stale(c) },
-		Watch:  func(c *session.Connection) error { return p.authorizer.Watch(c) },
-		Closed: func(*session.Connection, session.Reason, error, *session.End) {},
-		Ended:  func(terminator.Outcome) {},
-	})
+		Cluster: (*cluster.Node)(nil), Limits: p, Observer: p, GateOpen: func() bool { return false },
+		Logins: logins.New(logins.Config{Policies: func() map[string]logins.Policy { return nil }})})
 	p.authorizer = authz.NewAuthorizer(authz.AuthorizerConfig{Table: p.table, Clock: p.host, Log: quiet,
-		Count: func(_, _ string) {}, Cut: p.terminator.Cut, SetDeadline: p.terminator.SetDeadline})
+		Agent: policyAgent{terminator: p.terminator}})
+	p.terminator.Policy = p.authorizer
 	p.usePolicy()
 }
+
+type policyAgent struct {
+	authz.NoAgent
+	terminator *terminator.Terminator
+}
+
+func (a policyAgent) SetDeadline(c *session.Connection, end session.ConnectionEnd) {
+	a.terminator.SetDeadline(c, end)
+}
+
+// ConnectionLimits and IdleRules implement terminator.Limits, and the following methods terminator.Observer.
+func (p *process) ConnectionLimits(service string) (time.Duration, bool) {
+	return p.host.site.settings.Load().limits[slices.Index(serviceNames[:], service)], false
+}
+
+func (*process) IdleRules(string) (time.Duration, bool)                                    { return 0, false }
+func (*process) Cutting(*session.Connection, error)                                        {}
+func (*process) ConnectionClosed(*session.Connection, session.Reason, error, *session.End) {}
+func (*process) SessionEnded(terminator.Outcome)                                           {}
+func (*process) StatementsCut(*session.Connection, session.Statements)                     {}
+func (*process) KilledLocally(api.KillRequest, api.KillResult, api.Caller, time.Time)      {}
 
 func (p *process) usePolicy() {
 	policy := authz.Policy{Rules: map[string]authz.Rule{}, Engines: []opa.Config{{Service: serviceNames[onCall],
@@ -194,19 +218,11 @@ func (p *process) joinCluster() {
 
 	p.members, err = gossip.New(gossip.Config{Name: h.name, Advertise: h.addr, Carrier: p.carrier, Handler: p, Log: quiet,
 		Remembered: others, Remember: func([]mesh.Peer) {}, Changed: func() { p.engine.MembersChanged() },
-		Meta: func() []byte { return nil }, Removed: func(string) bool { return false }, Count: func(string) {}})
+		Meta: func() []byte { return nil }, Removed: func(string) bool { return false }})
 	must(h.site.t, err)
 
 	p.engine, err = replication.New(replication.Config{Clock: h, Timebase: p.timebase, Table: p.table, Log: quiet,
-		Network: p.members, Membership: p, Peers: names, OnReady: func() {}, Count: func(string, int) {},
-		Outcome: func(context.Context, []replication.EndedSession) (replication.Outcome, error) {
-			return replication.Outcome{Verified: true}, nil
-		},
-		Resolve:   func(context.Context, []byte) ([]session.ID, error) { return nil, nil },
-		Answer:    func(context.Context, string, []byte) ([]byte, error) { return nil, nil },
-		Documents: func() []replication.Document { return nil },
-		Document:  func(string, replication.Document) error { return nil },
-		OnSkew:    func(replication.Skew) {}, OnMajority: func(replication.Majority) {}})
+		Network: p.members, Membership: p, Peers: names, Host: fakenode.Host{}})
 	must(h.site.t, err)
 }
 

@@ -21,10 +21,11 @@ import (
 
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/agent/cluster"
-	"github.com/curfew-proxy/curfew/agent/cluster/replication"
 	"github.com/curfew-proxy/curfew/internal/session"
 	"github.com/curfew-proxy/curfew/internal/trust/pki"
 	"github.com/curfew-proxy/curfew/test/kit"
+	"github.com/curfew-proxy/curfew/test/kit/fakenode"
+	"github.com/curfew-proxy/curfew/test/kit/faketable"
 	"github.com/curfew-proxy/curfew/test/kit/harness"
 	"github.com/curfew-proxy/curfew/test/kit/memnet"
 )
@@ -50,7 +51,7 @@ type host struct {
 	offer           atomic.Value // a string
 	alone           bool         // it has start_alone
 	replaced        bool         // only its proxy process starts
-	leftovers       []byte       // see cluster.Config
+	leftovers       []byte       // see cluster.Sessions
 	strict          atomic.Bool  // all its services are
 	cut             atomic.Bool  // it has ended the connections to all services
 	table           *session.Table
@@ -167,36 +168,41 @@ func (f *fleet) build(h *host) (node *cluster.Node) {
 	h.link, err = f.net.Node(h.identity.ID(), h.addr)
 	f.must(err)
 	base := cluster.NewTimebase(h.identity.ID(), h.name, h.clock)
-	h.table, err = session.NewTable(session.TableConfig{Clock: h.clock, Store: h.store, Cutoffs: h.store, Timebase: base,
-		OnSuspend: h.suspend,
-		OnEnd:     func(e session.Ending) { node.Ended(e) }, OnChange: func(r session.Record) { node.Changed(r) }})
+	h.table, err = session.NewTable(session.TableConfig{Clock: h.clock, Store: h.store, Cutoffs: h.store, Timebase: base})
 	f.must(err)
+	agent := hostAgent{h: h, f: f}
 	node = cluster.New(cluster.Config{
 		Name: h.name, Dir: h.dir, Advertise: h.addr, StartAlone: h.alone, Identity: h.identity, Timebase: base,
 		Table: h.table, Clock: h.clock, Carrier: carrier{h.link}, Log: slog.New(slog.DiscardHandler),
-		Count: func(string, string, int) {}, Event: func(api.Event) {}, Changed: func(api.Caller, string) {},
-		Offer: func() []byte { return []byte(h.offer.Load().(string)) },
-		Outcome: func(context.Context, []replication.EndedSession) (replication.Outcome, error) {
-			return replication.Outcome{Verified: true}, nil
-		},
-		Cut: func(_ context.Context, all func(string) bool, _ session.Reason) {
-			h.cut.CompareAndSwap(false, all("any"))
-		},
-		Reconsider:      func(context.Context, session.Match) ([]session.ID, error) { return nil, nil },
-		Replacement:     h.replaced,
-		Tokens:          &h.tokens,
-		OnlyStrict:      h.strict.Load,
-		Leftovers:       func() []byte { return h.leftovers },
-		TakesConnectors: func() bool { return f.takesConnectors },
-		StrictAfter:     func() time.Duration { return 4 * time.Second },
-		StrictKeys:      func() []string { return []string{strictService} },
+		Replacement: h.replaced, Recorder: agent, Partition: agent,
 	})
+	node.Connect(cluster.Parts{Sessions: agent, Catalog: agent, Connectors: agent, TokenKeys: &h.tokens})
+	h.table.Share(node)
+	h.table.Observe(&faketable.Hooks{OnSuspend: h.suspend, OnEnd: node.Ended})
 	sessions, _ := h.store.read()
 	for _, s := range sessions {
 		node.Recall(&s)
 		f.must(h.table.Restore(s))
 	}
 	return node
+}
+
+// hostAgent is the agent around the node of a host.
+type hostAgent struct {
+	fakenode.Agent
+	h *host
+	f *fleet
+}
+
+func (a hostAgent) Offer() []byte            { return []byte(a.h.offer.Load().(string)) }
+func (a hostAgent) OnlyStrict() bool         { return a.h.strict.Load() }
+func (a hostAgent) Leftovers() []byte        { return a.h.leftovers }
+func (a hostAgent) TakesConnectors() bool    { return a.f.takesConnectors }
+func (hostAgent) StrictAfter() time.Duration { return 4 * time.Second }
+func (hostAgent) StrictKeys() []string       { return []string{strictService} }
+
+func (a hostAgent) Cut(_ context.Context, all func(string) bool, _ session.Reason) {
+	a.h.cut.CompareAndSwap(false, all("any"))
 }
 
 func (h *host) crash() {

@@ -3,7 +3,7 @@
 package simulation
 
 import (
-	"errors"
+	"context"
 	"math/rand/v2"
 	"slices"
 	"sync"
@@ -11,7 +11,9 @@ import (
 	"time"
 
 	"github.com/curfew-proxy/curfew/agent/api"
+	"github.com/curfew-proxy/curfew/agent/kill"
 	"github.com/curfew-proxy/curfew/internal/session"
+	"github.com/curfew-proxy/curfew/test/kit/fakekill"
 	"github.com/curfew-proxy/curfew/test/kit/harness"
 )
 
@@ -161,9 +163,9 @@ func TestPassedHostLosesItsExtension(t *testing.T) {
 		f.must(err)
 		f.waitLapsed(silent)
 
-		confirmed := a.Confirming()
-		_, err = a.table.End(old.ID, session.End{Reason: session.ReasonLogout})
-		f.must(errors.Join(err, a.CoverExtensions(old.ID), confirmed(f.t.Context())))
+		if res := a.signOut(f.t.Context(), old.ID); !res.Verdict.Over {
+			f.t.Errorf("the sign-out is not over: %s", res.Problems())
+		}
 		a.crash()
 		cutoff, _ := a.table.ExtensionsCutoff(old.ID)
 		_, stored := witness.store.read()
@@ -183,8 +185,7 @@ func TestExtensionsAreCoveredBeforeAHostCountsAsSilent(t *testing.T) {
 		a := f.hosts[0]
 		id := f.signIn(a)
 		f.split(a)
-		_, err := a.table.End(id, session.End{Reason: session.ReasonLogout})
-		f.must(errors.Join(err, a.CoverExtensions(id)))
+		f.must(a.signOut(f.t.Context(), id).Err)
 
 		a.crash()
 		cutoff, _ := a.table.ExtensionsCutoff(id)
@@ -193,4 +194,10 @@ func TestExtensionsAreCoveredBeforeAHostCountsAsSilent(t *testing.T) {
 			f.t.Error("no cutoff covers the extensions")
 		}
 	})
+}
+
+// signOut gives the order that the agent gives for a sign-out.
+func (h *host) signOut(ctx context.Context, id session.ID) kill.Result {
+	orders := fakekill.Executor(kill.Config{Table: h.table, Clock: h.clock, Members: h.Node, Raise: h.Enforce})
+	return orders.Do(ctx, kill.Request{Kind: kill.SignOut, Session: id, End: session.End{Reason: session.ReasonLogout}})
 }

@@ -12,6 +12,8 @@ import (
 	"github.com/curfew-proxy/curfew/agent/cluster/replication"
 	"github.com/curfew-proxy/curfew/gossip"
 	"github.com/curfew-proxy/curfew/internal/session"
+	"github.com/curfew-proxy/curfew/test/kit/fakenode"
+	"github.com/curfew-proxy/curfew/test/kit/faketable"
 )
 
 // These values are those of the agent, except the retention: nodes must forget ended sessions within a run.
@@ -71,7 +73,7 @@ func (n *node) build(l *life) (err error) {
 	}
 	l.members, err = gossip.New(gossip.Config{
 		Name: n.name, Advertise: n.addr, Carrier: l.carrier, Handler: l, Seeds: seeds, Log: slog.New(slog.DiscardHandler),
-		Changed: func() { l.engine.MembersChanged() }, Meta: func() []byte { return nil }, Removed: func(string) bool { return false }, Count: func(string) {},
+		Changed: func() { l.engine.MembersChanged() }, Meta: func() []byte { return nil }, Removed: func(string) bool { return false },
 		Remembered: peers, Stopped: left, Remember: l.remember,
 	})
 	if err != nil {
@@ -79,24 +81,26 @@ func (n *node) build(l *life) (err error) {
 	}
 	l.engine, err = replication.New(replication.Config{
 		Clock: n.clock, Timebase: l.base, Table: l.table, Network: l, Membership: l,
-		Peers: others, Alone: first && n.index == 0 || n.alone, OnReady: l.isReady, Count: w.count,
-		Outcome: func(context.Context, []replication.EndedSession) (replication.Outcome, error) {
-			return replication.Outcome{Verified: true}, nil
-		},
-		Resolve:   func(context.Context, []byte) ([]session.ID, error) { return nil, nil },
-		Answer:    func(context.Context, string, []byte) ([]byte, error) { return nil, nil },
-		Documents: func() []replication.Document { return nil }, Document: func(string, replication.Document) error { return nil },
-		OnSkew: func(replication.Skew) {}, OnMajority: func(replication.Majority) {}, Log: slog.New(slog.DiscardHandler),
+		Host: engineHost{life: l}, Peers: others, Alone: first && n.index == 0 || n.alone,
+		Counts: &w.counts, Log: slog.New(slog.DiscardHandler),
 	})
 	return err
 }
 
+type engineHost struct {
+	fakenode.Host
+	life *life
+}
+
+func (h engineHost) BecameReady() { h.life.isReady() }
+
 // buildTable creates a session table from the state on the disk.
 func (n *node) buildTable(l *life) (err error) {
 	l.base = replication.NewTimebase(n.origin(), n.clock)
+	hooks := &faketable.Hooks{OnEnd: l.hasEnded, OnSuspend: l.isSuspended, OnChange: func(r session.Record) { l.engine.Changed(r) }}
 	l.table, err = session.NewTable(session.TableConfig{
 		Clock: n.clock, Store: n.store, Cutoffs: n.store, Timebase: l.base, Retention: retention,
-		OnEnd: l.hasEnded, OnSuspend: l.isSuspended, OnChange: func(r session.Record) { l.engine.Changed(r) },
+		Observer: hooks, Peers: hooks,
 	})
 	if err != nil {
 		return err

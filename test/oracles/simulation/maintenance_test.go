@@ -110,7 +110,7 @@ func (m *maintenance) toggleLock(n *node, l *life) {
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), replication.KillTimeout)
 	defer cancel()
-	if !lift && len(l.engine.ConfirmCutoffs(ctx, now)) == 0 {
+	if !lift && len(l.engine.Confirm(ctx, now, session.Forever)) == 0 {
 		m.locks[name] = lock
 		m.locked++
 	}

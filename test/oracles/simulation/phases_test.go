@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/curfew-proxy/curfew/agent/cluster/replication"
 	"github.com/curfew-proxy/curfew/internal/session"
 )
 
@@ -168,6 +169,12 @@ func (w *world) stop() {
 	w.wait.Wait()
 	w.took = w.now()
 	time.Sleep(time.Minute)
+
+	for _, event := range []string{replication.CountMalformed, replication.CountTooLong, replication.CountMergeErrors} {
+		if w.counts.Of(event) > 0 {
+			w.fail("(0) %s", event)
+		}
+	}
 }
 
 // figures returns a summary of the run.
@@ -180,5 +187,5 @@ func (w *world) figures() string {
 	per := float64(len(w.nodes)) * w.took.Seconds()
 	b := w.book
 	return fmt.Sprintf("N %d, loss %.1f, seed %d: %d events, %d sessions, %d kills, worst kill %v, latest connection %v, %d idle cuts from apart, %d doubts, %d rounds, %d records pulled, %.0f packets and %.0f bytes per node and s, %.0f s simulated",
-		len(w.nodes), w.run.loss, w.run.seed, b.events, len(b.list), b.kills, b.worst, b.late, b.elsewhere, b.doubts, w.rounds.Load(), w.pulled.Load(), float64(packets)/per, float64(bytes)/per, w.took.Seconds())
+		len(w.nodes), w.run.loss, w.run.seed, b.events, len(b.list), b.kills, b.worst, b.late, b.elsewhere, b.doubts, w.counts.Of(replication.CountRounds), w.counts.Of(replication.CountPulled), float64(packets)/per, float64(bytes)/per, w.took.Seconds())
 }

@@ -7,12 +7,11 @@ import (
 	"math/rand/v2"
 	"strings"
 	"sync"
-	"sync/atomic"
 	"testing"
 	"time"
 
-	"github.com/curfew-proxy/curfew/agent/cluster/replication"
 	"github.com/curfew-proxy/curfew/internal/session"
+	"github.com/curfew-proxy/curfew/internal/util/counter"
 	"github.com/curfew-proxy/curfew/test/kit/memnet"
 )
 
@@ -35,7 +34,7 @@ type world struct {
 	links  sync.Mutex
 	linked []time.Time // by pair: since when two nodes can reach each other; zero: they cannot
 
-	rounds, pulled, silent atomic.Int64
+	counts counter.Set // of all nodes' replication
 
 	mu     sync.Mutex
 	failed int
@@ -94,20 +93,6 @@ func (w *world) note(format string, args ...any) {
 		w.trace = w.trace[1:]
 	}
 	w.trace = append(w.trace, fmt.Sprintf("%v "+format, append([]any{w.now()}, args...)...))
-}
-
-// count implements replication.Config.Count.
-func (w *world) count(name string, n int) {
-	switch name {
-	case replication.CountRounds:
-		w.rounds.Add(int64(n))
-	case replication.CountPulled:
-		w.pulled.Add(int64(n))
-	case replication.CountKillsSilent:
-		w.silent.Add(int64(n))
-	case replication.CountMalformed, replication.CountTooLong, replication.CountMergeErrors:
-		w.fail("(0) %s", name)
-	}
 }
 
 // cut adds or removes a reason why the direction from one node to another is blocked.

@@ -174,7 +174,7 @@ var (
 func (l lists) addLiterals(pkg string, info *types.Info, n ast.Node) {
 	switch n := n.(type) {
 	case *ast.CallExpr:
-		if f, ok := n.Fun.(*ast.SelectorExpr); ok && f.Sel.Name == "FormValue" && pkg == "agent/control" {
+		if f, ok := n.Fun.(*ast.SelectorExpr); ok && f.Sel.Name == "FormValue" && pkg == "agent/control/server" {
 			l.add("literals", "query", textOf(info, n.Args[0]))
 		}
 	case *ast.BasicLit:

@@ -30,7 +30,7 @@ type constant struct {
 	blockComment         string // above its const ( ... )
 }
 
-// route is an entry of a map[string]route, as in agent/control/routes.go.
+// route is an entry of a map[string]route, as in agent/control/server/routes.go.
 type route struct {
 	pattern, comment string
 	role             string // the name of a constant; empty if all callers pass

@@ -15,8 +15,8 @@ import (
 
 // endsSessions matches the full names of the methods that end sessions, or decide whether all nodes have an end.
 var endsSessions = regexp.MustCompile(`/(agent|agent/kill|internal)/(` +
-	`session\.Table\)\.(End|EndAll|EndNow|EndInUse|EndExtensions|Raise|RaiseAndTell|RaiseInParts)|` +
-	`(cluster\.Node|revocation\.Cluster)\)\.(Raise|Enforce|RaiseKill|Confirming|CoverExtensions)|` +
+	`session\.Table\)\.(End|EndAll|EndNow|EndInUse|Raise|RaiseAndTell|RaiseInParts)|` +
+	`(cluster\.Node|revocation\.Cluster)\)\.(Raise|Enforce)|` +
 	`(identity/registry\.Registry|identity\.Sessions)\)\.End)$`)
 
 // mayEndSessions has the files below agent/ that use such a method, and why.
@@ -33,7 +33,7 @@ func TestSessionsEndOnlyThroughOrders(t *testing.T) {
 		t.Fatal(err)
 	}
 	config := &loader.Config{Dir: root, Mode: loader.LoadSyntax}
-	list, err := loader.Load(config, ".", "./control", "./kill/scim", "./kill/revocation", "./kill/signals", "./identity",
+	list, err := loader.Load(config, ".", "./control/server", "./kill/scim", "./kill/revocation", "./kill/signals", "./identity",
 		"./identity/providerlogout")
 	if err != nil || loader.PrintErrors(list) > 0 {
 		t.Fatal(err)

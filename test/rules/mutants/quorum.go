@@ -18,7 +18,7 @@ var quorumMutants = []mutant{
 	{"an order does not warn of a second cluster", "agent/kill/record.go",
 		"r.SecondCluster != nil &&", "false &&", []string{"./test/suites/cluster", "-run", "TestBothSidesReportASecondCluster"}},
 	{"a node that waits to join looks like a second cluster", "agent/cluster/waiting.go",
-		"if t.waiting.Load() {", "if false {", []string{"./test/suites/cluster", "-run", "TestAdvisedSettingPrevents"}},
+		"if t.waiting.Load() {", "if false {", []string{"./test/suites/cluster", "-run", "TestRebuiltNodeFoundsNoSecondCluster"}},
 	{"a repeated removal is confirmed without a write", "internal/trust/pki/removal.go",
 		" && !i.removed.unstored", "", []string{"./test/oracles/simulation", "-run", "TestRemovalOnAFailedDisk"}},
 }

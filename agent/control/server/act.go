@@ -1,0 +1,117 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package server
+
+import (
+	"cmp"
+	"net/http"
+	"net/netip"
+	"slices"
+	"strings"
+	"unicode"
+
+	"github.com/curfew-proxy/curfew/agent/api"
+	"github.com/curfew-proxy/curfew/internal/report/killreport"
+	"github.com/curfew-proxy/curfew/internal/session"
+)
+
+func (s *Server) kill(r *http.Request) (any, error) {
+	var req api.KillRequest
+	if err := readJSON(r, &req); err != nil {
+		return nil, err
+	}
+	return s.carryOut(r, req)
+}
+
+// carryOut checks a kill and the roles for it, and carries it out.
+func (s *Server) carryOut(r *http.Request, req api.KillRequest) (any, error) {
+	req = cleanKill(req)
+	if err := cmp.Or(checkName(req.Subject), checkName(req.Group), checkConnection(req), checkLock(req),
+		checkIssuer(req)); err != nil {
+		return nil, err
+	}
+	if err := s.placeKill(&req); err != nil {
+		return nil, err
+	}
+	switch {
+	case req.SpareProcesses && (req.Lock || req.Connection != 0):
+		return nil, badRequest("a lock always ends processes, and the kill of a connection never does",
+			"leave out --spare-processes")
+	case req.Empty():
+		return nil, badRequest("nothing is selected",
+			"name a session, --subject, --group, --service, --node or --where; --all kills everything")
+	case req.All && req.Selectors() != api.KillRequest{All: true}:
+		return nil, badRequest("all and another selector contradict each other", "drop one of them")
+	case req.Session != "":
+		found, err := s.find(req.Session)
+		if err != nil {
+			return nil, s.unlessElsewhere(err)
+		}
+		req.Session = found.ID.String()
+	}
+	if (req.All || req.Where != "") && !callerOf(r).May(api.AdminKillAll) {
+		return nil, s.refuse(r, api.AdminKillAll)
+	}
+
+	res, err := s.cfg.Actor.Kill(r.Context(), req, callerOf(r).Caller)
+	kill := killreport.Kill{Request: req, Result: res}
+	switch {
+	case err != nil:
+		return nil, err
+	case wantsReport(r):
+		return s.reportKill(kill, callerOf(r).User), nil
+	case res.Verdict != nil && !res.Verdict.Over:
+		return kill.Response(), nil
+	}
+	return res, nil
+}
+
+// cleanKill removes from a kill what must not get it refused, or make it miss.
+func cleanKill(req api.KillRequest) api.KillRequest {
+	req.Reason = session.CleanMessage(req.Reason)
+	req.Session = session.TrimName(req.Session)
+	req.Group = session.TrimName(req.Group)
+	req.Service = session.TrimName(req.Service)
+	req.Node = session.TrimName(req.Node)
+	if req.Issuer == "" { // otherwise the subject is exact
+		req.Subject = session.TrimName(req.Subject)
+	}
+	return req
+}
+
+// checkConnection returns an error if the kill of a connection asks for more.
+func checkConnection(req api.KillRequest) error {
+	alone := req.Selectors() == api.KillRequest{Connection: req.Connection, Node: req.Node}
+	if req.Connection != 0 && (!alone || req.Lock || req.NoWait) {
+		return badRequest("a connection can be combined only with its node",
+			"leave out the other selectors, --lock and --no-wait; or leave out --connection to end whole sessions")
+	}
+	return nil
+}
+
+// checkIssuer returns an error if a kill has an issuer, but does not name exactly one user.
+func checkIssuer(req api.KillRequest) error {
+	onlyUser := req.Subject != "" && req.Selectors() == api.KillRequest{Issuer: req.Issuer, Subject: req.Subject}
+	if req.Issuer != "" && (!onlyUser || req.Lock) {
+		return badRequest("an issuer needs a subject, and no other selector or lock", "to lock one user, name a session")
+	}
+	return checkName(req.Issuer)
+}
+
+func (s *Server) create(r *http.Request) (any, error) {
+	var req api.CreateSessionRequest
+	if err := readJSON(r, &req); err != nil {
+		return nil, err
+	}
+	switch {
+	case req.Subject == "" || strings.ContainsFunc(req.Subject, unicode.IsControl):
+		return nil, badRequest("a session needs a subject without control characters", "name the user or machine")
+	case req.TTL <= 0 || req.Idle < 0:
+		return nil, badRequest("a session needs a time to live above zero", "set one, such as 1h")
+	case slices.ContainsFunc(req.BindAddrs, func(a netip.Addr) bool { return !a.IsValid() || a.IsUnspecified() }):
+		return nil, badRequest("an address to bind is empty", "name the address that connections come from")
+	case req.Key.IsZero():
+		return nil, badRequest("a session needs a client key", "send the SHA-256 of the key's SubjectPublicKeyInfo")
+	}
+	return s.cfg.Actor.CreateSession(r.Context(), req, callerOf(r).Caller)
+}

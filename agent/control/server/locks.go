@@ -1,0 +1,107 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package server
+
+import (
+	"context"
+	"net/http"
+	"strings"
+	"unicode"
+	"unicode/utf8"
+
+	"github.com/curfew-proxy/curfew/agent/api"
+	"github.com/curfew-proxy/curfew/internal/report/killreport"
+	"github.com/curfew-proxy/curfew/internal/session"
+)
+
+// Locks lists and lifts locks. Actor.Kill makes them. Its errors are like those of an Actor. Implementations are safe
+// for concurrent use.
+type Locks interface {
+	Locks() []api.Lock
+	// Unlock gets a request with exactly one selector.
+	Unlock(ctx context.Context, req api.UnlockRequest, by api.Caller) (api.UnlockResult, error)
+	// Near returns names of known users that resemble a name, or none if a user has the name.
+	Near(name string) []string
+}
+
+// maxName is the longest name of a user or a group in a kill or a lock, in bytes. All nodes store it.
+const maxName = 1024
+
+func (s *Server) locks(*http.Request) (any, error) { return orEmpty(s.cfg.Locks.Locks()), nil }
+
+func (s *Server) names(r *http.Request) (any, error) {
+	name := r.FormValue("near")
+	if err := checkName(name); err != nil {
+		return nil, err
+	}
+	return orEmpty(s.cfg.Locks.Near(name)), nil
+}
+
+func (s *Server) lock(r *http.Request) (any, error) {
+	var req api.LockRequest
+	if err := readJSON(r, &req); err != nil {
+		return nil, err
+	}
+	switch {
+	case count(req.Subject, req.Group) != 1:
+		return nil, badRequest("a lock needs either a subject or a group", "set one of them")
+	case strings.TrimSpace(req.Reason) == "":
+		return nil, badRequest("a lock needs a reason", "say why, for the user and for whoever lifts it")
+	}
+	return s.carryOut(r, req.Kill())
+}
+
+func (s *Server) unlock(r *http.Request) (any, error) {
+	var req api.UnlockRequest
+	if err := readJSON(r, &req); err != nil {
+		return nil, err
+	}
+
+	req.Reason = session.CleanMessage(req.Reason)
+	if count(req.ID, req.Subject, req.Group) != 1 {
+		return nil, badRequest("an unlock needs one of: the ID of a lock, a subject, a group",
+			"list the locks with: curfew locks")
+	}
+	if err := checkName(req.ID + req.Subject + req.Group); err != nil {
+		return nil, err
+	}
+
+	res, err := s.cfg.Locks.Unlock(r.Context(), req, callerOf(r).Caller)
+	if err == nil && wantsReport(r) {
+		return killreport.OfUnlock(res, res.Judged(), (*api.Lock).Target), nil
+	}
+	return judged(res, res.Verdict, killreport.UnlockDoubt), err
+}
+
+// checkLock returns an error if a kill asks for a lock that cannot be made.
+func checkLock(req api.KillRequest) error {
+	switch length := req.LockFor.Duration(); {
+	case !req.Lock && length != 0:
+		return badRequest("a time for a lock is set, but no lock", "set lock, too")
+	case !req.Lock:
+	case req.All || count(req.Service, req.Node, req.Where) > 0 || count(req.Session, req.Subject, req.Group) != 1:
+		return badRequest("a lock needs one session, subject or group, and no other selector",
+			"lock each user with: curfew lock --subject NAME --reason TEXT")
+	case length < 0 || length >= session.MaxLifetime:
+		return badRequest("a lock with a time lasts up to 365 days", "leave out the time: then it lasts until it is lifted")
+	}
+	return nil
+}
+
+// checkName refuses a text that cannot be the name of a user or a group.
+func checkName(name string) error {
+	if len(name) > maxName || !utf8.ValidString(name) || strings.ContainsFunc(name, unicode.IsControl) {
+		return badRequest("a name is too long, or has control characters", "copy it from: curfew sessions")
+	}
+	return nil
+}
+
+// count returns the number of texts that are not empty.
+func count(texts ...string) (n int) {
+	for _, text := range texts {
+		if text != "" {
+			n++
+		}
+	}
+	return n
+}
