@@ -26,7 +26,7 @@ type Connector struct {
 func LoadConnector(path string) (c Connector, err error) {
 	text, err := readConfig(path)
 	if err != nil {
-		return c, Problems{{File: path, Message: err.Error()}}
+		return c, err
 	}
 	if len(bytes.TrimSpace(text)) == 0 {
 		return c, nil // the flags may have everything

@@ -13,6 +13,7 @@ import (
 	"reflect"
 	"runtime"
 	"slices"
+	"strings"
 
 	"github.com/curfew-proxy/curfew/agent/host/servercert"
 	"github.com/curfew-proxy/curfew/agent/identity/openid"
@@ -94,6 +95,8 @@ func (d *document) checkFile(key, content, path string, hooks Hooks) {
 	case "ca":
 		if !x509.NewCertPool().AppendCertsFromPEM(b) {
 			d.wrong(key, path+" has no certificate", formatHint(b, "it must have one or more, in PEM"))
+		} else if bytes.Contains(b, []byte{0}) {
+			d.warnOf(key, "a part of "+path+" is binary or UTF-16, and any certificates in that part are ignored", encodingHint)
 		}
 	case "keys":
 		const hint = "it must have the issuer's keys as a JWK Set (RFC 7517)"
@@ -105,7 +108,7 @@ func (d *document) checkFile(key, content, path string, hooks Hooks) {
 	case "secret":
 		if len(bytes.TrimSpace(b)) == 0 {
 			d.wrong(key, path+" is empty", "put the client secret into it")
-		} else if textfile.LooksWide(b) {
+		} else if bytes.Contains(b, []byte{0}) {
 			d.warnOf(key, path+" is binary or damaged UTF-16, and is used byte for byte", "if it is text, "+encodingHint)
 		}
 	case "client-key":
@@ -177,5 +180,12 @@ func (d *document) readFile(key, path string, secret bool) []byte {
 		d.wrong(key, fmt.Sprintf("%s: %v", path, reason(err)), "")
 		return nil
 	}
-	return textfile.Decode(b)
+
+	if strings.HasSuffix(key, ".metadata_file") { // XML, which can have any character
+		return textfile.Decode(b)
+	}
+	if b, err = textfile.DecodeKey(b); err != nil {
+		d.wrong(key, fmt.Sprintf("%s %v", path, err), "")
+	}
+	return b
 }

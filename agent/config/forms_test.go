@@ -14,12 +14,10 @@ import (
 
 // savedAs has the ways in which editors and shells save a text.
 var savedAs = map[string]func(string) string{
-	"byte order mark":     func(s string) string { return "\ufeff" + s },
-	"mark in each line":   func(s string) string { return "\ufeff\ufeff" + strings.ReplaceAll(s, "\n", "\n\ufeff") },
-	"CRLF":                crlf,
-	"UTF-16 and CRLF":     func(s string) string { return inUTF16(unicode.LittleEndian, "\ufeff"+crlf(s)) },
-	"UTF-16, big-endian":  func(s string) string { return inUTF16(unicode.BigEndian, "\ufeff"+s) },
-	"UTF-16 without mark": func(s string) string { return inUTF16(unicode.LittleEndian, s) },
+	"byte order mark":    func(s string) string { return "\ufeff" + s },
+	"CRLF":               crlf,
+	"UTF-16 and CRLF":    func(s string) string { return inUTF16(unicode.LittleEndian, "\ufeff"+crlf(s)) },
+	"UTF-16, big-endian": func(s string) string { return inUTF16(unicode.BigEndian, "\ufeff"+s) },
 }
 
 func crlf(s string) string { return strings.ReplaceAll(s, "\n", "\r\n") }
@@ -126,6 +124,8 @@ func TestAmbiguousFormsNameTheCause(t *testing.T) {
 		{withProvider("client_id: x, ca_file: '${CREDENTIALS_DIRECTORY}/ca'"), "is not set; add LoadCredential=ca:FILE"},
 		{withProvider("client_id: x, ca_file: '${HOME}/ca'"), "other variables and ~ are not"},
 		{savedAs["UTF-16 and CRLF"](minimal) + "name: ab\n", "only a part of it is UTF-16"},
+		{inUTF16(unicode.LittleEndian, minimal), "save it as UTF-8"},
+		{minimal + "\ufeffname: a\n", ":6:1: this line begins with a byte order mark"},
 	} {
 		if _, err := load(t, tc.text); err == nil || !strings.Contains(err.Error(), tc.want) {
 			t.Errorf("%q:\nhave %v\nwant %s", tc.text, err, tc.want)

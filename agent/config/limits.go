@@ -25,7 +25,7 @@ const (
 	maxProblems = 100     // that are reported
 )
 
-// maxEncoded is the size of the largest file in UTF-32 with a byte order mark.
+// maxEncoded limits how much of a file is read. It leaves room for UTF-16, and for large bundles of CAs.
 const maxEncoded = 4*maxFile + 4
 
 const limitHint = "see the limits in docs/reference/configuration.md"

@@ -3,6 +3,7 @@
 package config
 
 import (
+	"bytes"
 	"errors"
 	"slices"
 	"strings"
@@ -11,11 +12,23 @@ import (
 	"github.com/curfew-proxy/curfew/internal/util/textfile"
 )
 
-// DecodeText returns the contents of a file that a person has saved as UTF-8 without a byte order mark. It reads
-// UTF-8, UTF-16 and UTF-32, and returns anything else unchanged, such as a binary secret.
-func DecodeText(file []byte) []byte { return textfile.Decode(file) }
-
 const encodingHint = "save it as UTF-8"
+
+// checkEncoding returns the problem of a configuration that textfile.Decode could not turn into text, or nil.
+func checkEncoding(file, text []byte) *Problem {
+	isDamaged := bytes.Contains(file, []byte{0}) && bytes.ContainsRune(text, utf8.RuneError)
+	if isDamaged || bytes.Contains(text, []byte{0}) {
+		return &Problem{Message: "is not text, or only a part of it is UTF-16", Hint: encodingHint}
+	}
+
+	for i, line := range strings.Split(string(text), "\n") {
+		if strings.HasPrefix(line, textfile.Mark) {
+			return &Problem{Line: i + 1, Column: 1, Message: "this line begins with a byte order mark",
+				Hint: "delete it; if you joined files, save each part as UTF-8 without one"}
+		}
+	}
+	return nil
+}
 
 // refuseLostCharacters wraps the check of a policy. In a file that is not UTF-8, a name with an accent matches nobody.
 // So a policy that excludes that name would allow everybody.

@@ -31,11 +31,14 @@ func TokenFile(path string) TokenSource {
 			return "", badToken(path, reasonOf(err))
 		}
 		defer f.Close()
-		b, err := io.ReadAll(io.LimitReader(f, 4*(maxToken+2))) // too long even in UTF-32 with a mark
+		b, err := io.ReadAll(io.LimitReader(f, 2*(maxToken+2))) // too long even in UTF-16 with a mark
 		if err != nil {
 			return "", badToken(path, reasonOf(err))
 		}
-		return checkToken(path, string(textfile.Decode(b)))
+		if b, err = textfile.DecodeKey(b); err != nil {
+			return "", badToken(path, err)
+		}
+		return checkToken(path, string(b))
 	}
 }
 

@@ -20,6 +20,7 @@ import (
 	"github.com/curfew-proxy/curfew/agent/config"
 	"github.com/curfew-proxy/curfew/agent/host/servercert"
 	"github.com/curfew-proxy/curfew/agent/identity/tokenstore"
+	"github.com/curfew-proxy/curfew/internal/util/textfile"
 )
 
 // Proxy is the configuration of the proxy process, with the contents of the files that it names. The proxy's user cannot
@@ -81,13 +82,29 @@ func New(c *config.Config) (*Proxy, error) {
 			}
 		}
 
-		content, err := os.ReadFile(path)
+		content, err := readFile(c, path)
 		if passwordUsers[path] == nil { // the watch reports a password file that has just gone
 			errs = append(errs, err)
 		}
-		r.FileContents[path] = config.DecodeText(content)
+		r.FileContents[path] = content
 	}
 	return r, errors.Join(errs...)
+}
+
+// readFile returns the decoded contents of a file that c names.
+func readFile(c *config.Config, path string) ([]byte, error) {
+	content, err := os.ReadFile(path)
+	if err != nil {
+		return nil, err
+	}
+
+	if slices.ContainsFunc(c.Providers, func(p config.Provider) bool { return p.MetadataFile == path }) {
+		return textfile.Decode(content), nil
+	}
+	if content, err = textfile.DecodeKey(content); err != nil {
+		return nil, fmt.Errorf("%s %w", path, err)
+	}
+	return content, nil
 }
 
 // NoPassword returns the problem of a file from which the agent has no password. Users are from Config.PasswordUsers.

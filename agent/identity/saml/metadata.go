@@ -24,6 +24,8 @@ import (
 // maxMetadata is the maximum length of metadata. Some providers publish 100 KiB.
 const maxMetadata = 1 << 20
 
+var errEncoding = errors.New("this encoding is not supported; save the metadata as UTF-8")
+
 // CheckMetadata returns the error that a provider would have with this document as Config.Metadata.
 func CheckMetadata(document []byte, issuer string) error {
 	_, err := parseMetadata(document, issuer)
@@ -35,6 +37,9 @@ func parseMetadata(document []byte, issuer string) (*saml.EntityDescriptor, erro
 	document = textfile.Decode(document)
 	if len(document) > maxMetadata {
 		return nil, fmt.Errorf("more than %d bytes", maxMetadata)
+	}
+	if bytes.HasPrefix(document, []byte{0}) || bytes.HasPrefix(document, []byte("<\x00")) {
+		return nil, errEncoding
 	}
 	if bytes.Contains(document, []byte("<!DOCTYPE")) {
 		return nil, errors.New("there is a document type")
@@ -69,7 +74,7 @@ func unmarshalMetadata(document []byte, into any) error {
 		case "iso-8859-1", "windows-1252":
 			return charmap.Windows1252.NewDecoder().Reader(text), nil
 		}
-		return nil, errors.New("this encoding is not supported; save the metadata as UTF-8")
+		return nil, errEncoding
 	}
 	return d.Decode(into)
 }

@@ -16,9 +16,9 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/curfew-proxy/curfew/agent"
-	"github.com/curfew-proxy/curfew/agent/config"
 	"github.com/curfew-proxy/curfew/agent/kill/terminator"
 	"github.com/curfew-proxy/curfew/cmd/curfew/cli"
+	"github.com/curfew-proxy/curfew/internal/util/textfile"
 )
 
 // proxyVerb starts the unprivileged process. Only the agent runs it.
@@ -90,7 +90,10 @@ func joinToken(token, file string) (string, error) {
 	if err != nil {
 		return "", cli.Hint(fmt.Errorf("--join-file: %w", err), "write the output of `curfew cluster token` there")
 	}
-	return strings.TrimSpace(string(config.DecodeText(content))), nil
+	if content, err = textfile.DecodeKey(content); err != nil {
+		return "", fmt.Errorf("--join-file: %s %w", file, err)
+	}
+	return strings.TrimSpace(string(content)), nil
 }
 
 func (a *app) newProxyCmd() *cobra.Command {

@@ -21,6 +21,7 @@ import (
 	"github.com/curfew-proxy/curfew/cmd/curfew/cli"
 	"github.com/curfew-proxy/curfew/internal/net/proxyenv"
 	"github.com/curfew-proxy/curfew/internal/util/shell"
+	"github.com/curfew-proxy/curfew/internal/util/textfile"
 )
 
 // setup is what the command setup needs to know: from flags, or by asking.
@@ -164,7 +165,10 @@ func (a *app) setUp(ctx context.Context, s *setup) error {
 		if err != nil {
 			return fmt.Errorf("--client-secret-file: %w", err)
 		}
-		if s.secret = string(bytes.TrimSpace(config.DecodeText(secret))); s.secret == "" {
+		if secret, err = textfile.DecodeKey(secret); err != nil {
+			return fmt.Errorf("--client-secret-file: %s %w", s.secretFile, err)
+		}
+		if s.secret = string(bytes.TrimSpace(secret)); s.secret == "" {
 			return fmt.Errorf("--client-secret-file: %s is empty", s.secretFile)
 		}
 	}

@@ -16,6 +16,7 @@ import (
 	"github.com/curfew-proxy/curfew/cmd/curfew/cli"
 	"github.com/curfew-proxy/curfew/internal/trust/pki"
 	"github.com/curfew-proxy/curfew/internal/util/shell"
+	"github.com/curfew-proxy/curfew/internal/util/textfile"
 )
 
 const (
@@ -39,7 +40,10 @@ func (s *setup) readToken() error {
 		if err != nil {
 			return fmt.Errorf("--join: %w", err)
 		}
-		s.token = string(config.DecodeText(text))
+		if text, err = textfile.DecodeKey(text); err != nil {
+			return fmt.Errorf("--join: standard input %w", err)
+		}
+		s.token = string(text)
 	}
 	s.token = strings.TrimSpace(s.token)
 	token, err := pki.ParseToken(s.token)

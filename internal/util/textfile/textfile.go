@@ -5,75 +5,56 @@ package textfile
 
 import (
 	"bytes"
+	"errors"
 	"unicode/utf8"
 
-	"golang.org/x/text/encoding"
 	"golang.org/x/text/encoding/unicode"
-	"golang.org/x/text/encoding/unicode/utf32"
-
-	"github.com/curfew-proxy/curfew/internal/util/lazy"
+	"golang.org/x/text/transform"
 )
 
-// mark is the byte order mark.
-const mark = "\ufeff"
+// Mark is the byte order mark.
+const Mark = "\ufeff"
 
-// strayMarks matches the marks at the start of a line or of a PEM block. A file that was joined from several has one
-// before each part, and a file that was converted can begin with two.
-var strayMarks = lazy.Regexp("(?m)^" + mark + "+|" + mark + "+(-----BEGIN )")
-
-// wide lists the encodings other than UTF-8. They decode a mark like any other character.
-var wide = []encoding.Encoding{
-	utf32.UTF32(utf32.LittleEndian, utf32.IgnoreBOM),
-	utf32.UTF32(utf32.BigEndian, utf32.IgnoreBOM),
-	unicode.UTF16(unicode.LittleEndian, unicode.IgnoreBOM),
-	unicode.UTF16(unicode.BigEndian, unicode.IgnoreBOM),
-}
-
-// Decode returns text in UTF-8, UTF-16 or UTF-32 as UTF-8 without a byte order mark. It returns all other content
-// unchanged, because a secret may be binary. Line ends stay as they are. The result may share memory with content.
+// Decode removes a leading byte order mark, and converts the text to UTF-8 if the mark is that of UTF-16. It returns
+// content without a mark unchanged. Use DecodeKey for secrets and certificates.
 func Decode(content []byte) []byte {
-	if LooksWide(content) {
-		for _, e := range wide {
-			if text, err := e.NewDecoder().Bytes(content); err == nil && isText(text) {
-				content = text
-				break
-			}
-		}
+	text, _, _ := transform.Bytes(unicode.BOMOverride(transform.Nop), content) // invalid UTF-16 becomes U+FFFD
+	return text
+}
+
+// The errors of DecodeKey. Each fits after the name of a file.
+var (
+	errStrayMark = errors.New("has a stray byte order mark, perhaps from joining files; save each part as UTF-8 without one")
+	errAmbiguous = errors.New("could be UTF-16, UTF-32 or binary; if it is text, save it as UTF-8, " +
+		"and otherwise replace it with a secret that is text")
+)
+
+// DecodeKey is Decode for secrets, keys and certificates, in which every byte matters. Binary content bypasses the
+// decoder. Content that could be read in two ways is an error, because the wrong way would give another key.
+func DecodeKey(content []byte) ([]byte, error) {
+	text := Decode(content)
+	if !bytes.ContainsFunc(text, isUnusual) {
+		return text, nil
 	}
+
 	if !utf8.Valid(content) {
-		return content
+		text = content
 	}
-	if bytes.Contains(content, []byte(mark)) {
-		content = strayMarks().ReplaceAll(content, []byte("$1"))
+
+	// In UTF-16 and UTF-32, each ASCII character has a zero byte, while random bytes have few.
+	hasManyZeros := 6*bytes.Count(content, []byte{0}) > len(content)
+	hasWideMark := bytes.HasPrefix(content, []byte("\xff\xfe")) || bytes.HasPrefix(content, []byte("\xfe\xff"))
+	switch {
+	case len(content)%2 == 0 && (hasManyZeros || hasWideMark):
+		return nil, errAmbiguous
+	case bytes.Contains(text, []byte(Mark)): // a PEM decoder would skip the block behind it
+		return nil, errStrayMark
 	}
-	return content
+	return text, nil
 }
 
-// LooksWide reports whether content has a zero byte or the mark of UTF-16. If that is true of a result of Decode, the
-// file is binary, cut off, or in several encodings.
-func LooksWide(content []byte) bool {
-	return bytes.IndexByte(content, 0) >= 0 ||
-		bytes.HasPrefix(content, []byte("\xff\xfe")) || bytes.HasPrefix(content, []byte("\xfe\xff"))
-}
-
-// isText reports whether the result of a decoder is plausible. Most random bytes are valid UTF-16, too, but they give
-// few line ends and few letters of alphabets.
-func isText(text []byte) bool {
+// isUnusual reports whether a character could come from decoding random bytes, which mostly gives ideographs.
+func isUnusual(r rune) bool {
 	const endOfAlphabets = 0x800
-	text, marked := bytes.CutPrefix(text, []byte(mark))
-	var all, ascii, alphabetic int
-	for _, r := range string(text) {
-		switch all++; {
-		case r == utf8.RuneError, r < ' ' && r != '\t' && r != '\n' && r != '\r':
-			return false
-		case r < utf8.RuneSelf:
-			ascii++
-		case r < endOfAlphabets:
-			alphabetic++
-		}
-	}
-	if marked {
-		return 2*(ascii+alphabetic) >= all || bytes.ContainsRune(text, '\n')
-	}
-	return 2*ascii > all
+	return r >= endOfAlphabets || r < ' ' && r != '\t' && r != '\n' && r != '\r'
 }
