@@ -11,9 +11,9 @@ import (
 	"io"
 	"net"
 	"net/url"
-	"os"
 	"time"
 
+	"github.com/coreos/go-systemd/v22/daemon"
 	"golang.org/x/sync/errgroup"
 
 	"github.com/curfew-proxy/curfew/internal/client"
@@ -52,17 +52,10 @@ func Serve(ctx context.Context, cfg ServeConfig) error {
 
 // tellManager tells systemd that the service is ready, if systemd started it with Type=notify.
 func tellManager() error {
-	socket := os.Getenv("NOTIFY_SOCKET")
-	if socket == "" {
-		return nil
-	}
-	conn, err := net.Dial("unixgram", socket)
-	if err != nil {
+	if _, err := daemon.SdNotify(false, daemon.SdNotifyReady); err != nil {
 		return fmt.Errorf("notify systemd: %w", err)
 	}
-	defer conn.Close()
-	_, err = conn.Write([]byte("READY=1"))
-	return err
+	return nil
 }
 
 // serveClock sends the time to every client, once a second, until ctx is done.

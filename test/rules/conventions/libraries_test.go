@@ -22,11 +22,12 @@ const module = "github.com/curfew-proxy/curfew/"
 // libraries lists the packages that may import a library, by the start of its path.
 var libraries = map[string][]string{
 	"github.com/cilium/ebpf":          {"bpf", "bpf/bpffs", "bpf/procmark", "bpf/verifier"},
-	"github.com/vishvananda/":         {"bpf", "agent/kill/reaper", "internal/demo/network", "internal/client/addresses"},
+	"github.com/vishvananda/":         {"bpf", "agent/kill/reaper", "internal/demo/network", "internal/client/addresses", "cmd/curfew/hostcmd"},
 	"github.com/hashicorp/memberlist": {"gossip"},
 	"github.com/quic-go/":             {"gossip/mesh"},
 	"google.golang.org/protobuf/":     {"agent/cluster/replication", "agent/cluster/replication/wire"},
 	"github.com/coreos/go-oidc":       {"agent/identity/openid"},
+	"github.com/coreos/go-systemd/":   {"agent/daemon/enforcer", "cmd/curfew-demo"},
 	"github.com/go-jose/":             {"internal/trust/jose", "agent/identity/apptoken", "agent/identity/openid", "internal/demo/demoprovider"},
 	"github.com/crewjam/saml":         {"agent/identity/saml"},
 	"github.com/russellhaering/":      {"agent/identity/saml"},

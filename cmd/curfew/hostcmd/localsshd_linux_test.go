@@ -26,7 +26,11 @@ func TestAnotherListenerIsNotRun(t *testing.T) {
 	}
 	defer l.Close()
 
-	if process, _, err := findListener(l.Addr().(*net.TCPAddr).AddrPort()); err == nil {
+	at := l.Addr().(*net.TCPAddr).AddrPort()
+	if socket, err := listeningAt(at.Addr(), at.Port()); socket == "" {
+		t.Errorf("the listener was not found: %v", err)
+	}
+	if process, _, err := findListener(at); err == nil {
 		t.Errorf("it takes %s for sshd", process)
 	}
 }

@@ -16,8 +16,8 @@ import (
 	"github.com/curfew-proxy/curfew/internal/util/lazy"
 )
 
-// This file reads the settings of an sshd on this host, through /proc and sshd's own test mode. It needs root
-// on Linux. It changes nothing, and opens no connection.
+// This file reads the settings of an sshd on this host, through /proc and sshd's own test mode. It needs root.
+// It changes nothing, and opens no connection.
 
 // sshdSpares reports whether the settings of the sshd at an address exempt a source from penalties, or turn those off.
 func sshdSpares(ctx context.Context, at netip.AddrPort, source netip.Addr) (bool, error) {

@@ -3,13 +3,14 @@
 package hostcmd
 
 import (
-	"encoding/binary"
 	"fmt"
 	"net/netip"
 	"os"
 	"path/filepath"
 	"slices"
-	"strings"
+
+	"github.com/vishvananda/netlink"
+	"golang.org/x/sys/unix"
 )
 
 // findListener returns the directory in /proc of the sshd that takes the connections to an address, and the family of
@@ -21,7 +22,11 @@ func findListener(at netip.AddrPort) (process string, isIPv6 bool, err error) {
 	}
 
 	for _, address := range bound {
-		if socket := listeningAt(address, at.Port()); socket != "" {
+		socket, err := listeningAt(address, at.Port())
+		if err != nil {
+			return "", false, err
+		}
+		if socket != "" {
 			process = sshdWith(socket)
 			isIPv6 = address.Is6()
 			break
@@ -34,26 +39,22 @@ func findListener(at netip.AddrPort) (process string, isIPv6 bool, err error) {
 }
 
 // listeningAt returns the name of the socket that listens at exactly this address, or "".
-func listeningAt(address netip.Addr, port uint16) string {
-	const listening = "0A"
-
-	file := "/proc/net/tcp"
+func listeningAt(address netip.Addr, port uint16) (string, error) {
+	family := uint8(unix.AF_INET)
 	if address.Is6() {
-		file += "6"
+		family = unix.AF_INET6
 	}
-	local := ""
-	for word := range slices.Chunk(address.AsSlice(), 4) {
-		local += fmt.Sprintf("%08X", binary.NativeEndian.Uint32(word))
+	sockets, err := netlink.SocketDiagTCP(family)
+	if err != nil {
+		return "", fmt.Errorf("list the sockets of this host: %w", err)
 	}
-	local += fmt.Sprintf(":%04X", port)
 
-	table, _ := os.ReadFile(file) // the host can lack IPv6
-	for line := range strings.Lines(string(table)) {
-		if fields := strings.Fields(line); len(fields) > 9 && fields[1] == local && fields[3] == listening {
-			return "socket:[" + fields[9] + "]"
+	for _, s := range sockets {
+		if s.State == netlink.TCP_LISTEN && s.ID.SourcePort == port && s.ID.Source.Equal(address.AsSlice()) {
+			return fmt.Sprintf("socket:[%d]", s.INode), nil
 		}
 	}
-	return ""
+	return "", nil
 }
 
 // sshdWith returns the directory in /proc of the sshd that has a socket open, or "".
