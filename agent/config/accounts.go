@@ -81,7 +81,7 @@ func (d *document) firstProblem() error {
 var accountName = lazy.Regexp(`^[A-Za-z0-9_][A-Za-z0-9_.@-]*$`)
 
 // checkAccounts checks the keys of a service that are about accounts.
-func (d *document) checkAccounts(key string, s *Service, hooks Hooks) {
+func (d *document) checkAccounts(key string, s *Service) {
 	for i, a := range s.Accounts {
 		key := fmt.Sprintf("%s.accounts[%d]", key, i)
 		if a.Name != "" && (!accountName().MatchString(a.Name) || len(a.Name) > MaxAccountName) {
@@ -89,7 +89,7 @@ func (d *document) checkAccounts(key string, s *Service, hooks Hooks) {
 				fmt.Sprintf("use up to %d letters, digits and _ . @ -", MaxAccountName))
 		}
 		if a.Allow != "" {
-			d.checkPolicy(key+".allow", a.Allow, hooks.Compile)
+			d.checkPolicy(key+".allow", a.Allow, PlainRule)
 		}
 		if a.PasswordFile != "" && s.Protocol == ProtocolSSH {
 			d.wrongKey(key+".password_file", "SSH is encrypted end to end, so the agent cannot give a password",
@@ -178,8 +178,8 @@ func (d *document) checkOutOfReach(key, path string, c *Config, hooks Hooks) {
 	if within(c.State, path) {
 		d.wrong(key, path+" is in the state directory, which belongs to the proxy's user", "move it to /etc/curfew")
 	}
-	if hooks.LookupUser != nil {
-		if uid, gid, err := hooks.LookupUser(c.User); err == nil && readableBy(path, uid, gid) {
+	if hooks.CheckUser {
+		if uid, gid, err := LookupUser(c.User); err == nil && readableBy(path, uid, gid) {
 			d.wrong(key, "the proxy's user can read "+path, "run chown root "+path+" && chmod 0600 "+path)
 		}
 	}

@@ -41,7 +41,7 @@ func TestCertificatesAreChecked(t *testing.T) {
 		{text: two("both", "{certificate: gw, key: apps}"), mistake: "do not work together"},
 	} {
 		var warnings []string
-		_, err := parse("c.yaml", dir, []byte(tc.text+rest), Hooks{Compile: compile, CompileClaims: compile,
+		_, err := parse("c.yaml", dir, []byte(tc.text+rest), Hooks{Rules: fakeRules{},
 			Warn: func(p *Problem) { warnings = append(warnings, p.Error()) }})
 		if (err != nil) != (tc.mistake != "") || err != nil && !strings.Contains(err.Error(), tc.mistake) {
 			t.Errorf("%s: %v", tc.text, err)

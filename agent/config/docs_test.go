@@ -40,7 +40,7 @@ func examples(t *testing.T) []string {
 
 func TestExamplesLoad(t *testing.T) {
 	for _, text := range examples(t) {
-		if _, err := parse("docs/reference/configuration.md", "/", []byte(text), Hooks{Compile: compile, CompileClaims: compile, SkipFiles: true}); err != nil {
+		if _, err := parse("docs/reference/configuration.md", "/", []byte(text), noFiles); err != nil {
 			t.Error(err)
 		}
 	}
@@ -68,7 +68,7 @@ func TestMachineExamplesLoad(t *testing.T) {
 			continue
 		}
 		n++
-		if _, err := parse("docs/guides/machines.md", "/", []byte(text+minimal), Hooks{Compile: compile, CompileClaims: compile, SkipFiles: true}); err != nil {
+		if _, err := parse("docs/guides/machines.md", "/", []byte(text+minimal), noFiles); err != nil {
 			t.Error(err)
 		}
 	}
@@ -87,7 +87,7 @@ func TestIdentityExamplesLoad(t *testing.T) {
 		if !strings.HasPrefix(text, "services:") {
 			text += minimal
 		}
-		if _, err := parse("docs/guides/providers.md", "/", []byte(text), Hooks{Compile: compile, CompileClaims: compile, SkipFiles: true}); err != nil {
+		if _, err := parse("docs/guides/providers.md", "/", []byte(text), noFiles); err != nil {
 			t.Error(err)
 		}
 	}
@@ -98,7 +98,7 @@ func TestDatabaseExamplesLoad(t *testing.T) {
 	if len(list) != 6 {
 		t.Errorf("%d examples found", len(list))
 	}
-	hooks := Hooks{Compile: compile, CompileClaims: compile, SkipFiles: true}
+	hooks := Hooks{Rules: fakeRules{}, SkipFiles: true}
 	for _, text := range list {
 		if _, err := parse("docs/guides/databases.md", "/", []byte(text), hooks); err != nil {
 			t.Error(err)
@@ -114,7 +114,7 @@ func TestSignalExamplesLoad(t *testing.T) {
 		t.Errorf("%d examples found", len(texts))
 	}
 	for _, text := range texts {
-		if _, err := parse("docs/guides/signals.md", "/", []byte(text+provider+minimal), Hooks{Compile: compile, CompileClaims: compile, SkipFiles: true}); err != nil {
+		if _, err := parse("docs/guides/signals.md", "/", []byte(text+provider+minimal), noFiles); err != nil {
 			t.Error(err)
 		}
 	}
@@ -129,7 +129,7 @@ func TestPolicyEngineExampleLoads(t *testing.T) {
 		}
 		n++
 		text = "    " + strings.ReplaceAll(strings.TrimSuffix(text, "\n"), "\n", "\n    ") + "\n" // a part of a service
-		if _, err := parse("docs/reference/policy.md", "/", []byte(minimal+text), Hooks{Compile: compile, CompileClaims: compile, SkipFiles: true}); err != nil {
+		if _, err := parse("docs/reference/policy.md", "/", []byte(minimal+text), noFiles); err != nil {
 			t.Error(err)
 		}
 	}

@@ -5,6 +5,7 @@ package config
 import (
 	"fmt"
 	"strings"
+	"unicode/utf8"
 
 	"github.com/goccy/go-yaml/ast"
 	"github.com/goccy/go-yaml/token"
@@ -24,6 +25,10 @@ type document struct {
 
 	unchecked map[string]bool // keys whose files only the service can read
 	warn      func(*Problem)
+
+	rules          Rules
+	compiled       map[compiledRule]error
+	lostCharacters bool // the file is not UTF-8
 }
 
 // lineBreaks replaces all line breaks of YAML by the same one, so that lines can be counted.
@@ -40,6 +45,9 @@ func newDocument(file string, text string) *document {
 		misspelt:  map[string]bool{},
 		unchecked: map[string]bool{},
 		warn:      func(*Problem) {},
+
+		compiled:       map[compiledRule]error{},
+		lostCharacters: !utf8.ValidString(text),
 	}
 }
 

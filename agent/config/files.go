@@ -16,7 +16,7 @@ import (
 	"strings"
 
 	"github.com/curfew-proxy/curfew/agent/host/servercert"
-	"github.com/curfew-proxy/curfew/agent/identity/openid"
+	"github.com/curfew-proxy/curfew/internal/trust/jose"
 	"github.com/curfew-proxy/curfew/internal/util/textfile"
 )
 
@@ -62,7 +62,7 @@ func (d *document) checkFiles(c *Config, hooks Hooks) {
 	good := map[[2]string]bool{} // thousands of services may name one large file of authorities
 	c.eachFile(func(key, content string, path reflect.Value) {
 		if file := [2]string{content, path.String()}; !good[file] {
-			d.checkFile(key, content, path.String(), hooks)
+			d.checkFile(key, content, path.String())
 			good[file] = !d.bad[key]
 		}
 	})
@@ -79,7 +79,7 @@ func (d *document) checkFiles(c *Config, hooks Hooks) {
 }
 
 // checkFile checks a file by the tag file of its key.
-func (d *document) checkFile(key, content, path string, hooks Hooks) {
+func (d *document) checkFile(key, content, path string) {
 	if content == "pair" || content == "metadata" { // see checkPair and checkSAMLFiles
 		return
 	}
@@ -102,7 +102,7 @@ func (d *document) checkFile(key, content, path string, hooks Hooks) {
 		const hint = "it must have the issuer's keys as a JWK Set (RFC 7517)"
 		if !json.Valid(b) {
 			d.wrong(key, path+" is not JSON", hint)
-		} else if err := hooks.CheckKeys(b); err != nil {
+		} else if _, err := jose.NewFixedKeySet(b); err != nil {
 			d.wrong(key, fmt.Sprintf("the keys in %s %v", path, err), hint)
 		}
 	case "secret":
@@ -112,7 +112,7 @@ func (d *document) checkFile(key, content, path string, hooks Hooks) {
 			d.warnOf(key, path+" is binary or damaged UTF-16, and is used byte for byte", "if it is text, "+encodingHint)
 		}
 	case "client-key":
-		if err := openid.CheckClientKey(b); err != nil {
+		if _, err := jose.NewAssertionSigner(b, ""); err != nil {
 			d.wrong(key, fmt.Sprintf("%s: %v", path, err),
 				formatHint(b, "it must have a private key in PEM, and may have its certificate"))
 		}

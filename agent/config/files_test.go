@@ -93,7 +93,7 @@ func TestFiles(t *testing.T) {
 			if strings.Contains(name, "open configuration") {
 				return
 			}
-			if _, err := Load(filepath.Join(dir, "curfew.yaml"), Hooks{Compile: compile, CompileClaims: compile, SkipFiles: true}); err != nil {
+			if _, err := Load(filepath.Join(dir, "curfew.yaml"), noFiles); err != nil {
 				t.Errorf("with SkipFiles: %v", err)
 			}
 		})

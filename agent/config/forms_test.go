@@ -3,7 +3,6 @@
 package config
 
 import (
-	"errors"
 	"path/filepath"
 	"reflect"
 	"strings"
@@ -79,7 +78,7 @@ var forms = map[string]struct{ text, clean string }{
 }
 
 func parseText(text string) (*Config, error) {
-	return parse("f.yaml", "/", []byte(text), Hooks{Compile: compile, CompileClaims: compile, SkipFiles: true})
+	return parse("f.yaml", "/", []byte(text), noFiles)
 }
 
 func TestFormsEqualTheCleanOne(t *testing.T) {
@@ -137,7 +136,7 @@ func TestEveryKindOfFileIsDecoded(t *testing.T) {
 	cert, key := pair(t)
 	files := map[string]string{
 		"cert.pem": string(cert), "key.pem": string(key), "ca.pem": string(cert), "secret": "s3cret\n",
-		"tokens": strings.Repeat("t", minBearerToken) + "\n", "keys": `{"keys": "good"}`,
+		"tokens": strings.Repeat("t", minBearerToken) + "\n", "keys": goodKeys,
 		"curfew.yaml": "# gateway\n" + inBraces("protocol: mysql, cancel_as: {user: ü, password_file: secret}") +
 			strings.TrimPrefix(withFiles, minimal) + "webhooks: [{name: a, token_file: tokens}]\n" +
 			"machines: [{name: m, issuer: i, audience: a, subjects: [s], jwks_file: keys}]\n",
@@ -182,7 +181,7 @@ func TestWarnings(t *testing.T) {
 }
 
 func TestWordForAPolicyGetsAHint(t *testing.T) {
-	hooks := Hooks{SkipFiles: true, Compile: func(string) error { return errors.New("undeclared reference") }}
+	hooks := Hooks{SkipFiles: true, Rules: fakeRules{"undeclared reference"}}
 	_, err := parse("f.yaml", "/", []byte("services: [{name: db, upstream: 10.0.0.5:5432, allow: Yes}]"), hooks)
 	if err == nil || !strings.Contains(err.Error(), "true allows everybody") {
 		t.Error(err)

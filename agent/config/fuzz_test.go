@@ -20,7 +20,7 @@ func FuzzParse(f *testing.F) {
 	f.Add([]byte("? {a: b}\n: [c]\n"))
 	f.Add([]byte("services: [{name: a, upstream: 'a:1', allow: >\n  BAD}]"))
 	f.Fuzz(func(t *testing.T, text []byte) {
-		c, err := parse("f.yaml", "/", text, Hooks{Compile: compile, CompileClaims: compile, SkipFiles: true})
+		c, err := parse("f.yaml", "/", text, noFiles)
 		if err == nil {
 			return
 		}

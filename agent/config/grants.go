@@ -27,7 +27,7 @@ const (
 
 var grantName = lazy.Regexp(`^[a-z0-9][a-z0-9._-]{0,62}$`)
 
-func (d *document) checkGrants(c *Config, hooks Hooks) {
+func (d *document) checkGrants(c *Config) {
 	if len(c.Grants) > maxGrants {
 		d.wrongKey("grants", fmt.Sprintf("has %d entries", len(c.Grants)), fmt.Sprintf("at most %d", maxGrants))
 		return
@@ -43,33 +43,33 @@ func (d *document) checkGrants(c *Config, hooks Hooks) {
 		if g.Max > 0 && (g.Max < time.Second || g.Max > longestGrant) {
 			d.wrong(key+".max", "is out of range", "a grant lasts between 1s and 30d")
 		}
-		d.checkAdminRule(key+".give", g.Give, hooks)
-		d.checkAdminRule(key+".take", g.Take, hooks)
+		d.checkAdminRule(key+".give", g.Give)
+		d.checkAdminRule(key+".take", g.Take)
 	}
 
 	// A member without the section leaves it to others. Its status has the warning then.
-	if hooks.GrantsIn != nil && (len(c.Grants) > 0 || !c.Cluster.Enabled()) {
-		d.warnOfUnmatchedGrants(c, hooks)
+	if len(c.Grants) > 0 || !c.Cluster.Enabled() {
+		d.warnOfUnmatchedGrants(c)
 	}
 }
 
 // checkAdminRule checks a rule that lets people administer. With grants in it, a holder could renew their own.
-func (d *document) checkAdminRule(key, expr string, hooks Hooks) {
+func (d *document) checkAdminRule(key, expr string) {
 	if expr == "" {
 		return
 	}
 
-	d.checkPolicy(key, expr, hooks.Compile)
-	if hooks.Compile(expr) != nil || hooks.GrantsIn == nil {
+	d.checkPolicy(key, expr, PlainRule)
+	if d.compile(PlainRule, expr) != nil {
 		return
 	}
-	if names, all := hooks.GrantsIn(expr); all || len(names) > 0 {
+	if names, all := d.rules.GrantsIn(expr); all || len(names) > 0 {
 		d.wrong(key, "only the rules of services and accounts can read grants", "use a group, or name the people")
 	}
 }
 
 // warnOfUnmatchedGrants finds the names that no rule reads, and those that nobody can get.
-func (d *document) warnOfUnmatchedGrants(c *Config, hooks Hooks) {
+func (d *document) warnOfUnmatchedGrants(c *Config) {
 	var declared, read []string
 	for _, g := range c.Grants {
 		declared = append(declared, g.Name)
@@ -82,7 +82,7 @@ func (d *document) warnOfUnmatchedGrants(c *Config, hooks Hooks) {
 		}
 		checked[expr] = true
 
-		names, all := hooks.GrantsIn(expr)
+		names, all := d.rules.GrantsIn(expr)
 		if all {
 			names = declared
 		}

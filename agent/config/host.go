@@ -35,8 +35,8 @@ func LookupUser(name string) (uid, gid uint32, err error) {
 
 // checkHost checks whether this host has the user and the addresses of the agent.
 func (d *document) checkHost(c *Config, hooks Hooks) {
-	if hooks.LookupUser != nil && c.User != "" {
-		if _, _, err := hooks.LookupUser(c.User); err != nil {
+	if hooks.CheckUser && c.User != "" {
+		if _, _, err := LookupUser(c.User); err != nil {
 			p := &Problem{Message: err.Error()}
 			errors.As(err, &p)
 			d.wrong("user", p.Message, p.Hint)

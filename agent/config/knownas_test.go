@@ -24,7 +24,7 @@ func TestKnownAs(t *testing.T) {
 		{keys: "known_as: [" + strings.Repeat(`"db:1", `, 17) + "]", want: "at most 16"},
 	} {
 		var warnings string
-		hooks := Hooks{Compile: compile, CompileClaims: compile, SkipFiles: true, Warn: func(p *Problem) {
+		hooks := Hooks{Rules: fakeRules{}, SkipFiles: true, Warn: func(p *Problem) {
 			if strings.HasSuffix(p.Key, "known_as") {
 				warnings += p.Error()
 			}

@@ -21,7 +21,7 @@ type judgedRule struct {
 
 // checkLoopholes refuses the rules that users can get past by themselves.
 func (d *document) checkLoopholes(c *Config, hooks Hooks) {
-	if hooks.FindLoophole == nil || len(d.problems) > 0 { // it needs valid rules
+	if hooks.SkipLoopholes || len(d.problems) > 0 { // it needs valid rules
 		return
 	}
 
@@ -30,7 +30,7 @@ func (d *document) checkLoopholes(c *Config, hooks Hooks) {
 	find := func(outer, text string) loophole.Kind {
 		both := [2]string{outer, text}
 		if _, known := found[both]; !known {
-			found[both] = hooks.FindLoophole(both[:], providers)
+			found[both] = d.rules.FindLoophole(both[:], providers)
 		}
 		return found[both]
 	}

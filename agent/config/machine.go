@@ -42,7 +42,7 @@ const maxTokenAge = 24 * time.Hour
 // signature matches the names of algorithms that sign with a private key (RFC 7518, section 3.1; RFC 8037).
 var signature = lazy.Regexp(`^(RS|PS|ES)(256|384|512)$|^EdDSA$`)
 
-func (d *document) checkMachines(c *Config, hooks Hooks) {
+func (d *document) checkMachines(c *Config) {
 	providers := map[[2]string]string{} // names by issuer and client ID
 	for _, p := range c.Providers {
 		providers[[2]string{p.Issuer, p.ClientID}] = p.Name
@@ -53,7 +53,7 @@ func (d *document) checkMachines(c *Config, hooks Hooks) {
 		d.checkMachineIssuer(key, m, providers)
 		d.checkMachineRules(key, m)
 		if m.Allow != "" {
-			d.checkPolicy(key+".allow", m.Allow, hooks.CompileClaims)
+			d.checkPolicy(key+".allow", m.Allow, ClaimsRule)
 		}
 	}
 	d.checkUnique("machines", "machine", len(c.Machines), func(i int) string { return c.Machines[i].Name })

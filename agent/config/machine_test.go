@@ -66,7 +66,7 @@ func TestMachineFiles(t *testing.T) {
 	dir := t.TempDir()
 	put(t, dir, "curfew.yaml", []byte(machine(goodMachine, "jwks_file: keys.json")))
 	load := func() (*Config, error) { return Load(filepath.Join(dir, "curfew.yaml"), hooks) }
-	for content, want := range map[string]string{`{"keys":["good"]}`: "", `x`: "is not JSON", `{"keys":[]}`: "keys.json are bad"} {
+	for content, want := range map[string]string{goodKeys: "", `x`: "is not JSON", `{"keys":[]}`: "the keys in"} {
 		put(t, dir, "keys.json", []byte(content))
 		c, err := load()
 		if (err == nil) != (want == "") || err != nil && !strings.Contains(err.Error(), want) {
@@ -83,7 +83,7 @@ func TestMachineFiles(t *testing.T) {
 		t.Errorf("no file: %v", err)
 	}
 	put(t, dir, "curfew.yaml", []byte(strings.Replace(machine(goodMachine, "jwks_file: keys.json"), "https://k8s.example", "kubernetes/serviceaccount", 1)))
-	put(t, dir, "keys.json", []byte(`"good"`))
+	put(t, dir, "keys.json", []byte(goodKeys))
 	if _, err := load(); err != nil {
 		t.Errorf("an issuer that is no URL, with its keys at hand: %v", err)
 	}

@@ -67,7 +67,7 @@ func TestProcessesOnAnotherHostGetAWarning(t *testing.T) {
 		{upstream: "198.51.100.77:22", elsewhere: true},
 	} {
 		warned := false
-		hooks := Hooks{Compile: compile, CompileClaims: compile, SkipFiles: tc.elsewhere, Warn: func(p *Problem) {
+		hooks := Hooks{Rules: fakeRules{}, SkipFiles: tc.elsewhere, Warn: func(p *Problem) {
 			warned = warned || strings.Contains(p.Error(), "services[0].upstream: this is not an address of this host")
 		}}
 

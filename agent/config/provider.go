@@ -8,7 +8,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/curfew-proxy/curfew/agent/identity/openid"
+	"github.com/curfew-proxy/curfew/internal/trust/profile"
 )
 
 // Provider is an identity provider that users sign in with. Most keys belong to one Type: see openIDKeys and samlKeys.
@@ -73,7 +73,7 @@ type Revalidate struct {
 // checkOpenID checks the keys that say how an OpenID provider differs from others, and sets DefaultScopes.
 func (d *document) checkOpenID(key string, p *Provider) {
 	p.Profile = strings.ToLower(p.Profile)
-	if profiles := openid.Profiles(); p.Profile != "" && !slices.Contains(profiles, p.Profile) {
+	if profiles := profile.Names(); p.Profile != "" && !slices.Contains(profiles, p.Profile) {
 		hint := "use one of " + strings.Join(profiles, ", ") + "; or delete the line"
 		if s := suggest(p.Profile, profiles); s != "" {
 			hint = fmt.Sprintf("did you mean %q?", s)
@@ -83,11 +83,11 @@ func (d *document) checkOpenID(key string, p *Provider) {
 	d.checkSource(key+".discovery_url", p.DiscoveryURL, "the URL of a discovery document",
 		"it usually ends in /.well-known/openid-configuration")
 	for name, value := range p.Parameters {
-		if err := openid.CheckParameter(name, value); err != nil {
+		if err := profile.CheckParameter(name, value); err != nil {
 			d.wrongKey(join(key+".parameters", name), err.Error(), "delete this parameter")
 		}
 	}
-	if err := openid.CheckClientAuth(p.ClientAuth, p.ClientSecretFile != "", p.ClientKeyFile != ""); err != nil {
+	if err := profile.CheckClientAuth(p.ClientAuth, p.ClientSecretFile != "", p.ClientKeyFile != ""); err != nil {
 		at := key + ".client_auth"
 		if p.ClientAuth == "" {
 			at = key + ".client_key_file"

@@ -11,7 +11,7 @@ import (
 
 func TestFileWithRetiredKeysLoads(t *testing.T) {
 	var warnings []string
-	hooks := Hooks{Compile: compile, CompileClaims: compile, SkipFiles: true, Warn: func(p *Problem) {
+	hooks := Hooks{Rules: fakeRules{}, SkipFiles: true, Warn: func(p *Problem) {
 		warnings = append(warnings, p.Error())
 	}}
 	const cluster = "cluster:\n  listen: 0.0.0.0:7946\n  advertise: 10.0.0.1:7946\n"

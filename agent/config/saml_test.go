@@ -23,7 +23,7 @@ func TestSAMLProvider(t *testing.T) {
 		"unknown type":       {"type: saml", "type: ldap", `"ldap" is not a valid value`},
 	} {
 		text := minimal + "providers: [" + strings.Replace(good, tc.old, tc.new, 1) + "]\n"
-		c, err := parse("curfew.yaml", "/", []byte(text), Hooks{Compile: compile, CompileClaims: compile, SkipFiles: true})
+		c, err := parse("curfew.yaml", "/", []byte(text), noFiles)
 		switch {
 		case tc.want == "" && (err != nil || c.Providers[0].Revalidate != Revalidate{}):
 			t.Errorf("%s: %v, %+v", name, err, c)

@@ -24,7 +24,7 @@ const (
 	polled     = "poll: https://idp.example/poll"
 )
 
-var noFiles = Hooks{Compile: compile, CompileClaims: compile, SkipFiles: true}
+var noFiles = Hooks{Rules: fakeRules{}, SkipFiles: true}
 
 func loadText(text string) (*Config, error) {
 	return parse("f.yaml", "/etc/curfew", []byte(text), noFiles)

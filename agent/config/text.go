@@ -4,8 +4,6 @@ package config
 
 import (
 	"bytes"
-	"errors"
-	"slices"
 	"strings"
 	"unicode/utf8"
 
@@ -28,20 +26,6 @@ func checkEncoding(file, text []byte) *Problem {
 		}
 	}
 	return nil
-}
-
-// refuseLostCharacters wraps the check of a policy. In a file that is not UTF-8, a name with an accent matches nobody.
-// So a policy that excludes that name would allow everybody.
-func (d *document) refuseLostCharacters(compile func(string) error) func(string) error {
-	if !slices.ContainsFunc(d.lines, func(line string) bool { return !utf8.ValidString(line) }) {
-		return compile
-	}
-	return func(expr string) error {
-		if strings.ContainsRune(expr, utf8.RuneError) {
-			return errors.New("the file is not UTF-8, so this expression has lost a character; " + encodingHint)
-		}
-		return compile(expr)
-	}
 }
 
 // warnOfEncoding warns of the first line that is not UTF-8, unless it is a comment.

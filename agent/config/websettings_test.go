@@ -3,7 +3,6 @@
 package config
 
 import (
-	"errors"
 	"fmt"
 	"strings"
 	"testing"
@@ -53,8 +52,7 @@ func TestOtherServicesHaveNoWebSettings(t *testing.T) {
 }
 
 func TestOnlyWebApplicationsSeeRequests(t *testing.T) {
-	hooks := Hooks{SkipFiles: true, CompileClaims: compile, CompileWeb: compile,
-		Compile: func(string) error { return errors.New("undeclared reference to 'request'") }}
+	hooks := Hooks{SkipFiles: true, Rules: fakeRules{"undeclared reference to 'request'"}}
 	const service = "services: [{name: a, upstream: 'a:1', allow: request.path == x%s}]"
 	text := fmt.Appendf(nil, service, ", protocol: http, host: a.test")
 	if _, err := parse("c.yaml", "/", text, hooks); err != nil {

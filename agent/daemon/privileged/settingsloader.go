@@ -13,7 +13,7 @@ import (
 	"github.com/curfew-proxy/curfew/agent/accounts/signer"
 	"github.com/curfew-proxy/curfew/agent/audit/configaudit"
 	"github.com/curfew-proxy/curfew/agent/audit/trail"
-	"github.com/curfew-proxy/curfew/agent/authz"
+	"github.com/curfew-proxy/curfew/agent/authz/rulecheck"
 	"github.com/curfew-proxy/curfew/agent/cluster"
 	"github.com/curfew-proxy/curfew/agent/config"
 	"github.com/curfew-proxy/curfew/agent/daemon/enforcer"
@@ -21,7 +21,6 @@ import (
 	"github.com/curfew-proxy/curfew/agent/host/memory"
 	"github.com/curfew-proxy/curfew/agent/host/rundir"
 	"github.com/curfew-proxy/curfew/internal/net/proxyenv"
-	"github.com/curfew-proxy/curfew/internal/trust/jose"
 	"github.com/curfew-proxy/curfew/internal/trust/keyhome"
 )
 
@@ -123,18 +122,7 @@ func LoadConfig(path string, warn func(*config.Problem)) (*config.Config, error)
 }
 
 func hooks(warn func(*config.Problem)) config.Hooks {
-	return config.Hooks{
-		Warn:          warn,
-		Compile:       func(expr string) error { _, err := authz.Compile(expr); return err },
-		CompileWeb:    func(expr string) error { _, err := authz.CompileWeb(expr); return err },
-		CompileClaims: func(expr string) error { _, err := authz.CompileClaims(expr); return err },
-		CheckKeys:     func(jwks []byte) error { _, err := jose.NewFixedKeySet(jwks); return err },
-		LookupUser:    config.LookupUser,
-
-		UnknownTimeZones: authz.UnknownTimeZones,
-		FindLoophole:     authz.FindLoophole,
-		GrantsIn:         authz.GrantsIn,
-	}
+	return config.Hooks{Rules: rulecheck.Rules{}, CheckUser: true, Warn: warn}
 }
 
 // proxyEnv returns the environment of the proxy process: the variables that the Go runtime, TLS and HTTP clients read.

@@ -7,8 +7,8 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/curfew-proxy/curfew/agent/identity/openid/profile"
 	"github.com/curfew-proxy/curfew/internal/trust/jose"
+	"github.com/curfew-proxy/curfew/internal/trust/profile"
 )
 
 // Advice tells an operator what to set at a provider. Its texts are phrases without a full stop.

@@ -101,22 +101,6 @@ func (p *Provider) AuthURL(r AuthRequest) (string, error) {
 	return client.AuthCodeURL(r.State, options...), nil
 }
 
-// CheckParameter returns an error if Config.Parameters must not have a parameter.
-func CheckParameter(name, value string) error {
-	switch name {
-	case "scope":
-		return errors.New("scopes have a setting of their own")
-	case "", "client_id", "client_secret", "redirect_uri", "response_type", "response_mode", "state", "nonce",
-		"code_challenge", "code_challenge_method", "request", "request_uri":
-		return errors.New("the agent decides this part of a request itself")
-	case "prompt":
-		if slices.Contains(strings.Fields(value), "none") {
-			return errors.New("with the value none, the provider could not ask anybody for a password")
-		}
-	}
-	return nil
-}
-
 // variant is the scopes of a request, and the parameters that the profile adds.
 type variant struct {
 	scopes     []string

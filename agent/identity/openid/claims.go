@@ -13,9 +13,9 @@ import (
 	"time"
 
 	"github.com/curfew-proxy/curfew/agent/identity/groups"
-	"github.com/curfew-proxy/curfew/agent/identity/openid/profile"
 	"github.com/curfew-proxy/curfew/internal/session"
 	"github.com/curfew-proxy/curfew/internal/trust/jose"
+	"github.com/curfew-proxy/curfew/internal/trust/profile"
 )
 
 // IdentityOf returns the user whom the claims of a verified token describe. See Config.GroupsClaim.

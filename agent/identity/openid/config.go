@@ -10,8 +10,8 @@ import (
 	"strings"
 	"time"
 
-	"github.com/curfew-proxy/curfew/agent/identity/openid/profile"
 	"github.com/curfew-proxy/curfew/internal/trust/jose"
+	"github.com/curfew-proxy/curfew/internal/trust/profile"
 	"github.com/curfew-proxy/curfew/internal/util/lazy"
 )
 
@@ -109,25 +109,22 @@ func (c *Config) Validate() error {
 		return fmt.Errorf("redirect_url %q: want https://HOST/callback/%s", c.RedirectURL, c.Name)
 	}
 	if c.Profile != "" && profile.Named(c.Profile) == nil {
-		return fmt.Errorf("profile %q: want one of %s", c.Profile, strings.Join(Profiles(), ", "))
+		return fmt.Errorf("profile %q: want one of %s", c.Profile, strings.Join(profile.Names(), ", "))
 	}
 	if err := jose.CheckEndpoint(cmp.Or(c.DiscoveryURL, c.Issuer)); err != nil {
 		return fmt.Errorf("discovery_url: %w", err)
 	}
 	for name, value := range c.Parameters {
-		if err := CheckParameter(name, value); err != nil {
+		if err := profile.CheckParameter(name, value); err != nil {
 			return fmt.Errorf("parameters: %s: %w", name, err)
 		}
 	}
-	if err := CheckClientAuth(c.ClientAuth, c.ClientSecret != "", len(c.ClientKey) > 0); err != nil {
+	if err := profile.CheckClientAuth(c.ClientAuth, c.ClientSecret != "", len(c.ClientKey) > 0); err != nil {
 		return fmt.Errorf("client_auth: %w", err)
 	}
 	_, err := jose.Algorithms(c.Algorithms)
 	return err
 }
-
-// Profiles returns the values of Config.Profile.
-func Profiles() []string { return profile.Names() }
 
 // withDefaults returns a valid Config with those defaults filled in that do not depend on the profile.
 func (c Config) withDefaults() Config {

@@ -13,8 +13,8 @@ import (
 
 	"github.com/coreos/go-oidc/v3/oidc"
 
-	"github.com/curfew-proxy/curfew/agent/identity/openid/profile"
 	"github.com/curfew-proxy/curfew/internal/trust/jose"
+	"github.com/curfew-proxy/curfew/internal/trust/profile"
 )
 
 // document is the part of a discovery document that the agent uses (OpenID Connect Discovery 1.0, section 3, and its extensions).

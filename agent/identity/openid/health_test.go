@@ -147,7 +147,7 @@ func TestClientAssertions(t *testing.T) {
 	weak, _ := rsa.GenerateKey(rand.Reader, 1024)
 	for _, bad := range [][]byte{nil, []byte("a secret"), keyInPEM(t, weak),
 		append(keyInPEM(t, key), "-----BEGIN CERTIFICATE-----\nAAAA\n-----END CERTIFICATE-----\n"...)} {
-		if openid.CheckClientKey(bad) == nil {
+		if _, err := jose.NewAssertionSigner(bad, ""); err == nil {
 			t.Errorf("%.30q passes as a key", bad)
 		}
 	}

@@ -17,7 +17,7 @@ import (
 	"time"
 
 	"github.com/curfew-proxy/curfew/agent/identity/openid"
-	"github.com/curfew-proxy/curfew/agent/identity/openid/profile"
+	"github.com/curfew-proxy/curfew/internal/trust/profile"
 	"github.com/curfew-proxy/curfew/test/kit/fakeprovider"
 )
 
@@ -48,7 +48,7 @@ var (
 			document: object{"registration_endpoint": "/oauth2/v1/clients", "scopes_supported": scopes("groups")},
 			request:  "groups offline_access", userInfo: inDBA},
 		"google": {issuer: "https://accounts.google.com", request: "access_type=offline prompt=consent",
-			clientAuth: openid.AuthSecretPost, token: object{"hd": "dba"}, userName: "-"},
+			clientAuth: profile.AuthSecretPost, token: object{"hd": "dba"}, userName: "-"},
 		"keycloak": {document: object{"token_endpoint": "/realms/corp/protocol/openid-connect/token",
 			"scopes_supported": scopes("offline_access")}, token: inDBA, userInfo: inDBA},
 		"auth0": {issuer: "https://corp.eu.auth0.com/", document: object{"mfa_challenge_endpoint": "/mfa/challenge"},
@@ -62,7 +62,7 @@ var (
 			"authorization_endpoint": "/api/oidc/authorization"},
 			request: "groups offline_access", userInfo: inDBA},
 		"dex": {document: object{"device_authorization_endpoint": "/device/code", "scopes_supported": scopes("groups")},
-			request: "groups offline_access", clientAuth: openid.AuthSecretPost, token: inDBA, userInfo: inDBA,
+			request: "groups offline_access", clientAuth: profile.AuthSecretPost, token: inDBA, userInfo: inDBA,
 			refusal: `{"error":"invalid_request","error_description":"Refresh token expired."}`},
 		"gitlab": {document: object{"claims_supported": []string{"sub", "groups", "groups_direct"}},
 			token:    object{"nickname": "al", "groups_direct": []string{"other"}},
@@ -135,7 +135,7 @@ func extras(t *testing.T, p *openid.Provider, r openid.AuthRequest) string {
 	q := to.Query()
 	list := strings.Fields(strings.TrimPrefix(q.Get("scope"), "openid profile email"))
 	for _, name := range slices.Sorted(maps.Keys(q)) {
-		if openid.CheckParameter(name, "") == nil {
+		if profile.CheckParameter(name, "") == nil {
 			list = append(list, name+"="+q.Get(name))
 		}
 	}
@@ -143,8 +143,8 @@ func extras(t *testing.T, p *openid.Provider, r openid.AuthRequest) string {
 }
 
 func TestEachProfile(t *testing.T) {
-	if have := slices.Sorted(maps.Keys(products)); !slices.Equal(have, slices.Sorted(slices.Values(openid.Profiles()))) {
-		t.Fatalf("this test has %q, the table %q", have, openid.Profiles())
+	if have := slices.Sorted(maps.Keys(products)); !slices.Equal(have, slices.Sorted(slices.Values(profile.Names()))) {
+		t.Fatalf("this test has %q, the table %q", have, profile.Names())
 	}
 	for name, product := range products {
 		t.Run(name, func(t *testing.T) {

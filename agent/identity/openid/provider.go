@@ -21,8 +21,8 @@ import (
 	"github.com/coreos/go-oidc/v3/oidc"
 	"golang.org/x/time/rate"
 
-	"github.com/curfew-proxy/curfew/agent/identity/openid/profile"
 	"github.com/curfew-proxy/curfew/internal/trust/jose"
+	"github.com/curfew-proxy/curfew/internal/trust/profile"
 	"github.com/curfew-proxy/curfew/internal/util/wait"
 )
 
@@ -63,7 +63,7 @@ type Provider struct {
 type state struct {
 	cfg      Config
 	client   *http.Client
-	signer   *assertionSigner // nil without Config.ClientKey
+	signer   *jose.AssertionSigner // nil without Config.ClientKey
 	profile  *profile.Profile
 	replaced chan struct{} // closed when another state replaces this one
 
@@ -93,7 +93,7 @@ func newState(cfg Config) (*state, error) {
 	}
 	s := &state{cfg: cfg.withDefaults(), client: client, profile: cfg.profileFor(nil), replaced: make(chan struct{})}
 	if len(cfg.ClientKey) > 0 {
-		if s.signer, err = newAssertionSigner(cfg.ClientKey, cfg.ClientKeyID); err != nil {
+		if s.signer, err = jose.NewAssertionSigner(cfg.ClientKey, cfg.ClientKeyID); err != nil {
 			return nil, fmt.Errorf("client_key_file: %w", err)
 		}
 	}

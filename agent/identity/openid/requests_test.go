@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/curfew-proxy/curfew/agent/identity/openid"
+	"github.com/curfew-proxy/curfew/internal/trust/profile"
 	"github.com/curfew-proxy/curfew/test/kit/fakeprovider"
 )
 
@@ -24,7 +25,7 @@ var update = flag.Bool("update", false, "write testdata/requests.txt anew")
 func TestRequestsOfEachProfile(t *testing.T) {
 	const file = "testdata/requests.txt"
 	var have []string
-	for _, name := range slices.Sorted(slices.Values(openid.Profiles())) {
+	for _, name := range slices.Sorted(slices.Values(profile.Names())) {
 		have = append(have, requestsOf(t, name)...)
 	}
 	if *update {
@@ -41,12 +42,12 @@ func TestRequestsOfEachProfile(t *testing.T) {
 }
 
 // requestsOf returns a line for each kind of request. The provider offers more than most profiles use.
-func requestsOf(t *testing.T, profile string) (lines []string) {
+func requestsOf(t *testing.T, profileName string) (lines []string) {
 	note := func(kind string, values url.Values) {
-		line := profile + " " + kind + ":"
+		line := profileName + " " + kind + ":"
 		for _, name := range slices.Sorted(maps.Keys(values)) {
 			line += " " + name
-			if name == "scope" || name != "code_verifier" && openid.CheckParameter(name, "") == nil {
+			if name == "scope" || name != "code_verifier" && profile.CheckParameter(name, "") == nil {
 				line += "=" + strings.ReplaceAll(values.Get(name), " ", "+")
 			}
 		}
@@ -66,7 +67,7 @@ func requestsOf(t *testing.T, profile string) (lines []string) {
 		}
 	}
 	f.Device = f.Token
-	p := f.Connect(t, revalidated, func(c *openid.Config) { c.Profile = profile })
+	p := f.Connect(t, revalidated, func(c *openid.Config) { c.Profile = profileName })
 
 	kinds := map[string]openid.Wanted{
 		"first":   {Timed: true},

@@ -5,9 +5,9 @@ package openid
 import (
 	"strings"
 
-	"github.com/curfew-proxy/curfew/agent/identity/openid/profile"
 	"github.com/curfew-proxy/curfew/internal/session"
 	"github.com/curfew-proxy/curfew/internal/trust/jose"
+	"github.com/curfew-proxy/curfew/internal/trust/profile"
 )
 
 // DoubtsEmail reports whether an issuer is known to pass on addresses that nobody has checked: see

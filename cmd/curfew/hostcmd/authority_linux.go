@@ -89,7 +89,7 @@ before a reload. It prints no secret.`,
 		RunE: func(c *cobra.Command, args []string) error {
 			hooks := configHooks(c.Context(), true)
 			hooks.Held = nil
-			hooks.FindLoophole = nil
+			hooks.SkipLoopholes = true
 			hooks.Credentials = config.ServiceCredentials
 			loaded, err := config.Load(configPath, hooks)
 			if err != nil {

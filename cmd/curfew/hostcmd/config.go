@@ -14,13 +14,12 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/curfew-proxy/curfew/agent/authz"
+	"github.com/curfew-proxy/curfew/agent/authz/rulecheck"
 	"github.com/curfew-proxy/curfew/agent/config"
 	"github.com/curfew-proxy/curfew/agent/control"
 	"github.com/curfew-proxy/curfew/agent/identity/saml"
 	"github.com/curfew-proxy/curfew/cmd/curfew/cli"
 	"github.com/curfew-proxy/curfew/internal/report/text"
-	"github.com/curfew-proxy/curfew/internal/trust/jose"
 )
 
 // defaultConnectorConfig is the default path of a connector's configuration.
@@ -83,7 +82,7 @@ func (a *app) awaitAddresses(ctx context.Context, path string) {
 	hooks := configHooks(ctx, true)
 	hooks.Credentials = config.ServiceCredentials
 	hooks.Held = nil
-	hooks.FindLoophole = nil
+	hooks.SkipLoopholes = true
 	c, err := config.Load(path, hooks)
 	if err != nil {
 		return
@@ -110,23 +109,12 @@ func findConfig() string {
 
 // configHooks returns the checks of a configuration. With host, they include the files, the user and the ports of this host.
 func configHooks(ctx context.Context, host bool) config.Hooks {
-	hooks := config.Hooks{Compile: compilePolicy, CompileClaims: compileClaims, CheckKeys: checkKeys, SkipFiles: !host}
-	hooks.CompileWeb = compileWeb
-	hooks.CheckMetadata = saml.CheckMetadata
-	hooks.UnknownTimeZones = authz.UnknownTimeZones
-	hooks.FindLoophole = authz.FindLoophole
-	hooks.GrantsIn = authz.GrantsIn
+	hooks := config.Hooks{Rules: rulecheck.Rules{}, CheckMetadata: saml.CheckMetadata, SkipFiles: !host, CheckUser: host}
 	if host {
-		hooks.LookupUser = config.LookupUser
 		hooks.Held = func(socket string) ([]netip.AddrPort, bool) { return heldBy(ctx, socket) }
 	}
 	return hooks
 }
-
-func compilePolicy(expr string) error { _, err := authz.Compile(expr); return err }
-func compileWeb(expr string) error    { _, err := authz.CompileWeb(expr); return err }
-func compileClaims(expr string) error { _, err := authz.CompileClaims(expr); return err }
-func checkKeys(jwks []byte) error     { _, err := jose.NewFixedKeySet(jwks); return err }
 
 // heldBy returns the addresses on which the agent with a control socket listens. Known is false if the agent does not answer.
 func heldBy(ctx context.Context, socket string) (held []netip.AddrPort, known bool) {

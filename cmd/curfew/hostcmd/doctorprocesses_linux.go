@@ -26,7 +26,7 @@ import (
 func (a *app) examineProcesses(ctx context.Context) (list, warnings []agent.Finding, _ error) {
 	info, _ := rundir.Read(filepath.Dir(a.Socket)) // without a running agent, the default file counts
 	hooks := configHooks(ctx, false)
-	hooks.FindLoophole = nil
+	hooks.SkipLoopholes = true
 	c, err := config.Load(cmp.Or(info.Config, cli.DefaultConfig), hooks)
 	if err != nil {
 		return nil, nil, nil // curfew config check says why

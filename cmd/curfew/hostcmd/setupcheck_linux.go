@@ -16,6 +16,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/curfew-proxy/curfew/agent/authz"
 	"github.com/curfew-proxy/curfew/agent/config"
 	"github.com/curfew-proxy/curfew/cmd/curfew/cli"
 	"github.com/curfew-proxy/curfew/internal/util/shell"
@@ -180,3 +181,5 @@ func checkRule(expr string, isFlag bool) error {
 	}
 	return cli.Hint(err, "%s: %s", advice, rule)
 }
+
+func compileWeb(expr string) error { _, err := authz.CompileWeb(expr); return err }

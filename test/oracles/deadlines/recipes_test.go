@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/curfew-proxy/curfew/agent/authz"
+	"github.com/curfew-proxy/curfew/agent/authz/rulecheck"
 	"github.com/curfew-proxy/curfew/agent/config"
 	"github.com/curfew-proxy/curfew/internal/session"
 	"github.com/curfew-proxy/curfew/test/kit"
@@ -25,12 +26,8 @@ func recipe(t *testing.T, heading, more string) *config.Config {
 	path := filepath.Join(t.TempDir(), "curfew.yaml")
 	must(t, os.WriteFile(path, []byte(kit.ManualBlocks(t, guide, heading, "yaml")[0]+more), 0o600))
 
-	compile := func(expr string) error {
-		_, err := authz.Compile(expr)
-		return err
-	}
-	c, err := config.Load(path, config.Hooks{Compile: compile, CompileClaims: compile, SkipFiles: true,
-		UnknownTimeZones: authz.UnknownTimeZones, Warn: func(p *config.Problem) { t.Error(p) }})
+	c, err := config.Load(path, config.Hooks{Rules: rulecheck.Rules{}, SkipFiles: true,
+		Warn: func(p *config.Problem) { t.Error(p) }})
 	must(t, err)
 	return c
 }

@@ -42,9 +42,6 @@ var floors = set{
 	"cmd/...",
 }
 
-// upwards has the imports that still break that order.
-var upwards = [][2]string{{"agent/config", "agent/identity/openid"}}
-
 // floorOf returns the floor of a package. Tests, and folders that floors lacks, are above all others.
 func floorOf(name string) int {
 	for floor, pattern := range floors {
@@ -114,7 +111,7 @@ func groupOfCommands(name string) rule {
 
 // brokenRule returns why a package may not import another one of this module, or "".
 func brokenRule(name, imported string) string {
-	if floorOf(imported) > floorOf(name) && !slices.Contains(upwards, [2]string{name, imported}) {
+	if floorOf(imported) > floorOf(name) {
 		return "imports point down: give the lower package a function or an interface"
 	}
 

@@ -28,7 +28,7 @@ var libraries = map[string][]string{
 	"google.golang.org/protobuf/":     {"agent/cluster/replication", "agent/cluster/replication/wire"},
 	"github.com/coreos/go-oidc":       {"agent/identity/openid"},
 	"github.com/coreos/go-systemd/":   {"agent/daemon/enforcer", "cmd/curfew-demo"},
-	"github.com/go-jose/":             {"internal/trust/jose", "agent/identity/apptoken", "agent/identity/openid", "internal/demo/demoprovider"},
+	"github.com/go-jose/":             {"internal/trust/jose", "agent/identity/apptoken", "internal/demo/demoprovider"},
 	"github.com/crewjam/saml":         {"agent/identity/saml"},
 	"github.com/russellhaering/":      {"agent/identity/saml"},
 	"github.com/beevik/etree":         {"agent/identity/saml"},

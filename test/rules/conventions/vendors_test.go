@@ -26,7 +26,7 @@ func TestOnlyTheTableNamesProviders(t *testing.T) {
 			}
 			source, err := os.ReadFile(path)
 			if name := vendor.Find(source); name != nil {
-				t.Errorf("%s names %s: add a field to the table in agent/identity/openid/profile", path, name)
+				t.Errorf("%s names %s: add a field to the table in internal/trust/profile", path, name)
 			}
 			return err
 		})

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-package openid
+package jose
 
 import (
 	"crypto/x509"
@@ -23,11 +23,11 @@ func TestAssertionHasNoSHA1UnderFIPSOnly(t *testing.T) {
 		file := pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: pair.Leaf.Raw})
 		file = append(file, pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: der})...)
 
-		signer, err := newAssertionSigner(file, "")
+		signer, err := NewAssertionSigner(file, "")
 		if err != nil {
 			t.Fatal(err)
 		}
-		token, err := signer.sign("curfew", "https://idp.localhost")
+		token, err := signer.Sign("curfew", "https://idp.localhost")
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -8,8 +8,7 @@ import (
 )
 
 const (
-	standard   = "standard"
-	secretPost = "client_secret_post"
+	standard = "standard"
 
 	// wayBack is the time that a browser gets from the password back to the authorization endpoint. If max_age is
 	// shorter than that way, the provider asks again.
@@ -52,7 +51,7 @@ var table = []Profile{{
 	Name:        "google",
 	Issuer:      `^https://accounts\.google\.com$`,
 	Offline:     Offline{Parameters: map[string]string{"access_type": "offline", "prompt": "consent"}},
-	ClientAuth:  secretPost, // the device endpoint needs the client ID in the form
+	ClientAuth:  AuthSecretPost, // the device endpoint needs the client ID in the form
 	GroupsClaim: "hd",
 	Logout:      NoLogout,
 	ForRefresh:  "keep the consent screen out of the status Testing, in which tokens expire",
@@ -102,7 +101,7 @@ var table = []Profile{{
 		"device_authorization_endpoint": `/device/code"`},
 	Offline:     offline,
 	Scopes:      []string{"groups"},
-	ClientAuth:  secretPost, // the device endpoint reads the secret only from the form
+	ClientAuth:  AuthSecretPost, // the device endpoint reads the secret only from the form
 	OneToken:    true,
 	Logout:      NoLogout,
 	ForRefresh:  "use a connector that supports refresh tokens, such as ldap or oidc",
