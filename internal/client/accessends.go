@@ -5,7 +5,6 @@ package client
 import (
 	"cmp"
 	"context"
-	"errors"
 	"maps"
 	"net/http"
 	"net/url"
@@ -21,7 +20,7 @@ import (
 )
 
 // AccessEnds returns when policy ends the use of a service or of its accounts, the earliest first. An empty name means
-// all services. An agent of an earlier release has no such ends.
+// all services.
 func AccessEnds(ctx context.Context, agent *Agent, service string) (ends []api.AccessEnd, err error) {
 	node, err := agent.SignedIn()
 	if err != nil {
@@ -39,9 +38,6 @@ func AccessEnds(ctx context.Context, agent *Agent, service string) (ends []api.A
 	}
 
 	err = node.do(ctx, http.MethodGet, path, nil, &ends)
-	if e, ok := errors.AsType[*api.Error](err); ok && (e.Code == api.CodeNotFound || e.Code == api.CodeInternal) {
-		return nil, nil // as in fetchCatalog
-	}
 	return ends, err
 }
 

@@ -35,7 +35,7 @@ func TestLastBytesArriveAfterAFailedWrite(t *testing.T) {
 	in, request := io.Pipe()
 	answer, out := io.Pipe()
 	go func() {
-		_ = out.CloseWithError(tunnel.Stdio(t.Context(), in, out))
+		_ = out.CloseWithError(connectStdio(t, tunnel, in, out))
 		_ = in.Close()
 	}()
 	_, _ = request.Write(make([]byte, 16<<20))

@@ -62,7 +62,7 @@ func TestConnectionsGoThroughTheProxy(t *testing.T) {
 	setProxyEnv(t, "HTTPS_PROXY=http://alice:secret%40@"+behindProxy(t, a))
 	tunnel, _ := openTunnel(t, a) // trust on first use, and the API
 	var out lines
-	if err := tunnel.Stdio(t.Context(), strings.NewReader("hello"), &out); err != nil || out.String() != "hello" {
+	if err := connectStdio(t, tunnel, strings.NewReader("hello"), &out); err != nil || out.String() != "hello" {
 		t.Errorf("Stdio: %q, %v", out.String(), err)
 	}
 	resp, err := (&http.Client{Transport: tunnel.agent.Transport()}).Get("https://agent.test:8443" + api.PathInfo)

@@ -34,7 +34,7 @@ func OpenLastingTunnel(ctx context.Context, agent *Agent, service string, log io
 	return t, nil
 }
 
-// serveLasting is ServeAll for a tunnel from OpenLastingTunnel.
+// serveLasting is Serve for a tunnel from OpenLastingTunnel.
 func (t *Tunnel) serveLasting(ctx context.Context, listeners []net.Listener) error {
 	told := newNotices(t.agent.Store, t.tell, t.tell)
 	port := newLocalPort(portConfig{

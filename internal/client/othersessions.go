@@ -41,8 +41,8 @@ func (a *Agent) OtherSessions(ctx context.Context) (members, unsure []*Agent) {
 
 // separateSession is OtherSessions for one agent. At least one result is nil.
 //
-// An agent tells its cluster to everybody, so no key is needed. Only a likely member that is silent, or of an earlier
-// release, is tested with the key of another agent.
+// An agent tells its cluster to everybody, so no key is needed. Only if the two clusters cannot be compared is a
+// likely member tested with the key of another agent.
 func (a *Agent) separateSession(ctx context.Context, v *clusterView, other *Agent) (member, unsure *Agent) {
 	samePin := other.Trust.Pin != nil && a.Trust.Pin != nil && *other.Trust.Pin == *a.Trust.Pin
 	likely := samePin || v.lists(other.Address)
@@ -84,7 +84,7 @@ func (v *clusterView) mayHaveNode(t Trust) bool {
 	})
 }
 
-// clusterID asks for the agent's cluster. The answer is empty without one, and from an earlier release.
+// clusterID asks for the agent's cluster. The answer is empty without one.
 func (a *Agent) clusterID(ctx context.Context) (string, error) {
 	ctx, cancel := stall.WithHTTPTimeout(ctx, memberTimeout)
 	defer cancel()

@@ -64,7 +64,7 @@ func TestPortsServeBothAddressesOfLocalhost(t *testing.T) {
 	}
 	tunnel, _ := openTunnel(t, a)
 	served := make(chan error)
-	go func() { served <- tunnel.ServeAll(t.Context(), listeners...) }()
+	go func() { served <- tunnel.Serve(t.Context(), listeners...) }()
 	t.Cleanup(func() { <-served })
 
 	if db := listeners[0].Addr().String(); !echoes(t, db) || !echoes(t, onIPv6(db)) {

@@ -16,7 +16,7 @@ import (
 	"github.com/curfew-proxy/curfew/internal/session"
 )
 
-// askWhy returns why a node has ended or refused a tunnel. It returns nil if none has, or the agent is too old to say.
+// askWhy returns why a node has ended or refused a tunnel. It returns nil if none has, or if the agent doesn't respond.
 func (t *watchedTunnel) askWhy(ctx context.Context) *api.Error {
 	node, allNodes := t.node()
 	defer node.http.CloseIdleConnections()

@@ -54,7 +54,7 @@ func byDestination(tunnels []*watchedTunnel) map[destination][]*watchedTunnel {
 // lostReport is the result of reportLost.
 type lostReport struct {
 	answered bool       // by the agent; a captive portal lacks its certificate
-	accepted bool       // another report would not help, also because the agent is of an earlier release
+	accepted bool       // another report would not help
 	local    netip.Addr // of this computer, on the connection of the report
 	remote   netip.Addr // its other end
 }

@@ -32,5 +32,5 @@ func (a *Agent) ReportRefusal(ctx context.Context, service string, err error) {
 	ctx, cancel := stall.WithHTTPTimeout(ctx, reportTimeout)
 	defer cancel()
 	report := api.RefusalReport{Service: service}
-	_ = signedIn.do(ctx, http.MethodPost, api.PathRefusal, report, &struct{}{}) // an older agent has no such path
+	_ = signedIn.do(ctx, http.MethodPost, api.PathRefusal, report, &struct{}{}) // the user gets the refusal either way
 }

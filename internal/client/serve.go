@@ -13,16 +13,13 @@ import (
 	"github.com/curfew-proxy/curfew/agent/api"
 )
 
-// Serve connects each connection from l with the service. If the user signs in again, new connections use that session.
-// It returns an *EndedError when the session has ended without another one in its place. It closes l, and waits for the
-// connections. It serves only this user, unless AllowOtherUsers is set.
+// Serve connects each connection from the listeners with the service. If the user signs in again, new connections use that session.
+// It returns an *EndedError when the session has ended without another one in its place. It closes the listeners, and
+// waits for the connections. It serves only this user, unless AllowOtherUsers is set.
 //
 // When ctx is done, connections that their programs have closed get ten more seconds to deliver their data. Serve then
 // returns nil or ErrUndelivered.
-func (t *Tunnel) Serve(ctx context.Context, l net.Listener) error { return t.ServeAll(ctx, l) }
-
-// ServeAll is Serve for the result of Listen.
-func (t *Tunnel) ServeAll(ctx context.Context, listeners ...net.Listener) error {
+func (t *Tunnel) Serve(ctx context.Context, listeners ...net.Listener) error {
 	if t.lasting {
 		return t.serveLasting(ctx, listeners)
 	}

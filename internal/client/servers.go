@@ -27,8 +27,8 @@ type binding struct {
 // maxBindings limits what an agent can make the client store.
 const maxBindings = 1 << 16
 
-// serversOf returns the nodes of each server of a service. It returns nil for a local service, and for the catalog of
-// an earlier release.
+// serversOf returns the nodes of each server of a service. It returns nil for a local service, and in a catalog
+// that an earlier release stored.
 func serversOf(s api.CatalogService) map[string][]string {
 	if s.Server != "" {
 		return map[string][]string{s.Server: s.Nodes}
@@ -77,16 +77,8 @@ func (b binding) successor(s api.CatalogService) (binding, bool) {
 // address may serve her. The result is false if she must choose.
 func (v *clusterView) serverFor(s api.CatalogService, named Address) (binding, bool) {
 	last, bound := v.Bindings[meaningKey(named, s.Name)]
-	if serversOf(s) == nil { // a local service, or a node of an earlier release has answered
-		if !bound {
-			return binding{Nodes: s.Nodes}, true
-		}
-
-		kept := binding{Nodes: common(s.Nodes, last.Nodes)}
-		if v.servedAt(named, s.Nodes) {
-			return kept, last.Own
-		}
-		return kept, len(kept.Nodes) > 0
+	if serversOf(s) == nil { // without an ID, nothing shows that it is the server to which the name was bound
+		return binding{Nodes: s.Nodes}, !bound
 	}
 
 	there := v.namesAt(named)
@@ -174,7 +166,7 @@ func (v *clusterView) isPart(s api.CatalogService) bool {
 // serverMarks returns the names for ALPN with which other nodes than the named one check that they still have the
 // user's server. The catalog of a tunnel can be days old. The service is a result of find.
 func (v *clusterView) serverMarks(s api.CatalogService, named Address) (marks []string) {
-	keyIsForbidden := v.MarkKey == "" && fips140.Enforced() // older agents send none, and an HMAC would panic
+	keyIsForbidden := v.MarkKey == "" && fips140.Enforced() // an old stored catalog has none, and an HMAC would panic
 	if s.Server != "" && !keyIsForbidden {
 		marks = append(marks, tunnelhello.Mark(v.MarkKey, s.Server))
 	}
@@ -183,7 +175,7 @@ func (v *clusterView) serverMarks(s api.CatalogService, named Address) (marks []
 	case len(s.Nodes) < 2:
 	case len(own) > 0: // the name follows a change at this node, and must not fall back to the old server
 		marks = append(marks, api.ALPNReplicaOf+own[0])
-	case s.Server == "": // the catalog of an earlier release has no IDs
+	case s.Server == "": // an old stored catalog has no IDs
 		marks = append(marks, api.ALPNReplicaOf+s.Nodes[0])
 	}
 	return marks

@@ -10,7 +10,7 @@ import (
 )
 
 // catalogWith makes a catalog in which a service has servers such as "staging@a,h prod@b". The server "-" stands for
-// nodes without the service, and "?" for the answer of an earlier release.
+// nodes without the service, and "?" for a server without an ID.
 func catalogWith(name, servers string) *clusterView {
 	v := catalogOf(servers)
 	entries := v.Services
@@ -69,14 +69,13 @@ func TestClientStaysWithItsServer(t *testing.T) {
 		{"the refusal lasts", "prod@a -@h; prod@a staging@h; prod@a staging@h", ""},
 		{"h takes the name over", "prod@a -@h; staging@h", ""},
 		{"h gives its own up again", "prod@a -@h; prod@a staging@h; prod@a -@h", "a"},
-		{"an older h gets its own", "prod@a -@h; ?@a,h", ""},
 		{"h becomes a replica", "prod@a -@h; prod@a,h", "h a"},
 		{"h joins a new group", "prod@a -@h; prod@a group@h; group@a,h", "h a"},
 		{"another server takes the name", "staging@a -@h; prod@b -@h", ""},
 		{"the upstream changes elsewhere", "old@a -@h; new@a -@h", "a"},
 		{"the gateways are replaced", "staging@a -@h; staging@b -@h", "b"},
-		{"an older node answers", "prod@b staging@a,h; ?@b,a,h", "h a"},
-		{"only older nodes answer", "?@a,h", "h a"},
+		{"the IDs disappear", "prod@b staging@a,h; ?@b,a,h", ""},
+		{"an old stored catalog", "?@a,h", "h a"},
 	} {
 		for _, name := range []string{"db", "db.web1"} {
 			h := addressOf("h")
@@ -91,7 +90,7 @@ func TestClientStaysWithItsServer(t *testing.T) {
 	}
 }
 
-// A node of release 23860a1 is in no catalog.
+// A new node is in no catalog until its record arrives.
 func TestNodeWithoutARecordIsNoReplica(t *testing.T) {
 	for signedInAt, named := range map[string]string{"old": "new", "new": "old"} {
 		at := addressOf(signedInAt)

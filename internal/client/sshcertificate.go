@@ -95,7 +95,7 @@ func (t *Tunnel) SSHCertificate(ctx context.Context, host string) (cert api.SSHC
 }
 
 // SSHCertificateAs is Tunnel.SSHCertificate for one account, with its SSHAccountCertificatePath. The end of another
-// account then cuts no login. An agent of an earlier release still certifies all accounts, and so does the empty name.
+// account then cuts no login. The empty name certifies all accounts.
 func (a *Agent) SSHCertificateAs(ctx context.Context, service, host, account string) (api.SSHCertificate, error) {
 	if account != "" && !accountName().MatchString(account) {
 		return api.SSHCertificate{}, &api.Error{Code: api.CodeBadRequest,
@@ -106,8 +106,7 @@ func (a *Agent) SSHCertificateAs(ctx context.Context, service, host, account str
 		return api.SSHCertificate{}, err
 	}
 
-	withAccounts := api.Service{Name: service, Accounts: &[]string{}}
-	return newTunnel(signedIn, withAccounts, io.Discard).sshCertificate(ctx, host, account)
+	return newTunnel(signedIn, api.Service{Name: service}, io.Discard).sshCertificate(ctx, host, account)
 }
 
 // AskEarly starts a request to a service's node, while the caller still looks the service up. The caller must then call
@@ -138,7 +137,7 @@ func (t *Tunnel) sshCertificate(ctx context.Context, host, account string) (cert
 		return cert, fmt.Errorf("%q is not the name of a service", host)
 	}
 	path := api.PathSSHCertificate
-	if account != "" { // earlier releases would refuse a new field in the body
+	if account != "" {
 		path += "?account=" + url.QueryEscape(account)
 	}
 
@@ -149,8 +148,7 @@ func (t *Tunnel) sshCertificate(ctx context.Context, host, account string) (cert
 	switch {
 	case err == nil:
 		return cert, t.agent.saveSSHCertificate(host, account, cert)
-	case e != nil && (e.Code == api.CodeNoAccounts || t.settings.Accounts == nil):
-		// An earlier release does not know the request.
+	case e != nil && e.Code == api.CodeNoAccounts:
 		_ = os.Remove(t.agent.Store.Path(sshAccountsFile(host))) // earlier accounts would hide the user's own keys
 		return cert, ErrNoAccounts
 	}

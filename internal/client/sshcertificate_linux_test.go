@@ -72,7 +72,6 @@ func TestSSHCertificateRefusals(t *testing.T) {
 		accounts         *[]string
 		code, host, want string
 	}{
-		{nil, api.CodeNotFound, "db", ErrNoAccounts.Error()}, // an earlier release
 		{&[]string{"deploy"}, api.CodeNoAccounts, "db", ErrNoAccounts.Error()},
 		{&[]string{"deploy"}, api.CodeForbidden, "db", "refused"},
 		{&[]string{"deploy"}, "", "db./../../key", "not the name of a service"},

@@ -14,17 +14,6 @@ import (
 	"github.com/curfew-proxy/curfew/internal/service/sshrefusal"
 )
 
-// Stdio connects in and out with the service. It returns nil when both have ended their streams, and an *EndedError if
-// the session has ended. ConnectStdio is faster than OpenTunnel and Stdio.
-func (t *Tunnel) Stdio(ctx context.Context, in io.Reader, out io.Writer) error {
-	conn, err := t.dialToCarry(ctx)
-	if err != nil {
-		return err
-	}
-	local := stdio{in, out}
-	return t.carry(ctx, conn, local, local.endEarly)
-}
-
 type stdio struct {
 	io.Reader
 	io.Writer
@@ -54,7 +43,8 @@ type StdioConfig struct {
 	Log io.Writer
 }
 
-// ConnectStdio is OpenTunnel and Stdio in one step. It tells an SSH client in its own protocol why it is refused.
+// ConnectStdio connects In and Out with a service. It returns nil when both have ended their streams, and an
+// *EndedError if the session has ended. It tells an SSH client in its own protocol why it is refused.
 func ConnectStdio(ctx context.Context, cfg StdioConfig) error {
 	p := &pipes{stdio: stdio{cfg.In, cfg.Out}, arrived: make(chan struct{})}
 	go p.readFirst() // nothing can interrupt a read of standard input

@@ -27,7 +27,7 @@ func TestTunnelNeedsStepUp(t *testing.T) {
 	a.mu.Unlock()
 	_, opening := OpenTunnel(t.Context(), agent, "db", io.Discard)
 	for name, err := range map[string]error{
-		"open": opening, "use": tunnel.Stdio(t.Context(), strings.NewReader("x"), new(bytes.Buffer)),
+		"open": opening, "use": connectStdio(t, tunnel, strings.NewReader("x"), new(bytes.Buffer)),
 	} {
 		var e *api.Error
 		if !errors.As(err, &e) || e.Code != api.CodeStepUp || !strings.Contains(e.Hint, "curfew login --service db") || !strings.Contains(err.Error(), "20m0s ago") {

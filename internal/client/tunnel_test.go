@@ -246,11 +246,16 @@ func TestTunnelUnknownKey(t *testing.T) {
 	a.unknown = true
 	a.mu.Unlock()
 	a.serve = func(c *tls.Conn) { _ = c.NetConn().Close() }
-	err := tunnel.Stdio(t.Context(), blocked(t), io.Discard)
+	err := connectStdio(t, tunnel, blocked(t), io.Discard)
 	var ended *EndedError
 	if !errors.As(err, &ended) || ended.Reason != session.ReasonUnknownKey {
 		t.Errorf("Stdio = %v", err)
 	}
+}
+
+// connectStdio runs ConnectStdio for the service of a tunnel.
+func connectStdio(t *testing.T, tunnel *Tunnel, in io.Reader, out io.Writer) error {
+	return ConnectStdio(t.Context(), StdioConfig{Agent: tunnel.agent, Service: tunnel.service, In: in, Out: out})
 }
 
 // blocked is a standard input on which nothing happens until the test ends.
@@ -264,7 +269,7 @@ func TestStdio(t *testing.T) {
 	a, _ := newFakeAgent(t, "127.0.0.1:0")
 	tunnel, _ := openTunnel(t, a)
 	var out lines
-	if err := tunnel.Stdio(t.Context(), strings.NewReader("hello"), &out); err != nil || out.String() != "hello" {
+	if err := connectStdio(t, tunnel, strings.NewReader("hello"), &out); err != nil || out.String() != "hello" {
 		t.Errorf("Stdio: %q, %v", out.String(), err)
 	}
 }
@@ -356,7 +361,7 @@ func TestTunnelSaysThatPolicyNoLongerAllowsTheService(t *testing.T) {
 		a.mu.Unlock()
 		a.reset()
 	}
-	err := tunnel.Stdio(t.Context(), blocked(t), io.Discard)
+	err := connectStdio(t, tunnel, blocked(t), io.Discard)
 	if err == nil || err.Error() != "policy no longer allows db" {
 		t.Errorf("Stdio = %v", err)
 	}

@@ -26,7 +26,7 @@ const upSocket = "up.sock"
 // Requests on upSocket, each a line.
 const (
 	upDescribe = "describe" // the answer is an Up in JSON
-	upStop     = "stop"     // one answer at once, and one when all has ended; earlier releases only close
+	upStop     = "stop"     // one answer at once, and one when all has ended
 )
 
 // upVersion is the version of the requests and answers. An answer without one has version 1. Later versions must name
@@ -57,7 +57,7 @@ type Up struct {
 	Problems map[string]Problem `json:"problems,omitempty"`
 	// AgentProblem says why the agent has not listed the services. The ports are then those of its last list.
 	AgentProblem *Problem `json:"agent_problem,omitempty"`
-	// Presence is that of the process, whose surroundings can differ from a terminal's. Earlier releases have none.
+	// Presence is that of the process, whose surroundings can differ from a terminal's.
 	Presence *Presence `json:"presence,omitempty"`
 }
 

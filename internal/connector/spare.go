@@ -42,7 +42,7 @@ var (
 type spare struct {
 	*member
 	conn       *tls.Conn
-	probeEvery time.Duration // zero: the member sends no probes
+	probeEvery time.Duration // the longest silence of the member
 }
 
 // wait returns nil when the member has used the spare. It does not wait for the relay. Until may be zero.
@@ -82,7 +82,7 @@ func (s *spare) wait(until time.Time) error {
 // receive waits for the next request, and no longer than for the next probe.
 func (s *spare) receive(until time.Time) (r dialout.Request, err error) {
 	overdue := time.Now().Add(s.probeEvery + dialout.ProbePatience)
-	if s.probeEvery > 0 && (until.IsZero() || overdue.Before(until)) {
+	if until.IsZero() || overdue.Before(until) {
 		until = overdue
 	}
 	_ = tcpstate.Socket(s.conn).SetDeadline(until) // after an error the read fails, too

@@ -38,8 +38,8 @@ type Proxy struct {
 	Host cluster.Host `json:"host"`
 	// Renewal is nil in the settings of a start, a reload or an upgrade.
 	Renewal *Renewal `json:"renewal,omitempty"`
-	// Authorities has the fingerprint of each service's authority, by config.Service.Key. Earlier releases wrote
-	// plain names. The authorities' keys stay in the privileged process.
+	// Authorities has the fingerprint of each service's authority, by config.Service.Key. The authorities'
+	// keys stay in the privileged process.
 	Authorities map[string]string `json:"authorities,omitempty"`
 	// Owner is the user of the privileged process. It is 0 unless the agent runs without root.
 	Owner uint32 `json:",omitzero"`

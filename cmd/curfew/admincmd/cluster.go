@@ -228,7 +228,7 @@ Clients that know the gateway by its fingerprint ask their users to confirm the 
   curfew cluster token --uses 4    # for the other nodes`,
 		Args: cobra.NoArgs,
 		RunE: func(c *cobra.Command, _ []string) error {
-			if list, _ := a.client().Connectors(c.Context()); len(list) > 0 { // earlier releases have none
+			if list, _ := a.client().Connectors(c.Context()); len(list) > 0 { // the reset reports any error
 				fmt.Fprintln(a.Err, "These connectors will trust the old root until you restart them with a new token:")
 				for _, k := range list {
 					fmt.Fprintln(a.Err, " ", text.Clean(k.Name))

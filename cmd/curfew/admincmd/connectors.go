@@ -4,6 +4,7 @@ package admincmd
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"strings"
 	"time"
@@ -124,7 +125,7 @@ ID.`,
 	return cmd
 }
 
-// findConnector returns the connector with a name, or a zero value. Agents of earlier releases have none.
+// findConnector returns the connector with a name, or a zero value.
 func (a *app) findConnector(ctx context.Context, name string) api.ConnectorInfo {
 	list, _ := a.client().Connectors(ctx) // the removal of a node then reports the name as unknown
 	for _, k := range list {
@@ -151,11 +152,8 @@ func (a *app) revokeConnector(ctx context.Context, req api.ConnectorRevocation, 
 	if api.ExceptVerdict(err) != nil {
 		return err
 	}
-
-	facts := api.KillResult{Verified: true, Verdict: res.Verdict}
-	for _, name := range res.Silent { // all that an agent of an earlier release says
-		facts.Nodes = append(facts.Nodes, api.KilledNode{Name: name, State: api.KillSilent})
+	if res.Verdict == nil {
+		return errors.New("the agent's response has no verdict; upgrade the agent, and run the command again")
 	}
-	verdict := facts.Judged(api.KillRequest{})
-	return a.showChange(res, &verdict, res.Running, done)
+	return a.showChange(res, res.Verdict, res.Running, done)
 }

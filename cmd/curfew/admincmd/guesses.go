@@ -136,7 +136,7 @@ func (a *app) suggestNames(ctx context.Context, name string) {
 	if name == "" {
 		return
 	}
-	if near, _ := a.client().Near(ctx, name); len(near) > 0 { // older agents have no suggestions
+	if near, _ := a.client().Near(ctx, name); len(near) > 0 { // suggestions are optional
 		fmt.Fprintf(a.Err, "hint: did you mean: %s\n", text.Clean(strings.Join(near, ", ")))
 	}
 }

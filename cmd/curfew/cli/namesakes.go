@@ -16,7 +16,7 @@ import (
 // Namesakes has the issuers of each name in a list.
 type Namesakes map[string][]string
 
-// Add notes a person. It ignores an empty issuer, which the connections of older nodes have.
+// Add notes a person. It ignores an empty issuer, as in old audit records.
 func (x Namesakes) Add(name, issuer string) {
 	if issuer != "" && !slices.Contains(x[name], issuer) {
 		x[name] = append(x[name], issuer)

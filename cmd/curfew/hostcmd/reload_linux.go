@@ -125,7 +125,7 @@ func (a *app) reload(ctx context.Context, run string, dryRun bool) error {
 }
 
 // hintUnusedKeys says how to apply the keys that a reload or an upgrade leaves out. It prints the agent's own hint,
-// which an earlier release does not give.
+// or the usual one if the agent didn't respond.
 func (a *app) hintUnusedKeys(ofAgent string) {
 	hint := cmp.Or(ofAgent, api.HintUpgrade)
 	if cli.InPod() {
@@ -146,7 +146,7 @@ func restartHintInStatus(ctx context.Context, run string) string {
 
 // statusAfterChange returns the status of the agent. It ignores errors, because the change is done.
 func statusAfterChange(ctx context.Context, run string) api.Status {
-	ctx, cancel := context.WithTimeout(ctx, recordsTimeout)
+	ctx, cancel := context.WithTimeout(ctx, afterChangeTimeout)
 	defer cancel()
 
 	info, _ := rundir.Read(run)

@@ -244,7 +244,7 @@ func (a *app) printSetup(s *setup, started bool) error {
 	return err
 }
 
-// loginAddress returns the host and port of a checked URL. Clients of earlier releases need the port also if it is 443.
+// loginAddress returns the host and port of a checked URL. It includes the port even if that is 443.
 func loginAddress(gateway string) string {
 	u, _ := url.Parse(gateway)
 	return net.JoinHostPort(u.Hostname(), cmp.Or(u.Port(), "443"))

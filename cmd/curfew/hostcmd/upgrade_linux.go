@@ -6,7 +6,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"slices"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -69,38 +68,20 @@ func (a *app) upgrade(ctx context.Context, run string) error {
 	return errors.Join(err, upgradeError(&result))
 }
 
-// recordsTimeout limits the wait for the records of other members, which a node of release 23860a1 has not stored.
-const recordsTimeout = 5 * time.Second
+// afterChangeTimeout limits the requests that follow a reload or an upgrade.
+const afterChangeTimeout = 5 * time.Second
 
 // servicesAfterUpgrade returns the services of all nodes. It ignores errors, because the upgrade is done.
-func servicesAfterUpgrade(ctx context.Context, run string) (list []api.ServiceInfo) {
+func servicesAfterUpgrade(ctx context.Context, run string) []api.ServiceInfo {
 	info, err := rundir.Read(run)
 	if err != nil {
 		return nil
 	}
 
-	ctx, cancel := context.WithTimeout(ctx, recordsTimeout)
+	ctx, cancel := context.WithTimeout(ctx, afterChangeTimeout)
 	defer cancel()
-	agent := control.NewClient(info.Socket)
-	awaited := func(n api.NodeInfo) bool {
-		listed := slices.ContainsFunc(list, func(s api.ServiceInfo) bool { return slices.Contains(s.Nodes, n.Name) })
-		runs := n.State == api.NodeAlive || n.State == api.NodeSuspect
-		return runs && !n.Self && !listed && n.Compared.IsZero()
-	}
-
-	for {
-		cluster, _ := agent.Nodes(ctx) // none without a cluster
-		latest, err := agent.Services(ctx)
-		if err != nil {
-			return list
-		}
-
-		list = latest
-		if !slices.ContainsFunc(cluster.Nodes, awaited) {
-			return list
-		}
-		time.Sleep(100 * time.Millisecond)
-	}
+	list, _ := control.NewClient(info.Socket).Services(ctx)
+	return list
 }
 
 // upgradeError returns nil for an upgrade that is done.

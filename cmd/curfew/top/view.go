@@ -62,7 +62,6 @@ func (m *model) fit(lines []string) string {
 // state says whether the agent and its cluster enforce.
 func (m *model) state() string {
 	members, enforcing, passed := 0, 0, 0
-	unknown := 0
 	for _, n := range m.cluster.Nodes {
 		if n.State != api.NodeRemoved {
 			members++
@@ -72,14 +71,9 @@ func (m *model) state() string {
 			enforcing++
 		case n.State == api.NodeLeft && n.Passed:
 			passed++
-		case n.State == api.NodeAlive && n.Enforcement == "":
-			unknown++
 		}
 	}
 	nodes := fmt.Sprintf("%d of %d nodes enforcing", enforcing, members)
-	if unknown > 0 {
-		nodes += fmt.Sprintf(", %d too old to tell", unknown)
-	}
 	switch {
 	case m.err != nil:
 		return bad.Render("no answer: " + text.Clean(m.err.Error()))

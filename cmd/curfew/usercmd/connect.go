@@ -219,5 +219,5 @@ func (a *app) serveTunnel(ctx context.Context, tunnel *client.Tunnel, service, l
 		return err
 	}
 	defer a.noteSlowStop(ctx.Done())()
-	return withExitCode(tunnel.ServeAll(ctx, listeners...))
+	return withExitCode(tunnel.Serve(ctx, listeners...))
 }

@@ -33,15 +33,11 @@ const restartUp = "start it again: curfew down, then curfew up"
 // idleRuleOf returns the rule for the user's services. Up is nil if none runs.
 func idleRuleOf(services []client.Access, here client.Presence, up *client.Up) *idleRule {
 	rule := idleRuleWith(services, here)
-	if up == nil {
+	if up == nil || up.Presence == nil {
 		return rule
 	}
 
-	there := client.Presence{Problem: "that process is of an earlier release; " + restartUp}
-	if up.Presence != nil {
-		there = *up.Presence
-	}
-	if atPorts := idleRuleWith(services, there); atPorts.Counts != rule.Counts || atPorts.hasLostDesktop() {
+	if atPorts := idleRuleWith(services, *up.Presence); atPorts.Counts != rule.Counts || atPorts.hasLostDesktop() {
 		rule.Up = atPorts
 	}
 	return rule
