@@ -119,21 +119,19 @@ func (a *Access) ways() []Way {
 	if a.Protocol == "ssh" && (a.Accounts != nil || a.nameIsTaken) {
 		return []Way{{"ssh", "ssh " + Quote(strings.TrimPrefix(account+"@"+a.sshHost, "@"))}}
 	}
-	p := programsOf(a.Service)
+	p := programsFor(a.Protocol)
 	var ways []Way
 	if a.Host != "" {
 		ways = append(ways, Way{"browser", siteOf(a.direct())})
 	}
 	if a.Local != "" {
-		host, port, _ := net.SplitHostPort(a.Local) // of a listener
-		ways = append(ways, p.plain(host, port)...)
+		ways = append(ways, p.ways(a.localEndpoint())...)
 	}
-	if (a.Address != "" || a.Host != "") && p.direct != nil && !a.otherCA {
-		host, port := a.direct()
-		ways = append(ways, p.direct(host, port, a.files)...)
+	if (a.Address != "" || a.Host != "") && !a.Passthrough && !a.otherCA { // at that address, TLS ends at the agent
+		ways = append(ways, p.ways(a.directEndpoint())...)
 	}
-	ways = append(ways, p.connect(connect, a.Name))
-	if account != "" && p.asAccount != nil {
+	ways = append(ways, p.throughConnect(connect, a.Service))
+	if account != "" {
 		for i := range ways {
 			ways[i].Line = p.asAccount(ways[i], account)
 		}
@@ -158,6 +156,16 @@ func (a *Access) Account() string {
 		return a.AccountNames()[i]
 	}
 	return ""
+}
+
+func (a *Access) localEndpoint() endpoint {
+	host, port, _ := net.SplitHostPort(a.Local) // of a listener
+	return endpoint{host: host, port: port, passthrough: a.Passthrough}
+}
+
+func (a *Access) directEndpoint() endpoint {
+	host, port := a.direct()
+	return endpoint{host: host, port: port, files: &a.files}
 }
 
 // direct returns the service's own address. A web application has its host, and else the port of the gateway.

@@ -93,7 +93,7 @@ func nameOfEnd(end api.AccessEnd) string {
 // WatchAccess calls warn 10 minutes and 1 minute before policy ends the use of a service, until ctx is done. Services
 // returns the names to ask AccessEnds for.
 func WatchAccess(ctx context.Context, agent *Agent, services func() []string, warn func(string)) {
-	w := accessWatcher{warn: warn}
+	var w accessWatcher
 
 	pause := minWatch // a short command needs no request
 	for seen := agent.Store.observe(); seen.wait(ctx, pause); {
@@ -106,7 +106,7 @@ func WatchAccess(ctx context.Context, agent *Agent, services func() []string, wa
 			complete = complete && err == nil
 			all = append(all, ends...)
 		}
-		pause = w.check(all, complete)
+		pause = w.check(all, complete, warn)
 	}
 }
 
@@ -115,12 +115,11 @@ const sameWarning = 29 * time.Second
 
 // accessWatcher decides when to warn.
 type accessWatcher struct {
-	warn   func(string)
 	warned map[string]time.Duration // the last of warnBefore that was reached, by nameOfEnd
 }
 
 // check warns if it is time, and returns when to ask again. Complete is false if a node has not answered.
-func (w *accessWatcher) check(ends []api.AccessEnd, complete bool) time.Duration {
+func (w *accessWatcher) check(ends []api.AccessEnd, complete bool, warn func(string)) time.Duration {
 	slices.SortStableFunc(ends, func(a, b api.AccessEnd) int { return cmp.Compare(a.Left, b.Left) })
 
 	next := servicesPoll // a reload can add an end
@@ -145,7 +144,7 @@ func (w *accessWatcher) check(ends []api.AccessEnd, complete bool) time.Duration
 	}
 
 	for _, group := range GroupEnds(due) {
-		w.warn(accessWarning(group))
+		warn(accessWarning(group))
 	}
 	if complete || w.warned == nil {
 		w.warned = reached

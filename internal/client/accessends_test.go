@@ -15,10 +15,11 @@ import (
 func TestTwoWarningsBeforeEachEndOfAccess(t *testing.T) {
 	var now time.Duration
 	var got []string
-	w := accessWatcher{warn: func(message string) {
+	var w accessWatcher
+	warn := func(message string) {
 		what, _, _ := strings.Cut(message, " with its")
 		got = append(got, fmt.Sprint(now, " ", what))
-	}}
+	}
 
 	for now = time.Second; now < time.Hour; {
 		var ends []api.AccessEnd
@@ -39,7 +40,7 @@ func TestTwoWarningsBeforeEachEndOfAccess(t *testing.T) {
 				add("db", "owner", 30*time.Minute)
 			}
 		}
-		now += w.check(ends, !unreachable)
+		now += w.check(ends, !unreachable, warn)
 	}
 
 	want := []string{

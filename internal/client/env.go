@@ -4,7 +4,6 @@ package client
 
 import (
 	"fmt"
-	"net"
 
 	"github.com/curfew-proxy/curfew/agent/api"
 )
@@ -19,18 +18,15 @@ func (a *Access) Env() ([]Variable, error) {
 	if a.Missing != "" {
 		return nil, stepUp(a.Service)
 	}
-	p := programsOf(a.Service)
+	p := programsFor(a.Protocol)
 	var login []Variable
-	if a.Account() != "" && p.accountEnv != nil {
-		login = p.accountEnv(a)
+	if a.Account() != "" && a.Protocol == "postgres" {
+		login = accountEnvPostgres(a)
 	}
 
 	if a.Local != "" {
-		host, port, _ := net.SplitHostPort(a.Local) // of a listener
-		vars := []Variable{{"CURFEW_HOST", host}, {"CURFEW_PORT", port}}
-		if p.env != nil {
-			vars = append(p.env(host, port), vars...)
-		}
+		local := a.localEndpoint()
+		vars := append(p.env(local), Variable{"CURFEW_HOST", local.host}, Variable{"CURFEW_PORT", local.port})
 		if a.Protocol == api.ProtocolKubernetes {
 			kube, err := a.kubeconfig.use(a.Local)
 			if err != nil {
@@ -40,9 +36,8 @@ func (a *Access) Env() ([]Variable, error) {
 		}
 		return append(vars, login...), nil
 	}
-	if p.directEnv != nil && a.Address != "" && !a.otherCA {
-		host, port := a.direct()
-		return append(p.directEnv(host, port, a.files), login...), nil
+	if vars := p.env(a.directEndpoint()); vars != nil && a.Address != "" && !a.otherCA {
+		return append(vars, login...), nil
 	}
 	if problem := a.LocalProblem; problem != nil {
 		return nil, &api.Error{Code: api.CodeUnavailable, Message: problem.Message, Hint: problem.Hint}

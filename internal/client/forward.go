@@ -25,10 +25,9 @@ const (
 // forwarder keeps a local port open for each service that the user may use. Its connections begin with the key that the store has at
 // that moment, so the ports stay open while the user signs out and in.
 type forwarder struct {
-	agent  *Agent
-	ports  *portTable
-	log    func(string) // safe for concurrent use
-	refuse func(string) // tells the user why a connection was refused; safe for concurrent use
+	agent *Agent
+	ports *portTable
+	user  Messenger
 
 	allowOthers bool // all ports serve all users of this computer
 
@@ -60,7 +59,7 @@ func (f *forwarder) start(ctx context.Context) {
 	f.open = map[string]*servicePort{}
 	f.said = map[string]string{}
 	f.updates = make(chan chan<- struct{})
-	f.notices = newNotices(f.agent.Store, f.log, f.refuse)
+	f.notices = newNotices(f.agent.Store, f.user)
 	f.current.Store(&Up{Agent: f.agent.Address, Services: map[string]string{}})
 
 	if err := f.agent.Store.readJSON(servicesFile, &f.services); err == nil {
@@ -176,7 +175,7 @@ func (a *Agent) servicesForPorts(ctx context.Context, last []api.Service) ([]api
 func (f *forwarder) say(service, message string) {
 	if f.said[service] != message {
 		f.said[service] = message
-		f.log(message)
+		f.user.Log(message)
 	}
 }
 

@@ -28,14 +28,9 @@ const keepActiveHint = "start slow jobs with `curfew connect --keep-active SERVI
 
 // keepActive keeps the session from ending as idle, until stop is called. It returns an error if the first request fails.
 func (t *Tunnel) keepActive(ctx context.Context, program string) (stop func(), err error) {
-	k := keeper{
-		request: func(ctx context.Context) (api.KeptActive, error) { return t.reportActivity(ctx, program) },
-		tell:    t.tell,
-	}
-
 	starting, started := signal.NotifyContext(ctx, passedOn...) // there is no command yet that could get a signal
 	defer started()
-	first, err := k.request(starting)
+	first, err := t.reportActivity(starting, program)
 	if err != nil {
 		return nil, t.agent.explain(starting, err)
 	}
@@ -45,7 +40,7 @@ func (t *Tunnel) keepActive(ctx context.Context, program string) (stop func(), e
 
 	ctx, cancel := context.WithCancel(ctx)
 	var running sync.WaitGroup
-	running.Go(func() { k.run(ctx, first.IdleTimeout.Duration()) })
+	running.Go(func() { repeatActivity(ctx, t, program, first.IdleTimeout.Duration()) })
 	return func() {
 		cancel()
 		running.Wait()
@@ -62,23 +57,23 @@ func (t *Tunnel) reportActivity(ctx context.Context, program string) (answer api
 	return answer, err
 }
 
-// keeper repeats the request that keeps a session active.
-type keeper struct {
-	request func(context.Context) (api.KeptActive, error)
-	tell    func(message string) // the user
+// activityTarget is implemented by Tunnel.
+type activityTarget interface {
+	reportActivity(ctx context.Context, program string) (api.KeptActive, error)
+	tell(message string)
 }
 
-// run returns when ctx is done or the session has ended. It goes on after a refusal, which a reload can lift.
-func (k keeper) run(ctx context.Context, idleTimeout time.Duration) {
+// repeatActivity keeps a session active. It returns when ctx is done or the session has ended. It continues after a
+// refusal, which a reload can lift.
+func repeatActivity(ctx context.Context, to activityTarget, program string, idleTimeout time.Duration) {
 	trouble := outage{
-		tell:  k.tell,
 		began: "your session is no longer kept active, and can end as idle",
 		ended: "your session is kept active again",
 	}
 
 	for wait.For(ctx, keepActivePause(idleTimeout, trouble.failures > 0)) {
-		answer, err := k.request(ctx)
-		if !trouble.note(ctx, err) {
+		answer, err := to.reportActivity(ctx, program)
+		if !trouble.note(ctx, err, to.tell) {
 			return
 		}
 		if err == nil {
@@ -89,13 +84,12 @@ func (k keeper) run(ctx context.Context, idleTimeout time.Duration) {
 
 // outage tells the user when a repeated request begins to fail, and when it works again.
 type outage struct {
-	tell         func(message string)
 	began, ended string // the messages
 	failures     int    // in a row
 }
 
 // note takes the result of a request, and reports whether further ones make sense.
-func (o *outage) note(ctx context.Context, err error) (goOn bool) {
+func (o *outage) note(ctx context.Context, err error, tell func(string)) (goOn bool) {
 	const tolerated = 1 // failures in a row without a message, as at a restart of the agent
 
 	refusal, _ := errors.AsType[*api.Error](err)
@@ -105,12 +99,12 @@ func (o *outage) note(ctx context.Context, err error) (goOn bool) {
 		return false
 	case err != nil:
 		if o.failures == tolerated {
-			o.tell(o.began + ": " + describe(err))
+			tell(o.began + ": " + describe(err))
 		}
 		o.failures++
 	default:
 		if o.failures > tolerated {
-			o.tell(o.ended)
+			tell(o.ended)
 		}
 		o.failures = 0
 	}

@@ -17,34 +17,40 @@ import (
 	"github.com/curfew-proxy/curfew/agent/api"
 )
 
+const keptIdleTimeout = 15 * time.Minute
+
+// keptSession is an agent that misses one request, has an outage, and ends the session after an hour.
+type keptSession struct {
+	start            time.Time
+	last, longestGap time.Duration
+	told             []string
+}
+
+func (k *keptSession) tell(message string) { k.told = append(k.told, message) }
+
+func (k *keptSession) reportActivity(context.Context, string) (api.KeptActive, error) {
+	now := time.Since(k.start)
+	switch {
+	case now > 20*time.Minute && now < 30*time.Minute, now == 5*time.Minute:
+		return api.KeptActive{}, &api.Error{Code: api.CodeUnreachable, Message: "no answer"}
+	case now > time.Hour:
+		return api.KeptActive{}, &api.Error{Code: api.CodeSessionEnded}
+	}
+	k.longestGap = max(k.longestGap, now-k.last)
+	k.last = now
+	return api.KeptActive{IdleTimeout: api.Seconds(keptIdleTimeout)}, nil
+}
+
 func TestKeeperOutlastsAnOutageAndEndsWithTheSession(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		const idleTimeout = 15 * time.Minute
-		start := time.Now()
-		var last, longestGap time.Duration
-		var told []string
-		k := keeper{tell: func(message string) { told = append(told, message) }}
-		k.request = func(context.Context) (api.KeptActive, error) {
-			now := time.Since(start)
-			outage := now > 20*time.Minute && now < 30*time.Minute
-			switch {
-			case outage, now == 5*time.Minute:
-				return api.KeptActive{}, &api.Error{Code: api.CodeUnreachable, Message: "no answer"}
-			case now > time.Hour:
-				return api.KeptActive{}, &api.Error{Code: api.CodeSessionEnded}
-			}
-			longestGap = max(longestGap, now-last)
-			last = now
-			return api.KeptActive{IdleTimeout: api.Seconds(idleTimeout)}, nil
-		}
+		k := &keptSession{start: time.Now()}
+		repeatActivity(t.Context(), k, "job", keptIdleTimeout)
 
-		k.run(t.Context(), idleTimeout)
-
-		if longestGap >= idleTimeout || last < 59*time.Minute {
-			t.Errorf("no activity for %v, and the last after %v", longestGap, last)
+		if k.longestGap >= keptIdleTimeout || k.last < 59*time.Minute {
+			t.Errorf("no activity for %v, and the last after %v", k.longestGap, k.last)
 		}
-		if len(told) != 2 || !strings.Contains(told[0], "no answer") || !strings.Contains(told[1], "again") {
-			t.Errorf("the user is told: %q", told)
+		if len(k.told) != 2 || !strings.Contains(k.told[0], "no answer") || !strings.Contains(k.told[1], "again") {
+			t.Errorf("the user is told: %q", k.told)
 		}
 	})
 }

@@ -73,7 +73,7 @@ func (f *forwarder) followPort(s api.Service, address string) {
 		return
 	}
 	if err := f.agent.kubeconfigOf(s.Name).write(address); err != nil {
-		f.refuse(describe(err))
+		f.user.Notify(describe(err))
 	}
 }
 

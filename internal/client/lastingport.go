@@ -36,19 +36,13 @@ func OpenLastingTunnel(ctx context.Context, agent *Agent, service string, log io
 
 // serveLasting is Serve for a tunnel from OpenLastingTunnel.
 func (t *Tunnel) serveLasting(ctx context.Context, listeners []net.Listener) error {
-	told := newNotices(t.agent.Store, t.tell, t.tell)
 	port := newLocalPort(portConfig{
 		agent:       t.agent,
+		owner:       lastingOwner{ctx, t.agent, t.service, newNotices(t.agent.Store, t.user)},
 		delivery:    &delivery{stopping: ctx},
-		signedIn:    t.agent.SignedIn,
 		allowOthers: t.AllowOtherUsers,
-		report: func(_ *Agent, err error) {
-			if ctx.Err() == nil { // otherwise the result is a loss
-				told.report(t.service, err)
-			}
-		},
-		tell:  t.tell,
-		inUse: new(servicesInUse),
+		input:       t.input,
+		inUse:       new(servicesInUse),
 	}, t.settings, ctx.Done(), listeners)
 	defer context.AfterFunc(ctx, port.drain)()
 
@@ -64,12 +58,28 @@ func (t *Tunnel) serveLasting(ctx context.Context, listeners []net.Listener) err
 	return port.delivery.undelivered(t.service)
 }
 
+// lastingOwner is the portOwner of a port that outlives the session.
+type lastingOwner struct {
+	stopping context.Context
+	agent    *Agent
+	service  string
+	notices  *notices
+}
+
+func (o lastingOwner) signedIn() (*Agent, error) { return o.agent.SignedIn() }
+
+func (o lastingOwner) report(_ *Agent, err error) {
+	if o.stopping.Err() == nil { // otherwise the port's result is a loss
+		o.notices.report(o.service, err)
+	}
+}
+
 // followService keeps the description of the service up to date until ctx is done, because a reload can change it.
 // Without an answer, the last one stays.
 func (p *localPort) followService(ctx context.Context) {
 	for seen := p.agent.Store.observe(); seen.wait(ctx, servicesPoll); {
 		seen = p.agent.Store.observe()
-		signedIn, err := p.signedIn()
+		signedIn, err := p.owner.signedIn()
 		if err != nil {
 			continue
 		}

@@ -21,29 +21,33 @@ type localPort struct {
 	portConfig
 	listeners []*drainingListener
 	service   atomic.Pointer[api.Service] // as the agent has last described it
-	input     *inputReports               // nil if others can use the port, because this computer knows nothing of them
 	closing   sync.Once
 }
 
-// portConfig says how a localPort serves. Its functions must be safe for concurrent use.
+// portConfig says how a localPort serves.
 type portConfig struct {
-	agent    *Agent
-	delivery *delivery
+	agent       *Agent
+	owner       portOwner
+	delivery    *delivery
+	allowOthers bool          // the user asked to serve all users; otherwise the port is private
+	input       *inputReports // not used with allowOthers, because this computer knows nothing of other users
+	inUse       *servicesInUse
+}
+
+// portOwner decides which key a port uses, and what the end of a connection means. It must be safe for concurrent use.
+type portOwner interface {
 	// signedIn returns the agent with the key for a new connection.
-	signedIn    func() (*Agent, error)
-	allowOthers bool // the user asked to serve all users; otherwise the port is private
+	signedIn() (*Agent, error)
 	// report gets the result of each connection. The agent has the key of that connection, or is nil.
-	report func(*Agent, error)
-	tell   func(message string) // the user
-	inUse  *servicesInUse
+	report(*Agent, error)
 }
 
 // newLocalPort takes over the listeners. When ended is closed, the caller must call drain.
 func newLocalPort(cfg portConfig, service api.Service, ended <-chan struct{}, listeners []net.Listener) *localPort {
 	p := &localPort{portConfig: cfg}
 	p.service.Store(&service)
-	if !cfg.allowOthers {
-		p.input = newInputReports(cfg.tell)
+	if cfg.allowOthers {
+		p.input = nil
 	}
 
 	for _, l := range listeners {
@@ -100,7 +104,7 @@ func (p *localPort) accept(ctx context.Context, l *drainingListener, working *sy
 		case errors.Is(err, errDrained) || ctx.Err() != nil || isClosed(l.ended):
 			return nil
 		case isSystemError: // such as too many open files
-			p.report(nil, err)
+			p.owner.report(nil, err)
 			time.Sleep(time.Second)
 		default:
 			p.close()
@@ -118,7 +122,7 @@ func (p *localPort) admit(ctx context.Context, local net.Conn, working *sync.Wai
 	working.Go(func() {
 		if err := cmp.Or(checkOwner(), p.agent.checkRedirect(local, service.Name)); err != nil {
 			p.delivery.notServed(newLocalConn(local), err)
-			p.report(nil, err)
+			p.owner.report(nil, err)
 			resetNow(local)
 			return
 		}
@@ -130,11 +134,11 @@ func (p *localPort) admit(ctx context.Context, local net.Conn, working *sync.Wai
 
 // connect connects a program with the service, until one of the two ends. It closes local.
 func (p *localPort) connect(ctx context.Context, service api.Service, local net.Conn) {
-	signedIn, err := p.signedIn()
+	signedIn, err := p.owner.signedIn()
 	if err != nil {
 		refused := newLocalConn(local)
 		p.delivery.notServed(refused, err)
-		p.report(nil, err)
+		p.owner.report(nil, err)
 		p.agent.refuse(ctx, refused, service.Protocol, err)
 		return
 	}
@@ -143,5 +147,5 @@ func (p *localPort) connect(ctx context.Context, service api.Service, local net.
 	defer p.inUse.add(service.Name, -1)
 
 	tunnel := &Tunnel{agent: signedIn, settings: service, service: service.Name, input: p.input}
-	p.report(signedIn, tunnel.serveOne(ctx, local, p.delivery))
+	p.owner.report(signedIn, tunnel.serveOne(ctx, local, p.delivery))
 }

@@ -22,14 +22,14 @@ const (
 )
 
 // OpenTunnelAtTerminal is OpenTunnel for a command that ssh runs before its ProxyCommand. A person at a terminal signs
-// in if the service needs that, unless browser is nil. If the sign-in fails, the log says why, and the ProxyCommand
+// in if the service needs that, and login is set. If the sign-in fails, the log says why, and the ProxyCommand
 // opens no second one.
-func OpenTunnelAtTerminal(ctx context.Context, agent *Agent, service string, browser func(string) error) (*Tunnel, error) {
+func OpenTunnelAtTerminal(ctx context.Context, agent *Agent, service string, login bool) (*Tunnel, error) {
 	t, refusal := OpenTunnel(ctx, agent, service, io.Discard)
-	if refusal == nil || browser == nil {
+	if refusal == nil || !login {
 		return t, refusal
 	}
-	err := loginAtTerminal(ctx, StdioConfig{Agent: agent, Service: service, Login: browser}, refusal)
+	err := loginAtTerminal(ctx, StdioConfig{Agent: agent, Service: service}, refusal)
 	switch err {
 	case refusal:
 		return nil, refusal
@@ -81,7 +81,7 @@ func loginInPassing(ctx context.Context, cfg StdioConfig, progress io.Writer) er
 	current, unknown := os.ReadFile(path)
 	last, _ := cfg.Agent.Store.LoadSession() // without one, the agent chooses
 	how := LoginConfig{Agent: cfg.Agent, Provider: cfg.Agent.providerOf(ctx, last.Identity.Issuer),
-		OpenBrowser: cfg.Login, Progress: progress}
+		OpenBrowser: OpenBrowser, Progress: progress}
 	if _, err := LoginForService(ctx, how, cfg.Service); err != nil || unknown != nil {
 		return err
 	}

@@ -18,9 +18,8 @@ const sameMessage = time.Minute
 // notices tells the user of `curfew up` why connections end or are refused. Programs such as connection pools try again
 // all the time, so it leaves out what the user knows already. It is safe for concurrent use.
 type notices struct {
-	store  *Store
-	log    func(string)
-	notify func(string)
+	store *Store
+	user  Messenger
 
 	mu          sync.Mutex
 	recent      map[string]time.Time // the messages of the last minute
@@ -34,9 +33,8 @@ type sessionEnd struct {
 	code string
 }
 
-func newNotices(store *Store, log, notify func(string)) *notices {
-	return &notices{store: store, log: log, notify: notify, recent: map[string]time.Time{},
-		unreachable: map[string]bool{}}
+func newNotices(store *Store, user Messenger) *notices {
+	return &notices{store: store, user: user, recent: map[string]time.Time{}, unreachable: map[string]bool{}}
 }
 
 // report takes the result of a connection. It notifies the user if an error has a known reason. Other errors only go to
@@ -51,21 +49,21 @@ func (n *notices) report(service string, err error) {
 	case !explained:
 		n.logOnce(service, err.Error())
 	case n.isNews(service, e, err):
-		n.notify(noticeOf(service, e, err))
+		n.user.Notify(noticeOf(service, e, err))
 	}
 }
 
 // logOnce logs one message a minute for a service, because such messages differ in a port number.
 func (n *notices) logOnce(service, message string) {
 	if n.first(service) {
-		n.log(service + ": " + message)
+		n.user.Log(service + ": " + message)
 	}
 }
 
 // notifyOnce tells the user a message that several ports can have at the same time.
 func (n *notices) notifyOnce(message string) {
 	if n.first(message) {
-		n.notify(message)
+		n.user.Notify(message)
 	}
 }
 

@@ -4,6 +4,7 @@ package client
 
 import (
 	"errors"
+	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -14,17 +15,17 @@ import (
 
 func TestNoticesComeOnceHoweverLongProgramsRetry(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		told := 0
-		n := newNotices(OpenStore(t.TempDir(), addressOf("a")), func(string) {}, func(string) { told++ })
+		user := newRunningUp("")
+		n := newNotices(OpenStore(t.TempDir(), addressOf("a")), user)
 		retry := func(what string, err error, want int) {
 			t.Helper()
-			told = 0
+			user.saw = &lines{}
 			for range 10 {
 				n.report("db", err)
 				n.report("cache", err)
 				time.Sleep(time.Hour)
 			}
-			if told != want {
+			if told := strings.Count(user.saw.String(), "\n"); told != want {
 				t.Errorf("%s: %d notifications, want %d", what, told, want)
 			}
 		}

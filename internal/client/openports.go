@@ -140,7 +140,7 @@ func (f *forwarder) announce(service string, problem error) {
 	message := describe(problem)
 	if _, hasPort := f.ports.ports[f.ports.key(service)]; hasPort && f.said[service] != message {
 		f.said[service] = message
-		f.refuse(message)
+		f.user.Notify(message)
 	}
 	f.say(service, message)
 }
@@ -156,16 +156,11 @@ func (f *forwarder) whyClosed(name string) string {
 func (f *forwarder) openPort(ctx context.Context, s api.Service, listeners []net.Listener, problem error) {
 	port := newLocalPort(portConfig{
 		agent:       f.agent,
+		owner:       lastingOwner{ctx, f.agent, s.Name, f.notices},
 		delivery:    &delivery{stopping: ctx},
-		signedIn:    f.agent.SignedIn,
 		allowOthers: f.allowOthers,
-		report: func(_ *Agent, err error) {
-			if ctx.Err() == nil { // otherwise run returns a loss
-				f.notices.report(s.Name, err)
-			}
-		},
-		tell:  f.notices.notifyOnce,
-		inUse: &f.inUse,
+		input:       newInputReports(f.notices.notifyOnce),
+		inUse:       &f.inUse,
 	}, s, ctx.Done(), listeners)
 	f.open[s.Name] = &servicePort{localPort: port, number: portOf(listeners[0]), problem: problem}
 	f.followPort(s, port.address())

@@ -3,13 +3,14 @@
 package client
 
 import (
-	"errors"
+	"context"
 	"net"
 	"os/exec"
 	"slices"
 	"strings"
 	"syscall"
 	"testing"
+	"time"
 
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/test/kit"
@@ -71,8 +72,9 @@ func TestUpStopsIfItCannotCheckOwners(t *testing.T) {
 	a, _ := newFakeAgent(t, "127.0.0.1:0")
 	agent := signedIn(t, a)
 
-	err := RunUp(t.Context(), UpConfig{Home: agent.Store.home, Agent: agent, Log: func(string) {}, Notify: func(string) {},
-		Ready: func(Up) error { return errors.New("the ports are open") }})
+	ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second) // in case the ports open
+	defer cancel()
+	err := RunUp(ctx, UpConfig{Home: agent.Store.home, Agent: agent, Output: newRunningUp(agent.Store.home)})
 	if got := describe(err); !strings.Contains(got, "lsof") || !strings.Contains(got, "--allow-other-users") {
 		t.Errorf("the error names neither the cause nor the flag: %s", got)
 	}

@@ -42,12 +42,24 @@ var (
 )
 
 // thisComputer is shared by all tunnels of the process.
-var thisComputer = &computer{desktop: lastinput.AtDesktop, terminals: lastinput.AtTerminals}
+var thisComputer = &computer{devices: ownDevices{}}
+
+// inputDevices tell the age of the last input: see package lastinput.
+type inputDevices interface {
+	atDesktop(context.Context) (lastinput.Reading, error)
+	atTerminals() (time.Duration, bool)
+}
+
+type ownDevices struct{}
+
+func (ownDevices) atDesktop(ctx context.Context) (lastinput.Reading, error) {
+	return lastinput.AtDesktop(ctx)
+}
+func (ownDevices) atTerminals() (time.Duration, bool) { return lastinput.AtTerminals() }
 
 // computer knows when somebody has last used this computer. It is safe for concurrent use.
 type computer struct {
-	desktop   func(context.Context) (lastinput.Reading, error)
-	terminals func() (time.Duration, bool)
+	devices inputDevices
 
 	mu      sync.Mutex
 	known   lastUse
@@ -115,8 +127,8 @@ func (c *computer) beginLook() <-chan struct{} {
 func (c *computer) look() {
 	ctx, cancel := context.WithTimeout(context.Background(), desktopTimeout)
 	defer cancel()
-	reading, err := c.desktop(ctx)
-	terminalAge, hasTerminal := c.terminals()
+	reading, err := c.devices.atDesktop(ctx)
+	terminalAge, hasTerminal := c.devices.atTerminals()
 	now := time.Now()
 
 	c.mu.Lock()

@@ -23,17 +23,18 @@ type fakeDesk struct {
 	delay             time.Duration
 }
 
-func (d *fakeDesk) computer() *computer {
-	return &computer{
-		desktop: func(context.Context) (lastinput.Reading, error) {
-			time.Sleep(d.delay)
-			if d.desktop.IsZero() {
-				return lastinput.Reading{}, errNoDesktop
-			}
-			return lastinput.Reading{Source: "X11", Age: time.Since(d.desktop)}, nil
-		},
-		terminals: func() (time.Duration, bool) { return time.Since(d.terminal), !d.terminal.IsZero() },
+func (d *fakeDesk) computer() *computer { return &computer{devices: d} }
+
+func (d *fakeDesk) atDesktop(context.Context) (lastinput.Reading, error) {
+	time.Sleep(d.delay)
+	if d.desktop.IsZero() {
+		return lastinput.Reading{}, errNoDesktop
 	}
+	return lastinput.Reading{Source: "X11", Age: time.Since(d.desktop)}, nil
+}
+
+func (d *fakeDesk) atTerminals() (time.Duration, bool) {
+	return time.Since(d.terminal), !d.terminal.IsZero()
 }
 
 // storeWithSignIn returns a store whose session has begun an hour ago. The agent's clock is a day ahead.

@@ -16,37 +16,39 @@ import (
 	"github.com/curfew-proxy/curfew/internal/util/shell"
 )
 
-// program says how the usual programs for a protocol are called, and which environment variables they read.
+// program describes the usual programs for a protocol.
 type program struct {
-	plain   func(host, port string) []Way                 // with an address without TLS
-	direct  func(host, port string, files keyPaths) []Way // with TLS and the user's key; nil: not possible
-	connect func(connect, service string) Way             // with `curfew connect`, and its flags
+	commands
+	userFlag string           // gives a command its user name; empty: it takes none
+	refuse   portrefusal.Func // nil: the protocol has no words for that
+	framed   bool             // the protocol marks the end of each message, so programs notice one that is cut short
+}
 
-	env       func(host, port string) []Variable                 // with an address without TLS; nil: none
-	directEnv func(host, port string, files keyPaths) []Variable // with TLS and the user's key; nil: not possible
+// commands says how programs are called, and which environment variables they read. Both results are nil if the
+// programs cannot reach the endpoint that way.
+type commands interface {
+	ways(endpoint) []Way
+	env(endpoint) []Variable
+}
 
-	asAccount  func(w Way, account string) string // the line of a way with a user name; nil: it takes none
-	accountEnv func(a *Access) []Variable         // for a service with accounts; nil: programs read no user name
-
-	refuse portrefusal.Func // nil: the protocol has no words for that
-
-	framed bool // the protocol marks the end of each message, so programs notice one that is cut short
+// endpoint is an address at which programs reach a service.
+type endpoint struct {
+	host, port string
+	files      *keyPaths // for TLS with the user's key; nil at a local port, which has no TLS
+	// With passthrough, the agent has no TLS to the server, so the commands keep the program's own.
+	passthrough bool
 }
 
 // programs has the programs for each protocol.
 var programs = map[string]program{
-	"postgres": {plain: plainPostgres, direct: directPostgres, connect: connectWith(plainPostgres), env: envPostgres,
-		directEnv: directEnvPostgres, asAccount: withUser(" -U ", escapeForPgJDBC), accountEnv: accountEnvPostgres,
-		framed: true, refuse: portrefusal.Postgres},
-	"mysql": {plain: plainMySQL, direct: directMySQL, connect: connectWith(plainMySQL), env: envMySQL,
-		asAccount: withUser(" -u ", verbatim), framed: true, refuse: portrefusal.MySQL},
-	"redis": {plain: plainRedis, direct: directRedis, connect: connectWith(plainRedis), env: envRedis, framed: true,
-		refuse: portrefusal.Redis},
-	"http": {plain: plainHTTP, direct: directHTTP, connect: connectWith(plainHTTP), refuse: portrefusal.HTTP},
-	"ssh":  {plain: plainSSH, connect: connectSSH, refuse: portrefusal.SSH},
-	"tcp":  {plain: plainTCP, connect: connectTCP},
+	"postgres": {commands: postgresCommands{}, userFlag: " -U ", framed: true, refuse: portrefusal.Postgres},
+	"mysql":    {commands: mysqlCommands{}, userFlag: " -u ", framed: true, refuse: portrefusal.MySQL},
+	"redis":    {commands: redisCommands{}, framed: true, refuse: portrefusal.Redis},
+	"http":     {commands: httpCommands{}, refuse: portrefusal.HTTP},
+	"ssh":      {commands: sshCommands{}, refuse: portrefusal.SSH},
+	"tcp":      {commands: tcpCommands{}},
 
-	api.ProtocolKubernetes: {refuse: portrefusal.Kubernetes}, // kubernetes.go has its commands and variables
+	api.ProtocolKubernetes: {commands: tcpCommands{}, refuse: portrefusal.Kubernetes}, // see kubernetes.go
 }
 
 // programsFor returns the programs for a protocol. A newer agent can have protocols that this client does not know.
@@ -57,23 +59,40 @@ func programsFor(protocol string) program {
 	return programs["tcp"]
 }
 
-// connectWith returns program.connect for a program that `curfew connect` starts.
-func connectWith(plain func(host, port string) []Way) func(connect, service string) Way {
-	return func(connect, service string) Way {
-		w := plain("{host}", "{port}")[0]
-		return Way{w.Program, connect + " " + service + " -- " + w.Line}
+// throughConnect returns the way with `curfew connect`, which is given with its flags.
+func (p program) throughConnect(connect string, s api.Service) Way {
+	switch p.commands.(type) {
+	case sshCommands:
+		return Way{"ssh", "ssh -o ProxyCommand=" + Quote(connect+" --stdio "+s.Name) + " " + s.Name}
+	case tcpCommands:
+		return Way{"any", connect + " " + s.Name}
 	}
+
+	w := p.ways(endpoint{host: "{host}", port: "{port}", passthrough: s.Passthrough})[0]
+	return Way{w.Program, connect + " " + s.Name + " -- " + w.Line}
 }
 
-// withUser returns program.asAccount for programs that take the user name with a flag. Escape is as for query.
-func withUser(flag string, escape func(string) string) func(Way, string) string {
-	return func(w Way, account string) string {
-		if w.Program == "JDBC" { // each URL has parameters already
-			return w.Line + "&" + query(escape, [][2]string{{"user", account}})
-		}
-		return w.Line + flag + Quote(account)
+// asAccount returns the line of a way with a user name.
+func (p program) asAccount(w Way, account string) string {
+	switch {
+	case p.userFlag == "":
+		return w.Line
+	case w.Program != "JDBC":
+		return w.Line + p.userFlag + Quote(account)
+	case p.commands == postgresCommands{}:
+		account = escapeForPgJDBC(account)
 	}
+	return w.Line + "&user=" + account // each URL has parameters already
 }
+
+type (
+	postgresCommands struct{}
+	mysqlCommands    struct{}
+	redisCommands    struct{}
+	httpCommands     struct{}
+	sshCommands      struct{}
+	tcpCommands      struct{}
+)
 
 // postgresDatabase returns the database that commands name. Without one, clients ask for a database with the name of the
 // user, which few servers have. Each new server has the database postgres.
@@ -92,13 +111,26 @@ func accountEnvPostgres(a *Access) []Variable {
 	return []Variable{{"PGUSER", user}, {"PGDATABASE", postgresDatabase()}}
 }
 
-func plainPostgres(host, port string) []Way {
-	return localPostgres(host, port, "disable") // the way to the agent has TLS already
+// localSSLMode returns the sslmode for a local port. With passthrough, that is the user's PGSSLMODE if it demands TLS,
+// and otherwise libpq's default, because the variable can still say "disable" for another service.
+func (e endpoint) localSSLMode() string {
+	if !e.passthrough {
+		return "disable" // the way to the agent has TLS already
+	}
+	if mode := os.Getenv("PGSSLMODE"); slices.Contains([]string{"require", "verify-ca", "verify-full"}, mode) {
+		return mode
+	}
+	return "prefer"
 }
 
-func localPostgres(host, port, sslmode string) []Way {
-	dsn := "host=" + host + " port=" + port + " sslmode=" + sslmode + " dbname=" + quoteConninfo(postgresDatabase())
-	return []Way{{"psql", "psql " + Quote(dsn)}, {"JDBC", jdbcPostgres(host, port) + "sslmode=" + sslmode}}
+func (postgresCommands) ways(e endpoint) []Way {
+	if e.files != nil {
+		return directPostgres(e.host, e.port, *e.files)
+	}
+
+	sslmode := e.localSSLMode()
+	dsn := "host=" + e.host + " port=" + e.port + " sslmode=" + sslmode + " dbname=" + quoteConninfo(postgresDatabase())
+	return []Way{{"psql", "psql " + Quote(dsn)}, {"JDBC", jdbcPostgres(e.host, e.port) + "sslmode=" + sslmode}}
 }
 
 func directPostgres(host, port string, files keyPaths) []Way {
@@ -115,15 +147,16 @@ func directPostgres(host, port string, files keyPaths) []Way {
 		{"JDBC", jdbcPostgres(host, port) + query(escapeForPgJDBC, settings)}}
 }
 
-func envPostgres(host, port string) []Variable {
-	return []Variable{{"PGHOST", host}, {"PGPORT", port}, {"PGSSLMODE", "disable"}}
-}
+func (postgresCommands) env(e endpoint) []Variable {
+	vars := []Variable{{"PGHOST", e.host}, {"PGPORT", e.port}}
+	if e.files == nil {
+		return append(vars, Variable{"PGSSLMODE", e.localSSLMode()})
+	}
 
-func directEnvPostgres(host, port string, files keyPaths) []Variable {
-	vars := []Variable{{"PGHOST", host}, {"PGPORT", port}, {"PGSSLMODE", files.sslmode()}, {"PGSSLCERT", files.cert}, {"PGSSLKEY", files.key}}
-	vars = append(vars, Variable{"PGCHANNELBINDING", "disable"})
-	if files.ca != "" {
-		vars = append(vars, Variable{"PGSSLROOTCERT", files.ca})
+	vars = append(vars, []Variable{{"PGSSLMODE", e.files.sslmode()}, {"PGSSLCERT", e.files.cert}, {"PGSSLKEY", e.files.key},
+		{"PGCHANNELBINDING", "disable"}}...)
+	if e.files.ca != "" {
+		vars = append(vars, Variable{"PGSSLROOTCERT", e.files.ca})
 	}
 	return vars
 }
@@ -136,13 +169,23 @@ func (f keyPaths) sslmode() string {
 	return "verify-full"
 }
 
-func plainMySQL(host, port string) []Way {
-	address := Quote("--host="+host) + " " + Quote("--port="+port)
+func (mysqlCommands) ways(e endpoint) []Way {
+	if e.files != nil {
+		return directMySQL(e.host, e.port, *e.files)
+	}
+
+	jdbc := "jdbc:mariadb://" + net.JoinHostPort(e.host, e.port)
+	if e.passthrough {
+		address := " --host=" + e.host + " --port=" + e.port
+		return []Way{{"mariadb", "mariadb" + address + " --ssl"}, {"mysql", "mysql" + address},
+			{"JDBC", jdbc + "/?useSsl=true&trustServerCertificate=true&sslMode=trust"}}
+	}
 
 	// Without TLS, the first login to MySQL 8 needs a public key for the password.
+	address := Quote("--host="+e.host) + " " + Quote("--port="+e.port)
 	return []Way{{"mariadb", "mariadb " + address + " --skip-ssl"},
 		{"mysql", "mysql " + address + " --ssl-mode=DISABLED --get-server-public-key"},
-		{"JDBC", "jdbc:mariadb://" + net.JoinHostPort(host, port) + "/?allowPublicKeyRetrieval=true"}}
+		{"JDBC", jdbc + "/?allowPublicKeyRetrieval=true"}}
 }
 
 func directMySQL(host, port string, files keyPaths) []Way {
@@ -157,13 +200,19 @@ func directMySQL(host, port string, files keyPaths) []Way {
 		{"useSsl", "true"}, {"trustServerCertificate", trust}, {"sslMode", mode}, {"serverSslCert", files.ca}, {"keyStore", files.pkcs12}, {"keyStoreType", "PKCS12"}, {"keyStorePassword", PKCS12Password}})}}
 }
 
-func envMySQL(host, port string) []Variable {
-	return []Variable{{"MYSQL_HOST", host}, {"MYSQL_TCP_PORT", port}}
+func (mysqlCommands) env(e endpoint) []Variable {
+	if e.files != nil {
+		return nil
+	}
+	return []Variable{{"MYSQL_HOST", e.host}, {"MYSQL_TCP_PORT", e.port}}
 }
 
-func plainRedis(host, port string) []Way {
-	return []Way{{"redis-cli", "redis-cli -h " + Quote(host) + " -p " + Quote(port)},
-		{"URL", "redis://" + net.JoinHostPort(host, port)}}
+func (redisCommands) ways(e endpoint) []Way {
+	if e.files != nil {
+		return directRedis(e.host, e.port, *e.files)
+	}
+	return []Way{{"redis-cli", "redis-cli -h " + Quote(e.host) + " -p " + Quote(e.port)},
+		{"URL", "redis://" + net.JoinHostPort(e.host, e.port)}}
 }
 
 func directRedis(host, port string, files keyPaths) []Way {
@@ -174,13 +223,21 @@ func directRedis(host, port string, files keyPaths) []Way {
 	return []Way{{"redis-cli", line + " --cacert " + Quote(files.ca)}}
 }
 
-// envRedis returns a URL, because redis-cli has no variable for the address.
-func envRedis(host, port string) []Variable {
-	return []Variable{{"REDIS_URL", "redis://" + net.JoinHostPort(host, port)}}
+// env returns a URL, because redis-cli has no variable for the address.
+func (redisCommands) env(e endpoint) []Variable {
+	if e.files != nil {
+		return nil
+	}
+	return []Variable{{"REDIS_URL", "redis://" + net.JoinHostPort(e.host, e.port)}}
 }
 
-func plainHTTP(host, port string) []Way {
-	site := "http://" + net.JoinHostPort(host, port) + "/"
+func (httpCommands) env(endpoint) []Variable { return nil }
+
+func (httpCommands) ways(e endpoint) []Way {
+	if e.files != nil {
+		return directHTTP(e.host, e.port, *e.files)
+	}
+	site := "http://" + net.JoinHostPort(e.host, e.port) + "/"
 	return []Way{{"curl", curlProgram() + " " + Quote(site)}, {"git", "git clone " + Quote(site+"REPOSITORY")}}
 }
 
@@ -211,15 +268,23 @@ func siteOf(host, port string) string {
 	return "https://" + net.JoinHostPort(host, port) + "/"
 }
 
-func plainSSH(host, port string) []Way { return []Way{{"ssh", "ssh -p " + port + " " + host}} }
+func (sshCommands) env(endpoint) []Variable { return nil }
 
-func connectSSH(connect, service string) Way {
-	return Way{"ssh", "ssh -o ProxyCommand=" + Quote(connect+" --stdio "+service) + " " + service}
+func (sshCommands) ways(e endpoint) []Way {
+	if e.files != nil {
+		return nil
+	}
+	return []Way{{"ssh", "ssh -p " + e.port + " " + e.host}}
 }
 
-func plainTCP(host, port string) []Way { return []Way{{"any", net.JoinHostPort(host, port)}} }
+func (tcpCommands) env(endpoint) []Variable { return nil }
 
-func connectTCP(connect, service string) Way { return Way{"any", connect + " " + service} }
+func (tcpCommands) ways(e endpoint) []Way {
+	if e.files != nil {
+		return nil
+	}
+	return []Way{{"any", net.JoinHostPort(e.host, e.port)}}
+}
 
 // query returns the parameters of a JDBC URL, without empty ones. Escape writes a value as the driver reads it.
 func query(escape func(string) string, parameters [][2]string) string {

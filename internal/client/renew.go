@@ -18,10 +18,15 @@ const (
 	renewGain  = time.Second // a new session must last longer by this time, or it is useless
 )
 
+// machineLogin is implemented by TokenLogin.
+type machineLogin interface {
+	readToken() (string, error)
+	signIn(ctx context.Context, token string) (api.Session, error)
+}
+
 // renewal keeps a machine signed in. It signs in again when the token has changed, or when the session nears its end.
 type renewal struct {
-	source TokenSource
-	signIn func(ctx context.Context, token string) (api.Session, error)
+	login  machineLogin
 	report func(api.Session, error)
 
 	used     string    // the token of the present session
@@ -48,7 +53,7 @@ func (r *renewal) run(ctx context.Context, token string, sess api.Session) {
 
 // check signs in again if the token has changed, or if it is time.
 func (r *renewal) check(ctx context.Context) {
-	token, err := r.source()
+	token, err := r.login.readToken()
 	if err != nil {
 		r.reportError(err)
 		return
@@ -57,7 +62,7 @@ func (r *renewal) check(ctx context.Context) {
 		r.warn()
 		return
 	}
-	sess, err := r.signIn(ctx, token)
+	sess, err := r.login.signIn(ctx, token)
 	switch {
 	case ctx.Err() != nil:
 	case err != nil:

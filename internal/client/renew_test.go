@@ -3,6 +3,7 @@
 package client
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"sync"
@@ -19,6 +20,7 @@ type renewed struct {
 	token  string
 	err    error         // of the agent
 	left   time.Duration // of each new session; zero: until ends
+	began  time.Time
 	ends   time.Time
 	asked  []time.Duration // since the beginning
 	told   []error
@@ -27,38 +29,38 @@ type renewed struct {
 }
 
 func (r *renewed) start(t *testing.T) {
-	began := time.Now()
-	session := func() api.Session {
-		if r.left != 0 {
-			return api.Session{Left: api.Seconds(r.left)}
-		}
-		return api.Session{Left: api.Seconds(max(0, time.Until(r.ends)))}
-	}
-	keep := renewal{
-		source: func() (string, error) {
-			defer r.lock()()
-			if r.token == "" {
-				return "", errors.New("no token")
-			}
-			return r.token, nil
-		},
-		signIn: func(context.Context, string) (api.Session, error) {
-			defer r.lock()()
-			r.asked = append(r.asked, time.Since(began))
-			return session(), r.err
-		},
-		report: func(_ api.Session, err error) {
-			defer r.lock()()
-			if err != nil {
-				r.told = append(r.told, err)
-			} else {
-				r.taken++
-			}
-		},
-	}
+	r.began = time.Now()
+	keep := renewal{login: r, report: r.report}
 	ctx, cancel := context.WithCancel(t.Context())
 	r.cancel = cancel
-	go keep.run(ctx, r.token, session())
+	go keep.run(ctx, r.token, r.session())
+}
+
+func (r *renewed) session() api.Session {
+	return api.Session{Left: api.Seconds(cmp.Or(r.left, max(0, time.Until(r.ends))))}
+}
+
+func (r *renewed) readToken() (string, error) {
+	defer r.lock()()
+	if r.token == "" {
+		return "", errors.New("no token")
+	}
+	return r.token, nil
+}
+
+func (r *renewed) signIn(context.Context, string) (api.Session, error) {
+	defer r.lock()()
+	r.asked = append(r.asked, time.Since(r.began))
+	return r.session(), r.err
+}
+
+func (r *renewed) report(_ api.Session, err error) {
+	defer r.lock()()
+	if err != nil {
+		r.told = append(r.told, err)
+	} else {
+		r.taken++
+	}
 }
 
 func (r *renewed) lock() (unlock func()) { r.mu.Lock(); return r.mu.Unlock }

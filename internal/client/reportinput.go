@@ -98,64 +98,64 @@ var lastTunnelWatched atomic.Bool
 // start begins a series of reports. The node knows of input at the time known.
 func (r *inputReports) start(t *Tunnel, node Address, known time.Time) (stop func()) {
 	sess, _ := t.agent.Store.LoadSession() // without it, the first answer has the idle timeout
-	reporter := inputReporter{
-		lastInput: func(ctx context.Context) time.Time {
-			use, _ := thisComputer.lastUse(ctx, desktopTimeout) // a desktop has answered before
-			return use.anywhere
-		},
-		report: func(ctx context.Context, age time.Duration) (api.InputNoted, error) {
-			return t.reportInput(ctx, node, age)
-		},
-		tell: r.tell,
-	}
+	link := tunnelInput{t, node}
 
 	ctx, cancel := context.WithCancel(context.Background())
 	var running sync.WaitGroup
-	running.Go(func() { reporter.run(ctx, known, sess.IdleTimeout.Duration()) })
+	running.Go(func() { r.run(ctx, link, known, sess.IdleTimeout.Duration()) })
 	return func() {
 		cancel()
 		running.Wait()
 	}
 }
 
-// reportInput sends one report. It uses a new connection, because the last network may be gone.
-func (t *Tunnel) reportInput(ctx context.Context, to Address, age time.Duration) (answer api.InputNoted, err error) {
-	node := t.agent.via(func(*clusterView) []Address { return []Address{to} })
+// inputLink finds input, and passes it to a node.
+type inputLink interface {
+	lastInput(context.Context) time.Time
+	report(ctx context.Context, age time.Duration) (api.InputNoted, error)
+}
+
+// tunnelInput is the inputLink between this computer and the node of a tunnel.
+type tunnelInput struct {
+	tunnel *Tunnel
+	node   Address
+}
+
+func (tunnelInput) lastInput(ctx context.Context) time.Time {
+	use, _ := thisComputer.lastUse(ctx, desktopTimeout) // a desktop has answered before
+	return use.anywhere
+}
+
+// report sends one report. It uses a new connection, because the last network may be gone.
+func (l tunnelInput) report(ctx context.Context, age time.Duration) (answer api.InputNoted, err error) {
+	node := l.tunnel.agent.at(l.node)
 	defer node.http.CloseIdleConnections()
 	ctx, cancel := stall.WithHTTPTimeout(ctx, explainTimeout)
 	defer cancel()
 
-	report := api.InputReport{Service: t.service, Age: api.Seconds(age)}
+	report := api.InputReport{Service: l.tunnel.service, Age: api.Seconds(age)}
 	err = node.do(ctx, http.MethodPost, api.PathInput, report, &answer)
 	if errors.Is(err, context.DeadlineExceeded) {
-		err = unreachable(to, errors.New("the request has timed out"))
+		err = unreachable(l.node, errors.New("the request has timed out"))
 	}
 	return answer, err
 }
 
-// inputReporter looks for new input, and reports it.
-type inputReporter struct {
-	lastInput func(context.Context) time.Time
-	report    func(ctx context.Context, age time.Duration) (api.InputNoted, error)
-	tell      func(message string) // the user
-}
-
-// run returns when ctx is done or the session has ended. The node knows of input at the time reported.
-func (r inputReporter) run(ctx context.Context, reported time.Time, idleTimeout time.Duration) {
+// run reports new input until ctx is done or the session has ended. The node knows of input at the time reported.
+func (r *inputReports) run(ctx context.Context, link inputLink, reported time.Time, idleTimeout time.Duration) {
 	trouble := outage{
-		tell:  r.tell,
 		began: "the agent does not learn that you use this computer, so your session can end as idle",
 		ended: "the agent learns again that you use this computer",
 	}
 
 	for wait.For(ctx, inputPause(idleTimeout, time.Since(reported), trouble.failures > 0)) {
-		input := r.lastInput(ctx)
+		input := link.lastInput(ctx)
 		if input.Sub(reported) < inputJitter {
 			continue
 		}
 
-		answer, err := r.report(ctx, time.Since(input))
-		if !trouble.note(ctx, err) {
+		answer, err := link.report(ctx, time.Since(input))
+		if !trouble.note(ctx, err, r.tell) {
 			return
 		}
 		if err == nil {

@@ -19,33 +19,40 @@ type reportedDay struct {
 	told    []string
 }
 
-// playReports runs a reporter beside a model of the agent, until the session ends. LastInput returns the last input
-// before a time, and fails says when the agent is out of reach.
-func playReports(t *testing.T, lastInput func(time.Duration) time.Duration,
-	fails func(time.Duration) bool) (day reportedDay) {
-	const idleTimeout = time.Hour
+// modelAgent ends a session after an hour without a report.
+type modelAgent struct {
+	reportedDay
+	start time.Time
+	end   *time.Timer
+	input func(time.Duration) time.Duration // returns the last input before a time
+	fails func(time.Duration) bool          // says when the agent is out of reach
+}
 
+func (m *modelAgent) lastInput(context.Context) time.Time {
+	return m.start.Add(m.input(time.Since(m.start)))
+}
+
+func (m *modelAgent) report(_ context.Context, age time.Duration) (api.InputNoted, error) {
+	if m.fails(time.Since(m.start)) {
+		return api.InputNoted{}, &api.Error{Code: api.CodeUnreachable, Message: "no answer"}
+	}
+	m.reports++
+	m.end.Reset(time.Hour - age)
+	return api.InputNoted{IdleTimeout: api.Seconds(time.Hour)}, nil
+}
+
+// playReports reports to a modelAgent until the session ends.
+func playReports(t *testing.T, input func(time.Duration) time.Duration, fails func(time.Duration) bool) reportedDay {
+	m := &modelAgent{input: input, fails: fails}
 	synctest.Test(t, func(t *testing.T) {
-		start := time.Now()
 		ctx, cancel := context.WithCancel(t.Context())
-		end := time.AfterFunc(idleTimeout, cancel)
+		m.start = time.Now()
+		m.end = time.AfterFunc(time.Hour, cancel)
 
-		r := inputReporter{
-			lastInput: func(context.Context) time.Time { return start.Add(lastInput(time.Since(start))) },
-			report: func(_ context.Context, age time.Duration) (api.InputNoted, error) {
-				if fails(time.Since(start)) {
-					return api.InputNoted{}, &api.Error{Code: api.CodeUnreachable, Message: "no answer"}
-				}
-				day.reports++
-				end.Reset(idleTimeout - age)
-				return api.InputNoted{IdleTimeout: api.Seconds(idleTimeout)}, nil
-			},
-			tell: func(message string) { day.told = append(day.told, message) },
-		}
-		r.run(ctx, start, idleTimeout)
-		day.ended = time.Since(start)
+		newInputReports(func(message string) { m.told = append(m.told, message) }).run(ctx, m, m.start, time.Hour)
+		m.ended = time.Since(m.start)
 	})
-	return day
+	return m.reportedDay
 }
 
 func never(time.Duration) bool { return false }

@@ -13,9 +13,9 @@ import (
 	"github.com/curfew-proxy/curfew/agent/api"
 )
 
-// Serve connects each connection from the listeners with the service. If the user signs in again, new connections use that session.
-// It returns an *EndedError when the session has ended without another one in its place. It closes the listeners, and
-// waits for the connections. It serves only this user, unless AllowOtherUsers is set.
+// Serve connects each connection from the listeners with the service. If the user signs in again, new connections use
+// that session. It returns an *EndedError when the session has ended without another one in its place. It closes the
+// listeners, and waits for the connections. It serves only this user, unless AllowOtherUsers is set.
 //
 // When ctx is done, connections that their programs have closed get ten more seconds to deliver their data. Serve then
 // returns nil or ErrUndelivered.
@@ -58,15 +58,9 @@ func (t *Tunnel) newPort(d *delivery, ended <-chan struct{}, listeners []net.Lis
 	p := &tunnelPort{tunnel: t, latest: t.agent}
 	p.person, _ = t.agent.Store.LoadSession() // without it, no later sign-in is the same person's
 
-	p.localPort = newLocalPort(portConfig{
-		agent:       t.agent,
-		delivery:    d,
-		signedIn:    func() (*Agent, error) { return p.current(), nil },
-		allowOthers: t.AllowOtherUsers,
-		report:      p.report,
-		tell:        t.tell,
-		inUse:       new(servicesInUse),
-	}, t.settings, ended, listeners)
+	cfg := portConfig{agent: t.agent, owner: p, delivery: d, allowOthers: t.AllowOtherUsers, input: t.input,
+		inUse: new(servicesInUse)}
+	p.localPort = newLocalPort(cfg, t.settings, ended, listeners)
 	return p
 }
 
@@ -108,6 +102,8 @@ func (p *tunnelPort) current() *Agent {
 	p.latest = signedIn
 	return signedIn
 }
+
+func (p *tunnelPort) signedIn() (*Agent, error) { return p.current(), nil }
 
 func (p *tunnelPort) report(used *Agent, err error) {
 	ended, isEnd := errors.AsType[*EndedError](err)

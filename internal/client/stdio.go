@@ -36,9 +36,8 @@ type StdioConfig struct {
 	Service string
 	In      io.Reader
 	Out     io.Writer
-	// Login lets a person at a terminal sign in if the service needs that. It has the function that opens a browser.
-	// Nil: the connection is refused.
-	Login func(url string) error
+	// Login lets a person at a terminal sign in, with OpenBrowser, if the service needs that.
+	Login bool
 	// Log gets messages for the user while the connection is open. It may be nil.
 	Log io.Writer
 }
@@ -49,7 +48,7 @@ func ConnectStdio(ctx context.Context, cfg StdioConfig) error {
 	p := &pipes{stdio: stdio{cfg.In, cfg.Out}, arrived: make(chan struct{})}
 	go p.readFirst() // nothing can interrupt a read of standard input
 	t, conn, err := p.open(ctx, cfg)
-	if err != nil && cfg.Login != nil {
+	if err != nil && cfg.Login {
 		err = loginAtTerminal(ctx, cfg, err)
 		if err == nil {
 			t, conn, err = p.open(ctx, cfg)
@@ -141,7 +140,7 @@ func (p *pipes) open(ctx context.Context, cfg StdioConfig) (t *Tunnel, conn *tls
 	case <-asked:
 	case <-arrived:
 		// After a sign-in the bytes go again, which is harmless in SSH.
-		if serviceName().MatchString(cfg.Service) && (cfg.Login == nil || sshrefusal.IsClient(p.first)) {
+		if serviceName().MatchString(cfg.Service) && (!cfg.Login || sshrefusal.IsClient(p.first)) {
 			p.taken, _ = conn.Write(p.first) // the next write gets the same error
 		}
 		<-asked

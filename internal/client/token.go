@@ -108,12 +108,14 @@ const methodToken = "token"
 // SignIn signs in with the current token, and stores the session and the key. If there is a session of the same key, the new one
 // replaces it, and connections go on.
 func (l *TokenLogin) SignIn(ctx context.Context) (api.Session, error) {
-	token, err := l.source()
+	token, err := l.readToken()
 	if err != nil {
 		return api.Session{}, err
 	}
 	return l.signIn(ctx, token)
 }
+
+func (l *TokenLogin) readToken() (string, error) { return l.source() }
 
 func (l *TokenLogin) signIn(ctx context.Context, token string) (sess api.Session, err error) {
 	agent := l.agent.withCert(l.key.Certificate()).via(l.agent.toNodes(func(n api.CatalogNode) bool {
@@ -128,7 +130,7 @@ func (l *TokenLogin) signIn(ctx context.Context, token string) (sess api.Session
 // Watch signs in, and keeps the machine signed in until ctx is done. It signs in again when the token changes, and before the session
 // ends. It calls report for each session and each error. It returns only the error of the first sign-in.
 func (l *TokenLogin) Watch(ctx context.Context, report func(api.Session, error)) error {
-	token, err := l.source()
+	token, err := l.readToken()
 	if err != nil {
 		return err
 	}
@@ -137,7 +139,7 @@ func (l *TokenLogin) Watch(ctx context.Context, report func(api.Session, error))
 		return err
 	}
 	report(sess, nil)
-	r := renewal{source: l.source, signIn: l.signIn, report: report}
+	r := renewal{login: l, report: report}
 	r.run(ctx, token, sess)
 	return nil
 }

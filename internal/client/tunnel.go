@@ -33,8 +33,7 @@ type Tunnel struct {
 	lasting  bool          // see OpenLastingTunnel
 	patience time.Duration // of Run with a service that takes no data; 0: deliveryPatience
 	input    *inputReports // of the connections that it carries; or nil
-	log      io.Writer
-	logMu    sync.Mutex // guards log
+	user     *console
 }
 
 // OpenTunnel returns a tunnel to a service. Log gets messages for the user about connections that fail. The error is an *EndedError if
@@ -63,7 +62,7 @@ func (a *Agent) openTunnel(ctx context.Context, service string, log io.Writer) (
 }
 
 func newTunnel(signedIn *Agent, s api.Service, log io.Writer) *Tunnel {
-	t := &Tunnel{agent: signedIn, settings: s, service: s.Name, log: log}
+	t := &Tunnel{agent: signedIn, settings: s, service: s.Name, user: &console{out: log}}
 	t.input = newInputReports(t.tell)
 	return t
 }
@@ -218,8 +217,18 @@ func (t *Tunnel) say(err error) {
 	t.tell(message)
 }
 
-func (t *Tunnel) tell(message string) {
-	t.logMu.Lock()
-	defer t.logMu.Unlock()
-	fmt.Fprintln(t.log, "curfew:", message)
+func (t *Tunnel) tell(message string) { t.user.Notify(message) }
+
+// console is a Messenger that prints each message as a line.
+type console struct {
+	mu  sync.Mutex // guards out
+	out io.Writer
+}
+
+func (c *console) Log(message string) { c.Notify(message) }
+
+func (c *console) Notify(message string) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	fmt.Fprintln(c.out, "curfew:", message)
 }

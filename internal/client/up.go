@@ -21,14 +21,24 @@ var ErrUp = errors.New("curfew up runs already")
 
 var errStopUp = errors.New("stopped by another process")
 
+// Messenger takes messages for the user. It must be safe for concurrent use.
+type Messenger interface {
+	Log(message string)    // for the log only
+	Notify(message string) // the user must see it
+}
+
+// UpOutput is where `curfew up` reports.
+type UpOutput interface {
+	Messenger
+	// Ready is called once, when the ports are open.
+	Ready(Up) error
+}
+
 // UpConfig says what `curfew up` does.
 type UpConfig struct {
-	Home  string
-	Agent *Agent
-	// Log gets the messages for the log. Notify gets those that the user must see. Both must be safe for concurrent use.
-	Log, Notify func(string)
-	// Ready is called once, when the ports are open.
-	Ready func(Up) error
+	Home   string
+	Agent  *Agent
+	Output UpOutput
 	// AllowOtherUsers opens the ports to all users of this computer, for this run.
 	AllowOtherUsers bool
 }
@@ -63,7 +73,7 @@ func RunUp(ctx context.Context, cfg UpConfig) error {
 		return err
 	}
 	defer l.Close()
-	f := &forwarder{agent: cfg.Agent, ports: ports, log: cfg.Log, refuse: cfg.Notify, allowOthers: cfg.AllowOtherUsers}
+	f := &forwarder{agent: cfg.Agent, ports: ports, user: cfg.Output, allowOthers: cfg.AllowOtherUsers}
 	f.start(ctx)
 	describeNow := func() Up {
 		presence := Presence{Problem: errOtherUsers.Error()}
@@ -85,14 +95,14 @@ func RunUp(ctx context.Context, cfg UpConfig) error {
 		return lost
 	}
 	working.Go(func() { answerUp(l, describeNow, stopNow) })
-	working.Go(func() { Watch(ctx, cfg.Agent, func(w Warning) { cfg.Notify(w.String()) }) })
-	working.Go(func() { WatchAccess(ctx, cfg.Agent, f.inUse.toWatch, cfg.Notify) })
-	if err = cfg.Ready(f.describe()); err != nil {
+	working.Go(func() { Watch(ctx, cfg.Agent, func(w Warning) { cfg.Output.Notify(w.String()) }) })
+	working.Go(func() { WatchAccess(ctx, cfg.Agent, f.inUse.toWatch, cfg.Output.Notify) })
+	if err = cfg.Output.Ready(f.describe()); err != nil {
 		stop(err)
 	}
 	lost = f.run(ctx)
 	if lost != nil && errors.Is(context.Cause(ctx), errStopUp) {
-		cfg.Log(lost.Error())
+		cfg.Output.Log(lost.Error())
 		return err
 	}
 	return cmp.Or(err, lost)

@@ -26,8 +26,17 @@ type runningUp struct {
 	Up
 	home     string
 	log, saw *lines // what was logged, and what the user was told
+	ready    chan Up
 	result   chan error
 }
+
+func newRunningUp(home string) *runningUp {
+	return &runningUp{home: home, log: &lines{}, saw: &lines{}, ready: make(chan Up, 1), result: make(chan error, 1)}
+}
+
+func (u *runningUp) Log(text string)    { fmt.Fprintln(u.log, text) }
+func (u *runningUp) Notify(text string) { fmt.Fprintln(u.saw, text) }
+func (u *runningUp) Ready(up Up) error  { u.ready <- up; return nil }
 
 func startUp(t *testing.T, agent *Agent) *runningUp {
 	t.Helper()
@@ -36,20 +45,16 @@ func startUp(t *testing.T, agent *Agent) *runningUp {
 
 func startUpFor(t *testing.T, agent *Agent, others bool) *runningUp {
 	t.Helper()
-	u := &runningUp{home: agent.Store.home, log: &lines{}, saw: &lines{}, result: make(chan error, 1)}
-	ready := make(chan Up, 1)
+	u := newRunningUp(agent.Store.home)
 	ctx, cancel := context.WithCancel(t.Context())
 	ended := make(chan struct{})
 	go func() {
 		defer close(ended)
-		u.result <- RunUp(ctx, UpConfig{Home: u.home, Agent: agent, Ready: func(up Up) error { ready <- up; return nil },
-			AllowOtherUsers: others,
-			Log:             func(text string) { fmt.Fprintln(u.log, text) },
-			Notify:          func(text string) { fmt.Fprintln(u.saw, text) }})
+		u.result <- RunUp(ctx, UpConfig{Home: u.home, Agent: agent, Output: u, AllowOtherUsers: others})
 	}()
 	t.Cleanup(func() { cancel(); <-ended })
 	select {
-	case u.Up = <-ready:
+	case u.Up = <-u.ready:
 	case err := <-u.result:
 		t.Fatalf("RunUp: %v", err)
 	}
@@ -192,8 +197,7 @@ func TestPortsFollowTheServices(t *testing.T) {
 		t.Fatal(err)
 	}
 	log := &lines{}
-	say := func(s string) { fmt.Fprintln(log, s) }
-	f := &forwarder{agent: agent, ports: ports, log: say, refuse: say}
+	f := &forwarder{agent: agent, ports: ports, user: &console{out: log}}
 	ctx, cancel := context.WithCancel(t.Context())
 	f.start(ctx)
 	defer f.run(ctx)

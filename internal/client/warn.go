@@ -56,32 +56,29 @@ func (w Warning) String() string {
 // Watch calls warn 10 minutes and 1 minute before the user's session ends, until ctx is done. If the session was extended or used, it
 // ends later, and so do the warnings. A sign-in begins a new session, which is watched, too.
 func Watch(ctx context.Context, agent *Agent, warn func(Warning)) {
-	w := watcher{store: agent.Store, warn: warn, status: func(ctx context.Context) (api.Session, error) { return Status(ctx, agent) }}
-	w.run(ctx)
+	watchSession(ctx, agent.Store, func(ctx context.Context) (api.Session, error) { return Status(ctx, agent) }, warn)
 }
 
-type watcher struct {
-	store  *Store
-	status func(context.Context) (api.Session, error)
-	warn   func(Warning)
-
-	warned time.Duration // the last of warnBefore that was reached; 0: none
-}
-
-func (w *watcher) run(ctx context.Context) {
+func watchSession(ctx context.Context, store *Store, status func(context.Context) (api.Session, error), warn func(Warning)) {
+	var w watcher
 	pause := minWatch // a short command needs no request
-	for seen := w.store.observe(); seen.wait(ctx, pause); {
-		seen = w.store.observe()
-		sess, err := w.status(ctx)
+	for seen := store.observe(); seen.wait(ctx, pause); {
+		seen = store.observe()
+		sess, err := status(ctx)
 		if pause = watchRetry; err == nil {
-			pause = w.check(sess)
+			pause = w.check(sess, warn)
 		}
 	}
 }
 
+// watcher decides when to warn.
+type watcher struct {
+	warned time.Duration // the last of warnBefore that was reached; 0: none
+}
+
 // check warns if it is time, and returns when to ask for the state of the session again. It relies on the time left that the agent
 // reports, because the clock of this computer can be wrong.
-func (w *watcher) check(sess api.Session) time.Duration {
+func (w *watcher) check(sess api.Session, warn func(Warning)) time.Duration {
 	left := sess.Left.Duration()
 	if sess.Ended != nil || left <= 0 {
 		w.warned = 0
@@ -104,7 +101,7 @@ func (w *watcher) check(sess api.Session) time.Duration {
 		}
 	}
 	if reached != 0 && (w.warned == 0 || reached < w.warned) {
-		w.warn(Warning{Left: left, Idle: idle, DailyEnd: sess.DailyEnd, Unconfirmed: unconfirmed,
+		warn(Warning{Left: left, Idle: idle, DailyEnd: sess.DailyEnd, Unconfirmed: unconfirmed,
 			Person: lastTunnelWatched.Load()})
 	}
 	w.warned = reached

@@ -34,13 +34,10 @@ type watched struct {
 // start watches the session of a store that stays as it is.
 func (s *watched) start(t *testing.T) {
 	s.created, s.used = time.Now(), time.Now()
-	w := watcher{store: OpenStore(t.TempDir(), Address{}), status: s.status, warn: func(w Warning) {
+	go watchSession(t.Context(), OpenStore(t.TempDir(), Address{}), s.status, func(w Warning) {
 		defer s.lock()()
 		s.warnings = append(s.warnings, time.Since(s.created).String()+" "+w.String())
-	}}
-	ctx, cancel := context.WithCancel(t.Context())
-	t.Cleanup(cancel)
-	go w.run(ctx)
+	})
 }
 
 func (s *watched) lock() (unlock func()) { s.mu.Lock(); return s.mu.Unlock }

@@ -28,8 +28,8 @@ var errClientGone = errors.New("the member has closed the connection")
 // may write.
 type memberConn struct {
 	net.Conn
-	in         *bufio.Reader // nil until the stream is fast
-	beforeWait func() error  // is called when in is empty
+	in  *bufio.Reader // nil until the stream is fast
+	out *bufio.Writer // gets what is read from in, and is flushed when in is empty
 
 	mu       sync.Mutex // held during writes
 	batching bool
@@ -43,7 +43,7 @@ func (c *memberConn) Read(p []byte) (n int, err error) {
 		n, err = c.Conn.Read(p)
 	} else if c.in.Buffered() > 0 {
 		n, err = c.in.Read(p)
-	} else if err = c.beforeWait(); err == nil {
+	} else if err = c.out.Flush(); err == nil {
 		n, err = c.in.Read(p)
 	}
 	if err == io.EOF {
@@ -71,20 +71,22 @@ func (c *memberConn) NetConn() net.Conn { return c.Conn }
 // copyFromMember copies until an error. After a write error, the read error means nothing.
 func copyFromMember(to io.Writer, member *tls.Conn) (readErr, writeErr error) {
 	socket, record := member.NetConn().(*memberConn), make([]byte, recordSize)
-	flush := func() error { return nil }
 	for readErr == nil && writeErr == nil {
 		var n int
 		n, readErr = member.Read(record)
 		if n == recordSize && socket.in == nil {
-			out := bufio.NewWriterSize(to, bulkSize)
-			to, flush = out, out.Flush
-			socket.in, socket.beforeWait = bufio.NewReaderSize(socket.Conn, bulkSize), flush
+			socket.in = bufio.NewReaderSize(socket.Conn, bulkSize)
+			socket.out = bufio.NewWriterSize(to, bulkSize)
+			to = socket.out
 		}
 		if n > 0 {
 			_, writeErr = to.Write(record[:n])
 		}
 	}
-	return readErr, errors.Join(writeErr, flush())
+	if socket.out != nil {
+		writeErr = errors.Join(writeErr, socket.out.Flush())
+	}
+	return readErr, writeErr
 }
 
 // copyToMember copies until one of the errors is set.

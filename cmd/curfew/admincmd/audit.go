@@ -93,7 +93,7 @@ func (a *app) searchRecords(ctx context.Context, asked api.AuditSearch) error {
 		return page.Records, page.SearchStatus, err
 	}
 
-	return runSearch(ctx, a, asked, searchView[api.AuditRecord]{name: "records", fetch: fetch, row: auditRow,
+	return runSearch(ctx, a, asked, fetch, searchView[api.AuditRecord]{name: "records", row: auditRow,
 		users: auditedUsers, header: []string{"TIME", "NODE", "ACTION", "BY", "WHO", "SERVICE", "FROM", "WHAT"}})
 }
 

@@ -72,7 +72,7 @@ func (a *app) searchAccesses(ctx context.Context, q api.AuditSearch, asCSV bool)
 		return page.Accesses, page.SearchStatus, err
 	}
 
-	view := searchView[api.AuditedAccess]{name: "accesses", fetch: fetch, row: accessRow,
+	view := searchView[api.AuditedAccess]{name: "accesses", row: accessRow,
 		users:  func(x *api.AuditedAccess) []session.Identity { return []session.Identity{x.User()} },
 		header: []string{"WHO", "SERVICE", "ACCOUNT", "NODE", "FROM", "TO", "CONNECTIONS", "ENDED"}}
 	if asCSV {
@@ -81,7 +81,7 @@ func (a *app) searchAccesses(ctx context.Context, q api.AuditSearch, asCSV bool)
 		view.header = []string{"person", "service", "account", "node", "from", "to", "ended", "connections", "note",
 			"subject", "issuer", "email", "source", "session", "grants"}
 	}
-	return runSearch(ctx, a, q, view)
+	return runSearch(ctx, a, q, fetch, view)
 }
 
 func accessRow(x *api.AuditedAccess, people auditedPeople) []string {

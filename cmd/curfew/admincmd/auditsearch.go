@@ -47,11 +47,12 @@ func (a *app) completeSearch(q *api.AuditSearch, period periodFlags) (err error)
 	return nil
 }
 
-// searchView says how to get and to print one kind of results.
+// pageFetcher returns a page, oldest result first. The limit of its search is that of all remaining pages, or 0.
+type pageFetcher[T any] func(api.AuditSearch) ([]T, api.SearchStatus, error)
+
+// searchView says how to print one kind of results.
 type searchView[T any] struct {
-	name string // of the list in JSON and in messages
-	// fetch returns a page, oldest result first. The limit of its search is that of all remaining pages, or 0.
-	fetch  func(api.AuditSearch) ([]T, api.SearchStatus, error)
+	name   string // of the list in JSON and in messages
 	header []string
 	row    func(*T, auditedPeople) []string
 	users  func(*T) []session.Identity
@@ -71,12 +72,12 @@ func pageSize(q api.AuditSearch) api.AuditSearch {
 }
 
 // runSearch gets all pages of a search, and prints the results and what the search cannot know.
-func runSearch[T any](ctx context.Context, a *app, q api.AuditSearch, view searchView[T]) error {
+func runSearch[T any](ctx context.Context, a *app, q api.AuditSearch, fetch pageFetcher[T], view searchView[T]) error {
 	var pages pageStack[T]
 	defer pages.close()
 
 	view.people = auditedPeople{}
-	status, err := fetchPages(a, q, view, &pages)
+	status, err := fetchPages(a, q, fetch, view, &pages)
 	if err != nil {
 		return err
 	}
@@ -107,14 +108,15 @@ func runSearch[T any](ctx context.Context, a *app, q api.AuditSearch, view searc
 }
 
 // fetchPages asks for pages until it has the limit of q, or all results. It returns the status of the whole search.
-func fetchPages[T any](a *app, q api.AuditSearch, view searchView[T], pages *pageStack[T]) (api.SearchStatus, error) {
+func fetchPages[T any](a *app, q api.AuditSearch, fetch pageFetcher[T], view searchView[T],
+	pages *pageStack[T]) (api.SearchStatus, error) {
 	show, erase := a.progressLine()
 	defer erase()
 
 	var whole api.SearchStatus
 	for limit := q.Limit; ; {
 		show(fmt.Sprintf("searching: %d %s so far", pages.count, view.name))
-		results, status, err := view.fetch(q)
+		results, status, err := fetch(q)
 		if err != nil {
 			return whole, err
 		}

@@ -43,8 +43,8 @@ func TestPagesArePrintedAsOneAnswer(t *testing.T) {
 		var got, want bytes.Buffer
 		q := api.AuditSearch{AuditQuery: api.AuditQuery{Limit: tc.limit}}
 		a := &app{App: &cli.App{Out: &got, Err: io.Discard, Output: "json"}}
-		view := searchView[api.AuditRecord]{name: "records", fetch: fetch, users: auditedUsers}
-		if err := runSearch(t.Context(), a, q, view); err != nil {
+		view := searchView[api.AuditRecord]{name: "records", users: auditedUsers}
+		if err := runSearch(t.Context(), a, q, fetch, view); err != nil {
 			t.Fatal(err)
 		}
 

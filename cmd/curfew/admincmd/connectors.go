@@ -30,7 +30,7 @@ func (a *app) newConnectorsCmd() *cobra.Command {
 			if err != nil {
 				return err
 			}
-			if list, err = connectorList.search(a, list, words); err != nil {
+			if list, err = connectorList.search(a, list, connectorCells, words); err != nil {
 				return err
 			}
 			if a.JSON() {
@@ -45,9 +45,9 @@ func (a *app) newConnectorsCmd() *cobra.Command {
 	}
 }
 
-var connectorList = searchList[api.ConnectorInfo]{
-	noun: "connector", fields: connectorCells,
-	remove: func(name string) string { return "to remove one: curfew cluster remove " + shell.Quote(name) },
+var connectorList = searchList{
+	noun:   "connector",
+	remove: "to remove one: curfew cluster remove NAME",
 	add:    "to add one, make its token: curfew cluster token --connector NAME",
 }
 

@@ -69,18 +69,17 @@ func acceptGuesses(cmd *cobra.Command) {
 }
 
 // searchList is a command whose arguments are words to search for.
-type searchList[T any] struct {
-	noun   string           // of a row
-	fields func(T) []string // in which to search
-	// remove returns the hint for somebody who wants to remove a name. Add is that for adding one.
-	remove func(name string) string
-	add    string
+type searchList struct {
+	noun string // of a row
+	// The hints for somebody who wants to remove or add a row. In remove, NAME stands for the name that was given.
+	remove, add string
 }
 
-// search returns the rows that have each word. If there are none, and the first word is a verb, it was meant as one.
-func (l searchList[T]) search(a *app, rows []T, words []string) ([]T, error) {
+// search returns the rows that have each word in their fields. If there are none, and the first word is a verb, it was
+// meant as one.
+func (l searchList) search[T any](a *app, rows []T, fields func(T) []string, words []string) ([]T, error) {
 	found := slices.DeleteFunc(slices.Clone(rows), func(row T) bool {
-		return !listing.Matches(strings.Join(words, " "), l.fields(row)...)
+		return !listing.Matches(strings.Join(words, " "), fields(row)...)
 	})
 	if len(words) == 0 {
 		return found, nil
@@ -90,9 +89,9 @@ func (l searchList[T]) search(a *app, rows []T, words []string) ([]T, error) {
 	advice := ""
 	switch {
 	case slices.Contains(listingVerbs, verb) && len(found) == 0:
-		return l.search(a, rows, words[1:])
+		return l.search(a, rows, fields, words[1:])
 	case slices.Contains(removingVerbs, verb):
-		advice = l.remove(cmp.Or(append(slices.Clone(words[1:]), "NAME")...))
+		advice = strings.Replace(l.remove, "NAME", shell.Quote(cmp.Or(append(slices.Clone(words[1:]), "NAME")...)), 1)
 	case slices.Contains(addingVerbs, verb):
 		advice = l.add
 	}

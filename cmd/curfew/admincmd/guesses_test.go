@@ -20,13 +20,13 @@ func TestRemovingAConnectorWithTheWrongCommand(t *testing.T) {
 	a := &app{App: &cli.App{Err: &warnings, Output: "text"}}
 	rows := []api.ConnectorInfo{{Name: "web17"}, {Name: "web18", Labels: map[string]string{"site": "farm"}}}
 
-	_, err := connectorList.search(a, rows, []string{"remove", "web17"})
+	_, err := connectorList.search(a, rows, connectorCells, []string{"remove", "web17"})
 	if h, ok := errors.AsType[*cli.Hinted](err); !ok || !strings.HasSuffix(h.Hint, "curfew cluster remove web17") {
 		t.Errorf("%#v", err)
 	}
 
 	// The verb is a part of a label, so a row matches.
-	found, err := connectorList.search(a, rows, []string{"rm", "web18"})
+	found, err := connectorList.search(a, rows, connectorCells, []string{"rm", "web18"})
 	if err != nil || len(found) != 1 || !strings.Contains(warnings.String(), "has changed nothing") {
 		t.Errorf("%v, %v, %q", found, err, warnings.String())
 	}

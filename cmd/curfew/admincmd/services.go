@@ -29,7 +29,7 @@ CONNECTIONS counts those at this node.`,
 			if err != nil {
 				return err
 			}
-			if list, err = serviceList.search(a, list, words); err != nil {
+			if list, err = serviceList.search(a, list, serviceWords, words); err != nil {
 				return err
 			}
 			if a.JSON() {
@@ -47,13 +47,10 @@ CONNECTIONS counts those at this node.`,
 // hintEditServices is for somebody who wants to add or remove a service with a command.
 const hintEditServices = "change the services in the agent's configuration, and run `curfew reload` on its host"
 
-var serviceList = searchList[api.ServiceInfo]{
-	noun: "service",
-	fields: func(s api.ServiceInfo) []string {
-		return []string{s.Name, s.Protocol, s.Upstream, strings.Join(s.Nodes, " ")}
-	},
-	remove: func(string) string { return hintEditServices },
-	add:    hintEditServices,
+var serviceList = searchList{noun: "service", remove: hintEditServices, add: hintEditServices}
+
+func serviceWords(s api.ServiceInfo) []string {
+	return []string{s.Name, s.Protocol, s.Upstream, strings.Join(s.Nodes, " ")}
 }
 
 func (a *app) printServiceInfos(list []api.ServiceInfo) error {

@@ -22,16 +22,16 @@ import (
 
 // question is a question of setup. Its answer may have come from a flag.
 type question struct {
-	flag     string // that answers it
-	text     string
-	answer   *string
-	fallback string                  // for an empty answer
-	optional bool                    // an empty answer is right
-	hidden   bool                    // the terminal does not show the answer
-	propose  func(asked bool) string // replaces fallback; may be nil
-	tidy     func(string) string     // corrects a pasted answer before its check; may be nil
-	skip     func() bool             // whether earlier answers make the question needless; may be nil
-	check    func(context.Context, string) error
+	flag       string // that answers it
+	text       string
+	answer     *string
+	fallback   string              // for an empty answer
+	optional   bool                // an empty answer is right
+	hidden     bool                // the terminal does not show the answer
+	protocolOf *firstService       // its usual protocol replaces fallback; may be nil
+	tidy       func(string) string // corrects a pasted answer before its check; may be nil
+	webOnly    bool                // it is put only at a terminal, and if the first service is a web application
+	check      func(context.Context, string) error
 }
 
 // questions returns the questions about the host and the first service, in their order.
@@ -49,9 +49,9 @@ func (s *setup) questions() []question {
 		{flag: "service", text: "Its address, as HOST:PORT", answer: &s.service.upstream,
 			tidy: s.service.tidyUpstream, check: s.checkAddress},
 		{flag: "service", text: "Its protocol: tcp, postgres, mysql, redis, ssh, or http for a web application",
-			answer: &s.service.protocol, tidy: strings.ToLower, propose: s.service.usualProtocol},
+			answer: &s.service.protocol, tidy: strings.ToLower, protocolOf: &s.service},
 		{flag: "service", text: "Its host name in the browser, such as wiki.example.com", answer: &s.service.host,
-			skip: func() bool { return !s.asked || s.service.protocol != config.ProtocolHTTP }},
+			webOnly: true},
 		{flag: "allow", text: `Who may use it, such as "dba" in identity.groups; true: everybody who can sign in`,
 			answer: &s.allow, check: func(_ context.Context, expr string) error { return checkRule(expr, ruleIsFlag) }},
 	}
@@ -72,7 +72,7 @@ func (a *app) answer(ctx context.Context, s *setup, in *bufio.Reader) error {
 		f := &s.more[i]
 		questions = append(questions,
 			question{flag: "service", answer: &f.upstream, tidy: f.tidyUpstream, check: s.checkAddress},
-			question{flag: "service", answer: &f.protocol, propose: f.usualProtocol})
+			question{flag: "service", answer: &f.protocol, protocolOf: f})
 	}
 
 	// The flags come first, so that a mistake in one costs no typed answer.
@@ -121,11 +121,11 @@ func (a *app) answer(ctx context.Context, s *setup, in *bufio.Reader) error {
 
 // put gets and checks the answer to a question. If it asks, it does so until the answer is right.
 func (a *app) put(ctx context.Context, s *setup, q question, in *bufio.Reader, ask bool) error {
-	if q.skip != nil && q.skip() {
+	if q.webOnly && (!s.asked || s.service.protocol != config.ProtocolHTTP) {
 		return nil
 	}
-	if q.propose != nil {
-		q.fallback = q.propose(ask)
+	if q.protocolOf != nil {
+		q.fallback = q.protocolOf.usualProtocol(ask)
 	}
 
 	for {

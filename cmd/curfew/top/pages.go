@@ -26,20 +26,25 @@ const (
 	pageServices
 )
 
-var pages = [...]struct {
-	name  string
-	table func(*model) *table
-}{
-	pageSessions:    {"sessions", (*model).sessionTable},
-	pageConnections: {"connections", (*model).connectionTable},
-	pageNodes:       {"nodes", func(m *model) *table { return m.nodeTable().matching(m.filter) }},
-	pageEvents:      {"events", func(m *model) *table { return m.eventTable().matching(m.filter) }},
-	pageLocks:       {"locks", (*model).lockTable},
-	pageServices:    {"services", (*model).serviceTable},
-}
+var pages = [...]string{pageSessions: "sessions", pageConnections: "connections", pageNodes: "nodes",
+	pageEvents: "events", pageLocks: "locks", pageServices: "services"}
 
 // table returns the table of the present page.
-func (m *model) table() *table { return pages[m.page].table(m) }
+func (m *model) table() *table {
+	switch m.page {
+	case pageConnections:
+		return m.connectionTable()
+	case pageNodes:
+		return m.nodeTable().matching(m.filter)
+	case pageEvents:
+		return m.eventTable().matching(m.filter)
+	case pageLocks:
+		return m.lockTable()
+	case pageServices:
+		return m.serviceTable()
+	}
+	return m.sessionTable()
+}
 
 // timeLeft returns a bar and a duration.
 func timeLeft(s *api.SessionInfo) string {

@@ -170,8 +170,8 @@ func (m *model) footer() (lines []string) {
 		lines = m.lastEvents()
 	}
 	var tabs string
-	for i, p := range pages {
-		tabs += plain.Reverse(page(i) == m.page).Render(fmt.Sprintf(" %d %s ", i+1, p.name))
+	for i, name := range pages {
+		tabs += plain.Reverse(page(i) == m.page).Render(fmt.Sprintf(" %d %s ", i+1, name))
 	}
 	lines = append(lines, "", tabs+quiet.Render(strings.Repeat("─", max(m.width-lipgloss.Width(tabs), 0))))
 

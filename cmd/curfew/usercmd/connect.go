@@ -166,10 +166,7 @@ func (a *app) runTunnel(ctx context.Context, agent *client.Agent, f connectFlags
 }
 
 func (a *app) connectStdio(ctx context.Context, agent *client.Agent, service string, login bool) error {
-	cfg := client.StdioConfig{Agent: agent, Service: service, In: os.Stdin, Out: a.Out, Log: a.Err}
-	if login {
-		cfg.Login = client.OpenBrowser
-	}
+	cfg := client.StdioConfig{Agent: agent, Service: service, In: os.Stdin, Out: a.Out, Log: a.Err, Login: login}
 	// A closed output must not end this process before it has delivered its input.
 	brokenPipe := make(chan os.Signal, 1)
 	signal.Notify(brokenPipe, syscall.SIGPIPE)

@@ -36,11 +36,6 @@ It is 4 if your session has ended.`,
 		Args: oneService,
 		RunE: func(c *cobra.Command, args []string) error {
 			name := strings.ToLower(args[0])
-			var browser func(string) error
-			if login {
-				browser = client.OpenBrowser
-			}
-
 			switch {
 			case c.Flags().Changed("stored-for"):
 				return a.checkStoredCertificate(host, name, storedFor)
@@ -49,9 +44,9 @@ It is 4 if your session has ended.`,
 			case cached && prepare && len(a.storedSSHAccounts(host, name)) > 0:
 				return nil
 			case prepare:
-				return a.prepareSSHLogin(c.Context(), host, name, browser)
+				return a.prepareSSHLogin(c.Context(), host, name, login)
 			case cached && match && account != "":
-				return a.prepareAndCertify(c.Context(), host, name, account, browser)
+				return a.prepareAndCertify(c.Context(), host, name, account, login)
 			case cached:
 				return cli.Usage("--cached needs --prepare, or --match and --account")
 			case login && account != "":
@@ -59,7 +54,7 @@ It is 4 if your session has ended.`,
 			case match && account != "":
 				return a.certifyRemoteUser(c.Context(), host, name, account)
 			case match:
-				return a.sshCertificateForMatch(c.Context(), host, name, browser)
+				return a.sshCertificateForMatch(c.Context(), host, name, login)
 			case login:
 				return cli.Usage("--login needs --match or --prepare")
 			}

@@ -33,13 +33,13 @@ func (a *app) agentForMatch(ctx context.Context, agentFlag, host string) (*clien
 
 // prepareSSHLogin is the first command. It stores the user's accounts at a host, and fails if there are none. ssh then
 // knows the remote user, which can be the default account.
-func (a *app) prepareSSHLogin(ctx context.Context, agentFlag, host string, browser func(string) error) error {
+func (a *app) prepareSSHLogin(ctx context.Context, agentFlag, host string, login bool) error {
 	agent, service, err := a.agentForMatch(ctx, agentFlag, host)
 	if err != nil {
 		return err
 	}
 
-	tunnel, err := client.OpenTunnelAtTerminal(ctx, agent, service, browser)
+	tunnel, err := client.OpenTunnelAtTerminal(ctx, agent, service, login)
 	if err != nil || len(tunnel.Accounts()) == 0 {
 		_ = agent.Store.SetSSHAccounts(host, nil) // at worst, the second command asks the agent in vain
 		return withExitCode(errors.Join(cli.ErrQuiet, err))
@@ -78,7 +78,7 @@ func (a *app) certifyRemoteUser(ctx context.Context, agentFlag, host, remote str
 
 // prepareAndCertify is the second command if the first has taken the stored accounts. It does the work of both at the
 // same time, which saves three round trips. After a sign-in or a change of the accounts, it certifies again.
-func (a *app) prepareAndCertify(ctx context.Context, agentFlag, host, remote string, browser func(string) error) error {
+func (a *app) prepareAndCertify(ctx context.Context, agentFlag, host, remote string, login bool) error {
 	stored := a.storedSSHAccounts(agentFlag, host)
 	if stored != nil && len(stored) == 0 { // so the first command has just looked them up
 		return cli.ErrQuiet
@@ -90,7 +90,7 @@ func (a *app) prepareAndCertify(ctx context.Context, agentFlag, host, remote str
 
 	certify := func() error { return a.certifyRemoteUser(ctx, agentFlag, host, remote) }
 	wait := agent.AskEarly(service, certify)
-	refusal := a.prepareSSHLogin(ctx, agentFlag, host, browser)
+	refusal := a.prepareSSHLogin(ctx, agentFlag, host, login)
 	holds, err := wait()
 
 	switch {
@@ -135,12 +135,12 @@ func (a *app) laterRemoteUsers(agentFlag, host, remote string, accounts []string
 }
 
 // sshCertificateForMatch is the first command in the settings of earlier releases. It certifies all accounts.
-func (a *app) sshCertificateForMatch(ctx context.Context, agentFlag, host string, browser func(string) error) error {
+func (a *app) sshCertificateForMatch(ctx context.Context, agentFlag, host string, login bool) error {
 	agent, service, err := a.agentForMatch(ctx, agentFlag, host)
 	if err != nil {
 		return err
 	}
-	tunnel, err := client.OpenTunnelAtTerminal(ctx, agent, service, browser)
+	tunnel, err := client.OpenTunnelAtTerminal(ctx, agent, service, login)
 	if err != nil {
 		return withExitCode(errors.Join(cli.ErrQuiet, err))
 	}

@@ -248,23 +248,34 @@ func (a *app) upForeground(ctx context.Context, host string, users upUsers) erro
 	if err != nil {
 		return err
 	}
-	logger := log.New(a.Err, "", log.LstdFlags)
-	show := func(message string) { logger.Print(text.Clean(message)) }
+	output := upOutput{a, log.New(a.Err, "", log.LstdFlags), home, agent.Address}
 	defer a.noteSlowStop(ctx.Done())()
 	defer limitGarbage()()
-	err = client.RunUp(ctx, client.UpConfig{Home: home, Agent: agent, Ready: a.printUp,
-		AllowOtherUsers: users.others, Log: show,
-		Notify: func(message string) {
-			show(message)
-			if len(client.KnownAgents(home)) > 1 {
-				message = agent.Address.String() + ": " + message
-			}
-			_ = client.Notify(message) // there may be no desktop
-		}})
+	err = client.RunUp(ctx, client.UpConfig{Home: home, Agent: agent, Output: output, AllowOtherUsers: users.others})
 	if errors.Is(err, client.ErrUp) {
 		return cli.Hint(err, "see its ports with: curfew up; end it with: curfew down")
 	}
 	return err
+}
+
+// upOutput implements client.UpOutput with a log and desktop notifications.
+type upOutput struct {
+	app   *app
+	log   *log.Logger
+	home  string
+	agent client.Address
+}
+
+func (o upOutput) Ready(up client.Up) error { return o.app.printUp(up) }
+
+func (o upOutput) Log(message string) { o.log.Print(text.Clean(message)) }
+
+func (o upOutput) Notify(message string) {
+	o.Log(message)
+	if len(client.KnownAgents(o.home)) > 1 {
+		message = o.agent.String() + ": " + message
+	}
+	_ = client.Notify(message) // there may be no desktop
 }
 
 // upAgent is UserAgent for ports. Those belong to a store, so that each always leads to the same service. A member

@@ -29,32 +29,14 @@ type fakeSystem struct {
 	commands []string // without the paths of their programs
 	failing  string   // the beginning of commands that fail
 	dns      map[string][]netip.Addr
+	asked    []string // the names that were looked up
 	offline  bool
 	routed   bool // the kernel has the routing of the stored state
 }
 
 func newFakeSystem(t *testing.T, hosts string) *fakeSystem {
 	f := &fakeSystem{t: t}
-	f.System = System{root: t.TempDir(), run: f.record,
-		routing: func() routing {
-			if state, _ := f.State(); f.routed {
-				return state.routing()
-			}
-			return routing{}
-		},
-		loaded: func(probe netip.Addr) bool { return strings.Contains(f.rules, " "+probe.String()+" ") },
-		lookUp: func(_ context.Context, name string) ([]netip.Addr, error) {
-			if f.dns[name] == nil {
-				return nil, errors.New("no such host")
-			}
-			return f.dns[name], nil
-		},
-		source: func(to netip.AddrPort) (netip.Addr, error) {
-			if f.offline && !to.Addr().IsLoopback() {
-				return netip.Addr{}, unix.ENETUNREACH
-			}
-			return to.Addr(), nil
-		}}
+	f.System = System{root: t.TempDir(), kernel: f, network: f}
 
 	for _, name := range []string{"/usr/sbin/nft", "/usr/bin/systemctl", "/run/systemd/system/a", "/etc/systemd/system/a"} {
 		f.write(name, "")
@@ -64,7 +46,33 @@ func newFakeSystem(t *testing.T, hosts string) *fakeSystem {
 	return f
 }
 
-func (f *fakeSystem) record(input, program string, args ...string) error {
+func (f *fakeSystem) routing() routing {
+	if state, _ := f.State(); f.routed {
+		return state.routing()
+	}
+	return routing{}
+}
+
+func (f *fakeSystem) loaded(probe netip.Addr) bool {
+	return strings.Contains(f.rules, " "+probe.String()+" ")
+}
+
+func (f *fakeSystem) lookUp(_ context.Context, name string) ([]netip.Addr, error) {
+	f.asked = append(f.asked, name)
+	if f.dns[name] == nil {
+		return nil, errors.New("no such host")
+	}
+	return f.dns[name], nil
+}
+
+func (f *fakeSystem) source(to netip.AddrPort) (netip.Addr, error) {
+	if f.offline && !to.Addr().IsLoopback() {
+		return netip.Addr{}, unix.ENETUNREACH
+	}
+	return to.Addr(), nil
+}
+
+func (f *fakeSystem) run(input, program string, args ...string) error {
 	command := filepath.Base(program) + " " + strings.Join(args, " ")
 	f.commands = append(f.commands, command)
 	if f.failing != "" && strings.HasPrefix(command, f.failing) {

@@ -9,4 +9,4 @@ import "errors"
 // Apply works only on Linux.
 func (sys System) Apply(uint32, Plan) error { return errors.ErrUnsupported }
 
-func kernelRouting() routing { return routing{} }
+func (thisComputer) routing() routing { return routing{} }

@@ -10,9 +10,9 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// kernelRouting returns what the kernel has. It needs no privileges. What cannot be read counts as missing, as on a
+// routing returns what the kernel has. It needs no privileges. What cannot be read counts as missing, as on a
 // kernel without policy routing.
-func kernelRouting() routing {
+func (thisComputer) routing() routing {
 	source := netlink.NewIPNet(routedSource.AsSlice())
 	found := routing{
 		rules:     map[routingRule]bool{},

@@ -56,9 +56,9 @@ func sourceFor(destination netip.AddrPort) netip.Addr {
 // probeTimeout matters only if a firewall drops packets on loopback.
 const probeTimeout = time.Second
 
-// rulesAreLoaded reports whether the kernel redirects the probe of a state. Only root may list rules, so it connects
+// loaded reports whether the kernel redirects the probe of a state. Only root may list rules, so it connects
 // to a listener of its own. No service, and no other computer, sees that.
-func rulesAreLoaded(probe netip.Addr) bool {
+func (thisComputer) loaded(probe netip.Addr) bool {
 	l, err := net.ListenTCP("tcp4", &net.TCPAddr{IP: net.IPv4(127, 0, 0, 1)})
 	if err != nil {
 		return false
@@ -74,9 +74,9 @@ func rulesAreLoaded(probe netip.Addr) bool {
 	return true
 }
 
-// routeSource returns the source address that the kernel chooses for a destination without a routing rule, because
+// source returns the source address that the kernel chooses for a destination without a routing rule, because
 // those match only TCP. It sends no packet.
-func routeSource(destination netip.AddrPort) (netip.Addr, error) {
+func (thisComputer) source(destination netip.AddrPort) (netip.Addr, error) {
 	conn, err := net.DialUDP("udp4", nil, net.UDPAddrFromAddrPort(destination))
 	if err != nil {
 		return netip.Addr{}, err
@@ -98,7 +98,7 @@ func OriginalSources(seen, destination netip.AddrPort) []netip.AddrPort {
 	}
 
 	// A name has no routing rule. That of an IP address can be gone, or a VPN can have put its own first.
-	if other, err := routeSource(destination); err == nil {
+	if other, err := (thisComputer{}).source(destination); err == nil {
 		sources = append(sources, netip.AddrPortFrom(other, seen.Port()))
 	}
 	return sources

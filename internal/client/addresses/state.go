@@ -23,7 +23,7 @@ type State struct {
 	Installations []Installation `json:"installations"`
 	// Names has the address of each name with a line in the hosts file.
 	Names map[string]netip.Addr `json:"names,omitempty"`
-	// Probe is an address that the rules redirect to 127.0.0.1. It changes with them: see rulesAreLoaded.
+	// Probe is an address that the rules redirect to 127.0.0.1. It changes with them: see kernel.loaded.
 	Probe netip.Addr `json:"probe,omitzero"`
 }
 

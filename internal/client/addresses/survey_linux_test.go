@@ -3,7 +3,6 @@
 package addresses
 
 import (
-	"context"
 	"fmt"
 	"net/netip"
 	"slices"
@@ -92,15 +91,9 @@ func TestBadEntriesLeaveTheRestUsable(t *testing.T) {
 
 func TestGatewaysAreLookedUpOnce(t *testing.T) {
 	f := newFakeSystem(t, "")
-	var asked []string
-	f.lookUp = func(_ context.Context, name string) ([]netip.Addr, error) {
-		asked = append(asked, name)
-		return nil, nil
-	}
-
 	f.survey(catalogOf("10.0.0.1:8443", "10.0.0.2:8443", "10.0.0.3:8443"))
-	if len(asked) != 2 {
-		t.Errorf("looked up %v", asked)
+	if len(f.asked) != 2 {
+		t.Errorf("looked up %v", f.asked)
 	}
 }
 

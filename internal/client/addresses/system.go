@@ -32,25 +32,35 @@ const (
 
 // System is the computer whose files and rules are read or changed.
 type System struct {
-	root   string // the directory that stands for /
-	run    func(input, program string, args ...string) error
-	lookUp func(ctx context.Context, name string) ([]netip.Addr, error)
-	loaded func(probe netip.Addr) bool
-	source func(destination netip.AddrPort) (netip.Addr, error)
-
-	routing func() routing
+	root string // the directory that stands for /
+	kernel
+	network
 }
+
+// kernel changes and shows the packet filter and the routing.
+type kernel interface {
+	run(input, program string, args ...string) error
+	loaded(probe netip.Addr) bool
+	routing() routing
+}
+
+// network tells where connections would go.
+type network interface {
+	lookUp(ctx context.Context, name string) ([]netip.Addr, error)
+	source(destination netip.AddrPort) (netip.Addr, error)
+}
+
+// thisComputer is the real kernel and network.
+type thisComputer struct{}
 
 // Local returns this computer.
-func Local() System {
-	lookUp := func(ctx context.Context, name string) ([]netip.Addr, error) {
-		return net.DefaultResolver.LookupNetIP(ctx, "ip4", name)
-	}
-	return System{root: "/", run: runProgram, lookUp: lookUp, loaded: rulesAreLoaded, source: routeSource,
-		routing: kernelRouting}
+func Local() System { return System{root: "/", kernel: thisComputer{}, network: thisComputer{}} }
+
+func (thisComputer) lookUp(ctx context.Context, name string) ([]netip.Addr, error) {
+	return net.DefaultResolver.LookupNetIP(ctx, "ip4", name)
 }
 
-func runProgram(input, program string, args ...string) error {
+func (thisComputer) run(input, program string, args ...string) error {
 	cmd := exec.Command(program, args...)
 	cmd.Stdin = strings.NewReader(input)
 	if out, err := cmd.CombinedOutput(); err != nil {
