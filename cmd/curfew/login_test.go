@@ -6,6 +6,7 @@ import (
 	"bytes"
 	"crypto/tls"
 	"encoding/json"
+	"fmt"
 	"net/http"
 	"net/http/httptest"
 	"os"
@@ -62,6 +63,7 @@ func newSignInServer(t *testing.T) *signInServer {
 	mux.HandleFunc("GET "+api.PathInfo, func(w http.ResponseWriter, _ *http.Request) {
 		s.answer(w, api.AgentInfo{Providers: []api.ProviderInfo{{Name: "other", Issuer: "https://other"}, {Name: "corp", Issuer: "https://corp"}}})
 	})
+	mux.HandleFunc("GET "+api.PathAccessEnds, func(w http.ResponseWriter, _ *http.Request) { fmt.Fprint(w, "[]") })
 	mux.HandleFunc("GET "+api.PathCatalog, func(w http.ResponseWriter, _ *http.Request) {
 		s.answer(w, api.Catalog{Services: []api.CatalogService{
 			{Service: api.Service{Name: "db", Protocol: "postgres", Address: ":5432"}},

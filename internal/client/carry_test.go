@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/curfew-proxy/curfew/internal/net/tcpstate"
+	"github.com/curfew-proxy/curfew/internal/tunnel/tunnelhello"
 	connprobe "github.com/curfew-proxy/curfew/test/kit/probe"
 )
 
@@ -86,7 +87,7 @@ func TestResetAfterTheProgramHasClosed(t *testing.T) {
 			tunnel.settings.Protocol = protocol
 			agent := tunnel.agent
 			cfg := agent.Trust.tlsConfig(agent.Address, agent.roots, agent.cert)
-			cfg.ServerName, cfg.NextProtos = tunnel.service, []string{ALPN}
+			cfg.ServerName, cfg.NextProtos = tunnel.service, []string{tunnelhello.ByService}
 			raw := &slowWriter{Conn: dial(t, agent.Address.String())}
 			conn := tls.Client(newPatientConn(raw), cfg)
 			if err := conn.Handshake(); err != nil {

@@ -16,6 +16,7 @@ import (
 
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/internal/session"
+	"github.com/curfew-proxy/curfew/internal/tunnel/tunnelhello"
 	"github.com/curfew-proxy/curfew/test/kit/selfsigned"
 )
 
@@ -83,7 +84,7 @@ func newFakeAgent(t *testing.T, addr string) (a *fakeAgent, stop func()) {
 
 func (a *fakeAgent) accept(l net.Listener, web *webListener, running *sync.WaitGroup) {
 	cfg := &tls.Config{Certificates: []tls.Certificate{a.cert}, ClientAuth: tls.RequestClientCert,
-		MinVersion: tls.VersionTLS13, NextProtos: []string{ALPN, "http/1.1"}}
+		MinVersion: tls.VersionTLS13, NextProtos: []string{tunnelhello.ByService, "http/1.1"}}
 	for {
 		raw, err := l.Accept()
 		if err != nil {
@@ -95,7 +96,7 @@ func (a *fakeAgent) accept(l net.Listener, web *webListener, running *sync.WaitG
 				_ = raw.Close()
 				return
 			}
-			if conn.ConnectionState().NegotiatedProtocol != ALPN {
+			if conn.ConnectionState().NegotiatedProtocol != tunnelhello.ByService {
 				web.hand(conn)
 				return
 			}

@@ -19,9 +19,6 @@ import (
 	"github.com/curfew-proxy/curfew/internal/tunnel/filler"
 )
 
-// ALPN is the protocol of a tunnel whose TLS server name is its service. All agents accept that.
-const ALPN = "curfew"
-
 // Tunnel connects to one service. It is safe for concurrent use.
 type Tunnel struct {
 	// AllowOtherUsers opens the port of Serve and Run to all users of this computer. Set it before calling them.

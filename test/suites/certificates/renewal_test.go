@@ -14,6 +14,7 @@ import (
 
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/internal/client"
+	"github.com/curfew-proxy/curfew/internal/tunnel/tunnelhello"
 	"github.com/curfew-proxy/curfew/test/kit/harness"
 	"github.com/curfew-proxy/curfew/test/kit/selfsigned"
 )
@@ -150,7 +151,7 @@ func TestSeveralCertificates(t *testing.T) {
 	r := start(t, overwrite, "certificates: ["+pairIn(dir)+"]")
 	must(t, r.shows("wiki.apps.test", apps))
 	must(t, r.shows("", r.first))
-	must(t, r.shows("echo", r.first, client.ALPN))
+	must(t, r.shows("echo", r.first, tunnelhello.ByService))
 	_, files := r.CreateSession(t, "alice", harness.Timeout)
 	bundle, err := os.ReadFile(files.CA)
 	if err != nil || string(bundle) != string(selfsigned.Chain(r.first.Intermediate, r.first.Root)) {

@@ -19,7 +19,7 @@ import (
 	"time"
 
 	"github.com/curfew-proxy/curfew/agent/api"
-	"github.com/curfew-proxy/curfew/internal/client"
+	"github.com/curfew-proxy/curfew/internal/tunnel/tunnelhello"
 	"github.com/curfew-proxy/curfew/test/kit/harness"
 	"github.com/curfew-proxy/curfew/test/kit/probe"
 	"github.com/curfew-proxy/curfew/test/kit/selfsigned"
@@ -65,7 +65,7 @@ func TestClientPassesNodesThatCannotServe(t *testing.T) {
 	must(t, err)
 	defer tcp.Close()
 	must(t, tcp.SetDeadline(time.Now().Add(harness.Timeout)))
-	choosy := tls.Client(tcp, f.alice.Credentials(t).TLS(t, "any", client.ALPN, api.ALPNIfReady))
+	choosy := tls.Client(tcp, f.alice.Credentials(t).TLS(t, "any", tunnelhello.ByService, api.ALPNIfReady))
 	if !probe.IsEnd(t, choosy.Handshake()) {
 		t.Error("a node that drains takes a client that has a choice")
 	}
