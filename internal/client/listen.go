@@ -72,7 +72,7 @@ func listenWhole(port int) ([]net.Listener, error) {
 	}
 }
 
-// Listen opens the listeners for Tunnel.ServeAll at a host:port. With localhost, they are on 127.0.0.1 and ::1.
+// Listen opens the listeners for Tunnel.Serve at a host:port. With localhost, they are on 127.0.0.1 and ::1.
 func Listen(address string) ([]net.Listener, error) {
 	host, port, err := net.SplitHostPort(address)
 	if number, notANumber := strconv.Atoi(port); err == nil && notANumber == nil && host == "localhost" {
