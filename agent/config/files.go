@@ -13,9 +13,10 @@ import (
 	"reflect"
 	"runtime"
 	"slices"
+	"strings"
 
 	"github.com/curfew-proxy/curfew/agent/host/servercert"
-	"github.com/curfew-proxy/curfew/agent/identity/openid"
+	"github.com/curfew-proxy/curfew/internal/trust/jose"
 	"github.com/curfew-proxy/curfew/internal/util/textfile"
 )
 
@@ -61,7 +62,7 @@ func (d *document) checkFiles(c *Config, hooks Hooks) {
 	good := map[[2]string]bool{} // thousands of services may name one large file of authorities
 	c.eachFile(func(key, content string, path reflect.Value) {
 		if file := [2]string{content, path.String()}; !good[file] {
-			d.checkFile(key, content, path.String(), hooks)
+			d.checkFile(key, content, path.String())
 			good[file] = !d.bad[key]
 		}
 	})
@@ -78,7 +79,7 @@ func (d *document) checkFiles(c *Config, hooks Hooks) {
 }
 
 // checkFile checks a file by the tag file of its key.
-func (d *document) checkFile(key, content, path string, hooks Hooks) {
+func (d *document) checkFile(key, content, path string) {
 	if content == "pair" || content == "metadata" { // see checkPair and checkSAMLFiles
 		return
 	}
@@ -94,22 +95,24 @@ func (d *document) checkFile(key, content, path string, hooks Hooks) {
 	case "ca":
 		if !x509.NewCertPool().AppendCertsFromPEM(b) {
 			d.wrong(key, path+" has no certificate", formatHint(b, "it must have one or more, in PEM"))
+		} else if bytes.Contains(b, []byte{0}) {
+			d.warnOf(key, "a part of "+path+" is binary or UTF-16, and any certificates in that part are ignored", encodingHint)
 		}
 	case "keys":
 		const hint = "it must have the issuer's keys as a JWK Set (RFC 7517)"
 		if !json.Valid(b) {
 			d.wrong(key, path+" is not JSON", hint)
-		} else if err := hooks.CheckKeys(b); err != nil {
+		} else if _, err := jose.NewFixedKeySet(b); err != nil {
 			d.wrong(key, fmt.Sprintf("the keys in %s %v", path, err), hint)
 		}
 	case "secret":
 		if len(bytes.TrimSpace(b)) == 0 {
 			d.wrong(key, path+" is empty", "put the client secret into it")
-		} else if textfile.LooksWide(b) {
+		} else if bytes.Contains(b, []byte{0}) {
 			d.warnOf(key, path+" is binary or damaged UTF-16, and is used byte for byte", "if it is text, "+encodingHint)
 		}
 	case "client-key":
-		if err := openid.CheckClientKey(b); err != nil {
+		if _, err := jose.NewAssertionSigner(b, ""); err != nil {
 			d.wrong(key, fmt.Sprintf("%s: %v", path, err),
 				formatHint(b, "it must have a private key in PEM, and may have its certificate"))
 		}
@@ -177,5 +180,12 @@ func (d *document) readFile(key, path string, secret bool) []byte {
 		d.wrong(key, fmt.Sprintf("%s: %v", path, reason(err)), "")
 		return nil
 	}
-	return textfile.Decode(b)
+
+	if strings.HasSuffix(key, ".metadata_file") { // XML, which can have any character
+		return textfile.Decode(b)
+	}
+	if b, err = textfile.DecodeKey(b); err != nil {
+		d.wrong(key, fmt.Sprintf("%s %v", path, err), "")
+	}
+	return b
 }

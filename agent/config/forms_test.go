@@ -3,7 +3,6 @@
 package config
 
 import (
-	"errors"
 	"path/filepath"
 	"reflect"
 	"strings"
@@ -14,12 +13,10 @@ import (
 
 // savedAs has the ways in which editors and shells save a text.
 var savedAs = map[string]func(string) string{
-	"byte order mark":     func(s string) string { return "\ufeff" + s },
-	"mark in each line":   func(s string) string { return "\ufeff\ufeff" + strings.ReplaceAll(s, "\n", "\n\ufeff") },
-	"CRLF":                crlf,
-	"UTF-16 and CRLF":     func(s string) string { return inUTF16(unicode.LittleEndian, "\ufeff"+crlf(s)) },
-	"UTF-16, big-endian":  func(s string) string { return inUTF16(unicode.BigEndian, "\ufeff"+s) },
-	"UTF-16 without mark": func(s string) string { return inUTF16(unicode.LittleEndian, s) },
+	"byte order mark":    func(s string) string { return "\ufeff" + s },
+	"CRLF":               crlf,
+	"UTF-16 and CRLF":    func(s string) string { return inUTF16(unicode.LittleEndian, "\ufeff"+crlf(s)) },
+	"UTF-16, big-endian": func(s string) string { return inUTF16(unicode.BigEndian, "\ufeff"+s) },
 }
 
 func crlf(s string) string { return strings.ReplaceAll(s, "\n", "\r\n") }
@@ -81,7 +78,7 @@ var forms = map[string]struct{ text, clean string }{
 }
 
 func parseText(text string) (*Config, error) {
-	return parse("f.yaml", "/", []byte(text), Hooks{Compile: compile, CompileClaims: compile, SkipFiles: true})
+	return parse("f.yaml", "/", []byte(text), noFiles)
 }
 
 func TestFormsEqualTheCleanOne(t *testing.T) {
@@ -126,6 +123,8 @@ func TestAmbiguousFormsNameTheCause(t *testing.T) {
 		{withProvider("client_id: x, ca_file: '${CREDENTIALS_DIRECTORY}/ca'"), "is not set; add LoadCredential=ca:FILE"},
 		{withProvider("client_id: x, ca_file: '${HOME}/ca'"), "other variables and ~ are not"},
 		{savedAs["UTF-16 and CRLF"](minimal) + "name: ab\n", "only a part of it is UTF-16"},
+		{inUTF16(unicode.LittleEndian, minimal), "save it as UTF-8"},
+		{minimal + "\ufeffname: a\n", ":6:1: this line begins with a byte order mark"},
 	} {
 		if _, err := load(t, tc.text); err == nil || !strings.Contains(err.Error(), tc.want) {
 			t.Errorf("%q:\nhave %v\nwant %s", tc.text, err, tc.want)
@@ -137,7 +136,7 @@ func TestEveryKindOfFileIsDecoded(t *testing.T) {
 	cert, key := pair(t)
 	files := map[string]string{
 		"cert.pem": string(cert), "key.pem": string(key), "ca.pem": string(cert), "secret": "s3cret\n",
-		"tokens": strings.Repeat("t", minBearerToken) + "\n", "keys": `{"keys": "good"}`,
+		"tokens": strings.Repeat("t", minBearerToken) + "\n", "keys": goodKeys,
 		"curfew.yaml": "# gateway\n" + inBraces("protocol: mysql, cancel_as: {user: ü, password_file: secret}") +
 			strings.TrimPrefix(withFiles, minimal) + "webhooks: [{name: a, token_file: tokens}]\n" +
 			"machines: [{name: m, issuer: i, audience: a, subjects: [s], jwks_file: keys}]\n",
@@ -182,7 +181,7 @@ func TestWarnings(t *testing.T) {
 }
 
 func TestWordForAPolicyGetsAHint(t *testing.T) {
-	hooks := Hooks{SkipFiles: true, Compile: func(string) error { return errors.New("undeclared reference") }}
+	hooks := Hooks{SkipFiles: true, Rules: fakeRules{"undeclared reference"}}
 	_, err := parse("f.yaml", "/", []byte("services: [{name: db, upstream: 10.0.0.5:5432, allow: Yes}]"), hooks)
 	if err == nil || !strings.Contains(err.Error(), "true allows everybody") {
 		t.Error(err)

@@ -3,32 +3,29 @@
 package config
 
 import (
-	"errors"
-	"slices"
+	"bytes"
 	"strings"
 	"unicode/utf8"
 
 	"github.com/curfew-proxy/curfew/internal/util/textfile"
 )
 
-// DecodeText returns the contents of a file that a person has saved as UTF-8 without a byte order mark. It reads
-// UTF-8, UTF-16 and UTF-32, and returns anything else unchanged, such as a binary secret.
-func DecodeText(file []byte) []byte { return textfile.Decode(file) }
-
 const encodingHint = "save it as UTF-8"
 
-// refuseLostCharacters wraps the check of a policy. In a file that is not UTF-8, a name with an accent matches nobody.
-// So a policy that excludes that name would allow everybody.
-func (d *document) refuseLostCharacters(compile func(string) error) func(string) error {
-	if !slices.ContainsFunc(d.lines, func(line string) bool { return !utf8.ValidString(line) }) {
-		return compile
+// checkEncoding returns the problem of a configuration that textfile.Decode could not turn into text, or nil.
+func checkEncoding(file, text []byte) *Problem {
+	isDamaged := bytes.Contains(file, []byte{0}) && bytes.ContainsRune(text, utf8.RuneError)
+	if isDamaged || bytes.Contains(text, []byte{0}) {
+		return &Problem{Message: "is not text, or only a part of it is UTF-16", Hint: encodingHint}
 	}
-	return func(expr string) error {
-		if strings.ContainsRune(expr, utf8.RuneError) {
-			return errors.New("the file is not UTF-8, so this expression has lost a character; " + encodingHint)
+
+	for i, line := range strings.Split(string(text), "\n") {
+		if strings.HasPrefix(line, textfile.Mark) {
+			return &Problem{Line: i + 1, Column: 1, Message: "this line begins with a byte order mark",
+				Hint: "delete it; if you joined files, save each part as UTF-8 without one"}
 		}
-		return compile(expr)
 	}
+	return nil
 }
 
 // warnOfEncoding warns of the first line that is not UTF-8, unless it is a comment.

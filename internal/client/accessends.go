@@ -5,7 +5,6 @@ package client
 import (
 	"cmp"
 	"context"
-	"errors"
 	"maps"
 	"net/http"
 	"net/url"
@@ -21,7 +20,7 @@ import (
 )
 
 // AccessEnds returns when policy ends the use of a service or of its accounts, the earliest first. An empty name means
-// all services. An agent of an earlier release has no such ends.
+// all services.
 func AccessEnds(ctx context.Context, agent *Agent, service string) (ends []api.AccessEnd, err error) {
 	node, err := agent.SignedIn()
 	if err != nil {
@@ -39,9 +38,6 @@ func AccessEnds(ctx context.Context, agent *Agent, service string) (ends []api.A
 	}
 
 	err = node.do(ctx, http.MethodGet, path, nil, &ends)
-	if e, ok := errors.AsType[*api.Error](err); ok && (e.Code == api.CodeNotFound || e.Code == api.CodeInternal) {
-		return nil, nil // as in fetchCatalog
-	}
 	return ends, err
 }
 
@@ -97,7 +93,7 @@ func nameOfEnd(end api.AccessEnd) string {
 // WatchAccess calls warn 10 minutes and 1 minute before policy ends the use of a service, until ctx is done. Services
 // returns the names to ask AccessEnds for.
 func WatchAccess(ctx context.Context, agent *Agent, services func() []string, warn func(string)) {
-	w := accessWatcher{warn: warn}
+	var w accessWatcher
 
 	pause := minWatch // a short command needs no request
 	for seen := agent.Store.observe(); seen.wait(ctx, pause); {
@@ -110,7 +106,7 @@ func WatchAccess(ctx context.Context, agent *Agent, services func() []string, wa
 			complete = complete && err == nil
 			all = append(all, ends...)
 		}
-		pause = w.check(all, complete)
+		pause = w.check(all, complete, warn)
 	}
 }
 
@@ -119,12 +115,11 @@ const sameWarning = 29 * time.Second
 
 // accessWatcher decides when to warn.
 type accessWatcher struct {
-	warn   func(string)
 	warned map[string]time.Duration // the last of warnBefore that was reached, by nameOfEnd
 }
 
 // check warns if it is time, and returns when to ask again. Complete is false if a node has not answered.
-func (w *accessWatcher) check(ends []api.AccessEnd, complete bool) time.Duration {
+func (w *accessWatcher) check(ends []api.AccessEnd, complete bool, warn func(string)) time.Duration {
 	slices.SortStableFunc(ends, func(a, b api.AccessEnd) int { return cmp.Compare(a.Left, b.Left) })
 
 	next := servicesPoll // a reload can add an end
@@ -149,7 +144,7 @@ func (w *accessWatcher) check(ends []api.AccessEnd, complete bool) time.Duration
 	}
 
 	for _, group := range GroupEnds(due) {
-		w.warn(accessWarning(group))
+		warn(accessWarning(group))
 	}
 	if complete || w.warned == nil {
 		w.warned = reached

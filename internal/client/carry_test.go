@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/curfew-proxy/curfew/internal/net/tcpstate"
+	"github.com/curfew-proxy/curfew/internal/tunnel/tunnelhello"
 	connprobe "github.com/curfew-proxy/curfew/test/kit/probe"
 )
 
@@ -35,7 +36,7 @@ func TestLastBytesArriveAfterAFailedWrite(t *testing.T) {
 	in, request := io.Pipe()
 	answer, out := io.Pipe()
 	go func() {
-		_ = out.CloseWithError(tunnel.Stdio(t.Context(), in, out))
+		_ = out.CloseWithError(connectStdio(t, tunnel, in, out))
 		_ = in.Close()
 	}()
 	_, _ = request.Write(make([]byte, 16<<20))
@@ -86,7 +87,7 @@ func TestResetAfterTheProgramHasClosed(t *testing.T) {
 			tunnel.settings.Protocol = protocol
 			agent := tunnel.agent
 			cfg := agent.Trust.tlsConfig(agent.Address, agent.roots, agent.cert)
-			cfg.ServerName, cfg.NextProtos = tunnel.service, []string{ALPN}
+			cfg.ServerName, cfg.NextProtos = tunnel.service, []string{tunnelhello.ByService}
 			raw := &slowWriter{Conn: dial(t, agent.Address.String())}
 			conn := tls.Client(newPatientConn(raw), cfg)
 			if err := conn.Handshake(); err != nil {

@@ -27,6 +27,7 @@ import (
 	"github.com/curfew-proxy/curfew/internal/session"
 	"github.com/curfew-proxy/curfew/internal/session/store"
 	"github.com/curfew-proxy/curfew/internal/trust/pki"
+	"github.com/curfew-proxy/curfew/internal/util/counter"
 	"github.com/curfew-proxy/curfew/test/kit/fakeprovider"
 )
 
@@ -128,10 +129,15 @@ func TestStoredTokens(t *testing.T) {
 		sample := r.sample(t)
 		disk := openStore(t, filepath.Join(sample, "authority"), "a later boot")
 		defer disk.Close()
-		provider := &openid.Provider{}
+		provider, counts := &openid.Provider{}, &counter.Set{}
+		defer func() {
+			if len(counts.All()) > 0 {
+				t.Error(counts)
+			}
+		}()
 		tokens := must(tokenstore.New(tokenstore.Config{
 			Disk: disk, Key: must(rundir.TokenKey(filepath.Join(sample, "run"), tokenstore.KeySize))(t), Sessions: allLive{},
-			Log: slog.New(slog.NewTextHandler(t.Output(), nil)), Count: func(event string) { t.Error(event) },
+			Log: slog.New(slog.NewTextHandler(t.Output(), nil)), Counts: counts, People: noPeople{},
 			Find: func(r openid.Registration) tokenstore.Provider {
 				if r.Provider != "corp" || r.ClientID != fakeprovider.ClientID || r.Issuer == "" {
 					t.Errorf("registration: %+v", r)
@@ -215,3 +221,7 @@ func TestStoredClientDirectory(t *testing.T) {
 		keeps(t, "session", readJSON(t, agent.Store.Path("session.json")), asJSON(t, must(agent.Store.LoadSession())(t)))
 	})
 }
+
+type noPeople struct{ tokenstore.People }
+
+func (noPeople) AwaitsKey() bool { return false }

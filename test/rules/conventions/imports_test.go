@@ -35,15 +35,12 @@ var floors = set{
 
 	"gossip/...", "bpf/...", "proxy/...",
 
-	"agent/host/...", "agent/config", "agent/cluster/...", "agent/accounts/...", "agent/authz/...", "agent/kill/...",
-	"agent/identity/...", "agent/gateway/...", "agent/audit/...", "agent/control/...", "agent/daemon/...",
-	"agent/health/...", "agent",
+	"agent/host/...", "agent/config/...", "agent/cluster/...", "agent/accounts/...", "agent/authz/...",
+	"agent/kill/...", "agent/identity/...", "agent/gateway/...", "agent/audit/...", "agent/control/...",
+	"agent/daemon/...", "agent/health/...", "agent",
 
 	"cmd/...",
 }
-
-// upwards has the imports that still break that order.
-var upwards = [][2]string{{"agent/config", "agent/identity/openid"}}
 
 // floorOf returns the floor of a package. Tests, and folders that floors lacks, are above all others.
 func floorOf(name string) int {
@@ -64,11 +61,9 @@ var rules = []rule{{
 	packages:     set{"agent/...", "bpf/...", "gossip/...", "proxy/..."},
 	mayNotImport: set{"internal/client/...", "internal/connector", "internal/demo/..."},
 }, {
-	reason:   "parts know no Node: ask the members through agent/cluster/fanout and agent/cluster/roster",
-	packages: set{"..."},
-	exempt: set{"agent",
-		"agent/gateway/catalog", "agent/health", // they read its state
-		"agent/daemon/privileged", "agent/config/settings"}, // they pass its settings on
+	reason:       "parts know no Node: ask the members through agent/cluster/fanout and agent/cluster/roster",
+	packages:     set{"..."},
+	exempt:       set{"agent", "agent/gateway/catalog", "agent/gateway/fleet", "agent/gateway/certificates", "agent/health"},
 	mayNotImport: set{"agent/cluster"},
 }, {
 	reason:       "protocols work on bytes, and know no session",
@@ -86,14 +81,9 @@ var rules = []rule{{
 		"agent/kill/revocation", "agent/kill/signals", "agent/kill/scim", "agent/control/...",
 		"agent/cluster/replication/..."},
 }, {
-	reason: "this part has a Config of its own, which agent/translate.go fills from the file",
-	packages: set{"agent/audit", "agent/authz", "agent/cluster/...", "agent/control/...", "agent/gateway",
-		"agent/identity/...", "agent/kill/terminator"},
-	mayNotImport: set{"agent/config"},
-}, {
 	reason:   "the users' program needs this package, but no code of the agent's relay, policy or cluster",
 	packages: set{"cmd/curfew/cli", "cmd/curfew/top", "cmd/curfew/usercmd/...", "agent/config", "agent/control"},
-	mayNotImport: set{"agent", "agent/authz/...", "agent/cluster/...", "agent/gateway/...", "agent/kill/...", "bpf/...",
+	mayNotImport: set{"agent", "agent/control/server", "agent/authz/...", "agent/cluster/...", "agent/gateway/...", "agent/kill/...", "bpf/...",
 		"gossip/...", "proxy/..."},
 }, {
 	reason:       "commands reach the gate through the agent's parts",
@@ -114,7 +104,7 @@ func groupOfCommands(name string) rule {
 
 // brokenRule returns why a package may not import another one of this module, or "".
 func brokenRule(name, imported string) string {
-	if floorOf(imported) > floorOf(name) && !slices.Contains(upwards, [2]string{name, imported}) {
+	if floorOf(imported) > floorOf(name) {
 		return "imports point down: give the lower package a function or an interface"
 	}
 
