@@ -78,7 +78,7 @@ func (p *proxyProcess) setUpProxy() error {
 		return err
 	}
 
-	p.proxy.ContinueAfter(kill.StartOfConnectionIDs(0))
+	p.proxy.ContinueAfter(kill.FirstConnectionID())
 	p.handover.Connect(p.proxy, p.pages)
 	p.statements.proxy.Store(p.proxy)
 	p.participant.Serve = p.proxy.ServeDrill

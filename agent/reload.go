@@ -230,8 +230,7 @@ func (p *proxyProcess) prepareSignals(c *settings.Proxy) (use func(), err error)
 
 // TryReload says what a reload of the agent with a run directory would do, and changes nothing. It needs root.
 //
-// It reads the files itself, and asks the proxy process on the control socket. It sends no signal, so an agent of an
-// earlier release cannot take it for a reload.
+// It reads the files itself, and asks the proxy process on the control socket.
 func TryReload(ctx context.Context, run string) (rundir.ReloadResult, error) {
 	info, err := rundir.Running(run)
 	if err != nil {

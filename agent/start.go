@@ -200,7 +200,7 @@ func (p *proxyProcess) enterSandbox() error {
 	if int(p.initial.Owner) == os.Geteuid() {
 		return sandbox.EnterSharingUser(paths)
 	}
-	return sandbox.EnterWith(paths)
+	return sandbox.Enter(paths)
 }
 
 // close closes the parts that were opened, in reverse order.

@@ -25,7 +25,6 @@ import (
 	"github.com/curfew-proxy/curfew/agent/identity"
 	"github.com/curfew-proxy/curfew/agent/identity/apptoken"
 	"github.com/curfew-proxy/curfew/agent/identity/saml"
-	"github.com/curfew-proxy/curfew/agent/kill"
 	"github.com/curfew-proxy/curfew/internal/session"
 	"github.com/curfew-proxy/curfew/internal/session/store"
 	"github.com/curfew-proxy/curfew/internal/util/wait"
@@ -283,7 +282,7 @@ func (p *proxyProcess) takeOver() error {
 	if err != nil {
 		return err
 	}
-	p.proxy.ContinueAfter(kill.StartOfConnectionIDs(state.LastConnection))
+	p.proxy.ContinueAfter(state.LastConnection)
 	p.events.Resume(state.Events)
 	p.sshAccounts.Records.Resume(state.Certificates)
 	if err := p.terminator.ApplyEarlierLocalKills(); err != nil { // the notes stay for the next start

@@ -34,10 +34,3 @@ static __always_inline long relax_timers(void *sk)
 	err |= bpf_setsockopt(sk, SOL_TCP, TCP_USER_TIMEOUT, &timeout, sizeof(timeout));
 	return err;
 }
-
-// Earlier releases shortened the timers before a deadline. Their sockets outlast an upgrade.
-static __always_inline void disarm(void *sk, struct tag *tag)
-{
-	if (tag->armed && !relax_timers(sk))
-		tag->armed = 0;
-}

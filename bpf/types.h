@@ -30,7 +30,7 @@ struct tag {
 		__u32 listens;	    // upstream: it receives during its hold
 	};
 	__u8 leg;
-	__u8 armed; // an earlier release has shortened the TCP timers, see timers.h
+	__u8 armed; // unused; without it, pinned maps would no longer fit
 	__u8 made;  // by socket(2): it listens, or has called its peer. Others were accepted.
 	__u8 reset_lost; // the gate has dropped the last IPsec packet, which may have been the RST
 };
@@ -54,7 +54,7 @@ struct request {
 	__u64 deadline_boot_ns;
 	struct label label;
 	__u8 leg;
-	__u8 listens; // earlier releases do not ask for that, and would relay what they receive
+	__u8 listens;
 	__u8 pad[6];
 };
 
@@ -77,7 +77,7 @@ struct record {
 	__u16 remote_port;
 	__u8 leg;
 	__u8 verdict;
-	__u8 armed;
+	__u8 unused; // the programs that 324844d4 has pinned write this layout
 	__u8 held; // the sweep spares the socket, see hold_upstream
 	__s32 result; // of bpf_sock_destroy: 0 or -errno; 1 if it was not called
 	__u32 interface; // to which the socket is bound, or 0

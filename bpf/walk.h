@@ -84,18 +84,15 @@ static __always_inline int walk(struct bpf_iter__tcp *ctx, bool destroy)
 	rec.verdict = judge(tag, now, &left_ns);
 	if (rec.verdict != VERDICT_ALIVE || left_ns < WATCH_BELOW_NS)
 		want_sweep();
-	if (rec.verdict == VERDICT_ALIVE)
-		disarm(tp, tag);
-	else if (in_goodbye(tag, now))
+	if (rec.verdict != VERDICT_ALIVE && in_goodbye(tag, now))
 		rec.verdict = VERDICT_GOODBYE;
-	else
+	else if (rec.verdict != VERDICT_ALIVE)
 		rec.held = now < tag->hold_until_boot_ns;
 	if (destroy && (rec.verdict == VERDICT_ALIVE || rec.verdict == VERDICT_GOODBYE || rec.held))
 		return 0;
 	rec.cookie = bpf_get_socket_cookie(tp);
 	rec.number = tag->number;
 	rec.leg = tag->leg;
-	rec.armed = tag->armed;
 	put_addresses(&rec, skc);
 	// If the record does not fit, the kernel shows the socket again at the next read. So there must
 	// be room for the record before the socket is destroyed.

@@ -53,7 +53,6 @@ type Record struct {
 	Socket  session.Socket
 	Number  uint64 // of the session
 	Verdict Verdict
-	Armed   bool // an earlier release has shortened the TCP timers; Sweep and List undo that for live sockets
 	Outcome Outcome
 }
 
@@ -227,7 +226,6 @@ func (r *curfewRecord) record() Record {
 		},
 		Number:  r.Number,
 		Verdict: Verdict(r.Verdict),
-		Armed:   r.Armed != 0,
 		Outcome: outcomeOf(r.Result),
 	}
 }

@@ -6,8 +6,6 @@ import "time"
 
 // PathSSHCertificate answers a POST of an SSHCertificateRequest with an SSHCertificate. It needs the key of a live
 // session, and a node that serves the service. With ?account=NAME, the certificate is only for that account.
-//
-// Earlier releases ignore that, and certify all accounts of the session.
 const PathSSHCertificate = "/v1/ssh-certificate"
 
 // ALPNAccounts is offered beside the real protocol by a tunnel that no other user of the computer can reach, unless its

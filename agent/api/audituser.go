@@ -19,7 +19,7 @@ func (s AuditedSession) User() session.Identity {
 	return session.Identity{Issuer: s.Issuer, Subject: s.Subject, UserName: s.UserName, UPN: s.UPN, Email: s.Email}
 }
 
-// User returns the names of the user whom the event is about. Events of older agents have only the subject.
+// User returns the names of the user whom the event is about.
 func (e *Event) User() session.Identity {
 	return session.Identity{Issuer: e.Issuer, Subject: e.Subject, UserName: e.UserName, Email: e.Email}
 }

@@ -18,8 +18,6 @@ type ClusterConnections struct {
 }
 
 // NodeConnection is a connection with the name of its node.
-//
-// Nodes of earlier releases use the same IDs.
 type NodeConnection struct {
 	ConnectionInfo
 	Node string `json:"node"`

@@ -18,8 +18,6 @@ type ConnectorInfo struct {
 	AwaySince time.Time `json:"away_since,omitzero"`
 	// Version is what one of them claims, and Address is where a member sees it come from. Both can be a minute old.
 	// Members with too many connectors leave them empty.
-	//
-	// So do earlier releases.
 	Version string     `json:"version,omitempty"`
 	Address netip.Addr `json:"address,omitzero"`
 }
@@ -39,8 +37,6 @@ type ConnectorTokenResult struct {
 	TokenResult
 	ID string `json:"id"`
 	// Replace repeats that of the request.
-	//
-	// Earlier releases never set it.
 	Replace bool `json:"replace,omitempty"`
 	// Upstreams are those of the services that a connector with this token gets. It must allow them.
 	//
@@ -63,8 +59,6 @@ type ConnectorRevocationResult struct {
 	// Silent has the members that have not confirmed it. They learn of it when they next reach another one.
 	Silent []string `json:"silent,omitempty"`
 	// Verdict says whether access through them is over.
-	//
-	// It is missing in the answers of earlier releases.
 	Verdict *Verdict `json:"verdict,omitempty"`
 	// Running is as in KillResult.
 	Running []RunningStatement `json:"running_statements,omitempty"`

@@ -91,11 +91,9 @@ type ReloadTrial struct {
 	Cut          *ReloadCuts `json:"cut,omitempty"`
 	Warnings     []string    `json:"warnings,omitempty"` // who would be locked out, and what they must do
 
-	// RestartHint says how to apply the keys that need a restart. It is empty from earlier releases.
+	// RestartHint says how to apply the keys that need a restart.
 	RestartHint string `json:"restart_hint,omitempty"`
 
 	// Access says who would gain or lose a service.
-	//
-	// It is nil from earlier releases.
 	Access *AccessChanges `json:"access,omitempty"`
 }

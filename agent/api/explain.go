@@ -53,8 +53,6 @@ type NodeExplanation struct {
 	// Omitted counts the sessions that are missing because of a limit on the work or the answer.
 	Omitted int `json:"omitted_sessions,omitempty"`
 	// WayAround is advice, and has no effect on any answer.
-	//
-	// It is missing from earlier releases.
 	WayAround WayAround `json:"way_around,omitzero"`
 }
 

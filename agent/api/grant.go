@@ -61,8 +61,6 @@ type GrantResult struct {
 	// Unconfirmed names the running nodes that have not stored it yet.
 	Unconfirmed []string `json:"unconfirmed_nodes,omitempty"`
 	// Revoke is the request that ends this grant and the person's others of the same name.
-	//
-	// Agents of earlier releases leave it empty. They revoke only by ID.
 	Revoke RevokeRequest `json:"revoke,omitzero"`
 }
 

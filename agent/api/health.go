@@ -11,7 +11,7 @@ const (
 
 // Health is what a member publishes about itself.
 //
-// It is empty for a member of an earlier release.
+// It is empty until a new member has published it.
 type Health struct {
 	Enforcement string   `json:"enforcement,omitempty"`
 	Layers      []string `json:"layers,omitempty"` // as in Status

@@ -4,7 +4,8 @@ package api
 
 import "errors"
 
-// Agents of earlier releases send and store no verdict. The methods called Judged then ask Judge themselves.
+// Stored records of earlier releases have no verdict, and neither has a result that the agent is still making. The
+// methods called Judged then ask Judge themselves.
 
 // Judged returns the verdict on a kill. A dry run fails only if a node was not asked.
 func (r KillResult) Judged(req KillRequest) Verdict {

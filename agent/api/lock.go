@@ -78,8 +78,6 @@ type UnlockResult struct {
 	Nodes      []KilledNode `json:"nodes,omitempty"`
 	Unrecorded string       `json:"unrecorded,omitempty"` // as in KillResult
 	// Verdict says whether all nodes have lifted the locks.
-	//
-	// It is nil from agents of earlier releases: see Judged.
 	Verdict *Verdict `json:"verdict,omitempty"`
 }
 
@@ -125,16 +123,6 @@ type CreatedSession struct {
 	ID      session.ID `json:"id"`
 	Subject string     `json:"subject"`
 	Creator string     `json:"creator"` // as lists show the name
-}
-
-// Outdated returns the names of the nodes that are too old for locks, and for the authentication after a kill.
-func (r *KillResult) Outdated() (names []string) {
-	for _, n := range r.Nodes {
-		if n.Outdated {
-			names = append(names, n.Name)
-		}
-	}
-	return names
 }
 
 // AuditedLock is a lock in the audit trail, with up to 25 of its users.

@@ -7,8 +7,6 @@ import (
 	"strings"
 )
 
-// Agents of earlier releases ignore the node in a query. So the caller also selects from the answer.
-
 // isNode reports whether a name is that of the wanted node. An empty wanted name stands for all.
 func isNode(name, wanted string) bool { return wanted == "" || strings.EqualFold(name, wanted) }
 
@@ -16,8 +14,8 @@ func keepNode(names []string, node string) []string {
 	return slices.DeleteFunc(names, func(name string) bool { return !isNode(name, node) })
 }
 
-// MatchesServiceNode is the part of Matches that earlier releases lack. It leaves out the records about a service of
-// the same name at another node.
+// MatchesServiceNode is the part of Matches that leaves out the records about a service of the same name at another
+// node.
 func (q *AuditQuery) MatchesServiceNode(r *AuditRecord) bool {
 	node := q.ServiceNode
 	isThere := func(name string) bool { return strings.EqualFold(name, q.Service+"."+node) }

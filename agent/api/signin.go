@@ -134,8 +134,6 @@ type LoggedOut struct {
 	// Shared comes with Irrevocable if revoking the tokens might have ended another session of the user.
 	Shared bool `json:"shared,omitempty"`
 	// Unconfirmed means that something of the session may be left. Verdict says what, in words for its user.
-	//
-	// Agents of earlier releases send no Verdict: see Judged.
 	Unconfirmed bool     `json:"unconfirmed,omitempty"`
 	Verdict     *Verdict `json:"verdict,omitempty"`
 	// Provider is a page that signs the user's browser out at the provider, if the client requested that. It works once, and only for

@@ -93,7 +93,7 @@ func (n *Node) admit(ctx context.Context, conn *mesh.JoinConn) {
 		return
 	}
 
-	name, id, err := n.cfg.Identity.AdmitIf(peeked, func(name string) error { return n.checkName(ctx, name) })
+	name, id, err := n.cfg.Identity.Admit(peeked, func(name string) error { return n.checkName(ctx, name) })
 	if err != nil {
 		n.cfg.Log.Warn("a node could not join", "name", name, "from", conn.RemoteAddr(), "error", err)
 		n.cfg.Counts.Part("pki").Inc("join_refused")

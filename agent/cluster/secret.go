@@ -37,7 +37,7 @@ func (e Enrolment) joinBySecret(copied bool) error {
 		return err
 	}
 
-	return e.Identity.JoinBySecretWithout(leftBehind(members), e.Secret, copied, func() error {
+	return e.Identity.JoinBySecret(leftBehind(members), e.Secret, copied, func() error {
 		e.Log.Info("joining by the cluster's secret, with a new key", "moved", copied)
 		if err := standing.StartAfresh(e.Dir); err != nil {
 			return err

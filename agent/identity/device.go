@@ -98,7 +98,7 @@ func (l *logins) pollDevice(ctx context.Context, key session.Key, handle string)
 	if lg.stage == exchanging { // only this goroutine changes the stage now
 		// The client may hang up, but the answer can have tokens.
 		pollCtx, cancel := context.WithTimeout(context.WithoutCancel(ctx), jose.Timeout)
-		s, err := lg.device.provider.PollDeviceWith(pollCtx, lg.device.code, lg.request.CodeVerifier)
+		s, err := lg.device.provider.PollDevice(pollCtx, lg.device.code, lg.request.CodeVerifier)
 		cancel()
 		if pending, err := l.recordPoll(lg, s, err); pending != nil || err != nil {
 			return session.Session{}, pending, err

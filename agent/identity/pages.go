@@ -121,7 +121,7 @@ func (h *Handler) receive(w http.ResponseWriter, r *http.Request) (string, error
 		h.cfg.Counts.Inc(EventCallbackUnknown)
 		return "", errLoginGone
 	}
-	answer := receiver.ReceiveFor(r.Context(), request, r.PostForm)
+	answer := receiver.Receive(r.Context(), request, r.PostForm)
 	answer.Set("state", state)
 	return r.URL.Path + "?" + answer.Encode(), nil
 }

@@ -44,7 +44,7 @@ type deviceProvider interface {
 	Provider
 	AllowsDevice() bool // by the configuration
 	AuthorizeDevice(ctx context.Context) (openid.DeviceAuthorization, error)
-	PollDeviceWith(ctx context.Context, deviceCode, codeVerifier string) (openid.SignIn, error)
+	PollDevice(ctx context.Context, deviceCode, codeVerifier string) (openid.SignIn, error)
 }
 
 // devicesOf returns p as a deviceProvider, and whether it may sign users in with a code.
@@ -55,6 +55,6 @@ func devicesOf(p Provider) (d deviceProvider, allowed bool) {
 
 // formReceiver is a Provider whose answers arrive as forms that the browser posts from the provider's site.
 type formReceiver interface {
-	// ReceiveFor checks the answer to a request. It returns the parameters for the callback: code or error.
-	ReceiveFor(ctx context.Context, r openid.AuthRequest, form url.Values) url.Values
+	// Receive checks the answer to a request. It returns the parameters for the callback: code or error.
+	Receive(ctx context.Context, r openid.AuthRequest, form url.Values) url.Values
 }

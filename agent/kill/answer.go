@@ -23,9 +23,9 @@ type statementsAnswer struct {
 	// NotVisible counts the statements with that outcome, and NotVisibleList has the newest.
 	NotVisible     int                    `json:"not_visible,omitempty"`
 	NotVisibleList []api.RunningStatement `json:"not_visible_list,omitempty"`
-	// Finished counts those that may have committed during the order. Earlier releases do not send it.
+	// Finished counts those that may have committed during the order.
 	Finished int `json:"finished,omitempty"`
-	// Cancelling says that an attempt to stop some of MayRun is under way. Earlier releases do not send it.
+	// Cancelling says that an attempt to stop some of MayRun is under way.
 	Cancelling bool `json:"cancelling,omitempty"`
 }
 
@@ -41,7 +41,7 @@ type answer struct {
 	Cut *api.KillResult `json:"cut,omitempty"`
 	// Requests counts the web requests that have ended for Revoked.
 	Requests int `json:"requests,omitempty"`
-	// Held has the grants that are still in force for Revoked. Earlier releases do not send it.
+	// Held has the grants that are still in force for Revoked.
 	Held []api.Grant `json:"held,omitempty"`
 	// Removed has the statements that removed nodes have left, as far as this node knows them.
 	Removed removedAnswers `json:"removed,omitempty"`
@@ -51,7 +51,7 @@ type answer struct {
 	Connections []api.KilledConnection `json:"connections,omitempty"`
 	Used        []string               `json:"used,omitempty"`
 	UsedSince   time.Time              `json:"used_since,omitzero"`
-	// UsedIsGone says that the node no longer has an SSH or Kubernetes service in Used. Earlier releases do not send it.
+	// UsedIsGone says that the node no longer has an SSH or Kubernetes service in Used.
 	UsedIsGone bool `json:"used_is_gone,omitempty"`
 
 	from   roster.Member
@@ -98,7 +98,7 @@ func (a answer) valid() bool {
 		a.NotVisible >= 0 && a.Finished >= 0 && len(a.NotVisibleList) <= maxRunning && validProcesses(a.Processes)
 }
 
-// answers has the answers of the members. A node of an earlier release has none.
+// answers has the answers of the members.
 type answers map[roster.ID]answer
 
 // removedAnswers has the answers for removed nodes by name. Namesakes share one, which has the statements of all.

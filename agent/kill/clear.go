@@ -24,7 +24,7 @@ type clearance struct {
 func (x *Executor) Clear(ctx context.Context, req api.ClearRequest, by api.Caller) api.ClearResult {
 	res := api.ClearResult{Cleared: []api.RunningStatement{}}
 	for r := range askToClear.Ask(ctx, x.Fanout, x.Fanout.Members.All(), clearance{req, by}) {
-		if r.Silent() || r.TooOld() {
+		if r.Silent() {
 			res.Silent = append(res.Silent, r.Name)
 		}
 		for _, s := range r.Answer {

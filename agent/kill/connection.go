@@ -18,16 +18,11 @@ import (
 	"github.com/curfew-proxy/curfew/internal/session"
 )
 
-// minUniqueID is above the IDs of earlier releases, which count their connections from 1 on each node.
-const minUniqueID = 1_000_000_000
-
-// StartOfConnectionIDs returns where a process begins to count its connections. Last is the last ID before an upgrade,
-// or zero. The start is random, so that an ID from another node, or from before a restart, names no stranger's connection.
-func StartOfConnectionIDs(last uint64) uint64 {
-	if last >= minUniqueID {
-		return last
-	}
-	return minUniqueID + rand.Uint64N(8*minUniqueID)
+// FirstConnectionID returns where an agent begins to count its connections. It is random, so that an ID from another
+// node, or from before a restart, names no stranger's connection.
+func FirstConnectionID() uint64 {
+	const least = 1_000_000_000
+	return least + rand.Uint64N(8*least)
 }
 
 // killConnection ends one connection on any node. Its session goes on.

@@ -140,7 +140,7 @@ func Open(instance string, pids ...int) (_ *Marks, err error) {
 
 	pinned := map[string]**ebpf.Map{
 		"marks": &m.maps.Marks, "claims": &m.maps.Claims,
-		"owners": &m.maps.Owners, "counts": &m.maps.Counts, "ended": &m.maps.Ended,
+		"owners": &m.maps.Owners, "counts": &m.maps.Counts, "ended": &m.maps.Ended, "accounts": &m.maps.Accounts,
 	}
 	for name, field := range pinned {
 		if *field, err = ebpf.LoadPinnedMap(filepath.Join(dir, name), nil); err != nil {
@@ -151,18 +151,12 @@ func Open(instance string, pids ...int) (_ *Marks, err error) {
 		return nil, err
 	}
 
-	// An earlier release may have pinned no accounts, and fewer iterators.
-	m.maps.Accounts, err = ebpf.LoadPinnedMap(filepath.Join(dir, "accounts"), nil)
-	if err != nil && !errors.Is(err, os.ErrNotExist) {
-		return nil, err
-	}
 	for _, name := range iterators {
 		iterator, err := bpffs.LoadIter(filepath.Join(dir, name))
-		if err == nil {
-			m.links[name] = iterator
-		} else if name == "list" || !errors.Is(err, os.ErrNotExist) {
+		if err != nil {
 			return nil, err
 		}
+		m.links[name] = iterator
 	}
 	return m, nil
 }
@@ -175,20 +169,11 @@ func (m *Marks) Renew(instance string) error {
 	}
 
 	m.mu.Lock()
-	m.maps.Accounts, other.maps.Accounts = other.maps.Accounts, m.maps.Accounts
 	m.trap, other.trap = other.trap, m.trap
 	m.links, other.links = other.links, m.links
 	m.mu.Unlock()
 
 	return other.Close()
-}
-
-// FindsShared is false while the programs are those of a release that cannot tell shared processes from others.
-func (m *Marks) FindsShared() bool {
-	m.mu.RLock()
-	defer m.mu.RUnlock()
-
-	return m.links["survey"] != nil
 }
 
 // Close releases the descriptors. What is pinned goes on working.

@@ -72,12 +72,9 @@ func (m *Marks) Processes() ([]Process, error) {
 }
 
 // Survey is Processes with all fields, and with the processes that have no mark. Their Login is zero. It takes longer.
-// With the pins of a release that has no survey, it is the same as Processes.
 func (m *Marks) Survey() ([]Process, error) {
 	records, err := iterate[marksFacts](m, "survey")
-	if errors.Is(err, errOldPins) {
-		return m.Processes()
-	} else if err != nil {
+	if err != nil {
 		return nil, err
 	}
 	return mergeThreads(classify(records, cgroupOf)), nil
@@ -98,18 +95,12 @@ func mergeThreads(threads []Process) (all []Process) {
 	return all
 }
 
-var errOldPins = errors.New("the kernel has the programs of an earlier release (hint: run curfew upgrade)")
-
 // iterate runs an iterator, and returns its output.
 func iterate[Record any](m *Marks, name string) (records []Record, err error) {
 	m.mu.RLock()
 	defer m.mu.RUnlock()
 
-	iterator, exists := m.links[name].(*link.Iter)
-	if !exists {
-		return nil, errOldPins
-	}
-	output, err := iterator.Open()
+	output, err := m.links[name].(*link.Iter).Open()
 	if err != nil {
 		return nil, fmt.Errorf("list processes: %w", err)
 	}

@@ -67,7 +67,7 @@ func (m *Marks) Login(id uint64) (l Login, found bool, err error) {
 	err = errors.Join(
 		unlessMissing("read the counts of a login", m.maps.Counts.Lookup(&id, &counts)),
 		unlessMissing("read the end of a login", m.maps.Ended.Lookup(&id, &ended)),
-		m.withAccounts(func(records *ebpf.Map) error { return records.Lookup(&id, &accounts) }))
+		unlessMissing("access the accounts of a login", m.maps.Accounts.Lookup(&id, &accounts)))
 
 	data := owner.Data[:min(int(owner.Size), MaxOwner)]
 	return Login{
@@ -75,17 +75,6 @@ func (m *Marks) Login(id uint64) (l Login, found bool, err error) {
 		Ended: session.Instant(ended), Forks: counts.Forks, Lost: counts.Lost,
 		Accounts: accounts.Uids[:min(int(accounts.Count), len(accounts.Uids))],
 	}, err == nil, err
-}
-
-// withAccounts does nothing while the pins are those of a release without that map.
-func (m *Marks) withAccounts(use func(*ebpf.Map) error) error {
-	m.mu.RLock()
-	defer m.mu.RUnlock()
-
-	if m.maps.Accounts == nil {
-		return nil
-	}
-	return unlessMissing("access the accounts of a login", use(m.maps.Accounts))
 }
 
 // Logins returns all records, in no order.
@@ -124,7 +113,7 @@ func (m *Marks) Delete(id uint64) error {
 			return err
 		}
 	}
-	return m.withAccounts(func(records *ebpf.Map) error { return records.Delete(&id) })
+	return unlessMissing("access the accounts of a login", m.maps.Accounts.Delete(&id))
 }
 
 // Claim makes the kernel mark what sshd starts for a socket. A socket can be claimed only once.

@@ -127,7 +127,7 @@ func cluster(t *testing.T, now func() time.Time) (authority, node *pki.Identity)
 			return nil, err
 		}
 		here, there := net.Pipe()
-		go func() { _, _, _ = authority.Admit(there) }() // Join gets the error
+		go func() { _, _, _ = authority.Admit(there, func(string) error { return nil }) }() // Join gets the error
 		return here, verify(chainOf(t, shown))
 	}, func(string, string) error { return nil })
 	if err != nil {

@@ -120,7 +120,7 @@ type Config struct {
 	Clock session.Clock
 	Log   *slog.Logger
 	// Dir is for the entries, and SlotDir for the slots. SlotDir should be in memory. If it cannot be used, the slots
-	// go to Dir: the privileged process of an earlier release starts the new proxy process without making SlotDir.
+	// go to Dir.
 	Dir, SlotDir string
 	// BootID differs after each start of the host.
 	BootID string

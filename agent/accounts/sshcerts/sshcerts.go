@@ -104,7 +104,7 @@ func (e *Exchange) swap(ctx context.Context, h sshledger.Holder) (complete bool)
 	return complete
 }
 
-// State is what an upgrade hands over. An earlier release leaves it zero.
+// State is what an upgrade hands over.
 type State struct {
 	Records      []sshledger.Records
 	CompleteFrom session.Instant

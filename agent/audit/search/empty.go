@@ -14,7 +14,7 @@ import (
 	"github.com/curfew-proxy/curfew/internal/util/listing"
 )
 
-// coverage says what a node could have found. Earlier releases send only Services.
+// coverage says what a node could have found.
 type coverage struct {
 	// Services has the names in the node's trail that are equal or similar to the service of the query.
 	Services []string `json:"services,omitempty"`
@@ -29,9 +29,6 @@ func (snap *snapshot) coverage(q *filter) coverage {
 	c := coverage{KnowsNames: q.knowsNames(), Begins: snap.begins()}
 	if q.Service != "" {
 		c.Services = nearNames(q.Service, snap.index.services)
-	}
-	if plain := servicename.Plain(q.Service); snap.index.services[plain] { // earlier releases look only for this
-		c.Services = append(c.Services, plain)
 	}
 	return c
 }

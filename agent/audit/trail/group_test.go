@@ -30,7 +30,7 @@ func servedWithin(t *testing.T, dir string, window time.Duration) *Client {
 	w.window = window
 	ctx, stop := context.WithCancel(t.Context())
 	var running sync.WaitGroup
-	running.Go(func() { _ = Serve(ctx, server, w, slog.New(slog.DiscardHandler)) })
+	running.Go(func() { _ = runService(ctx, server, w, slog.New(slog.DiscardHandler)) })
 	running.Go(func() { _ = c.Run(ctx) })
 	t.Cleanup(func() { stop(); running.Wait() })
 	return c

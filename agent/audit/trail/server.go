@@ -7,7 +7,6 @@ package trail
 import (
 	"bytes"
 	"cmp"
-	"context"
 	"errors"
 	"fmt"
 	"io"
@@ -48,17 +47,6 @@ func Pair() (server, client *os.File, err error) {
 		return nil, nil, fmt.Errorf("audit trail: %w", os.NewSyscallError("socketpair", err))
 	}
 	return os.NewFile(uintptr(fds[0]), "audit-server"), os.NewFile(uintptr(fds[1]), "audit-client"), nil
-}
-
-// Serve writes the records that arrive at the server's end of a Pair, and deletes those that expire, until ctx is done.
-// It then writes the records that have arrived, and closes the end and the writer.
-func Serve(ctx context.Context, end *os.File, w *Writer, log *slog.Logger) error {
-	s := NewService(w, log)
-	err := errors.Join(s.Add(end), end.Close())
-	if err == nil {
-		<-ctx.Done()
-	}
-	return errors.Join(err, s.Close())
 }
 
 // server writes the records of the proxy process. It answers each when it is on the disk or lost.

@@ -8,6 +8,7 @@ import (
 	"context"
 	"errors"
 	"log/slog"
+	"os"
 	"strings"
 	"syscall"
 	"testing"
@@ -28,7 +29,7 @@ func TestServeWritesWhatHasArrived(t *testing.T) {
 	ctx, stop := context.WithCancel(t.Context())
 	defer stop()
 	w, done := open(t, config(dir)), make(chan error, 1)
-	go func() { done <- Serve(ctx, server, w, slog.New(slog.DiscardHandler)) }()
+	go func() { done <- runService(ctx, server, w, slog.New(slog.DiscardHandler)) }()
 	send := func(m []byte) {
 		if _, err := end.Write(m); err != nil {
 			t.Fatal(err)
@@ -98,4 +99,14 @@ func TestFullDiskIsNoProblemOnceItHasRoom(t *testing.T) {
 	if err := c.Health(); err != nil || len(c.queue) != 1 {
 		t.Errorf("with room: %v, and %d records about the gap", err, len(c.queue))
 	}
+}
+
+// runService runs a Service for one end of a Pair until ctx is done.
+func runService(ctx context.Context, end *os.File, w *Writer, log *slog.Logger) error {
+	s := NewService(w, log)
+	err := errors.Join(s.Add(end), end.Close())
+	if err == nil {
+		<-ctx.Done()
+	}
+	return errors.Join(err, s.Close())
 }

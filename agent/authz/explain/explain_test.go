@@ -38,6 +38,7 @@ func must(t *testing.T, err error) {
 
 // newNode returns a node without a cluster, whose service db is for the group dba.
 func newNode(t *testing.T, db config.Service, accounts ...authz.AccountRule) *Explainer {
+	db.Name = "db"
 	table, err := session.NewTable(session.TableConfig{Clock: stillClock{}})
 	must(t, err)
 

@@ -24,7 +24,7 @@ const maxDiskError = 400
 var askUnstored = fanout.Raw{Kind: fanout.KindUnstored}
 
 // watchDisks asks the other nodes after a delay whether they have failed to store an order since began. Stop ends that,
-// and returns their errors by ID. Nodes of earlier releases report none.
+// and returns their errors by ID.
 func (c *Confirmer) watchDisks(ctx context.Context, began session.Instant,
 	delay time.Duration) (stop func() map[roster.ID]string) {
 	ctx, cancel := context.WithCancel(ctx)

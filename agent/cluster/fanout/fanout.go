@@ -11,7 +11,6 @@
 //	question.go  questions, and their encoding
 //	reply.go     asking many members at once
 //	kinds.go     the questions that are older than topics
-//	byname.go    for released functions, which know members by name
 package fanout
 
 import (

@@ -31,8 +31,8 @@ func (r Reply[A]) Stopped() bool { return errors.Is(r.Err, ErrStopped) }
 // TooOld reports whether the member runs a release that does not know the question.
 func (r Reply[A]) TooOld() bool { return IsTooOld(r.Err) }
 
-// Silent reports whether the member may be running, and has given no usable answer.
-func (r Reply[A]) Silent() bool { return r.Err != nil && !r.Stopped() && !r.TooOld() }
+// Silent reports whether the member may be running, and has given no usable answer. That includes TooOld.
+func (r Reply[A]) Silent() bool { return r.Err != nil && !r.Stopped() }
 
 // Ask asks some members at the same time, and yields one reply for each as they arrive. The members can include this
 // node. It does not wait for those that are stopped or known to be down. Nothing is sent before the loop begins.

@@ -44,7 +44,7 @@ func newMembers(t *testing.T, secret string) (first, second, third *Keeper) {
 		must(t, os.Chmod(dir, 0o700))
 		identity, err := pki.Open(pki.Config{Dir: dir, Name: fmt.Sprint("node", i), Hosts: func() []string { return nil }})
 		must(t, err)
-		must(t, identity.JoinBySecretWithout(nil, strings.Repeat(secret, 32), false, func() error { return nil }))
+		must(t, identity.JoinBySecret(nil, strings.Repeat(secret, 32), false, func() error { return nil }))
 
 		table, err := session.NewTable(session.TableConfig{Clock: stoppedClock{}})
 		must(t, err)

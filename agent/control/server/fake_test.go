@@ -21,6 +21,7 @@ import (
 
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/agent/cluster/fanout"
+	"github.com/curfew-proxy/curfew/agent/config"
 	"github.com/curfew-proxy/curfew/agent/config/settings"
 	"github.com/curfew-proxy/curfew/internal/session"
 )
@@ -156,7 +157,7 @@ func discard() *slog.Logger { return slog.New(slog.DiscardHandler) }
 
 // newTest is New with defaults for an agent that this user has started, without a cluster.
 func newTest(c Config) *Server {
-	c.Settings = settings.NewLive(&settings.Proxy{Owner: uint32(os.Geteuid())})
+	c.Settings = settings.NewLive(&settings.Proxy{Config: config.Default(), Owner: uint32(os.Geteuid())})
 	c.Fanout = cmp.Or(c.Fanout, fanout.Alone("", ""))
 	c.Places = cmp.Or[Places](c.Places, places{})
 	c.Metrics = cmp.Or(c.Metrics, http.NotFoundHandler())

@@ -65,7 +65,7 @@ const (
 	kindCancel                      // proxy.CancelName -> decision
 	kindStop                        // end all connections, and exit
 	kindAccounts                    // []proxy.CancelAccount
-	kindDeadline                    // deadline; only with process.MovesDeadlines
+	kindDeadline                    // deadline
 	kindFreeLocks                   // the ID of a connection; only with begun.Patient
 )
 
@@ -87,7 +87,7 @@ type process struct {
 	Since       session.Instant // when it gave up the sessions
 	Connections []connection
 	Requests    []request
-	// MovesDeadlines means that it knows kindDeadline. Earlier releases would close the link.
+	// MovesDeadlines is always true. Without it, a successor of 324844d4 sends no kindDeadline.
 	MovesDeadlines bool
 }
 
@@ -103,12 +103,12 @@ type connection struct {
 	Deadline, Since  session.Instant
 	Passive, Both    bool
 	Cancels          bool // its relay is a session.Canceller
-	Database         bool // earlier releases do not send it
+	Database         bool
 	Announced        bool // a proxy.Observer has heard of it
 	Activity         activity
 	Accounts         []string
 	Grants           []string
-	Tunnel           session.TunnelID     // earlier releases do not send it
+	Tunnel           session.TunnelID
 	End              session.Instant      // see session.Connection.SetEnd
 	Why              *fault               // of that end
 	EngineEnds       map[string]time.Time // see authz.Authorizer.EngineEnds

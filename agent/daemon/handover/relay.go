@@ -38,8 +38,6 @@ type relay struct {
 	ended   chan struct{} // closed when nothing reads the link any more
 	kept    bool          // it was detached, so it goes on; valid after ended
 
-	movesDeadlines bool // see process
-
 	// asked is the session.Instant of the first order since the process was last heard, or zero.
 	asked atomic.Int64
 
@@ -54,7 +52,7 @@ func (s *Switch) addRelay(l *link, m *process) {
 	l.maxBody = maxFromRelay
 	r := &relay{owner: s, link: l, pid: m.PID, version: m.Version, since: min(m.Since, s.cfg.Clock.Boot()),
 		ended: make(chan struct{}), conns: make(map[uint64]*standIn, len(m.Connections)),
-		requests: map[uint64]*authz.OpenRequest{}, movesDeadlines: m.MovesDeadlines}
+		requests: map[uint64]*authz.OpenRequest{}}
 	r.tellAccounts()
 	for i := range m.Connections {
 		if err := r.adopt(&m.Connections[i]); err != nil {
@@ -199,7 +197,7 @@ func (s *Switch) detachRelays() []*relay {
 
 // describe returns a detached process for the next one.
 func (r *relay) describe() process {
-	p := process{PID: r.pid, Version: r.version, Since: r.since, MovesDeadlines: r.movesDeadlines}
+	p := process{PID: r.pid, Version: r.version, Since: r.since, MovesDeadlines: true}
 	for _, c := range r.standIns() {
 		p.Connections = append(p.Connections, c.describe())
 	}

@@ -159,12 +159,9 @@ func (c *standIn) close(reason session.Reason, err error) {
 // Abort implements session.Relay.
 func (c *standIn) Abort() { _ = c.relay.link.tell(kindAbort, c.record.ID) } // the reader notices the end of the link
 
-// MoveDeadline is for the terminator. The sockets of an earlier release keep their deadline in the kernel, so only the
-// terminator's timer ends them sooner.
+// MoveDeadline is for the terminator.
 func (c *standIn) MoveDeadline(at session.Instant) {
-	if c.relay.movesDeadlines {
-		_ = c.relay.link.tell(kindDeadline, deadline{c.record.ID, at}) // the reader notices the end of the link
-	}
+	_ = c.relay.link.tell(kindDeadline, deadline{c.record.ID, at}) // the reader notices the end of the link
 }
 
 // Goodbye implements session.Relay. Clients are told through End.

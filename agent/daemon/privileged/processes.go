@@ -87,10 +87,6 @@ func (t *processTracking) resume(inUse *enforcer.Settings) {
 	}
 
 	marks, err := procmark.Open(instance(t.fixed.config()))
-	spares := slices.ContainsFunc(c.Services, func(s config.Service) bool { return s.SpareShared })
-	if err == nil && spares && !marks.FindsShared() { // this cannot wait, because a kill would end containers
-		t.renew(marks)
-	}
 	if err != nil || t.start(marks, tracked) != nil { // the upgrade can have added the setting
 		t.follow(inUse)
 		return

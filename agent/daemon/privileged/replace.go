@@ -220,7 +220,6 @@ func (in *inheritance) open(o Options) (e *process, err error) {
 		}
 	}
 	e.socket = rundir.ResumeControl(e.Socket, listener, lock)
-	e.makeSlotDir() // an earlier release has none
 	if err := e.openTrail(in.Limits); err != nil {
 		return nil, err
 	}

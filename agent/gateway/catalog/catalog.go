@@ -25,7 +25,7 @@ import (
 type Member struct {
 	ID, Name  string
 	Reachable bool
-	*Offer    // nil for a member of an earlier release
+	*Offer    // nil until a new member has published it
 }
 
 // Catalog is the cluster at one moment. It is immutable, and safe for concurrent use.

@@ -12,7 +12,7 @@ import (
 	"github.com/curfew-proxy/curfew/internal/util/listing"
 )
 
-// knownAs returns the addresses of all replicas. Some may be of an earlier release, or not reloaded yet. A name that
+// knownAs returns the addresses of all replicas. Some may not be reloaded yet. A name that
 // leads to several servers has none: they stay with NAME.NODE.
 func (c *Catalog) knownAs(e entry) *[]string {
 	var all []string

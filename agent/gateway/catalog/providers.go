@@ -75,7 +75,7 @@ func (c *Catalog) Timeouts() (list []time.Duration) {
 	return list
 }
 
-// Retired implements revocation.Providers. A member of an earlier release may have any provider.
+// Retired implements revocation.Providers. A member without an offer may have any provider.
 func (c *Catalog) Retired(origin, issuer string) bool {
 	if c.byID[origin] != nil {
 		return false

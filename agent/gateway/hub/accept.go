@@ -52,7 +52,7 @@ func (h *Hub) Accept(conn net.Conn, leaf *x509.Certificate, source netip.AddrPor
 	} else {
 		claims, err = h.welcome(ctx, hello, leaf, &w)
 	}
-	if err == nil && hello.Join == nil && hello.Spare && hello.Process != "" {
+	if err == nil && hello.Join == nil && hello.Spare {
 		w.ProbeEvery = h.cfg.Settings.Load().KeepAlive
 		err = h.refuseCopy(ctx, claims.Name, processOf(hello, leaf), source.Addr())
 		w.Duplicate = errors.Is(err, errDuplicate)

@@ -32,9 +32,9 @@ type callback struct {
 	delay time.Duration // see delayEach
 }
 
-// newCallback returns nil if the connector knows no callbacks, or has too many. Hub.mu must be held.
+// newCallback returns nil if the connector has too many. Hub.mu must be held.
 func (h *host) newCallback(via *spare) *callback {
-	if via.id == "" || len(h.callbacks) >= dialout.MaxCallbacks {
+	if len(h.callbacks) >= dialout.MaxCallbacks {
 		return nil
 	}
 

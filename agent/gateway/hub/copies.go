@@ -44,9 +44,9 @@ func processOf(hello dialout.Hello, leaf *x509.Certificate) process {
 	return process{instance: InstanceOf(leaf), id: fmt.Sprintf("%.32s", hello.Process), renamed: hello.Renamed}
 }
 
-// isRival reports whether a spare is from another process with the same key. Earlier releases do not tell.
+// isRival reports whether a spare is from another process with the same key.
 func (p process) isRival(s *spare) bool {
-	return s.instance == p.instance && s.id != p.id && s.id != "" && p.id != ""
+	return s.instance == p.instance && s.id != p.id
 }
 
 // refusedCopy describes two hosts with one key.

@@ -46,6 +46,7 @@ func TestNewOriginsArePublishedSeldomAndStored(t *testing.T) {
 		}
 
 		restarted := New(h.cfg)
+		restarted.Connect(agent)
 		restarted.Load()
 		if got := restarted.hosts[claimsOf(0).Name].Origin; got != origin(120) {
 			t.Errorf("after a restart: %v", got)

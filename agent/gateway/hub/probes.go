@@ -19,10 +19,10 @@ import (
 
 // probes is the state of one spare's probes.
 type probes struct {
-	every    time.Duration // zero: the connector knows no probes
-	due      time.Time     // of the next one
-	sent     time.Time     // of the open one, or zero
-	answered time.Time     // of the last answer
+	every    time.Duration
+	due      time.Time // of the next one
+	sent     time.Time // of the open one, or zero
+	answered time.Time // of the last answer
 }
 
 // newProbes makes the first probe due at a random time, so that the spares of a connector take turns.
@@ -69,7 +69,7 @@ func (h *Hub) probeDue(now time.Time) (left int) {
 
 		for i, s := range host.spares {
 			switch {
-			case s.probes.every == 0 || s.probes.isOpen() || s.probes.due.Sub(now) > passEvery(s.probes.every)/2:
+			case s.probes.isOpen() || s.probes.due.Sub(now) > passEvery(s.probes.every)/2:
 			case slices.ContainsFunc(host.spares[:i], s.isOfSameProcess):
 				s.probes.due = now.Add(s.probes.every)
 				kept = append(kept, s)
@@ -91,7 +91,7 @@ func (h *Hub) probeDue(now time.Time) (left int) {
 func (s *spare) isOfSameProcess(other *spare) bool { return s.process == other.process }
 
 // suspect probes some spares at once. Closing them would cost a slow connector new handshakes, and make it slower
-// still. So that happens only to a connector that knows no probes.
+// still.
 func (h *Hub) suspect(name string, which func(*spare) bool) {
 	h.mu.Lock()
 	host := h.hosts[name]
@@ -102,14 +102,13 @@ func (h *Hub) suspect(name string, which func(*spare) bool) {
 
 	var probed []*spare
 	for _, s := range host.spares {
-		if s.probes.every > 0 && !s.probes.isOpen() && which(s) {
+		if !s.probes.isOpen() && which(s) {
 			host.beginProbe(s, time.Now())
 			probed = append(probed, s)
 		}
 	}
 	h.mu.Unlock()
 
-	h.drop(host, func(s *spare) bool { return s.probes.every == 0 && which(s) })
 	sendAll(probed, dialout.ActionProbe)
 }
 

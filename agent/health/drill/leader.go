@@ -126,7 +126,7 @@ func (l *Leader) attempt(ctx context.Context, by api.Caller) (_ []api.DrilledNod
 // hasRealFailure reports whether a node has failed by more than a disturbance. A repeat must not hide that.
 func hasRealFailure(node api.DrilledNode) bool {
 	if node.State != api.DrillFailed {
-		return node.State == api.DrillSilent || node.State == api.DrillOutdated
+		return node.State == api.DrillSilent
 	}
 
 	disturbed := false
@@ -229,8 +229,6 @@ func (r *run) ask(ctx context.Context, q question, patience time.Duration,
 		case reply.Stopped() && r.nodes[reply.ID] != nil: // if it has stopped just now, the verdict misses its streams
 		case reply.Stopped():
 			r.node(reply.Member).State = api.DrillStopped
-		case reply.TooOld():
-			r.node(reply.Member).State = api.DrillOutdated
 		case reply.Silent():
 			r.node(reply.Member).State = api.DrillSilent
 		default:

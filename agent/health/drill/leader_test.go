@@ -44,7 +44,7 @@ func TestOnlyADisturbedDrillIsRepeated(t *testing.T) {
 func TestDrillHasARowForEachMember(t *testing.T) {
 	var cluster fanouttest.Cluster
 	want := map[roster.ID]string{"0": api.DrillPassed, "1": api.DrillPassed, "2": api.DrillStopped, "3": api.DrillSilent,
-		"4": api.DrillOutdated}
+		"4": api.DrillSilent}
 
 	var f *fanout.Fanout
 	for _, id := range []roster.ID{"3", "2", "1", "0"} { // all have one name

@@ -23,8 +23,8 @@ type Info struct {
 	Instance string `json:"instance"` // the name of its pins and cgroup
 	Config   string `json:"config"`   // its configuration file
 	State    string `json:"state"`    // its state directory
-	Socket   string `json:"socket"`   // its control socket; empty for older agents
-	Audit    string `json:"audit"`    // the directory of its audit trail; empty for older agents
+	Socket   string `json:"socket"`   // its control socket
+	Audit    string `json:"audit"`    // the directory of its audit trail
 	PID      int    `json:"pid"`      // of the privileged process
 	// Program is the file that an upgrade executes. It is empty for an agent that cannot be upgraded.
 	Program string `json:"program,omitempty"`

@@ -34,7 +34,7 @@ type ReloadNote struct {
 	NeedsRestart []string `json:"needs_restart"`
 	// Advice tells the operator whom the changed limits apply to, with a line for each. It may be empty.
 	Advice string `json:"advice,omitempty"`
-	// Cut says what the reload has ended. It is nil from earlier releases. The note of the proxy process has no room for
+	// Cut says what the reload has ended. The note of the proxy process has no room for
 	// its List.
 	Cut *api.ReloadCuts `json:"cut,omitempty"`
 }

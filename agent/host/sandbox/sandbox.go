@@ -26,16 +26,16 @@ func Harden() error {
 	return unix.Setrlimit(unix.RLIMIT_CORE, &unix.Rlimit{})
 }
 
-// EnterWith restricts this process for the rest of its life. It can start no other process, make only the system calls
+// Enter restricts this process for the rest of its life. It can start no other process, make only the system calls
 // of a list, and use only paths and the system's files. Without Landlock, only their permissions protect files.
-func EnterWith(paths Paths) error {
+func Enter(paths Paths) error {
 	if err := limitThreads(); err != nil {
 		return fmt.Errorf("limit threads: %w", err)
 	}
 	return EnterSharingUser(paths)
 }
 
-// EnterSharingUser is EnterWith without a limit of threads. The kernel counts the threads of all programs of a user,
+// EnterSharingUser is Enter without a limit of threads. The kernel counts the threads of all programs of a user,
 // and a person's desktop can have more than the limit.
 func EnterSharingUser(paths Paths) error {
 	config := landlock.V11.BestEffort()

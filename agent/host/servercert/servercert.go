@@ -80,13 +80,6 @@ func (s *Source) Chain() []*x509.Certificate { return chainOf(s.current.Load().d
 // warnBefore is how long before the end of a certificate the operator is warned at most.
 const warnBefore = 14 * 24 * time.Hour
 
-// Expires returns the end of the default certificate, and whether it is near or past. For short certificates, near
-// means the last quarter: tools that renew certificates do so earlier.
-func (s *Source) Expires(now time.Time) (end time.Time, near bool) {
-	c := s.current.Load().defaults[0].Leaf
-	return c.NotAfter, endsSoon(c, now)
-}
-
 // Ending returns the end of each certificate whose end is near or past, by its position in PrepareAll.
 func (s *Source) Ending(now time.Time) map[int]time.Time {
 	ends := map[int]time.Time{}

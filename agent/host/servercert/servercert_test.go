@@ -30,7 +30,7 @@ func TestEndIsNear(t *testing.T) {
 	var s Source
 	s.Use(&cert)
 	for left, want := range map[time.Duration]bool{time.Hour: false, 20 * time.Minute: true, -time.Hour: true} {
-		if _, near := s.Expires(cert.Leaf.NotAfter.Add(-left)); near != want {
+		if _, near := s.Ending(cert.Leaf.NotAfter.Add(-left))[0]; near != want {
 			t.Errorf("%v before the end: near is %t", left, near)
 		}
 	}

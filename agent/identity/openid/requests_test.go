@@ -89,7 +89,7 @@ func requestsOf(t *testing.T, profileName string) (lines []string) {
 
 	a, err := p.AuthorizeDevice(t.Context())
 	must(t, err)
-	_, err = p.PollDeviceWith(t.Context(), a.DeviceCode, a.CodeVerifier)
+	_, err = p.PollDevice(t.Context(), a.DeviceCode, a.CodeVerifier)
 	must(t, err)
 	return lines
 }

@@ -23,7 +23,7 @@ var asked = openid.AuthRequest{State: "state", Nonce: "nonce"}
 // signIn gives a provider's answer to the agent, as the browser and package identity do.
 func signIn(t testing.TB, p *saml.Provider, form url.Values) (openid.SignIn, string) {
 	t.Helper()
-	to := p.ReceiveFor(t.Context(), asked, form)
+	to := p.Receive(t.Context(), asked, form)
 	if e := to.Get("error"); e != "" {
 		return openid.SignIn{}, e
 	}
@@ -190,7 +190,7 @@ func TestReplayedAnswer(t *testing.T) {
 	p := idp.Connect(t).ByName("fake")
 	d := fakesaml.NewAnswer("id-nonce").Document(t)
 	idp.SignAssertion(t, d)
-	code := p.ReceiveFor(t.Context(), asked, fakesaml.Form(t, d)).Get("code")
+	code := p.Receive(t.Context(), asked, fakesaml.Form(t, d)).Get("code")
 	if _, err := p.Exchange(t.Context(), openid.AuthRequest{Nonce: "another"}, code, ""); err == nil {
 		t.Error("another sign-in gets the answer")
 	}
@@ -211,7 +211,7 @@ func TestOneUserCannotFillTheAnswers(t *testing.T) {
 		answer.NameID = user
 		d := answer.Document(t)
 		idp.SignAssertion(t, d)
-		return p.ReceiveFor(t.Context(), openid.AuthRequest{Nonce: fmt.Sprint(user, n)}, fakesaml.Form(t, d)).Has("code")
+		return p.Receive(t.Context(), openid.AuthRequest{Nonce: fmt.Sprint(user, n)}, fakesaml.Form(t, d)).Has("code")
 	}
 	for n := 0; kept("mallory", n); n++ {
 		if n == 100 {

@@ -46,7 +46,7 @@ func TestChangedCiphertextsFailAlike(t *testing.T) {
 		"another tag": func(b []byte) []byte { b[7] ^= 1; return b },
 	} {
 		form := changed(t, cbcAnswer(t, idp), "EncryptedData", change)
-		if got := p.ReceiveFor(t.Context(), asked, form).Encode(); got != "error="+saml.Refused {
+		if got := p.Receive(t.Context(), asked, form).Encode(); got != "error="+saml.Refused {
 			t.Errorf("%s: %s", name, got)
 		}
 	}
@@ -79,7 +79,7 @@ func TestEncryptedKeyGetsFewAttempts(t *testing.T) {
 func TestAnswerOfAnotherSignInIsNotChecked(t *testing.T) {
 	idp := fakesaml.New(t)
 	p, form := idp.Connect(t).ByName("fake"), fakesaml.Form(t, cbcAnswer(t, idp))
-	if got := p.ReceiveFor(t.Context(), openid.AuthRequest{Nonce: "stranger"}, form); got.Has("code") {
+	if got := p.Receive(t.Context(), openid.AuthRequest{Nonce: "stranger"}, form); got.Has("code") {
 		t.Errorf("the stranger gets %v", got)
 	}
 }

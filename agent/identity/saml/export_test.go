@@ -10,7 +10,7 @@ import (
 	"github.com/curfew-proxy/curfew/agent/identity/openid"
 )
 
-// SignIn is ReceiveFor and Exchange. It also returns the errors that ReceiveFor only logs.
+// SignIn is Receive and Exchange. It also returns the errors that Receive only logs.
 func (p *Provider) SignIn(ctx context.Context, r openid.AuthRequest, form url.Values) (openid.SignIn, error) {
 	code, _, err := p.receive(ctx, requestID(r), form)
 	if err != nil {

@@ -117,7 +117,7 @@ func (p *Provisioner) notLiftedElsewhere(ctx context.Context, locks []session.Lo
 	for _, l := range locks {
 		q.Lifted = append(q.Lifted, l.ID)
 	}
-	answers, _, err := directory.AskReachable[answer](ctx, p.cfg.Directory.Fanout, q)
+	answers, err := directory.AskReachable[answer](ctx, p.cfg.Directory.Fanout, q)
 	return slices.DeleteFunc(locks, func(l session.Lock) bool {
 		return p.cfg.Table.Lifted(l.ID) ||
 			slices.ContainsFunc(answers, func(a answer) bool { return slices.Contains(a.Lifted, l.ID) })

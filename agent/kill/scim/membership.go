@@ -67,8 +67,8 @@ func (s *Service) matters(ctx context.Context, n groupNames) bool {
 	if s.mattersHere(n) {
 		return true
 	}
-	answers, older, err := directory.AskReachable[answer](ctx, s.cfg.Directory.Fanout, question{Matters: &n})
-	return older || err != nil || slices.ContainsFunc(answers, func(a answer) bool { return a.Matters })
+	answers, err := directory.AskReachable[answer](ctx, s.cfg.Directory.Fanout, question{Matters: &n})
+	return err != nil || slices.ContainsFunc(answers, func(a answer) bool { return a.Matters })
 }
 
 // signedIn has the identities of live sessions, by each of their names in folded form.

@@ -199,7 +199,7 @@ func (p *Provisioner) deactivate(ctx context.Context, r directory.Record, d *dea
 	return r, nil
 }
 
-// orderFor returns the order that ends the sessions of targets. Unlike a lock, that also works on nodes of older releases.
+// orderFor returns the order that ends the sessions of targets.
 func (p *Provisioner) orderFor(t targets, d *deactivation) kill.Request {
 	if d.end.At.IsZero() {
 		d.end = p.endFor(session.ReasonProvider, d.change)

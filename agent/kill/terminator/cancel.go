@@ -128,7 +128,7 @@ func (t *Terminator) checkCancels(ctx context.Context, j *job) {
 	}
 	t.destroy(ctx, destruction{job: j, sockets: owned})
 
-	for _, e := range left { // a relay lists them itself, unless it is late, silent or of an earlier release
+	for _, e := range left { // a relay lists them itself, unless it is late or silent
 		t.Statements.Add(e, j.began)
 	}
 	if j.timeout && out.Late > sweepInterval {

@@ -38,7 +38,7 @@ type localKill struct {
 	Session string    `json:"session,omitempty"` // an ID, or the beginning of one
 	Subject string    `json:"subject,omitempty"`
 	Reason  string    `json:"reason,omitempty"`
-	// Result is what the command has reported, without the list of connections. Older commands leave it out.
+	// Result is what the command has reported, without the list of connections. Stored notes of earlier releases lack it.
 	Result *api.KillResult `json:"result,omitempty"`
 }
 

@@ -134,13 +134,9 @@ type welcome struct {
 	Removals []Removal `json:"removals,omitempty"`
 }
 
-// Admit answers the request of a node to join, and returns the name and the ID of the node.
-func (i *Identity) Admit(conn io.ReadWriter) (name, id string, err error) {
-	return i.AdmitIf(conn, func(string) error { return nil })
-}
-
-// AdmitIf is Admit, and calls check for a node with a valid token. After an error of check, the token stays unused.
-func (i *Identity) AdmitIf(conn io.ReadWriter, check func(name string) error) (name, id string, err error) {
+// Admit answers the request of a node to join, and returns the name and the ID of the node. It calls check for a node
+// with a valid token. After an error of check, the token stays unused.
+func (i *Identity) Admit(conn io.ReadWriter, check func(name string) error) (name, id string, err error) {
 	var h hello
 	if err := json.NewDecoder(io.LimitReader(conn, maxHello)).Decode(&h); err != nil {
 		return "", "", fmt.Errorf("read request to join: %w", err)

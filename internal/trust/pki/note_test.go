@@ -58,18 +58,18 @@ func TestAnInterruptedResetLosesNoWarning(t *testing.T) {
 func TestANewSecretLosesNoWarning(t *testing.T) {
 	i := open(t, t.TempDir(), "a", &clock{time.Now()})
 	prepared := func() error { return nil }
-	must(t, i.JoinBySecret(testSecret, false, prepared))
+	must(t, i.JoinBySecret(nil, testSecret, false, prepared))
 	_, err := i.AddNote(NoteMayServe, removedNode.Node, removedNode.Name)
 	must(t, err)
 
 	crash := errors.New("a crash after the list of members was deleted")
-	err = i.JoinBySecretWithout([]Removal{otherMember}, testSecret+"2", false, func() error { return crash })
+	err = i.JoinBySecret([]Removal{otherMember}, testSecret+"2", false, func() error { return crash })
 	if err != crash {
 		t.Fatal(err)
 	}
 	i = wantWarnings(t, i, "removed")
 
-	must(t, i.JoinBySecret(testSecret+"2", false, prepared))
+	must(t, i.JoinBySecret(nil, testSecret+"2", false, prepared))
 	wantWarnings(t, i, "member", "removed")
 }
 

@@ -76,7 +76,7 @@ func dialTo(t testing.TB, authority *Identity) Dial {
 			return nil, err
 		}
 		here, there := net.Pipe()
-		go func() { _, _, _ = authority.Admit(there); _ = there.Close() }() // the joining node gets the error
+		go func() { _, _, _ = authority.Admit(there, func(string) error { return nil }); _ = there.Close() }() // the joining node gets the error
 		return here, nil
 	}
 }

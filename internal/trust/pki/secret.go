@@ -18,9 +18,6 @@ import (
 // derivedRootsBegin is the start of the validity of every root that derives from a secret.
 var derivedRootsBegin = time.Date(2025, time.January, 1, 0, 0, 0, 0, time.UTC)
 
-// IsDerived reports whether a root derives from a secret. Its dates then say nothing about the age of the cluster.
-func IsDerived(root *x509.Certificate) bool { return root.NotBefore.Equal(derivedRootsBegin) }
-
 // deriveRoot returns the root of the cluster with a secret. Clients and tokens name a root by its hash, so all nodes
 // and all releases must derive the same bytes.
 func deriveRoot(secret string) (certificate, privateKey, error) {
@@ -51,14 +48,8 @@ func deriveRoot(secret string) (certificate, privateKey, error) {
 
 // JoinBySecret makes this node an authority of the cluster whose root derives from a random secret. It needs no other
 // node. A member keeps its key, unless it was removed or its files are a copy. Any other node gets a new key; prepare
-// is called before that, and can still refuse.
-func (i *Identity) JoinBySecret(secret string, copied bool, prepare func() error) error {
-	return i.JoinBySecretWithout(nil, secret, copied, prepare)
-}
-
-// JoinBySecretWithout is JoinBySecret for a node that knows other members. A new secret leaves them behind, as
-// NewRootWithout does.
-func (i *Identity) JoinBySecretWithout(members []Removal, secret string, copied bool, prepare func() error) error {
+// is called before that, and can still refuse. A new secret leaves the known members behind, as NewRootWithout does.
+func (i *Identity) JoinBySecret(members []Removal, secret string, copied bool, prepare func() error) error {
 	root, rootKey, err := deriveRoot(secret)
 	if err != nil {
 		return err

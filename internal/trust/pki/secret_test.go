@@ -42,7 +42,7 @@ func TestJoinBySecretKeepsOnlyItsOwnKey(t *testing.T) {
 			t.Fatal(err)
 		}
 		old := i.ID()
-		err = i.JoinBySecret(step.secret, step.copied, func() error { return step.refusal })
+		err = i.JoinBySecret(nil, step.secret, step.copied, func() error { return step.refusal })
 		if err != step.refusal || (i.ID() != old) != step.newKey || i.Was(old) != (step.newKey && !step.copied) {
 			t.Errorf("%s: %v; the ID is %s and was %s (%v)", step.name, err, i.ID(), old, i.Was(old))
 		}

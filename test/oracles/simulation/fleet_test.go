@@ -123,7 +123,7 @@ func (h *host) dial(_ context.Context, _ string, verify func([]*x509.Certificate
 		return nil, err
 	}
 	here, there := net.Pipe()
-	go func() { _, _, _ = h.identity.Admit(there) }() // the joining node gets the error
+	go func() { _, _, _ = h.identity.Admit(there, func(string) error { return nil }) }() // the joining node gets the error
 	return here, verify(chain)
 }
 

@@ -57,7 +57,7 @@ func proxyMain() error {
 		return err
 	}
 	state := os.Getenv(stateVar)
-	if err := sandbox.EnterWith(sandbox.Paths{Writable: state, Readable: state}); err != nil {
+	if err := sandbox.Enter(sandbox.Paths{Writable: state, Readable: state}); err != nil {
 		return err
 	}
 	h := &hostile{state: state, client: client, settings: in.Settings}

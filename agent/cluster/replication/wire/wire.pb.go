@@ -11,7 +11,7 @@
 // versions:
 // 	protoc-gen-go v1.36.12
 // 	protoc        v3.21.12
-// source: agent/replication/wire/wire.proto
+// source: agent/cluster/replication/wire/wire.proto
 
 package wire
 
@@ -122,11 +122,11 @@ func (x Kind) String() string {
 }
 
 func (Kind) Descriptor() protoreflect.EnumDescriptor {
-	return file_agent_replication_wire_wire_proto_enumTypes[0].Descriptor()
+	return file_agent_cluster_replication_wire_wire_proto_enumTypes[0].Descriptor()
 }
 
 func (Kind) Type() protoreflect.EnumType {
-	return &file_agent_replication_wire_wire_proto_enumTypes[0]
+	return &file_agent_cluster_replication_wire_wire_proto_enumTypes[0]
 }
 
 func (x Kind) Number() protoreflect.EnumNumber {
@@ -135,7 +135,7 @@ func (x Kind) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use Kind.Descriptor instead.
 func (Kind) EnumDescriptor() ([]byte, []int) {
-	return file_agent_replication_wire_wire_proto_rawDescGZIP(), []int{0}
+	return file_agent_cluster_replication_wire_wire_proto_rawDescGZIP(), []int{0}
 }
 
 type Item_Kind int32
@@ -186,11 +186,11 @@ func (x Item_Kind) String() string {
 }
 
 func (Item_Kind) Descriptor() protoreflect.EnumDescriptor {
-	return file_agent_replication_wire_wire_proto_enumTypes[1].Descriptor()
+	return file_agent_cluster_replication_wire_wire_proto_enumTypes[1].Descriptor()
 }
 
 func (Item_Kind) Type() protoreflect.EnumType {
-	return &file_agent_replication_wire_wire_proto_enumTypes[1]
+	return &file_agent_cluster_replication_wire_wire_proto_enumTypes[1]
 }
 
 func (x Item_Kind) Number() protoreflect.EnumNumber {
@@ -199,7 +199,7 @@ func (x Item_Kind) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use Item_Kind.Descriptor instead.
 func (Item_Kind) EnumDescriptor() ([]byte, []int) {
-	return file_agent_replication_wire_wire_proto_rawDescGZIP(), []int{4, 0}
+	return file_agent_cluster_replication_wire_wire_proto_rawDescGZIP(), []int{4, 0}
 }
 
 // State carries items.
@@ -217,7 +217,7 @@ type State struct {
 
 func (x *State) Reset() {
 	*x = State{}
-	mi := &file_agent_replication_wire_wire_proto_msgTypes[0]
+	mi := &file_agent_cluster_replication_wire_wire_proto_msgTypes[0]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -229,7 +229,7 @@ func (x *State) String() string {
 func (*State) ProtoMessage() {}
 
 func (x *State) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_replication_wire_wire_proto_msgTypes[0]
+	mi := &file_agent_cluster_replication_wire_wire_proto_msgTypes[0]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -242,7 +242,7 @@ func (x *State) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use State.ProtoReflect.Descriptor instead.
 func (*State) Descriptor() ([]byte, []int) {
-	return file_agent_replication_wire_wire_proto_rawDescGZIP(), []int{0}
+	return file_agent_cluster_replication_wire_wire_proto_rawDescGZIP(), []int{0}
 }
 
 func (x *State) GetEpoch() uint64 {
@@ -298,7 +298,7 @@ type Pause struct {
 
 func (x *Pause) Reset() {
 	*x = Pause{}
-	mi := &file_agent_replication_wire_wire_proto_msgTypes[1]
+	mi := &file_agent_cluster_replication_wire_wire_proto_msgTypes[1]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -310,7 +310,7 @@ func (x *Pause) String() string {
 func (*Pause) ProtoMessage() {}
 
 func (x *Pause) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_replication_wire_wire_proto_msgTypes[1]
+	mi := &file_agent_cluster_replication_wire_wire_proto_msgTypes[1]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -323,7 +323,7 @@ func (x *Pause) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Pause.ProtoReflect.Descriptor instead.
 func (*Pause) Descriptor() ([]byte, []int) {
-	return file_agent_replication_wire_wire_proto_rawDescGZIP(), []int{1}
+	return file_agent_cluster_replication_wire_wire_proto_rawDescGZIP(), []int{1}
 }
 
 func (x *Pause) GetAt() int64 {
@@ -352,7 +352,7 @@ type PausedClock struct {
 
 func (x *PausedClock) Reset() {
 	*x = PausedClock{}
-	mi := &file_agent_replication_wire_wire_proto_msgTypes[2]
+	mi := &file_agent_cluster_replication_wire_wire_proto_msgTypes[2]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -364,7 +364,7 @@ func (x *PausedClock) String() string {
 func (*PausedClock) ProtoMessage() {}
 
 func (x *PausedClock) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_replication_wire_wire_proto_msgTypes[2]
+	mi := &file_agent_cluster_replication_wire_wire_proto_msgTypes[2]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -377,7 +377,7 @@ func (x *PausedClock) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PausedClock.ProtoReflect.Descriptor instead.
 func (*PausedClock) Descriptor() ([]byte, []int) {
-	return file_agent_replication_wire_wire_proto_rawDescGZIP(), []int{2}
+	return file_agent_cluster_replication_wire_wire_proto_rawDescGZIP(), []int{2}
 }
 
 func (x *PausedClock) GetNode() string {
@@ -414,7 +414,7 @@ type RemoteClock struct {
 
 func (x *RemoteClock) Reset() {
 	*x = RemoteClock{}
-	mi := &file_agent_replication_wire_wire_proto_msgTypes[3]
+	mi := &file_agent_cluster_replication_wire_wire_proto_msgTypes[3]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -426,7 +426,7 @@ func (x *RemoteClock) String() string {
 func (*RemoteClock) ProtoMessage() {}
 
 func (x *RemoteClock) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_replication_wire_wire_proto_msgTypes[3]
+	mi := &file_agent_cluster_replication_wire_wire_proto_msgTypes[3]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -439,7 +439,7 @@ func (x *RemoteClock) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoteClock.ProtoReflect.Descriptor instead.
 func (*RemoteClock) Descriptor() ([]byte, []int) {
-	return file_agent_replication_wire_wire_proto_rawDescGZIP(), []int{3}
+	return file_agent_cluster_replication_wire_wire_proto_rawDescGZIP(), []int{3}
 }
 
 func (x *RemoteClock) GetNode() string {
@@ -483,7 +483,7 @@ type Item struct {
 
 func (x *Item) Reset() {
 	*x = Item{}
-	mi := &file_agent_replication_wire_wire_proto_msgTypes[4]
+	mi := &file_agent_cluster_replication_wire_wire_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -495,7 +495,7 @@ func (x *Item) String() string {
 func (*Item) ProtoMessage() {}
 
 func (x *Item) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_replication_wire_wire_proto_msgTypes[4]
+	mi := &file_agent_cluster_replication_wire_wire_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -508,7 +508,7 @@ func (x *Item) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Item.ProtoReflect.Descriptor instead.
 func (*Item) Descriptor() ([]byte, []int) {
-	return file_agent_replication_wire_wire_proto_rawDescGZIP(), []int{4}
+	return file_agent_cluster_replication_wire_wire_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *Item) GetNumber() uint64 {
@@ -559,7 +559,7 @@ type Record struct {
 
 func (x *Record) Reset() {
 	*x = Record{}
-	mi := &file_agent_replication_wire_wire_proto_msgTypes[5]
+	mi := &file_agent_cluster_replication_wire_wire_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -571,7 +571,7 @@ func (x *Record) String() string {
 func (*Record) ProtoMessage() {}
 
 func (x *Record) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_replication_wire_wire_proto_msgTypes[5]
+	mi := &file_agent_cluster_replication_wire_wire_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -584,7 +584,7 @@ func (x *Record) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Record.ProtoReflect.Descriptor instead.
 func (*Record) Descriptor() ([]byte, []int) {
-	return file_agent_replication_wire_wire_proto_rawDescGZIP(), []int{5}
+	return file_agent_cluster_replication_wire_wire_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *Record) GetId() []byte {
@@ -685,7 +685,7 @@ type Identity struct {
 
 func (x *Identity) Reset() {
 	*x = Identity{}
-	mi := &file_agent_replication_wire_wire_proto_msgTypes[6]
+	mi := &file_agent_cluster_replication_wire_wire_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -697,7 +697,7 @@ func (x *Identity) String() string {
 func (*Identity) ProtoMessage() {}
 
 func (x *Identity) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_replication_wire_wire_proto_msgTypes[6]
+	mi := &file_agent_cluster_replication_wire_wire_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -710,7 +710,7 @@ func (x *Identity) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Identity.ProtoReflect.Descriptor instead.
 func (*Identity) Descriptor() ([]byte, []int) {
-	return file_agent_replication_wire_wire_proto_rawDescGZIP(), []int{6}
+	return file_agent_cluster_replication_wire_wire_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *Identity) GetIssuer() string {
@@ -817,7 +817,7 @@ type End struct {
 
 func (x *End) Reset() {
 	*x = End{}
-	mi := &file_agent_replication_wire_wire_proto_msgTypes[7]
+	mi := &file_agent_cluster_replication_wire_wire_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -829,7 +829,7 @@ func (x *End) String() string {
 func (*End) ProtoMessage() {}
 
 func (x *End) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_replication_wire_wire_proto_msgTypes[7]
+	mi := &file_agent_cluster_replication_wire_wire_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -842,7 +842,7 @@ func (x *End) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use End.ProtoReflect.Descriptor instead.
 func (*End) Descriptor() ([]byte, []int) {
-	return file_agent_replication_wire_wire_proto_rawDescGZIP(), []int{7}
+	return file_agent_cluster_replication_wire_wire_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *End) GetReason() string {
@@ -874,7 +874,7 @@ func (x *End) GetAt() int64 {
 }
 
 // Cutoff ends all sessions of a subject that were created before an instant. Prefixes of issuer and subject make it a
-// lock, an unlock or the mark of an end: see agent/session/scope.go.
+// lock, an unlock or the mark of an end: see internal/session/scope.go.
 type Cutoff struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Issuer        string                 `protobuf:"bytes,1,opt,name=issuer,proto3" json:"issuer,omitempty"`
@@ -890,7 +890,7 @@ type Cutoff struct {
 
 func (x *Cutoff) Reset() {
 	*x = Cutoff{}
-	mi := &file_agent_replication_wire_wire_proto_msgTypes[8]
+	mi := &file_agent_cluster_replication_wire_wire_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -902,7 +902,7 @@ func (x *Cutoff) String() string {
 func (*Cutoff) ProtoMessage() {}
 
 func (x *Cutoff) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_replication_wire_wire_proto_msgTypes[8]
+	mi := &file_agent_cluster_replication_wire_wire_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -915,7 +915,7 @@ func (x *Cutoff) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Cutoff.ProtoReflect.Descriptor instead.
 func (*Cutoff) Descriptor() ([]byte, []int) {
-	return file_agent_replication_wire_wire_proto_rawDescGZIP(), []int{8}
+	return file_agent_cluster_replication_wire_wire_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *Cutoff) GetIssuer() string {
@@ -978,7 +978,7 @@ type Kill struct {
 
 func (x *Kill) Reset() {
 	*x = Kill{}
-	mi := &file_agent_replication_wire_wire_proto_msgTypes[9]
+	mi := &file_agent_cluster_replication_wire_wire_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -990,7 +990,7 @@ func (x *Kill) String() string {
 func (*Kill) ProtoMessage() {}
 
 func (x *Kill) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_replication_wire_wire_proto_msgTypes[9]
+	mi := &file_agent_cluster_replication_wire_wire_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1003,7 +1003,7 @@ func (x *Kill) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Kill.ProtoReflect.Descriptor instead.
 func (*Kill) Descriptor() ([]byte, []int) {
-	return file_agent_replication_wire_wire_proto_rawDescGZIP(), []int{9}
+	return file_agent_cluster_replication_wire_wire_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *Kill) GetKill() uint64 {
@@ -1021,7 +1021,7 @@ func (x *Kill) GetRecord() *Record {
 }
 
 // EndMany orders the same end for many sessions. The reply covers those that the receiver knows, when it has stored their
-// ends. Only a reply that covers all says what happened to the connections. Nodes of older versions refuse the request.
+// ends. Only a reply that covers all says what happened to the connections.
 type EndMany struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Ids           []byte                 `protobuf:"bytes,1,opt,name=ids,proto3" json:"ids,omitempty"` // 16 bytes each
@@ -1032,7 +1032,7 @@ type EndMany struct {
 
 func (x *EndMany) Reset() {
 	*x = EndMany{}
-	mi := &file_agent_replication_wire_wire_proto_msgTypes[10]
+	mi := &file_agent_cluster_replication_wire_wire_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1044,7 +1044,7 @@ func (x *EndMany) String() string {
 func (*EndMany) ProtoMessage() {}
 
 func (x *EndMany) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_replication_wire_wire_proto_msgTypes[10]
+	mi := &file_agent_cluster_replication_wire_wire_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1057,7 +1057,7 @@ func (x *EndMany) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EndMany.ProtoReflect.Descriptor instead.
 func (*EndMany) Descriptor() ([]byte, []int) {
-	return file_agent_replication_wire_wire_proto_rawDescGZIP(), []int{10}
+	return file_agent_cluster_replication_wire_wire_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *EndMany) GetIds() []byte {
@@ -1095,7 +1095,7 @@ type Report struct {
 
 func (x *Report) Reset() {
 	*x = Report{}
-	mi := &file_agent_replication_wire_wire_proto_msgTypes[11]
+	mi := &file_agent_cluster_replication_wire_wire_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1107,7 +1107,7 @@ func (x *Report) String() string {
 func (*Report) ProtoMessage() {}
 
 func (x *Report) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_replication_wire_wire_proto_msgTypes[11]
+	mi := &file_agent_cluster_replication_wire_wire_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1120,7 +1120,7 @@ func (x *Report) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Report.ProtoReflect.Descriptor instead.
 func (*Report) Descriptor() ([]byte, []int) {
-	return file_agent_replication_wire_wire_proto_rawDescGZIP(), []int{11}
+	return file_agent_cluster_replication_wire_wire_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *Report) GetKill() uint64 {
@@ -1218,7 +1218,7 @@ type Document struct {
 
 func (x *Document) Reset() {
 	*x = Document{}
-	mi := &file_agent_replication_wire_wire_proto_msgTypes[12]
+	mi := &file_agent_cluster_replication_wire_wire_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1230,7 +1230,7 @@ func (x *Document) String() string {
 func (*Document) ProtoMessage() {}
 
 func (x *Document) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_replication_wire_wire_proto_msgTypes[12]
+	mi := &file_agent_cluster_replication_wire_wire_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1243,7 +1243,7 @@ func (x *Document) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Document.ProtoReflect.Descriptor instead.
 func (*Document) Descriptor() ([]byte, []int) {
-	return file_agent_replication_wire_wire_proto_rawDescGZIP(), []int{12}
+	return file_agent_cluster_replication_wire_wire_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *Document) GetKind() uint32 {
@@ -1271,7 +1271,7 @@ type Ack struct {
 
 func (x *Ack) Reset() {
 	*x = Ack{}
-	mi := &file_agent_replication_wire_wire_proto_msgTypes[13]
+	mi := &file_agent_cluster_replication_wire_wire_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1283,7 +1283,7 @@ func (x *Ack) String() string {
 func (*Ack) ProtoMessage() {}
 
 func (x *Ack) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_replication_wire_wire_proto_msgTypes[13]
+	mi := &file_agent_cluster_replication_wire_wire_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1296,7 +1296,7 @@ func (x *Ack) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Ack.ProtoReflect.Descriptor instead.
 func (*Ack) Descriptor() ([]byte, []int) {
-	return file_agent_replication_wire_wire_proto_rawDescGZIP(), []int{13}
+	return file_agent_cluster_replication_wire_wire_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *Ack) GetEpoch() uint64 {
@@ -1334,7 +1334,7 @@ type Clock struct {
 
 func (x *Clock) Reset() {
 	*x = Clock{}
-	mi := &file_agent_replication_wire_wire_proto_msgTypes[14]
+	mi := &file_agent_cluster_replication_wire_wire_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1346,7 +1346,7 @@ func (x *Clock) String() string {
 func (*Clock) ProtoMessage() {}
 
 func (x *Clock) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_replication_wire_wire_proto_msgTypes[14]
+	mi := &file_agent_cluster_replication_wire_wire_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1359,7 +1359,7 @@ func (x *Clock) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Clock.ProtoReflect.Descriptor instead.
 func (*Clock) Descriptor() ([]byte, []int) {
-	return file_agent_replication_wire_wire_proto_rawDescGZIP(), []int{14}
+	return file_agent_cluster_replication_wire_wire_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *Clock) GetReply() bool {
@@ -1445,7 +1445,7 @@ type Digest struct {
 
 func (x *Digest) Reset() {
 	*x = Digest{}
-	mi := &file_agent_replication_wire_wire_proto_msgTypes[15]
+	mi := &file_agent_cluster_replication_wire_wire_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1457,7 +1457,7 @@ func (x *Digest) String() string {
 func (*Digest) ProtoMessage() {}
 
 func (x *Digest) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_replication_wire_wire_proto_msgTypes[15]
+	mi := &file_agent_cluster_replication_wire_wire_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1470,7 +1470,7 @@ func (x *Digest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Digest.ProtoReflect.Descriptor instead.
 func (*Digest) Descriptor() ([]byte, []int) {
-	return file_agent_replication_wire_wire_proto_rawDescGZIP(), []int{15}
+	return file_agent_cluster_replication_wire_wire_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *Digest) GetBuckets() []uint64 {
@@ -1515,7 +1515,7 @@ type DigestReply struct {
 
 func (x *DigestReply) Reset() {
 	*x = DigestReply{}
-	mi := &file_agent_replication_wire_wire_proto_msgTypes[16]
+	mi := &file_agent_cluster_replication_wire_wire_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1527,7 +1527,7 @@ func (x *DigestReply) String() string {
 func (*DigestReply) ProtoMessage() {}
 
 func (x *DigestReply) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_replication_wire_wire_proto_msgTypes[16]
+	mi := &file_agent_cluster_replication_wire_wire_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1540,7 +1540,7 @@ func (x *DigestReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DigestReply.ProtoReflect.Descriptor instead.
 func (*DigestReply) Descriptor() ([]byte, []int) {
-	return file_agent_replication_wire_wire_proto_rawDescGZIP(), []int{16}
+	return file_agent_cluster_replication_wire_wire_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *DigestReply) GetBusy() bool {
@@ -1595,7 +1595,7 @@ type Leaves struct {
 
 func (x *Leaves) Reset() {
 	*x = Leaves{}
-	mi := &file_agent_replication_wire_wire_proto_msgTypes[17]
+	mi := &file_agent_cluster_replication_wire_wire_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1607,7 +1607,7 @@ func (x *Leaves) String() string {
 func (*Leaves) ProtoMessage() {}
 
 func (x *Leaves) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_replication_wire_wire_proto_msgTypes[17]
+	mi := &file_agent_cluster_replication_wire_wire_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1620,7 +1620,7 @@ func (x *Leaves) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Leaves.ProtoReflect.Descriptor instead.
 func (*Leaves) Descriptor() ([]byte, []int) {
-	return file_agent_replication_wire_wire_proto_rawDescGZIP(), []int{17}
+	return file_agent_cluster_replication_wire_wire_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *Leaves) GetBucket() uint32 {
@@ -1648,7 +1648,7 @@ type CutoffsReply struct {
 
 func (x *CutoffsReply) Reset() {
 	*x = CutoffsReply{}
-	mi := &file_agent_replication_wire_wire_proto_msgTypes[18]
+	mi := &file_agent_cluster_replication_wire_wire_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1660,7 +1660,7 @@ func (x *CutoffsReply) String() string {
 func (*CutoffsReply) ProtoMessage() {}
 
 func (x *CutoffsReply) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_replication_wire_wire_proto_msgTypes[18]
+	mi := &file_agent_cluster_replication_wire_wire_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1673,7 +1673,7 @@ func (x *CutoffsReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CutoffsReply.ProtoReflect.Descriptor instead.
 func (*CutoffsReply) Descriptor() ([]byte, []int) {
-	return file_agent_replication_wire_wire_proto_rawDescGZIP(), []int{18}
+	return file_agent_cluster_replication_wire_wire_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *CutoffsReply) GetBuckets() []uint64 {
@@ -1707,7 +1707,7 @@ type Summaries struct {
 
 func (x *Summaries) Reset() {
 	*x = Summaries{}
-	mi := &file_agent_replication_wire_wire_proto_msgTypes[19]
+	mi := &file_agent_cluster_replication_wire_wire_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1719,7 +1719,7 @@ func (x *Summaries) String() string {
 func (*Summaries) ProtoMessage() {}
 
 func (x *Summaries) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_replication_wire_wire_proto_msgTypes[19]
+	mi := &file_agent_cluster_replication_wire_wire_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1732,7 +1732,7 @@ func (x *Summaries) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Summaries.ProtoReflect.Descriptor instead.
 func (*Summaries) Descriptor() ([]byte, []int) {
-	return file_agent_replication_wire_wire_proto_rawDescGZIP(), []int{19}
+	return file_agent_cluster_replication_wire_wire_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *Summaries) GetLeaves() []uint32 {
@@ -1753,7 +1753,7 @@ type SummariesReply struct {
 
 func (x *SummariesReply) Reset() {
 	*x = SummariesReply{}
-	mi := &file_agent_replication_wire_wire_proto_msgTypes[20]
+	mi := &file_agent_cluster_replication_wire_wire_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1765,7 +1765,7 @@ func (x *SummariesReply) String() string {
 func (*SummariesReply) ProtoMessage() {}
 
 func (x *SummariesReply) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_replication_wire_wire_proto_msgTypes[20]
+	mi := &file_agent_cluster_replication_wire_wire_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1778,7 +1778,7 @@ func (x *SummariesReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SummariesReply.ProtoReflect.Descriptor instead.
 func (*SummariesReply) Descriptor() ([]byte, []int) {
-	return file_agent_replication_wire_wire_proto_rawDescGZIP(), []int{20}
+	return file_agent_cluster_replication_wire_wire_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *SummariesReply) GetCovered() uint32 {
@@ -1811,7 +1811,7 @@ type IDs struct {
 
 func (x *IDs) Reset() {
 	*x = IDs{}
-	mi := &file_agent_replication_wire_wire_proto_msgTypes[21]
+	mi := &file_agent_cluster_replication_wire_wire_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1823,7 +1823,7 @@ func (x *IDs) String() string {
 func (*IDs) ProtoMessage() {}
 
 func (x *IDs) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_replication_wire_wire_proto_msgTypes[21]
+	mi := &file_agent_cluster_replication_wire_wire_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1836,7 +1836,7 @@ func (x *IDs) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use IDs.ProtoReflect.Descriptor instead.
 func (*IDs) Descriptor() ([]byte, []int) {
-	return file_agent_replication_wire_wire_proto_rawDescGZIP(), []int{21}
+	return file_agent_cluster_replication_wire_wire_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *IDs) GetIds() []byte {
@@ -1855,7 +1855,7 @@ type Hashes struct {
 
 func (x *Hashes) Reset() {
 	*x = Hashes{}
-	mi := &file_agent_replication_wire_wire_proto_msgTypes[22]
+	mi := &file_agent_cluster_replication_wire_wire_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1867,7 +1867,7 @@ func (x *Hashes) String() string {
 func (*Hashes) ProtoMessage() {}
 
 func (x *Hashes) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_replication_wire_wire_proto_msgTypes[22]
+	mi := &file_agent_cluster_replication_wire_wire_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1880,7 +1880,7 @@ func (x *Hashes) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Hashes.ProtoReflect.Descriptor instead.
 func (*Hashes) Descriptor() ([]byte, []int) {
-	return file_agent_replication_wire_wire_proto_rawDescGZIP(), []int{22}
+	return file_agent_cluster_replication_wire_wire_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *Hashes) GetHashes() []uint64 {
@@ -1902,7 +1902,7 @@ type Carrier struct {
 
 func (x *Carrier) Reset() {
 	*x = Carrier{}
-	mi := &file_agent_replication_wire_wire_proto_msgTypes[23]
+	mi := &file_agent_cluster_replication_wire_wire_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1914,7 +1914,7 @@ func (x *Carrier) String() string {
 func (*Carrier) ProtoMessage() {}
 
 func (x *Carrier) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_replication_wire_wire_proto_msgTypes[23]
+	mi := &file_agent_cluster_replication_wire_wire_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1927,7 +1927,7 @@ func (x *Carrier) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Carrier.ProtoReflect.Descriptor instead.
 func (*Carrier) Descriptor() ([]byte, []int) {
-	return file_agent_replication_wire_wire_proto_rawDescGZIP(), []int{23}
+	return file_agent_cluster_replication_wire_wire_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *Carrier) GetCovered() uint32 {
@@ -1961,7 +1961,7 @@ type Find struct {
 
 func (x *Find) Reset() {
 	*x = Find{}
-	mi := &file_agent_replication_wire_wire_proto_msgTypes[24]
+	mi := &file_agent_cluster_replication_wire_wire_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1973,7 +1973,7 @@ func (x *Find) String() string {
 func (*Find) ProtoMessage() {}
 
 func (x *Find) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_replication_wire_wire_proto_msgTypes[24]
+	mi := &file_agent_cluster_replication_wire_wire_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1986,7 +1986,7 @@ func (x *Find) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Find.ProtoReflect.Descriptor instead.
 func (*Find) Descriptor() ([]byte, []int) {
-	return file_agent_replication_wire_wire_proto_rawDescGZIP(), []int{24}
+	return file_agent_cluster_replication_wire_wire_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *Find) GetKey() []byte {
@@ -2007,7 +2007,7 @@ type Resolve struct {
 
 func (x *Resolve) Reset() {
 	*x = Resolve{}
-	mi := &file_agent_replication_wire_wire_proto_msgTypes[25]
+	mi := &file_agent_cluster_replication_wire_wire_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2019,7 +2019,7 @@ func (x *Resolve) String() string {
 func (*Resolve) ProtoMessage() {}
 
 func (x *Resolve) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_replication_wire_wire_proto_msgTypes[25]
+	mi := &file_agent_cluster_replication_wire_wire_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2032,7 +2032,7 @@ func (x *Resolve) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Resolve.ProtoReflect.Descriptor instead.
 func (*Resolve) Descriptor() ([]byte, []int) {
-	return file_agent_replication_wire_wire_proto_rawDescGZIP(), []int{25}
+	return file_agent_cluster_replication_wire_wire_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *Resolve) GetSelector() []byte {
@@ -2058,7 +2058,7 @@ type Opaque struct {
 
 func (x *Opaque) Reset() {
 	*x = Opaque{}
-	mi := &file_agent_replication_wire_wire_proto_msgTypes[26]
+	mi := &file_agent_cluster_replication_wire_wire_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2070,7 +2070,7 @@ func (x *Opaque) String() string {
 func (*Opaque) ProtoMessage() {}
 
 func (x *Opaque) ProtoReflect() protoreflect.Message {
-	mi := &file_agent_replication_wire_wire_proto_msgTypes[26]
+	mi := &file_agent_cluster_replication_wire_wire_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2083,7 +2083,7 @@ func (x *Opaque) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Opaque.ProtoReflect.Descriptor instead.
 func (*Opaque) Descriptor() ([]byte, []int) {
-	return file_agent_replication_wire_wire_proto_rawDescGZIP(), []int{26}
+	return file_agent_cluster_replication_wire_wire_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *Opaque) GetData() []byte {
@@ -2093,11 +2093,11 @@ func (x *Opaque) GetData() []byte {
 	return nil
 }
 
-var File_agent_replication_wire_wire_proto protoreflect.FileDescriptor
+var File_agent_cluster_replication_wire_wire_proto protoreflect.FileDescriptor
 
-const file_agent_replication_wire_wire_proto_rawDesc = "" +
+const file_agent_cluster_replication_wire_wire_proto_rawDesc = "" +
 	"\n" +
-	"!agent/replication/wire/wire.proto\x12\vcurfew.wire\"\xd2\x01\n" +
+	")agent/cluster/replication/wire/wire.proto\x12\vcurfew.wire\"\xd2\x01\n" +
 	"\x05State\x12\x14\n" +
 	"\x05epoch\x18\x01 \x01(\x06R\x05epoch\x12\x12\n" +
 	"\x04node\x18\x02 \x01(\tR\x04node\x12\x12\n" +
@@ -2283,23 +2283,23 @@ const file_agent_replication_wire_wire_proto_rawDesc = "" +
 	"\fPULL_CUTOFFS\x10\x1e\x12\x16\n" +
 	"\x12PULL_CUTOFFS_REPLY\x10\x1f\x12\f\n" +
 	"\bEND_MANY\x10 \x12\x12\n" +
-	"\x0eEND_MANY_REPLY\x10!B7Z5github.com/curfew-proxy/curfew/agent/replication/wireb\x06proto3"
+	"\x0eEND_MANY_REPLY\x10!B?Z=github.com/curfew-proxy/curfew/agent/cluster/replication/wireb\x06proto3"
 
 var (
-	file_agent_replication_wire_wire_proto_rawDescOnce sync.Once
-	file_agent_replication_wire_wire_proto_rawDescData []byte
+	file_agent_cluster_replication_wire_wire_proto_rawDescOnce sync.Once
+	file_agent_cluster_replication_wire_wire_proto_rawDescData []byte
 )
 
-func file_agent_replication_wire_wire_proto_rawDescGZIP() []byte {
-	file_agent_replication_wire_wire_proto_rawDescOnce.Do(func() {
-		file_agent_replication_wire_wire_proto_rawDescData = protoimpl.X.CompressGZIP(unsafe.Slice(unsafe.StringData(file_agent_replication_wire_wire_proto_rawDesc), len(file_agent_replication_wire_wire_proto_rawDesc)))
+func file_agent_cluster_replication_wire_wire_proto_rawDescGZIP() []byte {
+	file_agent_cluster_replication_wire_wire_proto_rawDescOnce.Do(func() {
+		file_agent_cluster_replication_wire_wire_proto_rawDescData = protoimpl.X.CompressGZIP(unsafe.Slice(unsafe.StringData(file_agent_cluster_replication_wire_wire_proto_rawDesc), len(file_agent_cluster_replication_wire_wire_proto_rawDesc)))
 	})
-	return file_agent_replication_wire_wire_proto_rawDescData
+	return file_agent_cluster_replication_wire_wire_proto_rawDescData
 }
 
-var file_agent_replication_wire_wire_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
-var file_agent_replication_wire_wire_proto_msgTypes = make([]protoimpl.MessageInfo, 27)
-var file_agent_replication_wire_wire_proto_goTypes = []any{
+var file_agent_cluster_replication_wire_wire_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
+var file_agent_cluster_replication_wire_wire_proto_msgTypes = make([]protoimpl.MessageInfo, 27)
+var file_agent_cluster_replication_wire_wire_proto_goTypes = []any{
 	(Kind)(0),              // 0: curfew.wire.Kind
 	(Item_Kind)(0),         // 1: curfew.wire.Item.Kind
 	(*State)(nil),          // 2: curfew.wire.State
@@ -2330,7 +2330,7 @@ var file_agent_replication_wire_wire_proto_goTypes = []any{
 	(*Resolve)(nil),        // 27: curfew.wire.Resolve
 	(*Opaque)(nil),         // 28: curfew.wire.Opaque
 }
-var file_agent_replication_wire_wire_proto_depIdxs = []int32{
+var file_agent_cluster_replication_wire_wire_proto_depIdxs = []int32{
 	5,  // 0: curfew.wire.State.clocks:type_name -> curfew.wire.RemoteClock
 	6,  // 1: curfew.wire.State.items:type_name -> curfew.wire.Item
 	4,  // 2: curfew.wire.State.paused:type_name -> curfew.wire.PausedClock
@@ -2351,27 +2351,27 @@ var file_agent_replication_wire_wire_proto_depIdxs = []int32{
 	0,  // [0:13] is the sub-list for field type_name
 }
 
-func init() { file_agent_replication_wire_wire_proto_init() }
-func file_agent_replication_wire_wire_proto_init() {
-	if File_agent_replication_wire_wire_proto != nil {
+func init() { file_agent_cluster_replication_wire_wire_proto_init() }
+func file_agent_cluster_replication_wire_wire_proto_init() {
+	if File_agent_cluster_replication_wire_wire_proto != nil {
 		return
 	}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
-			RawDescriptor: unsafe.Slice(unsafe.StringData(file_agent_replication_wire_wire_proto_rawDesc), len(file_agent_replication_wire_wire_proto_rawDesc)),
+			RawDescriptor: unsafe.Slice(unsafe.StringData(file_agent_cluster_replication_wire_wire_proto_rawDesc), len(file_agent_cluster_replication_wire_wire_proto_rawDesc)),
 			NumEnums:      2,
 			NumMessages:   27,
 			NumExtensions: 0,
 			NumServices:   0,
 		},
-		GoTypes:           file_agent_replication_wire_wire_proto_goTypes,
-		DependencyIndexes: file_agent_replication_wire_wire_proto_depIdxs,
-		EnumInfos:         file_agent_replication_wire_wire_proto_enumTypes,
-		MessageInfos:      file_agent_replication_wire_wire_proto_msgTypes,
+		GoTypes:           file_agent_cluster_replication_wire_wire_proto_goTypes,
+		DependencyIndexes: file_agent_cluster_replication_wire_wire_proto_depIdxs,
+		EnumInfos:         file_agent_cluster_replication_wire_wire_proto_enumTypes,
+		MessageInfos:      file_agent_cluster_replication_wire_wire_proto_msgTypes,
 	}.Build()
-	File_agent_replication_wire_wire_proto = out.File
-	file_agent_replication_wire_wire_proto_goTypes = nil
-	file_agent_replication_wire_wire_proto_depIdxs = nil
+	File_agent_cluster_replication_wire_wire_proto = out.File
+	file_agent_cluster_replication_wire_wire_proto_goTypes = nil
+	file_agent_cluster_replication_wire_wire_proto_depIdxs = nil
 }

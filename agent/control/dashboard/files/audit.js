@@ -68,7 +68,7 @@ function what(r) {
 }
 
 /**
- * totals adds up a kill over all nodes. The numbers of older agents are about one node.
+ * totals adds up a kill over all nodes. The numbers in old records are about one node.
  * @param {{kill: {destroyed: number, left: number, nodes?: object[]}, verdict: import("./verdict.js").Verdict}} record
  * @returns {{destroyed: number, proof: string}}
  */

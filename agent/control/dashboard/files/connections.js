@@ -48,7 +48,7 @@ export function showConnections(found, filter, mayKill) {
 
 const secondsSince = (time) => (Date.now() - new Date(time)) / 1000;
 
-// lastActivity says when a connection has last put off the idle timeout. For an older node, all data counts.
+// lastActivity says when a connection has last put off the idle timeout.
 function lastActivity(c) {
   const { last, ignored, watched } = c.activity ?? { last: c.last_active };
   if (ignored) return "ignored";

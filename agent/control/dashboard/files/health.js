@@ -11,7 +11,7 @@ import { part } from "./parts.js";
  * @typedef {object} Member
  * @property {string} state
  * @property {boolean} ready
- * @property {string} [enforcement] missing for an earlier release
+ * @property {string} [enforcement] missing until a new member has published it
  * @property {boolean} [passed] kills need not wait for it
  * @property {number} [clock_error_seconds]
  */

@@ -1,7 +1,7 @@
 // The database statements that were running at a kill.
 
 /**
- * The result of a kill at one node. Agents of older versions send no statements.
+ * The result of a kill at one node. Old audit records have no statements.
  * @typedef {object} NodeResult
  * @property {string} [name]
  * @property {number} destroyed

@@ -20,28 +20,24 @@ func Question[Request, Reply any]() fanout.Question[Request, Reply] {
 	return fanout.Question[Request, Reply]{Kind: fanout.KindSCIM, Timeout: askTimeout, WhileMoving: time.Minute}
 }
 
-// ask asks one member about records. A member of a release without them has none.
+// ask asks one member about records.
 func (d *Directory) ask(ctx context.Context, m roster.Member, q request) (reply, error) {
 	answer, err := Question[request, reply]().AskOne(ctx, d.cfg.Fanout, m.ID, q)
-	if err != nil && !fanout.IsTooOld(err) {
+	if err != nil {
 		return reply{}, fmt.Errorf("node %s: %w", m.Name, err)
 	}
 	return answer, nil
 }
 
-// AskReachable asks the members that are not known to be down, and returns the replies that arrive. Older reports
-// members of a release without such requests. The error names the silent ones.
-func AskReachable[Reply any](ctx context.Context, f *fanout.Fanout,
-	request any) (replies []Reply, older bool, all error) {
+// AskReachable asks the members that are not known to be down, and returns the replies that arrive. The error
+// names the silent ones.
+func AskReachable[Reply any](ctx context.Context, f *fanout.Fanout, request any) (replies []Reply, all error) {
 	for r := range Question[any, Reply]().Ask(ctx, f, f.Members.Reachable(), request) {
-		switch {
-		case r.TooOld():
-			older = true
-		case r.Err != nil:
+		if r.Err != nil {
 			all = errors.Join(all, fmt.Errorf("node %s: %w", r.Name, r.Err))
-		default:
+		} else {
 			replies = append(replies, r.Answer)
 		}
 	}
-	return replies, older, all
+	return replies, all
 }

@@ -57,7 +57,7 @@ func (d *Directory) Put(ctx context.Context, r Record) (Record, error) {
 	if err != nil || stored.Version == r.Version {
 		return stored, err
 	}
-	if _, _, err := AskReachable[reply](ctx, d.cfg.Fanout, request{Put: &stored}); err != nil {
+	if _, err := AskReachable[reply](ctx, d.cfg.Fanout, request{Put: &stored}); err != nil {
 		d.cfg.Log.Warn("a provisioned record reaches some nodes later", "provisioner", r.Client, "error", err)
 	}
 	return stored, nil
@@ -65,7 +65,7 @@ func (d *Directory) Put(ctx context.Context, r Record) (Record, error) {
 
 // Refresh fetches a record from all reachable nodes. After an error, Get may lack changes that were made elsewhere.
 func (d *Directory) Refresh(ctx context.Context, k Key) error {
-	replies, _, err := AskReachable[reply](ctx, d.cfg.Fanout, request{Get: &k})
+	replies, err := AskReachable[reply](ctx, d.cfg.Fanout, request{Get: &k})
 	for _, r := range replies {
 		if len(r.Records) == 1 && r.Records[0].Key == k {
 			if addErr := d.add(r.Records); !errors.Is(addErr, ErrFull) {
