@@ -24,7 +24,7 @@ var mayEndSessions = map[string]string{
 	"parts_kill.go Enforce":          "passes it to package kill",
 	"identity/browsersession.go End": "a sign-in replaces a session",
 	"identity/callback.go End":       "a sign-in is undone",
-	"start.go Raise":                 "a restored backup",
+	"statedir.go Raise":              "a restored backup",
 }
 
 func TestSessionsEndOnlyThroughOrders(t *testing.T) {

@@ -8,7 +8,7 @@ var (
 	inBarCookie      = []string{"./test/suites/web", "-run", "TestCookieOfTheBar"}
 	inWatchedUploads = []string{"./proxy", "-run", "UploadsOfAWatchedBrowser"}
 	inScriptMeter    = []string{"./proxy/web", "-run", "OfAScript"}
-	inDrift          = []string{"./agent", "-run", "Drift"}
+	inDrift          = []string{"./agent/gateway/fleet", "-run", "Drift"}
 )
 
 // barMutants has the promises about activity on pages with the warning bar, and about the keys that turn it on.
@@ -31,9 +31,9 @@ var barMutants = []mutant{
 	{"bar: a poll with a large answer is activity", "proxy/web/activity.go",
 		"time.Since(began) >= session.BulkPeriod", "time.Since(began) >= 0", inScriptMeter},
 
-	{"bar: replicas that differ in idle_counts are no drift", "agent/offerhashes.go",
+	{"bar: replicas that differ in idle_counts are no drift", "agent/gateway/fleet/hashes.go",
 		"if s.IdleCounts != config.IdleCountsPerson {", "if false {", inDrift},
-	{"bar: a host that opts out is a drift", "agent/offerhashes.go", "if !signsIn(c) &&", "if false &&", inDrift},
-	{"bar: the default is a drift from the previous release", "agent/offerhashes.go",
+	{"bar: a host that opts out is a drift", "agent/gateway/fleet/hashes.go", "if !signsIn(c) &&", "if false &&", inDrift},
+	{"bar: the default is a drift from the previous release", "agent/gateway/fleet/hashes.go",
 		" && !s.IdleCountsByDefault", "", inDrift},
 }

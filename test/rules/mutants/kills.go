@@ -3,7 +3,7 @@
 package main
 
 var (
-	inControl    = []string{"./agent/control", "-run", "Role"}
+	inControl    = []string{"./agent/control/server", "-run", "Role"}
 	inRevocation = []string{"./agent/kill/revocation"}
 	inSCIM       = []string{"./agent/kill/scim"}
 	inNextSignIn = []string{"./agent/identity", "-run", "AfterAnEnd|Extend|Lock"}
@@ -48,7 +48,7 @@ var afterTheEnd = []mutant{
 		"x.resolveLock(l, locks)", "", inRevocation},
 	{"a kill does not say who can come back", "agent/kill/aftermath.go",
 		"return api.ComeBackUnchecked", `return ""`, inRevocation},
-	{"the role kill may end all sessions", "agent/control/act.go",
+	{"the role kill may end all sessions", "agent/control/server/act.go",
 		`if (req.All || req.Where != "") &&`, "if req.All &&", inControl},
 	{"a kill does not wait for stopped nodes", "agent/cluster/replication/kill.go",
 		"\tfor _, p := range e.allPeers() {\n\t\tt.nodes[p.name]",
@@ -102,7 +102,7 @@ var afterTheEnd = []mutant{
 		" && count >= s.mark.count {",
 		" {",
 		[]string{"./test/suites/cluster", "-run", "RestoreRevives"}},
-	{"a restore on a new host is not noticed", "agent/start.go",
+	{"a restore on a new host is not noticed", "agent/statedir.go",
 		"return own.Attributes&unix.STATX_ATTR_MOUNT_ROOT != 0",
 		"return true",
 		[]string{"./test/suites/cluster", "-run", "RestoreRevives"}},
@@ -110,7 +110,7 @@ var afterTheEnd = []mutant{
 		`if identity.Cluster() != "" && ran {`,
 		"if ran || !ran {",
 		[]string{"./test/suites/cluster", "-run", "RebuiltNodeFounds"}},
-	{"a service without partition is available", "agent/runtimeconfig.go",
+	{"a service without partition is available", "agent/config/settings/partition.go",
 		`return r.keysWithPartition("")`,
 		"return nil",
 		[]string{"./test/suites/cluster", "-run", "CutOffNodeStops"}},
@@ -122,7 +122,7 @@ var afterTheEnd = []mutant{
 		"if slices.Contains(b.refused, boot) {",
 		"if slices.Contains(b.refused, boot) && boot == 0 {",
 		[]string{"./gossip/mesh", "-run", "SecondProcess"}},
-	{"a node that may have missed a kill obeys administrators", "agent/parts_control.go",
+	{"a node that may have missed a kill obeys administrators", "agent/administrators.go",
 		"if err := a.registry.Ready(); err != nil {",
 		"if err := a.registry.Ready(); err != nil && r == nil {",
 		[]string{"./test/suites/cluster", "-run", "KilledAdministrator"}},
@@ -144,7 +144,7 @@ func roleMutants() (list []mutant) {
 		"answer(s.inCluster(s.changeCluster))}": "api.AdminCluster", "answer(s.inCluster(s.token))}": "api.AdminCluster",
 		"answer(s.streams)}": "roleRoot", "answer(s.audit)}": "api.AdminView", "answer(s.sessions)}": "api.AdminView",
 	} {
-		list = append(list, mutant{"no role for " + handler[:len(handler)-1], "agent/control/routes.go",
+		list = append(list, mutant{"no role for " + handler[:len(handler)-1], "agent/control/server/routes.go",
 			"{" + role + ", " + handler, `{"", ` + handler, inControl})
 	}
 	return list

@@ -19,5 +19,5 @@ var newsMutants = []mutant{
 	{"news: a holder's reboot loses the secret", "agent/cluster/escrow/escrow.go",
 		"append(e.Held(), own...)", "own", inSimulated("TokenKey")},
 	{"news: a reboot drops the tokens", "agent/parts_identity.go",
-		"AwaitsKey: p.cluster.AwaitsKey,", "", []string{"./test/suites/signin", "-run", "RevalidationInACluster"}},
+		"return p.cluster.AwaitsKey()", "return false", []string{"./test/suites/signin", "-run", "RevalidationInACluster"}},
 }

@@ -16,7 +16,7 @@ var quorumMutants = []mutant{
 	{"a removed node counts as stopped without witnesses", "agent/cluster/former.go",
 		"if n.confirm.PassesOver(ctx, id) {", "if true {", []string{"./test/oracles/simulation", "-run", "TestRemovalWarnsOfAHostThat"}},
 	{"an order does not warn of a second cluster", "agent/kill/record.go",
-		"r.SecondCluster != nil &&", "false &&", []string{"./test/suites/cluster", "-run", "TestBothSidesReportASecondCluster"}},
+		"r.Members.SecondCluster()", "nil", []string{"./test/suites/cluster", "-run", "TestBothSidesReportASecondCluster"}},
 	{"a node that waits to join looks like a second cluster", "agent/cluster/waiting.go",
 		"if t.waiting.Load() {", "if false {", []string{"./test/suites/cluster", "-run", "TestRebuiltNodeFoundsNoSecondCluster"}},
 	{"a repeated removal is confirmed without a write", "internal/trust/pki/removal.go",

@@ -30,6 +30,6 @@ var emergency = []mutant{
 		"tea.Batch(m.poll(), ", "tea.Batch(m.fetch(), ", []string{"./cmd/curfew/top"}},
 	{"enter after a reason closes the question of top", "cmd/curfew/top/kill.go",
 		`d.reason != ""; !d.entered {`, `d.reason != ""; true {`, []string{"./cmd/curfew/top"}},
-	{"a list of connections hides a silent node", "agent/cluster/fanout/byname.go",
+	{"a list of connections hides a silent node", "agent/control/server/connections.go",
 		"silent = append(silent, r.Name)", "", []string{"./test/suites/cluster", "-run", "TestConnectionsOfAllNodes"}},
 }
