@@ -35,7 +35,7 @@ var (
 	// safeValue matches the expressions that may go into a command: quoted ones, IDs, durations and names of services.
 	safeValue = regexp.MustCompile(`^(shell\.(Quote|Args)|quoteForMatch|shorten)\(|\.Short\(\)$|` +
 		`^(l\.ID|rest\.ID|oldest\.Connection|have\.String\(\)|is\.(AbsoluteTimeout|MaxAuthAge)|(s|svc)\.Name|r\.Service)$`)
-	onLaptop   = regexp.MustCompile(`/cmd/(client|internal/cli/usercmd|internal/laptop)/`)
+	onLaptop   = regexp.MustCompile(`/(internal/client|usercmd)/`)
 	formatVerb = regexp.MustCompile(`%[-+#.\d]*[a-z]`)
 	pageValue  = regexp.MustCompile(`\$\{.*?\}|\{\{.*?\}\}`)
 )

@@ -5,7 +5,7 @@ package session
 import "time"
 
 // This file says how much data is a transfer, which holds a session although its user has left. Tunnels and pages
-// with the warning bar share this rule. The package knows no protocol.
+// with the warning bar share this rule.
 
 // A transfer moves Size bytes within Period.
 const (

@@ -15,7 +15,7 @@ import (
 )
 
 // This file ends connections whose client has lost its end, as after a change of Wi-Fi. Otherwise they would
-// keep their locks at the server, and their places, until pause_timeout. The package believes the client about its own
+// keep their locks at the server, and their places, until pause_timeout. It believes the client about its own
 // session only, and ends no session.
 
 const (

@@ -20,7 +20,7 @@ export const isRefusal = (error) => error instanceof APIError && error.status < 
 export const reading = new AbortController();
 const { signal } = reading;
 
-// With this header, the agent answers in the words of the command line: see agent/control/report.go.
+// With this header, the agent answers in the words of the command line: see agent/control/server/report.go.
 const report = { "X-Curfew-Report": "1" };
 
 async function request(path, options) {

@@ -62,7 +62,7 @@ export function namesakes(users) {
 }
 
 /**
- * providers tells apart the users in a list who have the same name at different providers, as the Go package namesakes
+ * providers tells apart the users in a list who have the same name at different providers, as cli.Namesakes in Go
  * does.
  * @param {User[]} users
  * @returns {(user: User) => string} a suffix such as " at idp.example"; empty for a user without a namesake

@@ -9,7 +9,7 @@ import { fullName } from "./label.js";
 import { field, part } from "./parts.js";
 
 /**
- * @typedef {object} DryRun see agent/control/report.go
+ * @typedef {object} DryRun see agent/control/server/report.go
  * @property {string[] | null} sessions
  * @property {import("./label.js").User[]} [users] the first few
  * @property {number} [user_count]
