@@ -16,6 +16,7 @@ import (
 
 	"github.com/curfew-proxy/curfew/agent/host/hostclock"
 	"github.com/curfew-proxy/curfew/internal/session"
+	"github.com/curfew-proxy/curfew/test/kit"
 	"github.com/curfew-proxy/curfew/test/kit/harness"
 	"github.com/curfew-proxy/curfew/test/kit/peers"
 )
@@ -43,9 +44,7 @@ func BenchmarkManyClients(b *testing.B) {
 					return err
 				})
 			}
-			if err := opening.Wait(); err != nil {
-				b.Fatal(err)
-			}
+			kit.Check(b, opening.Wait())
 			ends, told := make([]session.Instant, n), make([]bool, n)
 			var reading errgroup.Group
 			for i, c := range conns {

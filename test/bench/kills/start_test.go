@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/curfew-proxy/curfew/test/kit"
 	"github.com/curfew-proxy/curfew/test/kit/harness"
 )
 
@@ -18,9 +19,7 @@ func BenchmarkStart(b *testing.B) {
 	var took []time.Duration
 	for range 51 {
 		began := time.Now()
-		if err := laptop.Command(b, "version").Run(); err != nil {
-			b.Fatal(err)
-		}
+		kit.Check(b, laptop.Command(b, "version").Run())
 		took = append(took, time.Since(began))
 	}
 

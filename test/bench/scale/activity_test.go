@@ -15,6 +15,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/curfew-proxy/curfew/agent/api"
+	"github.com/curfew-proxy/curfew/test/kit"
 	"github.com/curfew-proxy/curfew/test/kit/probe"
 )
 
@@ -38,9 +39,7 @@ func (r *rig) measureActivity() {
 	r.measureRest(fmt.Sprintf("%d connections a node, idle timeout %v", *streams, activeIdle), activeIdle)
 	for i, n := range r.Nodes {
 		info, err := n.Control.Status(r.ctx)
-		if err != nil {
-			r.b.Fatal(err)
-		}
+		kit.Check(r.b, err)
 		if info.Connections != *streams {
 			r.b.Errorf("node %d has %d connections of %d", i+1, info.Connections, *streams)
 		}
@@ -80,9 +79,7 @@ func (r *rig) openStreams() []net.Conn {
 			})
 		}
 	}
-	if err := group.Wait(); err != nil {
-		r.b.Fatal(err)
-	}
+	kit.Check(r.b, group.Wait())
 	r.live += len(list)
 	return list
 }

@@ -17,6 +17,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/curfew-proxy/curfew/internal/demo/network"
+	"github.com/curfew-proxy/curfew/test/kit"
 	"github.com/curfew-proxy/curfew/test/kit/harness"
 )
 
@@ -27,9 +28,7 @@ type memory struct{ rss, pss, anonymous int64 }
 func memoryOf(b *testing.B, pid int) (m memory) {
 	b.Helper()
 	text, err := os.ReadFile(fmt.Sprintf("/proc/%d/smaps_rollup", pid))
-	if err != nil {
-		b.Fatal(err)
-	}
+	kit.Check(b, err)
 	for line := range strings.Lines(string(text)) {
 		f := strings.Fields(line)
 		into := map[string]*int64{"Rss:": &m.rss, "Pss:": &m.pss, "Anonymous:": &m.anonymous}[f[0]]
@@ -37,9 +36,7 @@ func memoryOf(b *testing.B, pid int) (m memory) {
 			continue
 		}
 		kib, err := strconv.ParseInt(f[1], 10, 64)
-		if err != nil {
-			b.Fatal(err)
-		}
+		kit.Check(b, err)
 		*into = kib << 10
 	}
 	if m.rss == 0 {
@@ -62,9 +59,7 @@ func wireOf(b *testing.B, h *network.Host) (w wire) {
 		text, err = os.ReadFile("/proc/thread-self/net/dev")
 		return err
 	})
-	if err != nil {
-		b.Fatal(err)
-	}
+	kit.Check(b, err)
 	for lines := bufio.NewScanner(bytes.NewReader(text)); lines.Scan(); {
 		name, rest, ok := strings.Cut(strings.TrimSpace(lines.Text()), ":")
 		if !ok || name == "lo" {
@@ -73,9 +68,7 @@ func wireOf(b *testing.B, h *network.Host) (w wire) {
 		f := strings.Fields(rest)
 		for i, into := range map[int]*int64{0: &w.inBytes, 1: &w.inPackets, 8: &w.outBytes, 9: &w.outPackets} {
 			n, err := strconv.ParseInt(f[i], 10, 64)
-			if err != nil {
-				b.Fatal(err)
-			}
+			kit.Check(b, err)
 			*into += n
 		}
 	}
@@ -127,8 +120,6 @@ func (r *rig) used() (mean cpuTime) {
 func exactCPUTime(b *testing.B, pid int) time.Duration {
 	b.Helper()
 	var ts unix.Timespec
-	if err := unix.ClockGettime(int32(^pid<<3|2), &ts); err != nil { // the ID that clock_getcpuclockid(3) returns
-		b.Fatal(err)
-	}
+	kit.Check(b, unix.ClockGettime(int32(^pid<<3|2), &ts)) // the ID that clock_getcpuclockid(3) returns
 	return time.Duration(ts.Nano())
 }

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/curfew-proxy/curfew/agent/api"
+	"github.com/curfew-proxy/curfew/test/kit"
 )
 
 const (
@@ -23,14 +24,10 @@ func (r *rig) measureKills() {
 	for i := range kills {
 		at := r.Nodes[i%len(r.Nodes)]
 		id, cert, err := admit(r.ctx, at, fmt.Sprint("doomed-", i), nil)
-		if err != nil {
-			r.b.Fatal(err)
-		}
+		kit.Check(r.b, err)
 		for _, n := range r.Nodes {
 			c, err := dial(n, cert)
-			if err != nil {
-				r.b.Fatal(err)
-			}
+			kit.Check(r.b, err)
 			defer c.Close()
 		}
 		began := time.Now()
@@ -68,9 +65,7 @@ func (r *rig) kill(at int, req api.KillRequest, sessions, connections int) (last
 	r.b.Helper()
 	req.Timeout = api.Seconds(killTimeout)
 	res, err := r.Nodes[at%len(r.Nodes)].Control.Kill(r.ctx, req)
-	if err != nil {
-		r.b.Fatal(err)
-	}
+	kit.Check(r.b, err)
 	destroyed, gone := 0, 0
 	for _, n := range res.Nodes {
 		destroyed, gone = destroyed+n.Destroyed, gone+n.Gone

@@ -18,6 +18,7 @@ import (
 
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/internal/demo/network"
+	"github.com/curfew-proxy/curfew/test/kit"
 	"github.com/curfew-proxy/curfew/test/kit/fakeprovider"
 	"github.com/curfew-proxy/curfew/test/kit/harness"
 	"github.com/curfew-proxy/curfew/test/kit/peers"
@@ -132,9 +133,7 @@ func serveProvider(b *testing.B, hosts *network.Network) (yaml string) {
 func listen(b *testing.B, host *network.Host, addr string) net.Listener {
 	b.Helper()
 	l, err := host.Listen(addr)
-	if err != nil {
-		b.Fatal(err)
-	}
+	kit.Check(b, err)
 	return l
 }
 
@@ -143,14 +142,10 @@ func (r *rig) openIdle(each int, groups ...string) {
 	r.b.Helper()
 	for _, n := range r.Nodes {
 		_, cert, err := admit(r.ctx, n, "idle", func(req *api.CreateSessionRequest) { req.Groups = groups })
-		if err != nil {
-			r.b.Fatal(err)
-		}
+		kit.Check(r.b, err)
 		for range each {
 			c, err := dial(n, cert)
-			if err != nil {
-				r.b.Fatal(err)
-			}
+			kit.Check(r.b, err)
 			r.b.Cleanup(func() { _ = c.Close() })
 		}
 	}

@@ -9,6 +9,7 @@ import (
 	"os"
 	"time"
 
+	"github.com/curfew-proxy/curfew/test/kit"
 	"github.com/curfew-proxy/curfew/test/kit/harness"
 )
 
@@ -28,9 +29,7 @@ func (r *rig) measureRejoin() {
 	r.b.Helper()
 	n := r.Nodes[len(r.Nodes)-1]
 	n.Stop(r.b)
-	if err := os.RemoveAll(n.State()); err != nil {
-		r.b.Fatal(err)
-	}
+	kit.Check(r.b, os.RemoveAll(n.State()))
 	n.Args = append([]string{"--join", r.Token(r.b)}, quiet...)
 	before := wireOf(r.b, n.Host)
 	r.start(n, "join again, empty")

@@ -19,6 +19,7 @@ import (
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/agent/control"
 	"github.com/curfew-proxy/curfew/internal/session"
+	"github.com/curfew-proxy/curfew/test/kit"
 	"github.com/curfew-proxy/curfew/test/kit/harness"
 	"github.com/curfew-proxy/curfew/test/kit/probe"
 	"github.com/curfew-proxy/curfew/test/kit/selfsigned"
@@ -60,9 +61,7 @@ func (r *rig) create(n int, edit func(i int, req *api.CreateSessionRequest)) {
 			})
 		}
 	}
-	if err := group.Wait(); err != nil {
-		r.b.Fatal(err)
-	}
+	kit.Check(r.b, group.Wait())
 	r.live += n * len(r.Nodes)
 }
 

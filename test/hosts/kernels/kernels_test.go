@@ -21,6 +21,7 @@ import (
 	"github.com/cilium/ebpf/btf"
 
 	"github.com/curfew-proxy/curfew/agent/api"
+	"github.com/curfew-proxy/curfew/test/kit"
 	"github.com/curfew-proxy/curfew/test/kit/harness"
 	"github.com/curfew-proxy/curfew/test/kit/peers"
 	"github.com/curfew-proxy/curfew/test/kit/probe"
@@ -87,9 +88,7 @@ func testPrograms(t *testing.T, a *harness.Agent) {
 
 func hasSockDestroy(t *testing.T) bool {
 	types, err := btf.LoadKernelSpec()
-	if err != nil {
-		t.Fatal(err)
-	}
+	kit.Check(t, err)
 
 	_, err = types.AnyTypesByName("bpf_sock_destroy")
 	return !errors.Is(err, btf.ErrNotFound)
@@ -132,9 +131,7 @@ func testDeadline(t *testing.T, a *harness.Agent) {
 func connect(t *testing.T, a *harness.Agent, files harness.Credentials) net.Conn {
 	t.Helper()
 	conn, err := tls.Dial("tcp", a.Gateway, files.TLS(t, "echo"))
-	if err != nil {
-		t.Fatal(err)
-	}
+	kit.Check(t, err)
 	t.Cleanup(func() { conn.Close() })
 
 	probe.MustWork(t, conn)

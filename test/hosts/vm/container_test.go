@@ -16,6 +16,7 @@ import (
 	"github.com/goccy/go-yaml"
 	"golang.org/x/sys/unix"
 
+	"github.com/curfew-proxy/curfew/test/kit"
 	"github.com/curfew-proxy/curfew/test/kit/harness"
 	"github.com/curfew-proxy/curfew/test/kit/probe"
 )
@@ -69,17 +70,13 @@ func (p httpProbe) run() error {
 func readPod(t *testing.T, path string) pod {
 	t.Helper()
 	content, err := os.ReadFile(path)
-	if err != nil {
-		t.Fatal(err)
-	}
+	kit.Check(t, err)
 	for manifest := range strings.SplitSeq(string(content), "\n---\n") {
 		var m struct {
 			Kind string
 			Spec struct{ Template struct{ Spec pod } }
 		}
-		if err := yaml.Unmarshal([]byte(manifest), &m); err != nil {
-			t.Fatal(err)
-		}
+		kit.Check(t, yaml.Unmarshal([]byte(manifest), &m))
 		if m.Kind == "DaemonSet" && len(m.Spec.Template.Spec.Containers) == 1 {
 			return m.Spec.Template.Spec
 		}
@@ -107,9 +104,7 @@ func podmanOptions(t *testing.T, p pod) []string {
 		if v.HostPath.Path == "" {
 			sources[v.Name] = filepath.Dir(configPath)
 		} else if v.HostPath.Type == "DirectoryOrCreate" {
-			if err := os.MkdirAll(v.HostPath.Path, 0o755); err != nil {
-				t.Fatal(err)
-			}
+			kit.Check(t, os.MkdirAll(v.HostPath.Path, 0o755))
 		}
 	}
 	for _, m := range p.Containers[0].VolumeMounts {
@@ -190,9 +185,7 @@ func TestContainer(t *testing.T) {
 		// The exit code is 0 only if the kernel has no socket of the session any more.
 		t.Log(inContainer(t, append([]string{"curfew", "kill"}, kill...)...))
 		probe.MustEnd(t, conn)
-		if err := os.RemoveAll(dir); err != nil {
-			t.Fatal(err)
-		}
+		kit.Check(t, os.RemoveAll(dir))
 	}
 
 	must(t, "podman", "stop", "--time=60", "curfew")

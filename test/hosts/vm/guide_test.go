@@ -12,6 +12,8 @@ import (
 	"sync"
 	"testing"
 	"time"
+
+	"github.com/curfew-proxy/curfew/test/kit"
 )
 
 // commands matches the blocks of a document that a reader runs. The first group names another terminal.
@@ -38,9 +40,7 @@ func (o *output) String() string {
 // The guide docs/guides/first-kill.md works on a new machine, word for word.
 func TestFirstKill(t *testing.T) {
 	guide, err := os.ReadFile("/root/first-kill.md")
-	if err != nil {
-		t.Fatal(err)
-	}
+	kit.Check(t, err)
 	begin := time.Now()
 	var second *exec.Cmd
 	var shown output
@@ -51,12 +51,8 @@ func TestFirstKill(t *testing.T) {
 		}
 		second = exec.Command("bash", "-ec", block[2])
 		second.Stdout, second.Stderr = &shown, &shown
-		if _, err := second.StdinPipe(); err != nil { // a terminal does not end
-			t.Fatal(err)
-		}
-		if err := second.Start(); err != nil {
-			t.Fatal(err)
-		}
+		kit.Must(second.StdinPipe())(t) // a terminal does not end
+		kit.Check(t, second.Start())
 		eventually(t, "the clock", func() error { return contains(&shown, "connected") })
 	}
 	if second == nil {

@@ -77,9 +77,7 @@ func TestHardenedAdministratorLearnsWhatWorks(t *testing.T) {
 		}
 	}
 
-	if _, err := asConfinedRoot("systemd-run --wait curfew kill --subject bob"); err != nil {
-		t.Fatal(err)
-	}
+	kit.Must(asConfinedRoot("systemd-run --wait curfew kill --subject bob"))(t)
 	probe.MustEnd(t, conn)
 }
 
@@ -87,9 +85,7 @@ func TestHardenedAdministratorLearnsWhatWorks(t *testing.T) {
 func TestHardenedServiceInFIPSMode(t *testing.T) {
 	const dropIn = "/etc/systemd/system/curfew.service.d/fips.conf"
 	must(t, "mkdir", "-p", filepath.Dir(dropIn))
-	if err := os.WriteFile(dropIn, []byte("[Service]\nEnvironment="+kit.FIPSOnly+"\n"), 0o644); err != nil {
-		t.Fatal(err)
-	}
+	kit.Check(t, os.WriteFile(dropIn, []byte("[Service]\nEnvironment="+kit.FIPSOnly+"\n"), 0o644))
 	t.Cleanup(func() { must(t, "rm", dropIn) })
 
 	must(t, "systemctl", "daemon-reload")

@@ -70,9 +70,7 @@ func journal() string {
 func configure(t testing.TB, more string) {
 	t.Helper()
 	body := fmt.Sprintf("limits: {drain_timeout: 2s}\nservices:\n  - {name: echo, listen: ['%s'], upstream: '%s', allow: 'true'}\n%s", serviceAddr, upstreamAddr, more)
-	if err := errors.Join(os.MkdirAll(filepath.Dir(configPath), 0o755), os.WriteFile(configPath, []byte(body), 0o600)); err != nil {
-		t.Fatal(err)
-	}
+	kit.Check(t, errors.Join(os.MkdirAll(filepath.Dir(configPath), 0o755), os.WriteFile(configPath, []byte(body), 0o600)))
 }
 
 // mainPID returns the ID of the privileged process.
@@ -89,9 +87,7 @@ func mainPID(t testing.TB) int {
 func proxyPID(t testing.TB) int {
 	t.Helper()
 	pid, err := strconv.Atoi(must(t, "pgrep", "-P", strconv.Itoa(mainPID(t))))
-	if err != nil {
-		t.Fatal(err)
-	}
+	kit.Check(t, err)
 	return pid
 }
 
@@ -111,9 +107,7 @@ func credentialsIn(dir string) harness.Credentials {
 func startUpstream(t testing.TB) {
 	t.Helper()
 	l, err := net.Listen("tcp", upstreamAddr)
-	if err != nil {
-		t.Fatal(err)
-	}
+	kit.Check(t, err)
 	peers.Serve(t, l, peers.Echo)
 }
 

@@ -25,9 +25,7 @@ func checkFirewall(t *testing.T, when string) {
 // It needs the package, which TestFirstKill has installed. It leaves the rules in place, for TestFirewallAfterReboot.
 func TestFirewallStepsLeaveOtherRulesAlone(t *testing.T) {
 	rules := strings.ReplaceAll(firewallBlocks(t, "nft")[0], "22, ", "") // the tests come through that port
-	if err := os.WriteFile("/etc/curfew/firewall.nft", []byte(rules), 0o644); err != nil {
-		t.Fatal(err)
-	}
+	kit.Check(t, os.WriteFile("/etc/curfew/firewall.nft", []byte(rules), 0o644))
 	must(t, "nft", "add table ip other")
 
 	for range 2 {

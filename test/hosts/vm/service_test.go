@@ -85,9 +85,7 @@ func TestSignerWorksInTheUnit(t *testing.T) {
 	})
 	must(t, "systemctl", "reload", "curfew")
 	conn, err := tls.Dial("tcp", "127.0.0.1:7002", signIn(t, "alice", time.Hour).TLS(t, "cache"))
-	if err != nil {
-		t.Fatal(err)
-	}
+	kit.Check(t, err)
 	defer conn.Close()
 	_ = conn.SetDeadline(time.Now().Add(2 * time.Minute)) // fails on a closed connection only
 	_, _ = io.WriteString(conn, "PING\r\n")               // the read fails, too

@@ -12,6 +12,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/curfew-proxy/curfew/test/kit"
 	"github.com/curfew-proxy/curfew/test/kit/probe"
 )
 
@@ -30,9 +31,7 @@ services:
 // The line that another node prints makes this host a member. The test is late, because the host stays one.
 func TestOneCommandJoinsAfterReboot(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "gateway.yaml")
-	if err := errors.Join(os.WriteFile(path, []byte(gatewayConfig), 0o600), os.MkdirAll("/var/lib/gateway", 0o755)); err != nil {
-		t.Fatal(err)
-	}
+	kit.Check(t, errors.Join(os.WriteFile(path, []byte(gatewayConfig), 0o600), os.MkdirAll("/var/lib/gateway", 0o755)))
 	must(t, "systemd-run", "--unit=gateway", "--service-type=notify", "curfew", "agent", "--config", path)
 	defer must(t, "systemctl", "stop", "gateway")
 	const socket = "--socket=/run/gateway/control.sock"
@@ -53,9 +52,7 @@ func TestOneCommandJoinsAfterReboot(t *testing.T) {
 func testConnectorUnit(t *testing.T, socket string) {
 	token, _, _ := strings.Cut(must(t, "curfew", socket, "cluster", "token", "--connector", "*"), "\n")
 	file := "join: " + token + "\nallow: [" + upstreamAddr + "]\n"
-	if err := os.WriteFile("/etc/curfew/connector.yaml", []byte(file), 0o600); err != nil {
-		t.Fatal(err)
-	}
+	kit.Check(t, os.WriteFile("/etc/curfew/connector.yaml", []byte(file), 0o600))
 	must(t, "systemctl", "enable", "--now", "curfew-connector")
 	startUpstream(t)
 	t.Setenv("CURFEW_SOCKET", strings.TrimPrefix(socket, "--socket="))

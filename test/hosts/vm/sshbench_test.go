@@ -16,6 +16,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/curfew-proxy/curfew/agent/api"
+	"github.com/curfew-proxy/curfew/test/kit"
 )
 
 // vm.sh --bench runs these benchmarks. The guest's clock then counts instructions, so other work on the machine does not
@@ -54,7 +55,7 @@ func timeSteps(l login, child string) time.Duration {
 	out := l.run(fmt.Sprintf(stepsScript, unix.SYS_CLOCK_GETTIME, unix.CLOCK_MONOTONIC, child))
 
 	median, err := strconv.ParseInt(out, 10, 64)
-	check(l.t, err)
+	kit.Check(l.t, err)
 	return time.Duration(median)
 }
 
@@ -113,11 +114,11 @@ func (h *host) timeEnd(subject string, end func(pids []string)) time.Duration {
 	var exits []unix.PollFd
 	for _, text := range pids {
 		pid, err := strconv.Atoi(text)
-		check(h.t, err)
+		kit.Check(h.t, err)
 		eventually(h.t, "a sleeping process", func() error { return isAsleep(pid) })
 
 		fd, err := unix.PidfdOpen(pid, 0)
-		check(h.t, err)
+		kit.Check(h.t, err)
 		defer unix.Close(fd)
 		exits = append(exits, unix.PollFd{Fd: int32(fd), Events: unix.POLLIN})
 	}

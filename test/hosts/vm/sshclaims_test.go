@@ -18,6 +18,7 @@ import (
 	"github.com/curfew-proxy/curfew/agent/kill/reaper"
 	"github.com/curfew-proxy/curfew/bpf"
 	"github.com/curfew-proxy/curfew/bpf/procmark"
+	"github.com/curfew-proxy/curfew/test/kit"
 )
 
 // startKeeper runs the privileged side for systemSSH in this process, with the real programs in the kernel. The test
@@ -25,12 +26,12 @@ import (
 func startKeeper(t *testing.T) (*reaper.Client, *procmark.Marks) {
 	t.Helper()
 	marks, err := procmark.Try()
-	check(t, err)
+	kit.Check(t, err)
 	t.Cleanup(func() { marks.Close() })
 
 	dir := t.TempDir()
 	l, err := net.ListenUnix("unix", &net.UnixAddr{Name: reaper.SocketPath(dir)})
-	check(t, err)
+	kit.Check(t, err)
 
 	keeper := reaper.NewKeeper(marks, bpf.Now, slog.New(slog.NewTextHandler(t.Output(), nil)))
 	keeper.Use(map[string]reaper.Service{systemSSH.name: {Upstream: loopback(systemSSH.sshdPort)}})
@@ -50,9 +51,9 @@ func startKeeper(t *testing.T) (*reaper.Client, *procmark.Marks) {
 func socketOf(t *testing.T, sshd string) (*os.File, uint64) {
 	t.Helper()
 	pid, err := strconv.Atoi(sshd)
-	check(t, err)
+	kit.Check(t, err)
 	process, err := unix.PidfdOpen(pid, 0)
-	check(t, err)
+	kit.Check(t, err)
 	defer unix.Close(process)
 
 	for number := range 64 {
@@ -68,7 +69,7 @@ func socketOf(t *testing.T, sshd string) (*os.File, uint64) {
 		socket := os.NewFile(uintptr(fd), fmt.Sprint("socket of process ", pid))
 		t.Cleanup(func() { socket.Close() })
 		cookie, err := unix.GetsockoptUint64(fd, unix.SOL_SOCKET, unix.SO_COOKIE)
-		check(t, err)
+		kit.Check(t, err)
 		return socket, cookie
 	}
 
@@ -118,9 +119,9 @@ func TestProcessesCannotBeClaimedFalsely(t *testing.T) {
 	h.startJob(h.loginOver(otherPort, account), "other-port")
 
 	named := []uint64{id, 0, 1, directCookie, listenerCookie, uint64(h.pid("direct"))}
-	check(t, client.End(ctx, named, false))
+	kit.Check(t, client.End(ctx, named, false))
 	_, err = client.List(ctx, reaper.ListOptions{Await: named, Patience: reaper.Patience})
-	check(t, err)
+	kit.Check(t, err)
 
 	h.mustBeGone("own")
 	h.startJob(h.directLogin(systemSSH), "new-direct")

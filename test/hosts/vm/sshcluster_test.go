@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/curfew-proxy/curfew/agent/api"
+	"github.com/curfew-proxy/curfew/test/kit"
 	"github.com/curfew-proxy/curfew/test/kit/probe"
 )
 
@@ -29,8 +30,8 @@ func (a otherAgent) service() string { return loopback(7100 + a.number) }
 // configure writes the agent's configuration, with more at its end, and returns the path.
 func (a otherAgent) configure(t *testing.T, more string) string {
 	t.Helper()
-	check(t, os.MkdirAll("/var/lib/"+a.name, 0o755))
-	t.Cleanup(func() { check(t, errors.Join(os.RemoveAll("/var/lib/"+a.name), os.RemoveAll("/run/"+a.name))) })
+	kit.Check(t, os.MkdirAll("/var/lib/"+a.name, 0o755))
+	t.Cleanup(func() { kit.Check(t, errors.Join(os.RemoveAll("/var/lib/"+a.name), os.RemoveAll("/run/"+a.name))) })
 
 	path := "/etc/curfew/" + a.name + ".yaml"
 	writeFile(t, path, fmt.Sprintf(`name: %[1]s

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/curfew-proxy/curfew/agent/api"
+	"github.com/curfew-proxy/curfew/test/kit"
 	"github.com/curfew-proxy/curfew/test/kit/peers"
 	"github.com/curfew-proxy/curfew/test/kit/probe"
 )
@@ -189,7 +190,7 @@ func TestProcessesInDoctor(t *testing.T) {
 func serveGreeting(t *testing.T, port int) {
 	t.Helper()
 	l, err := net.Listen("tcp", loopback(port))
-	check(t, err)
+	kit.Check(t, err)
 
 	peers.Serve(t, l, func(conn net.Conn) {
 		_, _ = io.WriteString(conn, "SSH-2.0-other\r\n") // doctor reports a missing greeting

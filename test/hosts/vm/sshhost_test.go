@@ -18,6 +18,7 @@ import (
 	"golang.org/x/crypto/ssh"
 
 	"github.com/curfew-proxy/curfew/agent/api"
+	"github.com/curfew-proxy/curfew/test/kit"
 	"github.com/curfew-proxy/curfew/test/kit/harness"
 )
 
@@ -73,9 +74,9 @@ func newHost(t testing.TB) *host {
 	writeFile(t, "/etc/sudoers.d/"+account, account+" ALL=(ALL) NOPASSWD: ALL\n", 0o440)
 
 	_, private, err := ed25519.GenerateKey(nil)
-	check(t, err)
+	kit.Check(t, err)
 	key, err := ssh.NewSignerFromKey(private)
-	check(t, err)
+	kit.Check(t, err)
 	for _, home := range []string{"/root", "/home/" + account} { // vm.sh has its key in authorized_keys
 		writeFile(t, home+"/.ssh/authorized_keys2", string(ssh.MarshalAuthorizedKey(key.PublicKey())), 0o644)
 	}
@@ -116,25 +117,18 @@ func useNewAgent(t testing.TB, more string) {
 func restartAfresh(t testing.TB, more string) {
 	t.Helper()
 	must(t, "systemctl", "stop", "curfew")
-	check(t, os.RemoveAll("/var/lib/curfew/state"))
+	kit.Check(t, os.RemoveAll("/var/lib/curfew/state"))
 	configure(t, more)
 
 	must(t, "systemctl", "reset-failed") // systemd limits the starts in a row
 	must(t, "systemctl", "start", "curfew")
 }
 
-func check(t testing.TB, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
-}
-
 // writeFile writes a file that lasts until the test ends.
 func writeFile(t testing.TB, path, text string, mode os.FileMode) {
 	t.Helper()
-	check(t, os.MkdirAll(filepath.Dir(path), 0o755))
-	check(t, os.WriteFile(path, []byte(text), mode))
+	kit.Check(t, os.MkdirAll(filepath.Dir(path), 0o755))
+	kit.Check(t, os.WriteFile(path, []byte(text), mode))
 	t.Cleanup(func() { os.Remove(path) })
 }
 
@@ -286,17 +280,17 @@ func (l login) try(script string) (string, error) {
 func (l login) start(script string) {
 	l.t.Helper()
 	s, err := l.NewSession()
-	check(l.t, err)
-	check(l.t, s.Start(script))
+	kit.Check(l.t, err)
+	kit.Check(l.t, s.Start(script))
 }
 
 // startAtTerminal is start with a pseudo-terminal.
 func (l login) startAtTerminal(script string) {
 	l.t.Helper()
 	s, err := l.NewSession()
-	check(l.t, err)
-	check(l.t, s.RequestPty("xterm", 24, 80, nil))
-	check(l.t, s.Start(script))
+	kit.Check(l.t, err)
+	kit.Check(l.t, s.RequestPty("xterm", 24, 80, nil))
+	kit.Check(l.t, s.Start(script))
 }
 
 // awaitEnd waits until the agent has ended the connection.

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/curfew-proxy/curfew/agent/api"
+	"github.com/curfew-proxy/curfew/test/kit"
 )
 
 // A job is a process with a name. It writes its PID to a file, so the tests judge it by /proc, and not by Curfew's lists.
@@ -37,15 +38,15 @@ func (h *host) prepareJobs() {
 		writeFile(h.t, "/usr/local/bin/"+name, "#!/bin/sh\n"+script+"\n", 0o755)
 	}
 
-	check(h.t, os.MkdirAll(jobDir, 0o777))
-	check(h.t, os.Chmod(jobDir, 0o777))
+	kit.Check(h.t, os.MkdirAll(jobDir, 0o777))
+	kit.Check(h.t, os.Chmod(jobDir, 0o777))
 	h.t.Cleanup(h.removeJobs)
 }
 
 // removeJobs ends the jobs that still run. A job that starts afterwards fails.
 func (h *host) removeJobs() {
 	const closedDir = jobDir + ".closed"
-	check(h.t, os.Rename(jobDir, closedDir))
+	kit.Check(h.t, os.Rename(jobDir, closedDir))
 
 	files, _ := filepath.Glob(closedDir + "/*.pid") // the pattern is valid
 	for _, file := range files {
@@ -53,7 +54,7 @@ func (h *host) removeJobs() {
 			_ = syscall.Kill(pid, syscall.SIGKILL) // it may exit meanwhile
 		}
 	}
-	check(h.t, os.RemoveAll(closedDir))
+	kit.Check(h.t, os.RemoveAll(closedDir))
 }
 
 func readPID(file string) (int, error) {
@@ -168,7 +169,7 @@ func (h *host) awaitReview() {
 // create creates a file for which a job waits.
 func (h *host) create(name string) {
 	h.t.Helper()
-	check(h.t, os.WriteFile(filepath.Join(jobDir, name), nil, 0o644))
+	kit.Check(h.t, os.WriteFile(filepath.Join(jobDir, name), nil, 0o644))
 }
 
 // awaitFile waits until a job has created a file.

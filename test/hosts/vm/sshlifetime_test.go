@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/curfew-proxy/curfew/agent/kill/reaper"
+	"github.com/curfew-proxy/curfew/test/kit"
 )
 
 // shortTTL is the life of a session that must expire. Its logins must fit into that time.
@@ -31,7 +32,7 @@ func signInAtProvider(t *testing.T) person {
 	must(t, "curfew", "login", "localhost:8443", "--accept-new")
 
 	var alice person
-	check(t, filepath.WalkDir(home, func(path string, _ fs.DirEntry, err error) error {
+	kit.Check(t, filepath.WalkDir(home, func(path string, _ fs.DirEntry, err error) error {
 		if filepath.Base(path) == "cert.pem" {
 			alice.Credentials = credentialsIn(filepath.Dir(path))
 		}

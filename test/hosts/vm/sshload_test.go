@@ -17,6 +17,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/curfew-proxy/curfew/agent/api"
+	"github.com/curfew-proxy/curfew/test/kit"
 	"github.com/curfew-proxy/curfew/test/kit/harness"
 	"github.com/curfew-proxy/curfew/test/kit/probe"
 )
@@ -210,7 +211,7 @@ away flock %[1]s/%[2]s.lock prlimit --nproc=100 perl -MPOSIX -e '
 func isLocked(t *testing.T, loop string) bool {
 	t.Helper()
 	file, err := os.Open(jobDir + "/" + loop + ".lock")
-	check(t, err)
+	kit.Check(t, err)
 	defer file.Close()
 
 	return errors.Is(syscall.Flock(int(file.Fd()), syscall.LOCK_EX|syscall.LOCK_NB), syscall.EWOULDBLOCK)

@@ -12,6 +12,8 @@ import (
 
 	"github.com/cilium/ebpf"
 	"github.com/cilium/ebpf/link"
+
+	"github.com/curfew-proxy/curfew/test/kit"
 )
 
 const (
@@ -23,11 +25,11 @@ const (
 func pinnedProgram(t testing.TB, name string) ebpf.ProgramID {
 	t.Helper()
 	pinned, err := link.LoadPinnedLink(pinDir+name, nil)
-	check(t, err)
+	kit.Check(t, err)
 	defer pinned.Close()
 
 	info, err := pinned.Info()
-	check(t, err)
+	kit.Check(t, err)
 	return info.Program
 }
 
@@ -36,7 +38,7 @@ func awaitNoRecords(t *testing.T) {
 	t.Helper()
 	for _, name := range []string{"claims", "owners", "counts", "ended", "accounts"} {
 		records, err := ebpf.LoadPinnedMap(pinDir+name, nil)
-		check(t, err)
+		kit.Check(t, err)
 		defer records.Close()
 
 		eventuallyWithin(t, 3*time.Minute, "an empty map "+name, func() error {

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/curfew-proxy/curfew/agent/api"
+	"github.com/curfew-proxy/curfew/test/kit"
 )
 
 // sparing returns the service with the setting spare_shared.
@@ -165,7 +166,7 @@ func TestProcessesThatOthersShareAreSpared(t *testing.T) {
 
 func TestProcessesOfAUserWithoutRootAreNotSpared(t *testing.T) {
 	h := newHostWith(t, systemSSH.sparing())
-	check(t, os.Remove("/etc/sudoers.d/"+account))
+	kit.Check(t, os.Remove("/etc/sudoers.d/"+account))
 	t.Cleanup(func() { _, _ = run("umount", "--lazy", "/home/"+account+"/mnt") })
 
 	h.login(newPerson(t, "eve", time.Hour), systemSSH).run(`mkdir -p mnt rootfs

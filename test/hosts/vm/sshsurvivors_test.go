@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/curfew-proxy/curfew/agent/api"
+	"github.com/curfew-proxy/curfew/test/kit"
 )
 
 // mustCount fails the test unless a kill notes exactly these jobs as unmarked processes of the shared account.
@@ -38,7 +39,7 @@ func TestProcessesWithoutAMarkAreCounted(t *testing.T) {
 		"tmux -L old display -p '#{pid}' >" + jobDir + "/tmux.pid")
 	l := h.login(newPerson(t, "tom", time.Hour), systemSSH)
 	l.run("tmux -L old new-window job pane\nsystemd-run --user --collect job unit")
-	check(t, l.Close())
+	kit.Check(t, l.Close())
 
 	jobs := []string{"tmux", "first", "pane", "unit"}
 	h.awaitJobs(jobs...)

@@ -49,9 +49,7 @@ func newDesktop(t *testing.T) *desktop {
 	d.build(t, program, "../../../cmd/curfew", "build")
 	d.build(t, ping, "./testdata/ping", "build")
 	browser := filepath.Join(d.dir, "browser")
-	if err := os.WriteFile(browser, []byte(fakeBrowser), 0o755); err != nil {
-		t.Fatal(err)
-	}
+	kit.Check(t, os.WriteFile(browser, []byte(fakeBrowser), 0o755))
 	d.expect(t, 0, "", "reg", "add", `HKCU\Software\Wine\WineBrowser`, "/v", "Browsers", "/d", browser)
 	return d
 }
@@ -116,9 +114,7 @@ func (d *desktop) start(t *testing.T, args ...string) process {
 func startWithInput(t *testing.T, cmd *exec.Cmd) (process, io.WriteCloser) {
 	t.Helper()
 	input, err := cmd.StdinPipe()
-	if err != nil {
-		t.Fatal(err)
-	}
+	kit.Check(t, err)
 	return process{peers.Start(t, cmd)}, input
 }
 

@@ -17,6 +17,7 @@ import (
 	"time"
 
 	"github.com/curfew-proxy/curfew/internal/net/tcpstate"
+	"github.com/curfew-proxy/curfew/test/kit"
 	"github.com/curfew-proxy/curfew/test/kit/harness"
 )
 
@@ -33,17 +34,13 @@ func (u *user) connectRaw(t *testing.T) (local, service *net.TCPConn) {
 	p := u.start(t, program, "connect", "raw", "--allow-other-users")
 	waitForText(t, "Ctrl-C", p.Output)
 	conn, err := net.Dial("tcp", regexp.MustCompile(`127\.0\.0\.1:\d+`).FindString(p.Output()))
-	if err != nil {
-		t.Fatal(err)
-	}
+	kit.Check(t, err)
 	t.Cleanup(func() { conn.Close() })
 	_ = conn.SetDeadline(time.Now().Add(harness.Timeout))
 
 	_ = u.raw.SetDeadline(time.Now().Add(harness.Timeout))
 	service, err = u.raw.AcceptTCP()
-	if err != nil {
-		t.Fatal(err)
-	}
+	kit.Check(t, err)
 	t.Cleanup(func() { service.Close() })
 	_ = service.SetDeadline(time.Now().Add(harness.Timeout))
 	return conn.(*net.TCPConn), service
@@ -53,9 +50,7 @@ func (u *user) connectRaw(t *testing.T) (local, service *net.TCPConn) {
 func (u *user) lastBytes(t *testing.T) {
 	const size = 1 << 20
 	local, service := u.connectRaw(t)
-	if _, err := service.Write(make([]byte, size)); err != nil {
-		t.Fatal(err)
-	}
+	kit.Must(service.Write(make([]byte, size)))(t)
 	harness.Eventually(t, "the agent to take the answer", func() error {
 		if tcpstate.Of(service).Unacknowledged > 0 {
 			return errors.New("bytes are on their way")
@@ -89,9 +84,7 @@ func (u *user) upload(t *testing.T, linger int) (sent, got int64, err error) {
 	local, service := u.connectRaw(t)
 	for !staysUnread(t, local) {
 		n, err := local.Write(make([]byte, 32<<10))
-		if err != nil {
-			t.Fatal(err)
-		}
+		kit.Check(t, err)
 		sent += int64(n)
 	}
 	_ = local.SetLinger(linger)

@@ -22,9 +22,7 @@ func TestLaptopTests(t *testing.T) {
 	download := exec.Command("go", "list", "-deps", "-test", "../../../cmd/...", "../../../internal/client/...")
 	download.Env = forWindows
 	download.Stderr = t.Output()
-	if err := kit.Outside(download.Run); err != nil {
-		t.Fatal(err)
-	}
+	kit.Check(t, kit.Outside(download.Run))
 
 	wine := "env -i '" + strings.Join(d.command(t.Context(), "wine").Env, "' '") + "' wine"
 	tests := exec.CommandContext(t.Context(), "../../kit/scripts/laptop.sh",
@@ -33,9 +31,7 @@ func TestLaptopTests(t *testing.T) {
 
 	out, err := tests.CombinedOutput()
 	t.Logf("%s", out)
-	if err != nil {
-		t.Fatal(err)
-	}
+	kit.Check(t, err)
 
 	for _, name := range []string{"TestWindowsFollowsInput", "TestMatchExecLeavesThePipeToSSH"} {
 		if !strings.Contains(string(out), "--- PASS: "+name) {

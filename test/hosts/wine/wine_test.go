@@ -17,6 +17,7 @@ import (
 	"syscall"
 	"testing"
 
+	"github.com/curfew-proxy/curfew/test/kit"
 	"github.com/curfew-proxy/curfew/test/kit/harness"
 	"github.com/curfew-proxy/curfew/test/kit/oidc"
 	"github.com/curfew-proxy/curfew/test/kit/peers"
@@ -41,9 +42,7 @@ type user struct {
 
 func TestWindowsClient(t *testing.T) {
 	raw, err := net.ListenTCP("tcp", &net.TCPAddr{IP: net.IPv4(127, 0, 0, 1)})
-	if err != nil {
-		t.Fatal(err)
-	}
+	kit.Check(t, err)
 	defer raw.Close()
 
 	u := &user{desktop: newDesktop(t), agent: startAgent(t, raw.Addr()), raw: raw}
@@ -93,9 +92,7 @@ func (u *user) login(t *testing.T) { u.signIn(t, program, "login", "--accept-new
 func (u *user) signIn(t *testing.T, args ...string) {
 	t.Helper()
 	p := u.start(t, args...)
-	if _, err := oidc.NewBrowser("alice", u.agent.Roots(t)).Walk(t.Context(), u.openedPage(t), nil); err != nil {
-		t.Fatal(err)
-	}
+	kit.Must(oidc.NewBrowser("alice", u.agent.Roots(t)).Walk(t.Context(), u.openedPage(t), nil))(t)
 	p.expect(t, 0, "session")
 }
 
@@ -158,9 +155,7 @@ func (u *user) fileInUse(t *testing.T) {
 	holder, input := startWithInput(t, cmd)
 	waitForText(t, ">", holder.Output) // the prompt
 	before, err := os.Stat(store)
-	if err != nil {
-		t.Fatal(err)
-	}
+	kit.Check(t, err)
 	status := u.start(t, program, "status")
 	harness.Eventually(t, "an attempt to replace the file", func() error {
 		if now, err := os.Stat(store); err != nil || !now.ModTime().Equal(before.ModTime()) {
@@ -239,9 +234,7 @@ func (u *user) checkKeys(t *testing.T, want int) {
 func (u *user) dialEcho(t *testing.T) net.Conn {
 	t.Helper()
 	conn, err := net.Dial("tcp", u.echo)
-	if err != nil {
-		t.Fatal(err)
-	}
+	kit.Check(t, err)
 	t.Cleanup(func() { conn.Close() })
 
 	probe.MustWork(t, conn)

@@ -9,6 +9,8 @@ import (
 	"encoding/json"
 	"os"
 	"testing"
+
+	"github.com/curfew-proxy/curfew/test/kit"
 )
 
 const identityFile = "/cluster/identity.json"
@@ -18,9 +20,7 @@ func Certificates(t testing.TB, node, authority string, days int) {
 	t.Helper()
 	check := func(err error) {
 		t.Helper()
-		if err != nil {
-			t.Fatal(err)
-		}
+		kit.Check(t, err)
 	}
 	read := func(dir string) (fields map[string]json.RawMessage) {
 		body, err := os.ReadFile(dir + identityFile)

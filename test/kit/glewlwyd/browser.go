@@ -11,6 +11,8 @@ import (
 	"net/http/cookiejar"
 	"testing"
 	"time"
+
+	"github.com/curfew-proxy/curfew/test/kit"
 )
 
 const loginPage = "login.html"
@@ -40,8 +42,8 @@ func (b *Browser) Visit(t testing.TB, link string) {
 	t.Helper()
 	for range 5 {
 		resp, err := b.client.Get(link)
-		must(t, err)
-		must(t, resp.Body.Close())
+		kit.Check(t, err)
+		kit.Check(t, resp.Body.Close())
 		if resp.Request.URL.Path != "/"+loginPage {
 			return
 		}

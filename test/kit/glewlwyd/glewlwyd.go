@@ -20,6 +20,7 @@ import (
 	"path/filepath"
 	"testing"
 
+	"github.com/curfew-proxy/curfew/test/kit"
 	"github.com/curfew-proxy/curfew/test/kit/peers"
 )
 
@@ -60,14 +61,14 @@ func Start(t testing.TB, clientID, secret, redirectURL string) *Provider {
 	dir := t.TempDir()
 	database := filepath.Join(dir, "glewlwyd.db")
 	file := filepath.Join(dir, "glewlwyd.conf")
-	must(t, exec.Command("sqlite3", database, "pragma synchronous=off", ".read "+schema).Run())
-	must(t, os.WriteFile(file, fmt.Appendf(nil, settings, port, p.url, loginPage, database), 0o600))
+	kit.Check(t, exec.Command("sqlite3", database, "pragma synchronous=off", ".read "+schema).Run())
+	kit.Check(t, os.WriteFile(file, fmt.Appendf(nil, settings, port, p.url, loginPage, database), 0o600))
 	peers.Start(t, exec.Command("glewlwyd", "-c", file)).WaitDial(t, address)
 
 	key, err := rsa.GenerateKey(rand.Reader, 2048)
-	must(t, err)
+	kit.Check(t, err)
 	public, err := x509.MarshalPKIXPublicKey(&key.PublicKey)
-	must(t, err)
+	kit.Check(t, err)
 
 	p.call(t, p.admin, http.MethodPost, "auth/", object{"username": "admin", "password": "password"}) // as in the schema
 	p.call(t, p.admin, http.MethodPost, "mod/plugin/", object{"module": "oidc", "name": "oidc", "parameters": object{
@@ -95,13 +96,13 @@ func (p *Provider) AddUser(t testing.TB, name string) {
 func (p *Provider) call(t testing.TB, as *http.Client, method, path string, body object) {
 	t.Helper()
 	data, err := json.Marshal(body)
-	must(t, err)
+	kit.Check(t, err)
 	req, err := http.NewRequestWithContext(t.Context(), method, p.url+"/api/"+path, bytes.NewReader(data))
-	must(t, err)
+	kit.Check(t, err)
 	req.Header.Set("Content-Type", "application/json")
 
 	resp, err := as.Do(req)
-	must(t, err)
+	kit.Check(t, err)
 	defer resp.Body.Close()
 	if resp.StatusCode != http.StatusOK {
 		t.Fatalf("%s %s: %s", method, path, resp.Status)
@@ -110,11 +111,4 @@ func (p *Provider) call(t testing.TB, as *http.Client, method, path string, body
 
 func armour(kind string, der []byte) string {
 	return string(pem.EncodeToMemory(&pem.Block{Type: kind, Bytes: der}))
-}
-
-func must(t testing.TB, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
 }

@@ -49,9 +49,7 @@ func program(t testing.TB, name string) string {
 	kit.WatchProduct(t)
 
 	dir, err := build()
-	if err != nil {
-		t.Fatal(err)
-	}
+	kit.Check(t, err)
 	return filepath.Join(dir, name)
 }
 

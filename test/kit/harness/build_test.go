@@ -29,9 +29,7 @@ func TestCacheKnowsTheSourcesOfThePrograms(t *testing.T) {
 		t.Fatalf("%v: %s", err, out)
 	}
 	log, err := os.ReadFile(path)
-	if err != nil {
-		t.Fatal(err)
-	}
+	kit.Check(t, err)
 
 	dirs, err := goCommand("list", "-deps", "-f", "{{if and .Module .Module.Main}}{{.Dir}}{{end}}")
 	if err != nil || len(dirs) == 0 {

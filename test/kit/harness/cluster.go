@@ -76,9 +76,7 @@ func NewNetwork(t testing.TB, hosts int) *network.Network {
 	t.Helper()
 	kit.Need(t, kit.Kernel) // its hosts are for agents
 	n, err := network.NewNetwork(hosts)
-	if err != nil {
-		t.Fatal(err)
-	}
+	kit.Check(t, err)
 	t.Cleanup(n.Close)
 
 	if RoundTrip() > 0 {
@@ -91,17 +89,13 @@ func (r *Cluster) start(t testing.TB, i int, c ClusterConfig, args []string) *No
 	t.Helper()
 	host, addr := r.Net.Hosts[i], r.Net.Addr(i)
 	upstream, err := host.Listen(fmt.Sprintf("%s:%d", addr, upstreamPort))
-	if err != nil {
-		t.Fatal(err)
-	}
+	kit.Check(t, err)
 	peers.Serve(t, upstream, peers.Echo)
 
 	gossipAddr := addr
 	if c.IPv6 {
 		ip := fmt.Sprintf("fd87::%d", i+1)
-		if err := host.Address(r.Net.Device(i), ip); err != nil {
-			t.Fatal(err)
-		}
+		kit.Check(t, host.Address(r.Net.Device(i), ip))
 		gossipAddr = "[" + ip + "]"
 	}
 

@@ -62,9 +62,7 @@ func (c *Connector) Start(t testing.TB) *Connector {
 		c.Dir, err = os.MkdirTemp("", "curfew-test-")
 		t.Cleanup(func() { os.RemoveAll(c.Dir) })
 	}
-	if err := errors.Join(err, os.Chown(c.Dir, user, user)); err != nil {
-		t.Fatal(err)
-	}
+	kit.Check(t, errors.Join(err, os.Chown(c.Dir, user, user)))
 	defer program.Close()
 	cmd := exec.Command("/proc/self/fd/3", "connector", "--join", c.Token, "--name", c.Name, "--state", c.Dir,
 		"--allow", strings.Join(c.Allow, ","), "--log-format", "text")
@@ -86,9 +84,7 @@ func (c *Connector) onOwnMachine(t testing.TB, user int, command []string) *exec
 
 	etc := filepath.Join(c.Dir, "etc") // the host may have no machine-id to cover
 	err := errors.Join(os.MkdirAll(etc, 0o755), os.WriteFile(filepath.Join(etc, "machine-id"), []byte(c.MachineID), 0o644))
-	if err != nil {
-		t.Fatal(err)
-	}
+	kit.Check(t, err)
 
 	const script = `echo "$0" >/proc/sys/kernel/hostname && mount --bind "$1" /etc && shift && exec "$@"`
 	id := fmt.Sprint(user)
@@ -118,9 +114,7 @@ func (a *Agent) WaitConnector(t testing.TB, names ...string) {
 // an element of Connector.Env. As Squid does, it ends a tunnel at the first FIN, and turns a reset into a FIN.
 func HTTPSProxy(t testing.TB, allowed string, target func() string) string {
 	l, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
+	kit.Check(t, err)
 	peers.Serve(t, l, func(client net.Conn) {
 		if r, err := http.ReadRequest(bufio.NewReader(client)); err != nil || r.RequestURI != allowed {
 			return

@@ -9,6 +9,8 @@ import (
 	"strconv"
 	"testing"
 	"time"
+
+	"github.com/curfew-proxy/curfew/test/kit"
 )
 
 // tick is the unit of CPU times in /proc (USER_HZ, which is fixed on Linux).
@@ -18,9 +20,7 @@ const tick = 10 * time.Millisecond
 func CPUTime(t testing.TB, pid int) time.Duration {
 	t.Helper()
 	text, err := os.ReadFile(fmt.Sprintf("/proc/%d/stat", pid))
-	if err != nil {
-		t.Fatal(err)
-	}
+	kit.Check(t, err)
 	f := bytes.Fields(text[bytes.LastIndexByte(text, ')')+1:]) // fields from the third on; see proc_pid_stat(5)
 	user, err1 := strconv.Atoi(string(f[11]))
 	system, err2 := strconv.Atoi(string(f[12]))

@@ -14,6 +14,7 @@ import (
 
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/agent/control"
+	"github.com/curfew-proxy/curfew/test/kit"
 )
 
 // CreateCrowd creates sessions of about a kilobyte each, for people in the group "crowd" and in many others.
@@ -40,7 +41,5 @@ func (a *Agent) CreateCrowd(t testing.TB, sessions int) {
 			return nil
 		})
 	}
-	if err := creating.Wait(); err != nil {
-		t.Fatal(err)
-	}
+	kit.Check(t, creating.Wait())
 }

@@ -76,13 +76,9 @@ func Start(t testing.TB, c Config) *Agent {
 	kit.SkipIfShort(t, "needs the kernel's enforcement")
 	kit.Need(t, kit.Kernel)
 	dir, err := os.MkdirTemp("", "curfew-test-")
-	if err != nil {
-		t.Fatal(err)
-	}
+	kit.Check(t, err)
 	t.Cleanup(func() { os.RemoveAll(dir) })
-	if err := os.Chmod(dir, 0o755); err != nil { // the proxy's user needs to reach its state
-		t.Fatal(err)
-	}
+	kit.Check(t, os.Chmod(dir, 0o755)) // the proxy's user needs to reach its state
 	a := &Agent{
 		Name: cmp.Or(c.Name, "test-"+strings.ToLower(rand.Text()[:8])), Dir: dir,
 		Gateway: c.Gateway, Socket: filepath.Join(dir, "run", "control.sock"),
@@ -109,9 +105,7 @@ func (a *Agent) Configure(t testing.TB, c Config) {
 	if c.DefaultState {
 		body = strings.Replace(body, "state: "+a.State()+"\n", "", 1)
 	}
-	if err := os.WriteFile(a.ConfigPath(), []byte(body), 0o600); err != nil {
-		t.Fatal(err)
-	}
+	kit.Check(t, os.WriteFile(a.ConfigPath(), []byte(body), 0o600))
 	a.keepUntracked(t)
 }
 
@@ -314,13 +308,9 @@ func (a *Agent) CreateSession(t testing.TB, subject string, ttl time.Duration, m
 func (c Credentials) TLS(t testing.TB, serverName string, alpn ...string) *tls.Config {
 	t.Helper()
 	pair, err := tls.LoadX509KeyPair(c.Cert, c.Key)
-	if err != nil {
-		t.Fatal(err)
-	}
+	kit.Check(t, err)
 	ca, err := os.ReadFile(c.CA)
-	if err != nil {
-		t.Fatal(err)
-	}
+	kit.Check(t, err)
 	roots := x509.NewCertPool()
 	roots.AppendCertsFromPEM(ca)
 	return &tls.Config{
@@ -337,9 +327,7 @@ func (c Credentials) TLS(t testing.TB, serverName string, alpn ...string) *tls.C
 func (a *Agent) Roots(t testing.TB) *x509.CertPool {
 	t.Helper()
 	conn, err := tls.Dial("tcp", a.Gateway, &tls.Config{InsecureSkipVerify: true}) // only reads the certificate
-	if err != nil {
-		t.Fatal(err)
-	}
+	kit.Check(t, err)
 	defer conn.Close()
 	chain := conn.ConnectionState().PeerCertificates
 	roots := x509.NewCertPool()

@@ -15,6 +15,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/curfew-proxy/curfew/test/kit"
 	"github.com/curfew-proxy/curfew/test/kit/jwt"
 )
 
@@ -35,9 +36,7 @@ func NewIssuer(t testing.TB) *Issuer {
 
 	key := jwt.NewKey(t, "k")
 	file := filepath.Join(t.TempDir(), "keys")
-	if err := os.WriteFile(file, jwt.Set(key), 0o600); err != nil {
-		t.Fatal(err)
-	}
+	kit.Check(t, os.WriteFile(file, jwt.Set(key), 0o600))
 	return &Issuer{Key: key, Name: "ci", URL: IssuerURL, Keys: fmt.Sprintf("jwks_file: %q", file)}
 }
 
@@ -58,8 +57,6 @@ func (i *Issuer) Token(t testing.TB, subject string, more map[string]any) string
 	maps.Copy(claims, more)
 
 	payload, err := json.Marshal(claims)
-	if err != nil {
-		t.Fatal(err)
-	}
+	kit.Check(t, err)
 	return i.Key.Sign(t, i.Key.Header(), string(payload))
 }

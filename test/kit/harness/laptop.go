@@ -19,6 +19,7 @@ import (
 
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/internal/demo/network"
+	"github.com/curfew-proxy/curfew/test/kit"
 	"github.com/curfew-proxy/curfew/test/kit/peers"
 )
 
@@ -50,9 +51,7 @@ func newHome(t testing.TB) string {
 	t.Helper()
 
 	home, err := os.MkdirTemp("", "curfew-home-") // t.TempDir is too long for the path of a socket
-	if err != nil {
-		t.Fatal(err)
-	}
+	kit.Check(t, err)
 	t.Cleanup(func() { os.RemoveAll(home) })
 	return home
 }
@@ -62,9 +61,7 @@ func (l *Laptop) WithoutRoot(t testing.TB) {
 	t.Helper()
 
 	const id = 54321
-	if err := os.Chown(l.Home, id, id); err != nil {
-		t.Fatal(err)
-	}
+	kit.Check(t, os.Chown(l.Home, id, id))
 
 	program := filepath.Join(l.Home, "bin", "curfew") // that user may not enter the directory of the original
 	if out, err := exec.Command("install", "-D", l.Program, program).CombinedOutput(); err != nil {
@@ -111,9 +108,7 @@ func (l *Laptop) Command(t testing.TB, args ...string) *exec.Cmd {
 func (l *Laptop) Start(t testing.TB, cmd *exec.Cmd) {
 	t.Helper()
 
-	if err := onHost(l.Host, cmd.Start); err != nil {
-		t.Fatal(err)
-	}
+	kit.Check(t, onHost(l.Host, cmd.Start))
 }
 
 // Background starts a command on the laptop's host, and collects its output.
@@ -232,8 +227,6 @@ func startOnHost(t testing.TB, host *network.Host, cmd *exec.Cmd) (p *peers.Proc
 		p = peers.Start(t, cmd)
 		return nil
 	})
-	if err != nil {
-		t.Fatal(err)
-	}
+	kit.Check(t, err)
 	return p
 }

@@ -7,6 +7,8 @@ import (
 	"os"
 	"strings"
 	"testing"
+
+	"github.com/curfew-proxy/curfew/test/kit"
 )
 
 func TestLaptopInheritsOnlyPath(t *testing.T) {
@@ -28,9 +30,7 @@ func TestWatchSeesALineWhileTheCommandWaits(t *testing.T) {
 	l := &Laptop{Program: "/opt/curfew"}
 	cmd := l.Exec(t, "sh", "-c", `echo '  link' >&2; read -r answer; echo "$answer"; printf last >&2; exit 4`)
 	input, err := cmd.StdinPipe()
-	if err != nil {
-		t.Fatal(err)
-	}
+	kit.Check(t, err)
 
 	got := l.Watch(t, cmd, func(line string) { fmt.Fprintln(input, "opened", line) })
 	if want := (Result{Stdout: "opened link\n", Stderr: "  link\nlast", Code: 4}); got != want {

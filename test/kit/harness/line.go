@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/curfew-proxy/curfew/internal/demo/network"
+	"github.com/curfew-proxy/curfew/test/kit"
 	"github.com/curfew-proxy/curfew/test/kit/netfault"
 )
 
@@ -39,9 +40,7 @@ func LengthenLoopback(t testing.TB, host *network.Host, near ...string) {
 		return
 	}
 
-	if err := onHost(host, func() error { return LongLine(RoundTrip(), near...).Lengthen(t, "lo") }); err != nil {
-		t.Fatal(err)
-	}
+	kit.Check(t, onHost(host, func() error { return LongLine(RoundTrip(), near...).Lengthen(t, "lo") }))
 }
 
 // DialNear connects to a loopback address without that line. A judge needs to see the present state of a server.

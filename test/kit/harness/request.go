@@ -12,6 +12,8 @@ import (
 	"net/http"
 	"strings"
 	"testing"
+
+	"github.com/curfew-proxy/curfew/test/kit"
 )
 
 // Request is an HTTPS request to the gateway.
@@ -21,9 +23,7 @@ type Request struct{ Method, Path, ContentType, Body, Token string }
 func (a *Agent) Do(t testing.TB, r Request) (status int, body string) {
 	t.Helper()
 	req, err := http.NewRequestWithContext(t.Context(), r.Method, "https://"+a.Gateway+r.Path, strings.NewReader(r.Body))
-	if err != nil {
-		t.Fatal(err)
-	}
+	kit.Check(t, err)
 	req.Header.Set("Content-Type", r.ContentType)
 	req.Header.Set("Authorization", "Bearer "+r.Token)
 	transport := &http.Transport{TLSClientConfig: &tls.Config{InsecureSkipVerify: true}, DisableKeepAlives: true}
@@ -31,14 +31,10 @@ func (a *Agent) Do(t testing.TB, r Request) (status int, body string) {
 		transport.DialContext = func(_ context.Context, _, to string) (net.Conn, error) { return a.host.Dial("", to, Timeout) }
 	}
 	resp, err := (&http.Client{Transport: transport}).Do(req)
-	if err != nil {
-		t.Fatal(err)
-	}
+	kit.Check(t, err)
 	defer resp.Body.Close()
 	b, err := io.ReadAll(resp.Body)
-	if err != nil {
-		t.Fatal(err)
-	}
+	kit.Check(t, err)
 	return resp.StatusCode, string(b)
 }
 
@@ -50,9 +46,7 @@ func (a *Agent) Metrics(t testing.TB) string {
 	}}}
 	defer c.CloseIdleConnections()
 	resp, err := c.Get("http://curfew/metrics")
-	if err != nil {
-		t.Fatal(err)
-	}
+	kit.Check(t, err)
 	defer resp.Body.Close()
 	body, err := io.ReadAll(resp.Body)
 	if err != nil || resp.StatusCode != http.StatusOK {

@@ -12,6 +12,7 @@ import (
 
 	"github.com/vishvananda/netlink"
 
+	"github.com/curfew-proxy/curfew/test/kit"
 	"github.com/curfew-proxy/curfew/test/kit/peers"
 )
 
@@ -25,9 +26,7 @@ var addSiteIP = sync.OnceValue(func() error {
 // SiteIP returns an address of the test's own network namespace, which the far end of a line reaches.
 func SiteIP(t testing.TB) string {
 	t.Helper()
-	if err := addSiteIP(); err != nil {
-		t.Fatal(err)
-	}
+	kit.Check(t, addSiteIP())
 	return siteIP
 }
 

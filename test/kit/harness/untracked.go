@@ -15,6 +15,7 @@ import (
 	"github.com/goccy/go-yaml"
 
 	"github.com/curfew-proxy/curfew/agent/config"
+	"github.com/curfew-proxy/curfew/test/kit"
 )
 
 // keepUntracked gives "processes: never" to each SSH service in the agent's file that leaves the setting out. Otherwise
@@ -31,9 +32,7 @@ func (a *Agent) keepUntracked(t testing.TB) {
 	if mayTrack(edited) {
 		t.Fatalf("add processes: never to the SSH services in:\n%s", text)
 	}
-	if err := os.WriteFile(a.ConfigPath(), []byte(edited), 0o600); err != nil {
-		t.Fatal(err)
-	}
+	kit.Check(t, os.WriteFile(a.ConfigPath(), []byte(edited), 0o600))
 }
 
 // mayTrack reports whether a configuration has an SSH service that the default could apply to.
@@ -78,9 +77,7 @@ func tracksByDefault(t testing.TB, program string) bool {
 
 	path := filepath.Join(t.TempDir(), "curfew.yaml")
 	const text = "services: [{name: ssh, upstream: 'localhost:22', allow: 'false', processes: never}]\n"
-	if err := os.WriteFile(path, []byte(text), 0o600); err != nil {
-		t.Fatal(err)
-	}
+	kit.Check(t, os.WriteFile(path, []byte(text), 0o600))
 
 	out, err := exec.Command(program, "config", "check", "--no-files", path).CombinedOutput()
 	return err == nil || !strings.Contains(string(out), "services[0].processes")

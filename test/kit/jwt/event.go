@@ -6,6 +6,8 @@ import (
 	"encoding/json"
 	"testing"
 	"time"
+
+	"github.com/curfew-proxy/curfew/test/kit"
 )
 
 // Event is a CAEP security event about one user, for the audience "curfew".
@@ -27,8 +29,6 @@ func (k *Key) SignEvent(t testing.TB, e Event) string {
 		"sub_id": map[string]any{"format": "iss_sub", "iss": e.Issuer, "sub": e.Subject},
 		"events": map[string]any{"https://schemas.openid.net/secevent/caep/event-type/" + e.Type: e.Details},
 	})
-	if err != nil {
-		t.Fatal(err)
-	}
+	kit.Check(t, err)
 	return k.Sign(t, map[string]any{"alg": k.Alg, "kid": k.ID, "typ": "secevent+jwt"}, string(claims))
 }

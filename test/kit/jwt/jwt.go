@@ -17,6 +17,8 @@ import (
 	"math/big"
 	"net/http"
 	"testing"
+
+	"github.com/curfew-proxy/curfew/test/kit"
 )
 
 // Key is a signing key of an issuer.
@@ -31,13 +33,9 @@ type Key struct {
 func NewKey(t testing.TB, id string) *Key {
 	t.Helper()
 	private, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
-	if err != nil {
-		t.Fatal(err)
-	}
+	kit.Check(t, err)
 	point, err := private.PublicKey.Bytes() // the byte 4 and two coordinates of 32 bytes
-	if err != nil {
-		t.Fatal(err)
-	}
+	kit.Check(t, err)
 	return &Key{id, "ES256", private, map[string]any{"kty": "EC", "crv": "P-256", "x": Encode(point[1:33]), "y": Encode(point[33:])}}
 }
 
@@ -45,9 +43,7 @@ func NewKey(t testing.TB, id string) *Key {
 func NewRSAKey(t testing.TB, id string) *Key {
 	t.Helper()
 	private, err := rsa.GenerateKey(rand.Reader, 2048)
-	if err != nil {
-		t.Fatal(err)
-	}
+	kit.Check(t, err)
 	return &Key{id, "RS256", private, map[string]any{"kty": "RSA", "n": Encode(private.N.Bytes()), "e": Encode(big.NewInt(int64(private.E)).Bytes())}}
 }
 
@@ -61,15 +57,11 @@ func (k *Key) Sign(t testing.TB, header map[string]any, payload string) string {
 	sum := sha256.Sum256([]byte(input))
 	if private, ok := k.private.(*ecdsa.PrivateKey); ok {
 		r, s, err := ecdsa.Sign(rand.Reader, private, sum[:])
-		if err != nil {
-			t.Fatal(err)
-		}
+		kit.Check(t, err)
 		return input + "." + Encode(append(r.FillBytes(make([]byte, 32)), s.FillBytes(make([]byte, 32))...))
 	}
 	sig, err := k.private.Sign(nil, sum[:], crypto.SHA256)
-	if err != nil {
-		t.Fatal(err)
-	}
+	kit.Check(t, err)
 	return input + "." + Encode(sig)
 }
 
@@ -85,9 +77,7 @@ func SignHMAC(t testing.TB, secret []byte, header map[string]any, payload string
 func unsigned(t testing.TB, header map[string]any, payload string) string {
 	t.Helper()
 	head, err := json.Marshal(header)
-	if err != nil {
-		t.Fatal(err)
-	}
+	kit.Check(t, err)
 	return Encode(head) + "." + Encode([]byte(payload))
 }
 

@@ -78,12 +78,12 @@ func (p *Provider) configuration(t testing.TB, c Client) []byte {
 	t.Helper()
 	var conf object
 	data, err := os.ReadFile(installed)
-	must(t, err)
-	must(t, json.Unmarshal(data, &conf))
+	kit.Check(t, err)
+	kit.Check(t, json.Unmarshal(data, &conf))
 	key, err := rsa.GenerateKey(rand.Reader, 2048)
-	must(t, err)
+	kit.Check(t, err)
 	public, err := x509.MarshalPKIXPublicKey(&key.PublicKey)
-	must(t, err)
+	kit.Check(t, err)
 	options := object{"ClientID": c.ID, "ClientSecret": c.Secret, "RedirectUris": c.RedirectURL,
 		"IDTokenSignAlg": "RS256", "UserIDAttr": "id"}
 	maps.Copy(options, c.Options)
@@ -93,7 +93,7 @@ func (p *Provider) configuration(t testing.TB, c Client) []byte {
 	}
 	for _, storage := range []string{"global", "persistent"} {
 		dir := filepath.Join(p.dir, storage)
-		must(t, os.MkdirAll(dir+"/lock", 0o700))
+		kit.Check(t, os.MkdirAll(dir+"/lock", 0o700))
 		maps.Copy(conf[storage+"StorageOptions"].(object), object{"Directory": dir, "LockDirectory": dir + "/lock"})
 	}
 	maps.Copy(conf, object{
@@ -111,7 +111,7 @@ func (p *Provider) configuration(t testing.TB, c Client) []byte {
 		"oidcRPMetaDataExportedVars": object{"client": object{"email": "mail", "name": "cn", "groups": "teams"}},
 	})
 	data, err = json.Marshal(conf)
-	must(t, err)
+	kit.Check(t, err)
 	return data
 }
 
@@ -121,7 +121,7 @@ func armour(kind string, der []byte) string {
 
 func (p *Provider) write(t testing.TB, name string, data []byte) {
 	t.Helper()
-	must(t, os.WriteFile(filepath.Join(p.dir, name), data, 0o600))
+	kit.Check(t, os.WriteFile(filepath.Join(p.dir, name), data, 0o600))
 }
 
 // AddUser adds a user with an opaque subject and the password "any". Teams are separated by "; ".
@@ -138,12 +138,5 @@ func (p *Provider) SQL(t testing.TB, statement string, values ...string) {
 	args := append([]string{"-c", program, filepath.Join(p.dir, "users.db"), statement}, values...)
 	if out, err := exec.Command("python3", args...).CombinedOutput(); err != nil {
 		t.Fatalf("%s: %v\n%s", statement, err, out)
-	}
-}
-
-func must(t testing.TB, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
 	}
 }

@@ -15,6 +15,7 @@ import (
 
 	"github.com/curfew-proxy/curfew/gossip"
 	"github.com/curfew-proxy/curfew/gossip/mesh"
+	"github.com/curfew-proxy/curfew/test/kit"
 )
 
 var _ gossip.Carrier = (*Node)(nil)
@@ -27,9 +28,7 @@ func with(t *testing.T, cfg Config, f func(t *testing.T, n *Network, nodes map[s
 		nodes := map[string]*Node{}
 		for _, name := range []string{"a", "b", "c"} {
 			node, err := n.Node(name, "at-"+name)
-			if err != nil {
-				t.Fatal(err)
-			}
+			kit.Check(t, err)
 			nodes[name] = node
 			defer node.Close()
 		}
@@ -41,9 +40,7 @@ func peer(name string) mesh.Peer { return mesh.Peer{Name: name, Addr: "at-" + na
 
 func send(t *testing.T, from *Node, to, text string) {
 	t.Helper()
-	if err := from.Send(peer(to), mesh.KindApplication, []byte(text)); err != nil {
-		t.Fatal(err)
-	}
+	kit.Check(t, from.Send(peer(to), mesh.KindApplication, []byte(text)))
 }
 
 // drain waits until all packets have arrived and returns their texts.
@@ -62,9 +59,7 @@ func drain(n *Node) (got []string) {
 func dial(t *testing.T, from, to *Node) (near, far net.Conn) {
 	t.Helper()
 	near, err := from.Dial(t.Context(), peer(to.name), mesh.KindApplication)
-	if err != nil {
-		t.Fatal(err)
-	}
+	kit.Check(t, err)
 	return near, (<-to.Streams()).Conn
 }
 
@@ -218,9 +213,7 @@ func TestStreamIsCut(t *testing.T) {
 				defer near.Close()
 				defer far.Close()
 				cut(n, true)
-				if _, err := near.Write([]byte("hello")); err != nil {
-					t.Fatal(err)
-				}
+				kit.Must(near.Write([]byte("hello")))(t)
 				far.SetReadDeadline(time.Now().Add(time.Second))
 				if _, err := far.Read(make([]byte, 9)); !errors.Is(err, os.ErrDeadlineExceeded) {
 					t.Fatalf("through a cut: %v", err)
@@ -302,9 +295,7 @@ func TestCrash(t *testing.T) {
 				began := time.Now()
 				if back {
 					again, err := n.Node("b", "at-b")
-					if err != nil {
-						t.Fatal(err)
-					}
+					kit.Check(t, err)
 					defer again.Close()
 				}
 				_, err := near.Read(make([]byte, 1))
@@ -348,9 +339,7 @@ func TestClose(t *testing.T) {
 			t.Errorf("to a closed node: %v", err)
 		}
 		again, err := n.Node("b", "at-b2")
-		if err != nil {
-			t.Fatal(err)
-		}
+		kit.Check(t, err)
 		defer again.Close()
 		if a.Up("b") {
 			t.Error("up before it was met")

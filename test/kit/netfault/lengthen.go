@@ -18,6 +18,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/curfew-proxy/curfew/internal/demo/network"
+	"github.com/curfew-proxy/curfew/test/kit"
 )
 
 // Distance makes interfaces that exist already behave like long lines, for IPv4. Addresses and the other faults of
@@ -37,9 +38,7 @@ func (d Distance) Spread(t testing.TB, n *network.Network) {
 		d.Seed++
 		err = errors.Join(err, host.Do(func() error { return d.Lengthen(t, n.Device(i)) }))
 	}
-	if err != nil {
-		t.Fatal(err)
-	}
+	kit.Check(t, err)
 }
 
 // Lengthen delays what an interface of the calling thread's host sends, until the test ends. That can be "lo".

@@ -19,6 +19,7 @@ import (
 	"github.com/vishvananda/netlink"
 
 	"github.com/curfew-proxy/curfew/internal/demo/network"
+	"github.com/curfew-proxy/curfew/test/kit"
 )
 
 // Line connects the host of the test with a new one. It delays all packets, and can pause. Not every kernel has netem,
@@ -37,9 +38,7 @@ var lines atomic.Int32
 func NewLine(t testing.TB, roundTrip time.Duration) *Line {
 	t.Helper()
 	far, err := network.NewHost()
-	if err != nil {
-		t.Fatal(err)
-	}
+	kit.Check(t, err)
 	n := byte(lines.Add(1))
 	l := &Line{Far: far, FarIP: net.IP{10, 89, n, 2}}
 	var ends [2]*os.File
@@ -55,9 +54,7 @@ func NewLine(t testing.TB, roundTrip time.Duration) *Line {
 		ends[1], err = openTUN(l.FarIP)
 		return errors.Join(err, netlink.RouteAdd(&netlink.Route{Gw: net.IP{10, 89, n, 1}}))
 	}))
-	if err != nil {
-		t.Fatal(err)
-	}
+	kit.Check(t, err)
 
 	schedule := func(packet []byte) (time.Time, bool) {
 		return time.Now().Add(roundTrip / 2), l.pauses.Load() == 0 && !l.isForgotten(packet)
@@ -100,9 +97,7 @@ func (l *Line) onFarEnd(t testing.TB, change func(netlink.Link) error) {
 		}
 		return change(link)
 	})
-	if err != nil {
-		t.Fatal(err)
-	}
+	kit.Check(t, err)
 }
 
 func addressOnLine(ip net.IP) *netlink.Addr {
@@ -131,9 +126,7 @@ func (l *Line) PowerCut(t testing.TB, kill func()) (resume func()) {
 	resume = l.Pause()
 	kill()
 
-	if err := l.Far.Do(exec.Command("ss", "--kill", "--tcp", "state", "connected").Run); err != nil {
-		t.Fatal(err)
-	}
+	kit.Check(t, l.Far.Do(exec.Command("ss", "--kill", "--tcp", "state", "connected").Run))
 	return resume
 }
 

@@ -22,9 +22,7 @@ const timeout = 10 * time.Second
 func reach(t *testing.T, n *network.Network, within time.Duration) bool {
 	t.Helper()
 	l, err := n.Hosts[1].Listen(net.JoinHostPort(n.Addr(1), "0"))
-	if err != nil {
-		t.Fatal(err)
-	}
+	kit.Check(t, err)
 	defer l.Close()
 	c, err := n.Hosts[0].Dial("", l.Addr().String(), within)
 	if err != nil {
@@ -37,9 +35,7 @@ func newNetwork(t *testing.T, hosts int) *network.Network {
 	t.Helper()
 	kit.Need(t, kit.Namespaces)
 	n, err := network.NewNetwork(hosts)
-	if err != nil {
-		t.Fatal(err)
-	}
+	kit.Check(t, err)
 	t.Cleanup(n.Close)
 	return n
 }
@@ -49,15 +45,11 @@ func TestCutAndMend(t *testing.T) {
 	if !reach(t, n, timeout) {
 		t.Fatal("hosts on one switch cannot reach each other")
 	}
-	if err := Cut(n, 1); err != nil {
-		t.Fatal(err)
-	}
+	kit.Check(t, Cut(n, 1))
 	if reach(t, n, 200*time.Millisecond) {
 		t.Fatal("a disconnected host is reachable")
 	}
-	if err := Mend(n, 1); err != nil {
-		t.Fatal(err)
-	}
+	kit.Check(t, Mend(n, 1))
 	if !reach(t, n, timeout) {
 		t.Fatal("a host is not reachable after Mend")
 	}
@@ -67,9 +59,7 @@ func TestCutAndMend(t *testing.T) {
 func TestFailureOnAHostEndsTheTest(t *testing.T) {
 	kit.Need(t, kit.Namespaces)
 	h, err := network.NewHost()
-	if err != nil {
-		t.Fatal(err)
-	}
+	kit.Check(t, err)
 	defer h.Close()
 	ended, returned := make(chan struct{}), false
 	go func() {
@@ -92,9 +82,7 @@ func TestLose(t *testing.T) {
 	peers.Need(t, "nft")
 	n := newNetwork(t, 2)
 	for _, percent := range []int{20, 0} {
-		if err := Lose(n, percent); err != nil {
-			t.Fatal(err)
-		}
+		kit.Check(t, Lose(n, percent))
 		const packets = 2000
 		got := count(t, n, packets)
 		if want := packets * (100 - percent) / 100; got < want-packets/10 || got > want+packets/10 {
@@ -116,15 +104,11 @@ func count(t *testing.T, n *network.Network, packets int) (got int) {
 			from, err = net.DialUDP("udp", nil, to.LocalAddr().(*net.UDPAddr))
 			return err
 		}))
-	if err != nil {
-		t.Fatal(err)
-	}
+	kit.Check(t, err)
 	defer from.Close()
 	defer to.Close()
 	for range packets {
-		if _, err := from.Write([]byte{1}); err != nil {
-			t.Fatal(err)
-		}
+		kit.Must(from.Write([]byte{1}))(t)
 		// Reading in between keeps the receive buffer from overflowing.
 		_ = to.SetReadDeadline(time.Now().Add(time.Millisecond)) // fails only on a closed socket
 		if _, err := to.Read(make([]byte, 8)); err == nil {

@@ -102,13 +102,9 @@ func Start(t testing.TB, o Options) *Provider {
 	log := &tail{}
 	cmd.Stderr = log
 	stdin, err := cmd.StdinPipe()
-	if err != nil {
-		t.Fatal(err)
-	}
+	kit.Check(t, err)
 	stdout, err := cmd.StdoutPipe()
-	if err != nil {
-		t.Fatal(err)
-	}
+	kit.Check(t, err)
 	start := cmd.Start
 	if o.On != nil {
 		start = func() error { return o.On(cmd.Start) }

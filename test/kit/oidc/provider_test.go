@@ -15,6 +15,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/curfew-proxy/curfew/test/kit"
 )
 
 // TestProvider checks the functions of the provider that other tests rely on.
@@ -34,17 +36,13 @@ func TestProvider(t *testing.T) {
 	if active, err := p.Active(ctx, "us", "s", refresh); !active || err != nil {
 		t.Errorf("a new refresh token is active: %v, %v", active, err)
 	}
-	if err := p.Revoke(ctx, "us", "s", refresh); err != nil {
-		t.Fatal(err)
-	}
+	kit.Check(t, p.Revoke(ctx, "us", "s", refresh))
 	if code, err := p.Refresh(ctx, "us", "s", refresh); code != "invalid_grant" || err != nil {
 		t.Errorf("refresh with a revoked token: %q, %v", code, err)
 	}
 
 	signIn(ctx, t, p, b, rp.URL+"/callback")
-	if err := b.SignOut(ctx, p); err != nil {
-		t.Fatal(err)
-	}
+	kit.Check(t, b.SignOut(ctx, p))
 	select {
 	case tok := <-logouts: // requires that the provider allows requests to loopback
 		if strings.Count(tok, ".") != 2 {
@@ -69,15 +67,11 @@ func signIn(ctx context.Context, t *testing.T, p *Provider, b *Browser, redirect
 	}
 	form := url.Values{"grant_type": {"authorization_code"}, "code": {page.URL.Query().Get("code")}, "redirect_uri": {redirect}, "code_verifier": {verifier}}
 	req, err := http.NewRequestWithContext(ctx, http.MethodPost, p.Issuer+"/token", strings.NewReader(form.Encode()))
-	if err != nil {
-		t.Fatal(err)
-	}
+	kit.Check(t, err)
 	req.Header.Set("Content-Type", "application/x-www-form-urlencoded")
 	req.SetBasicAuth("us", "s")
 	resp, err := http.DefaultClient.Do(req)
-	if err != nil {
-		t.Fatal(err)
-	}
+	kit.Check(t, err)
 	defer resp.Body.Close()
 	var tokens struct {
 		Refresh string `json:"refresh_token"`

@@ -47,15 +47,11 @@ func Binary(t testing.TB) string {
 	fmt.Fprintln(sum, runtime.Version(), runtime.GOARCH)
 	for _, name := range []string{"go.mod", "go.sum"} {
 		content, err := os.ReadFile(filepath.Join(module, name))
-		if err != nil {
-			t.Fatal(err)
-		}
+		kit.Check(t, err)
 		sum.Write(content)
 	}
 	cache, err := os.UserCacheDir()
-	if err != nil {
-		t.Fatal(err)
-	}
+	kit.Check(t, err)
 	path := filepath.Join(cache, "curfew-test", fmt.Sprintf("opa-%x", sum.Sum(nil)[:8]))
 	if _, err := os.Stat(path); err == nil {
 		return path
@@ -79,9 +75,7 @@ func Binary(t testing.TB) string {
 			_ = os.Remove(o)
 		}
 	}
-	if err := os.Rename(made, path); err != nil {
-		t.Fatal(err)
-	}
+	kit.Check(t, os.Rename(made, path))
 	return path
 }
 
@@ -91,12 +85,8 @@ func Start(t testing.TB, policy string) *Server {
 	ca := selfsigned.NewAuthority(t)
 	s := &Server{dir: t.TempDir(), CA: ca.File("ca.pem")}
 	rego := filepath.Join(s.dir, "rego")
-	if err := os.Mkdir(rego, 0o700); err != nil {
-		t.Fatal(err)
-	}
-	if err := os.WriteFile(filepath.Join(rego, "guard.rego"), []byte(guard), 0o600); err != nil {
-		t.Fatal(err)
-	}
+	kit.Check(t, os.Mkdir(rego, 0o700))
+	kit.Check(t, os.WriteFile(filepath.Join(rego, "guard.rego"), []byte(guard), 0o600))
 	s.Policy(t, policy)
 	addr := fmt.Sprintf("127.0.0.1:%d", peers.FreePort(t))
 	s.URL = "https://" + addr + "/v1/data"
@@ -111,12 +101,8 @@ func Start(t testing.TB, policy string) *Server {
 func (s *Server) Policy(t testing.TB, policy string) {
 	t.Helper()
 	next := filepath.Join(s.dir, "next")
-	if err := os.WriteFile(next, []byte(policy), 0o600); err != nil {
-		t.Fatal(err)
-	}
-	if err := os.Rename(next, filepath.Join(s.dir, "rego", "policy.rego")); err != nil {
-		t.Fatal(err)
-	}
+	kit.Check(t, os.WriteFile(next, []byte(policy), 0o600))
+	kit.Check(t, os.Rename(next, filepath.Join(s.dir, "rego", "policy.rego")))
 }
 
 // Log returns the server's log, which includes its decisions.
@@ -132,16 +118,12 @@ func (s *Server) Stop() {
 func (s *Server) Put(t testing.TB, path, document string) {
 	t.Helper()
 	request, err := http.NewRequest(http.MethodPut, s.URL+"/"+path, strings.NewReader(document))
-	if err != nil {
-		t.Fatal(err)
-	}
+	kit.Check(t, err)
 	request.Header.Set("Authorization", "Bearer "+Token)
 
 	transport := &http.Transport{TLSClientConfig: &tls.Config{InsecureSkipVerify: true}, DisableKeepAlives: true}
 	answer, err := transport.RoundTrip(request)
-	if err != nil {
-		t.Fatal(err)
-	}
+	kit.Check(t, err)
 	defer answer.Body.Close()
 	if answer.StatusCode != http.StatusNoContent {
 		t.Fatalf("the engine answers %s", answer.Status)

@@ -9,6 +9,7 @@ import (
 	"syscall"
 	"testing"
 
+	"github.com/curfew-proxy/curfew/test/kit"
 	"github.com/curfew-proxy/curfew/test/kit/selfsigned"
 )
 
@@ -38,9 +39,7 @@ var (
 func (a Account) PasswordFile(t testing.TB) string {
 	t.Helper()
 	path := filepath.Join(t.TempDir(), "password")
-	if err := os.WriteFile(path, []byte(a.Password+"\n"), 0o600); err != nil {
-		t.Fatal(err)
-	}
+	kit.Check(t, os.WriteFile(path, []byte(a.Password+"\n"), 0o600))
 	return path
 }
 
@@ -53,9 +52,7 @@ type serverDir struct {
 func newServerDir(t testing.TB, user string) serverDir {
 	t.Helper()
 	path, err := os.MkdirTemp("", "curfew-"+user+"-")
-	if err != nil {
-		t.Fatal(err)
-	}
+	kit.Check(t, err)
 	t.Cleanup(func() { os.RemoveAll(path) })
 	d := serverDir{path, credential(t, user)}
 	d.chown(t, path)
@@ -64,9 +61,7 @@ func newServerDir(t testing.TB, user string) serverDir {
 
 func (d serverDir) chown(t testing.TB, path string) {
 	t.Helper()
-	if err := os.Chown(path, int(d.owner.Uid), int(d.owner.Gid)); err != nil {
-		t.Fatal(err)
-	}
+	kit.Check(t, os.Chown(path, int(d.owner.Uid), int(d.owner.Gid)))
 }
 
 func (d serverDir) file(name string) string { return filepath.Join(d.path, name) }
@@ -74,9 +69,7 @@ func (d serverDir) file(name string) string { return filepath.Join(d.path, name)
 // write returns the path of a new file of the server.
 func (d serverDir) write(t testing.TB, name, content string) string {
 	t.Helper()
-	if err := os.WriteFile(d.file(name), []byte(content), 0o600); err != nil {
-		t.Fatal(err)
-	}
+	kit.Check(t, os.WriteFile(d.file(name), []byte(content), 0o600))
 	d.chown(t, d.file(name))
 	return d.file(name)
 }
@@ -84,9 +77,7 @@ func (d serverDir) write(t testing.TB, name, content string) string {
 func (d serverDir) read(t testing.TB, name string) string {
 	t.Helper()
 	content, err := os.ReadFile(d.file(name))
-	if err != nil {
-		t.Fatal(err)
-	}
+	kit.Check(t, err)
 	return string(content)
 }
 

@@ -12,6 +12,8 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"github.com/curfew-proxy/curfew/test/kit"
 )
 
 // initialize runs a program that creates the directory "data" of a server. That takes seconds, so the result is cached
@@ -19,18 +21,14 @@ import (
 func (d serverDir) initialize(t testing.TB, program string, args ...string) {
 	t.Helper()
 	template, err := d.templateOf(program, args)
-	if err != nil {
-		t.Fatal(err)
-	}
+	kit.Check(t, err)
 	if _, err = os.Stat(template); err == nil {
 		err = copyTree(template, d.file("data"))
 	} else {
 		d.run(t, program, args...)
 		err = saveTemplate(d.file("data"), template)
 	}
-	if err != nil {
-		t.Fatal(err)
-	}
+	kit.Check(t, err)
 }
 
 // templateOf returns where the cache keeps the result of a command.

@@ -9,6 +9,8 @@ import (
 	"net/http"
 	"strings"
 	"testing"
+
+	"github.com/curfew-proxy/curfew/test/kit"
 )
 
 const giteaSettings = `WORK_PATH = %s
@@ -61,9 +63,7 @@ func StartGitea(t testing.TB, redirectURL string) *Gitea {
 		`{"username": "alice", "password": "any", "email": "alice@example.com", "must_change_password": false}`)
 	client := g.call(t, http.MethodPost, "user/applications/oauth2",
 		fmt.Sprintf(`{"name": "curfew", "confidential_client": true, "redirect_uris": [%q]}`, redirectURL))
-	if err := json.Unmarshal(client, g); err != nil {
-		t.Fatal(err)
-	}
+	kit.Check(t, json.Unmarshal(client, g))
 	return g
 }
 
@@ -77,16 +77,12 @@ func (g *Gitea) Disable(t testing.TB, user string) {
 func (g *Gitea) call(t testing.TB, method, path, body string) []byte {
 	t.Helper()
 	req, err := http.NewRequestWithContext(t.Context(), method, g.Issuer+"/api/v1/"+path, strings.NewReader(body))
-	if err != nil {
-		t.Fatal(err)
-	}
+	kit.Check(t, err)
 	req.SetBasicAuth("boss", "any")
 	req.Header.Set("Content-Type", "application/json")
 
 	resp, err := http.DefaultClient.Do(req)
-	if err != nil {
-		t.Fatal(err)
-	}
+	kit.Check(t, err)
 	defer resp.Body.Close()
 
 	answer, err := io.ReadAll(resp.Body)

@@ -40,9 +40,7 @@ func StartBus(t testing.TB) *Bus {
 	b.Address = "unix:path=" + filepath.Join(b.RuntimeDir, "bus")
 
 	config := filepath.Join(b.RuntimeDir, "bus.conf")
-	if err := os.WriteFile(config, fmt.Appendf(nil, busConfig, b.Address), 0o600); err != nil {
-		t.Fatal(err)
-	}
+	kit.Check(t, os.WriteFile(config, fmt.Appendf(nil, busConfig, b.Address), 0o600))
 
 	b.Daemon = Start(t, exec.Command(program, "--config-file", config, "--nofork", "--print-address"))
 	kit.Eventually(t, "the bus prints its address", func() bool { return strings.Contains(b.Daemon.Output(), "guid=") })
@@ -53,9 +51,7 @@ func StartBus(t testing.TB) *Bus {
 func (b *Bus) Connect(t testing.TB) *dbus.Conn {
 	t.Helper()
 	conn, err := dbus.Connect(b.Address)
-	if err != nil {
-		t.Fatal(err)
-	}
+	kit.Check(t, err)
 	t.Cleanup(func() { conn.Close() })
 	return conn
 }

@@ -8,6 +8,8 @@ import (
 	"sync"
 	"testing"
 	"time"
+
+	"github.com/curfew-proxy/curfew/test/kit"
 )
 
 // SlowLine returns an address at which a server is a round trip away. It passes on half-closes and resets.
@@ -35,9 +37,7 @@ func Balancer(t testing.TB, target string) string {
 
 func startForwarder(t testing.TB, target string, forward func(client, server *net.TCPConn)) string {
 	l, err := net.Listen("tcp", loopback(FreePort(t)))
-	if err != nil {
-		t.Fatal(err)
-	}
+	kit.Check(t, err)
 
 	Serve(t, l, func(client net.Conn) {
 		defer client.Close()

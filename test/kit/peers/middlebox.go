@@ -10,6 +10,8 @@ import (
 	"path/filepath"
 	"testing"
 	"time"
+
+	"github.com/curfew-proxy/curfew/test/kit"
 )
 
 // StartHAProxy passes the connections to one address on to another, and cuts those without payload for a time.
@@ -64,8 +66,6 @@ visible_hostname proxy.test
 func writeConfig(t testing.TB, text string) (path string) {
 	t.Helper()
 	path = filepath.Join(t.TempDir(), "config")
-	if err := os.WriteFile(path, []byte(text), 0o600); err != nil {
-		t.Fatal(err)
-	}
+	kit.Check(t, os.WriteFile(path, []byte(text), 0o600))
 	return path
 }

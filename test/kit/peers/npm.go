@@ -42,9 +42,7 @@ func InstallNPM(t testing.TB, dir string) {
 	var want []byte
 	for _, name := range []string{"package.json", "package-lock.json"} {
 		text, err := os.ReadFile(filepath.Join(dir, name))
-		if err != nil {
-			t.Fatal(err)
-		}
+		kit.Check(t, err)
 		want = append(want, text...)
 	}
 	stamp := filepath.Join(dir, "node_modules", ".installed")
@@ -56,9 +54,7 @@ func InstallNPM(t testing.TB, dir string) {
 	}
 	npm(t, dir, "ci", "--omit=dev", "--ignore-scripts", "--no-audit", "--no-fund")
 	npm(t, dir, "run", "--if-present", "build")
-	if err := os.WriteFile(stamp, want, 0o644); err != nil {
-		t.Fatal(err)
-	}
+	kit.Check(t, os.WriteFile(stamp, want, 0o644))
 }
 
 // npm runs npm for as long as a busy machine needs. It gives up on a silent registry by itself.

@@ -28,9 +28,7 @@ func (d serverDir) otherAuthority(t testing.TB) otherAuthority {
 	a.Issue(t, "app")
 
 	ca, err := os.ReadFile(a.File("ca.pem"))
-	if err != nil {
-		t.Fatal(err)
-	}
+	kit.Check(t, err)
 	file := d.write(t, "other authority.pem", strings.TrimSpace(string(ca)))
 	return otherAuthority{file, a.File("app.pem"), a.File("app.key")}
 }
@@ -82,9 +80,7 @@ func (a application) connect(t testing.TB) *appConnection {
 	cmd.Env = []string{"HOME=/nonexistent", "SSL_CERT_FILE=" + os.DevNull, "MYSQL_PWD=" + Alice.Password,
 		"PATH=" + os.Getenv("PATH"), "LC_ALL=C.UTF-8"}
 	input, err := cmd.StdinPipe()
-	if err != nil {
-		t.Fatal(err)
-	}
+	kit.Check(t, err)
 
 	c := &appConnection{Process: Start(t, cmd), input: input, identify: a.identify}
 	c.id = c.ask(t)

@@ -45,9 +45,7 @@ func TestPeersAnswer(t *testing.T) {
 		ctx, cancel := context.WithTimeout(t.Context(), timeout)
 		defer cancel()
 		ws, _, err := websocket.Dial(ctx, "ws://"+Ticker(t, time.Millisecond), nil)
-		if err != nil {
-			t.Fatal(err)
-		}
+		kit.Check(t, err)
 		defer ws.CloseNow()
 		if _, msg, err := ws.Read(ctx); err != nil || string(msg) != "tick 0" {
 			t.Fatalf("%v: %s", err, msg)

@@ -158,9 +158,7 @@ func (p *Process) WaitDial(t testing.TB, addr string) {
 func (p *Process) hangUp(t testing.TB, text string) {
 	t.Helper()
 	before := strings.Count(p.Output(), text)
-	if err := p.Process.Signal(syscall.SIGHUP); err != nil {
-		t.Fatal(err)
-	}
+	kit.Check(t, p.Process.Signal(syscall.SIGHUP))
 	kit.Eventually(t, text, func() bool { return strings.Count(p.Output(), text) > before })
 }
 

@@ -6,6 +6,8 @@ import (
 	"io"
 	"net"
 	"testing"
+
+	"github.com/curfew-proxy/curfew/test/kit"
 )
 
 // Serve calls handle in a new goroutine for each connection from l, and then closes the connection. The end of the test closes l.
@@ -32,9 +34,7 @@ func Echo(c net.Conn) { _, _ = io.Copy(c, c) }
 func StartEcho(t testing.TB) string {
 	t.Helper()
 	l, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
+	kit.Check(t, err)
 	Serve(t, l, Echo)
 	return l.Addr().String()
 }

@@ -35,9 +35,7 @@ func OpenSSH(t testing.TB) *SSH {
 		}
 	}
 	// sshd needs its privilege separation directory. Packages create it only when the service starts.
-	if err := os.MkdirAll("/run/sshd", 0o755); err != nil {
-		t.Fatal(err)
-	}
+	kit.Check(t, os.MkdirAll("/run/sshd", 0o755))
 	port := FreePort(t)
 	config := fmt.Sprintf(`
 ListenAddress 127.0.0.1:%d
@@ -52,18 +50,14 @@ SetEnv HOME=%s
 Subsystem sftp internal-sftp
 `, port, dir, dir, dir)
 	file := filepath.Join(dir, "sshd_config")
-	if err := os.WriteFile(file, []byte(config), 0o600); err != nil {
-		t.Fatal(err)
-	}
+	kit.Check(t, os.WriteFile(file, []byte(config), 0o600))
 	cmd := exec.Command(Find(t, "/usr/sbin/sshd"), "-D", "-e", "-f", file)
 	// In a PID namespace of its own, all processes of its users end with the server.
 	cmd.SysProcAttr = &syscall.SysProcAttr{Cloneflags: syscall.CLONE_NEWPID}
 	p := Start(t, cmd)
 	p.WaitDial(t, loopback(port))
 	me, err := user.Current()
-	if err != nil {
-		t.Fatal(err)
-	}
+	kit.Check(t, err)
 	return &SSH{Addr: loopback(port), user: me.Username, Key: filepath.Join(dir, "client")}
 }
 

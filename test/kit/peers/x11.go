@@ -54,9 +54,7 @@ func NewX11(t testing.TB) *X11 {
 	if out, err := xauth.CombinedOutput(); err != nil {
 		t.Fatalf("xauth: %v: %s", err, out)
 	}
-	if err := os.Chmod(x.authority, 0o644); err != nil {
-		t.Fatal(err)
-	}
+	kit.Check(t, os.Chmod(x.authority, 0o644))
 	return x
 }
 
@@ -120,13 +118,9 @@ func (p *Process) terminate() {
 func publicDir(t testing.TB) string {
 	t.Helper()
 	dir, err := os.MkdirTemp("", "desktop")
-	if err != nil {
-		t.Fatal(err)
-	}
+	kit.Check(t, err)
 	t.Cleanup(func() { os.RemoveAll(dir) })
 
-	if err := os.Chmod(dir, 0o755); err != nil {
-		t.Fatal(err)
-	}
+	kit.Check(t, os.Chmod(dir, 0o755))
 	return dir
 }

@@ -97,19 +97,13 @@ func TestEachCheckWithEachPeer(t *testing.T) {
 
 func connect(t *testing.T, serve func(*net.TCPConn)) net.Conn {
 	l, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
+	kit.Check(t, err)
 	defer l.Close()
 
 	client, err := net.Dial("tcp", l.Addr().String())
-	if err != nil {
-		t.Fatal(err)
-	}
+	kit.Check(t, err)
 	server, err := l.Accept()
-	if err != nil {
-		t.Fatal(err)
-	}
+	kit.Check(t, err)
 
 	var serving sync.WaitGroup
 	serving.Go(func() { serve(server.(*net.TCPConn)) })

@@ -34,9 +34,7 @@ func Source(t testing.TB, commit string) string {
 
 	must := func(value string, err error) string {
 		t.Helper()
-		if err != nil {
-			t.Fatal(err)
-		}
+		kit.Check(t, err)
 		return value
 	}
 

@@ -9,6 +9,8 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"github.com/curfew-proxy/curfew/test/kit"
 )
 
 const fakeAptCache = `#!/bin/sh
@@ -20,13 +22,9 @@ esac
 
 func TestSetupInstallsOnlyWhatTheSystemHas(t *testing.T) {
 	script, err := os.ReadFile("installable.sh") // so that the test cache notices a change
-	if err != nil {
-		t.Fatal(err)
-	}
+	kit.Check(t, err)
 	bin := t.TempDir()
-	if err := os.WriteFile(filepath.Join(bin, "apt-cache"), []byte(fakeAptCache), 0o755); err != nil {
-		t.Fatal(err)
-	}
+	kit.Check(t, os.WriteFile(filepath.Join(bin, "apt-cache"), []byte(fakeAptCache), 0o755))
 	const (
 		policy = "chromium:\n  Installed: (none)\n  Candidate: "
 		absent = "setup: leaving out chromium: this system has no such package"

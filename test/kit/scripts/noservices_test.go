@@ -7,6 +7,8 @@ import (
 	"os/exec"
 	"strings"
 	"testing"
+
+	"github.com/curfew-proxy/curfew/test/kit"
 )
 
 // The machine has one enabled service. The installation enables another in three ways, and masks a third.
@@ -31,9 +33,7 @@ find . ! -type d -printf '%f\n' | LC_ALL=C sort
 
 func TestSetupLeavesNoServiceEnabled(t *testing.T) {
 	script, err := os.ReadFile("no-services.sh") // so that the test cache notices a change
-	if err != nil {
-		t.Fatal(err)
-	}
+	kit.Check(t, err)
 	for _, status := range []string{"0", "100"} {
 		cmd := exec.Command("bash", "-c", machineAndInstallation)
 		cmd.Env = append(os.Environ(), "DPKG_ROOT="+t.TempDir(), "SCRIPT="+string(script), "STATUS="+status)

@@ -10,6 +10,8 @@ import (
 	"os"
 	"path/filepath"
 	"testing"
+
+	"github.com/curfew-proxy/curfew/test/kit"
 )
 
 // Authority issues certificates and writes them to files.
@@ -43,9 +45,7 @@ func (a *Authority) File(name string) string { return filepath.Join(a.dir, name)
 func (a *Authority) write(t testing.TB, name string, chain []byte, key *ecdsa.PrivateKey) {
 	t.Helper()
 	for file, content := range map[string][]byte{name + ".pem": chain, name + ".key": encodeKey(t, key)} {
-		if err := os.WriteFile(a.File(file), content, 0o600); err != nil {
-			t.Fatal(err)
-		}
+		kit.Check(t, os.WriteFile(a.File(file), content, 0o600))
 	}
 }
 

@@ -15,6 +15,8 @@ import (
 	"net"
 	"testing"
 	"time"
+
+	"github.com/curfew-proxy/curfew/test/kit"
 )
 
 // Issuer is an intermediate authority below a root. It issues any number of certificates, as for renewals.
@@ -70,17 +72,11 @@ func (i *Issuer) Issue(t testing.TB, o Order) Issued {
 	if o.RSA {
 		key, err = rsa.GenerateKey(rand.Reader, 2048)
 	}
-	if err != nil {
-		t.Fatal(err)
-	}
+	kit.Check(t, err)
 	der, err := x509.CreateCertificate(rand.Reader, template, i.own, key.Public(), i.key)
-	if err != nil {
-		t.Fatal(err)
-	}
+	kit.Check(t, err)
 	private, err := x509.MarshalPKCS8PrivateKey(key)
-	if err != nil {
-		t.Fatal(err)
-	}
+	kit.Check(t, err)
 	return Issued{encode(&x509.Certificate{Raw: der}), encode(i.own), encode(i.root),
 		pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: private})}
 }
@@ -93,9 +89,7 @@ func Parse(t testing.TB, chain []byte) (list []*x509.Certificate) {
 	t.Helper()
 	for block, rest := pem.Decode(chain); block != nil; block, rest = pem.Decode(rest) {
 		c, err := x509.ParseCertificate(block.Bytes)
-		if err != nil {
-			t.Fatal(err)
-		}
+		kit.Check(t, err)
 		list = append(list, c)
 	}
 	return list

@@ -78,15 +78,11 @@ func Start(t testing.TB, o Options) *Provider {
 	pages := filepath.Dir(peers.Find(t, "/usr/share/simplesamlphp/www/index.php"))
 	p := &Provider{URL: fmt.Sprintf("http://127.0.0.1:%d", peers.FreePort(t)), dir: t.TempDir()}
 	p.Issuer = p.URL + "/saml2/idp/metadata.php"
-	if err := os.Mkdir(filepath.Join(p.dir, "tmp"), 0o700); err != nil {
-		t.Fatal(err)
-	}
+	kit.Check(t, os.Mkdir(filepath.Join(p.dir, "tmp"), 0o700))
 	p.writeKey(t, KeyPair)
 	settings, err := json.Marshal(map[string]any{"url": p.URL, "dir": p.dir, "agents": o.Agents, "users": o.Users,
 		"post_only": o.PostOnly, "session_seconds": SessionDuration.Seconds()})
-	if err != nil {
-		t.Fatal(err)
-	}
+	kit.Check(t, err)
 	address := strings.TrimPrefix(p.URL, "http://")
 	cmd := exec.Command(peers.Find(t, "php"), "-d", "session.save_path="+p.dir, "-S", address, "-t", pages)
 	cmd.Env = append(os.Environ(), "SIMPLESAMLPHP_CONFIG_DIR="+kit.Source(t, "test/kit/simplesaml/config"),
@@ -97,9 +93,7 @@ func Start(t testing.TB, o Options) *Provider {
 	} else {
 		err = start()
 	}
-	if err != nil {
-		t.Fatal(err)
-	}
+	kit.Check(t, err)
 	return p
 }
 
@@ -113,9 +107,7 @@ func (p *Provider) writeKey(t testing.TB, pair func() (certificate, key []byte))
 	t.Helper()
 	certificate, key := pair()
 	for name, content := range map[string][]byte{"idp.crt": certificate, "idp.key": key} {
-		if err := os.WriteFile(filepath.Join(p.dir, name), content, 0o600); err != nil {
-			t.Fatal(err)
-		}
+		kit.Check(t, os.WriteFile(filepath.Join(p.dir, name), content, 0o600))
 	}
 }
 

@@ -11,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/curfew-proxy/curfew/test/kit"
 	"github.com/curfew-proxy/curfew/test/kit/harness"
 	"github.com/curfew-proxy/curfew/test/kit/probe"
 )
@@ -31,9 +32,7 @@ func Ask(t *testing.T, n *harness.Node, creds harness.Credentials) (*tls.Conn, e
 func Dial(t *testing.T, addr string) *net.TCPConn {
 	t.Helper()
 	c, err := net.Dial("tcp", addr)
-	if err != nil {
-		t.Fatal(err)
-	}
+	kit.Check(t, err)
 	t.Cleanup(func() { _ = c.Close() })
 	_ = c.SetDeadline(time.Now().Add(harness.Timeout))
 	return c.(*net.TCPConn)
@@ -44,9 +43,7 @@ func (u *User) DialService(t *testing.T, service, text string) (*tls.Conn, error
 	t.Helper()
 	files := u.Credentials(t)
 	cert, err := tls.LoadX509KeyPair(files.Cert, files.Key)
-	if err != nil {
-		t.Fatal(err)
-	}
+	kit.Check(t, err)
 	c := tls.Client(Dial(t, u.Agent.Gateway), &tls.Config{ServerName: service, Certificates: []tls.Certificate{cert}, InsecureSkipVerify: true})
 	return c, probe.Exchange(c, text)
 }

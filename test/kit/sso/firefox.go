@@ -19,6 +19,7 @@ import (
 	"github.com/coder/websocket"
 	"github.com/coder/websocket/wsjson"
 
+	"github.com/curfew-proxy/curfew/test/kit"
 	"github.com/curfew-proxy/curfew/test/kit/harness"
 	"github.com/curfew-proxy/curfew/test/kit/peers"
 )
@@ -57,9 +58,7 @@ func (d *Deployment) Firefox(t *testing.T) *FirefoxTab {
 	laptop := harness.NewLaptop(t)
 	laptop.Env = []string{"TMPDIR=" + laptop.Home}
 	profile, downloads := t.TempDir(), t.TempDir()
-	if err := os.WriteFile(filepath.Join(profile, "user.js"), fmt.Appendf(nil, firefoxSettings, downloads), 0o600); err != nil {
-		t.Fatal(err)
-	}
+	kit.Check(t, os.WriteFile(filepath.Join(profile, "user.js"), fmt.Appendf(nil, firefoxSettings, downloads), 0o600))
 
 	port := fmt.Sprint(peers.FreePort(t))
 	cmd := laptop.Exec(t, program, "--headless", "--no-remote", "--profile", profile,
@@ -88,9 +87,7 @@ func (f *firefox) trust(t *testing.T, agent *harness.Agent) {
 	t.Helper()
 
 	conn, err := tls.Dial("tcp", agent.Gateway, &tls.Config{RootCAs: agent.Roots(t)})
-	if err != nil {
-		t.Fatal(err)
-	}
+	kit.Check(t, err)
 	defer conn.Close()
 
 	chain := conn.ConnectionState().PeerCertificates
@@ -128,9 +125,7 @@ func (f *firefox) call(method string, params object, result any) error {
 func (f *firefox) mustCall(t *testing.T, method string, params object, result any) {
 	t.Helper()
 
-	if err := f.call(method, params, result); err != nil {
-		t.Fatal(err)
-	}
+	kit.Check(t, f.call(method, params, result))
 }
 
 // tabs lists those of pages with the scope "content", and the browser's own windows with "chrome".
@@ -172,9 +167,7 @@ func (b *FirefoxTab) FollowLink(t *testing.T, element string) (opened *FirefoxTa
 
 	var x, y int
 	at := b.Eval(t, "(r => `${r.x + r.width / 2 | 0} ${r.y + r.height / 2 | 0}`)("+element+".getBoundingClientRect())")
-	if _, err := fmt.Sscan(at, &x, &y); err != nil {
-		t.Fatal(err)
-	}
+	kit.Must(fmt.Sscan(at, &x, &y))(t)
 
 	click := []object{
 		{"type": "pointerMove", "x": x, "y": y},

@@ -17,6 +17,7 @@ import (
 
 	"github.com/curfew-proxy/curfew/agent/host/hostclock"
 	"github.com/curfew-proxy/curfew/internal/session"
+	"github.com/curfew-proxy/curfew/test/kit"
 )
 
 // Notes is a web application with a websocket.
@@ -42,9 +43,7 @@ func StartNotes(t *testing.T) *Notes {
 	t.Helper()
 	n := &Notes{}
 	l, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
+	kit.Check(t, err)
 	n.Addr = l.Addr().String()
 	server := &http.Server{Handler: http.HandlerFunc(n.serve)}
 	go func() { _ = server.Serve(l) }() // until Close

@@ -28,6 +28,7 @@ import (
 	"github.com/chromedp/cdproto/target"
 	"github.com/chromedp/chromedp"
 
+	"github.com/curfew-proxy/curfew/test/kit"
 	"github.com/curfew-proxy/curfew/test/kit/chromium"
 	"github.com/curfew-proxy/curfew/test/kit/harness"
 )
@@ -49,9 +50,7 @@ func LaunchChromium(t testing.TB, spki string) *Tab {
 	ctx := chromium.Launch(t, spki)
 	b := &Tab{ctx: ctx}
 	b.Page = Page{b}
-	if err := chromedp.Listen(ctx, b.record); err != nil {
-		t.Fatal(err)
-	}
+	kit.Check(t, chromedp.Listen(ctx, b.record))
 	return b
 }
 
@@ -127,9 +126,7 @@ func Run[T any](b *Tab, action chromedp.Action[T]) (T, error) {
 // Do runs steps of a user. Each step waits until the page allows it.
 func (b *Tab) Do(t testing.TB, steps ...chromedp.Action[chromedp.Void]) {
 	t.Helper()
-	if _, err := Run(b, chromedp.Steps(steps...)); err != nil {
-		t.Fatal(err)
-	}
+	kit.Must(Run(b, chromedp.Steps(steps...)))(t)
 }
 
 // Screenshot takes a picture of the page in a colour scheme, light or dark, and writes it to a file in the test's artifacts.
@@ -142,13 +139,9 @@ func (b *Tab) Screenshot(t testing.TB, name, scheme string) image.Image {
 		return err
 	}))
 	shot, err := Run(b, chromedp.CaptureScreenshot())
-	if err != nil {
-		t.Fatal(err)
-	}
+	kit.Check(t, err)
 	path := filepath.Join(cmp.Or(*pictures, t.ArtifactDir()), name+"-"+scheme+".png")
-	if err := os.WriteFile(path, shot, 0o600); err != nil {
-		t.Fatal(err)
-	}
+	kit.Check(t, os.WriteFile(path, shot, 0o600))
 	img, err := png.Decode(bytes.NewReader(shot))
 	if err != nil {
 		t.Fatal(fmt.Errorf("%s: %w", path, err))
@@ -187,9 +180,7 @@ func (b *Tab) Child(t *testing.T, option chromedp.ContextOption) *Tab {
 	t.Cleanup(cancel)
 	next := &Tab{ctx: ctx}
 	next.Page = Page{next}
-	if err := chromedp.Listen(ctx, next.record); err != nil {
-		t.Fatal(err)
-	}
+	kit.Check(t, chromedp.Listen(ctx, next.record))
 	return next
 }
 
@@ -210,9 +201,7 @@ func (b *Tab) tryEval(expression string) (string, error) {
 func (b *Tab) Targets(t *testing.T) []*target.Info {
 	t.Helper()
 	list, err := chromedp.Targets(b.ctx)
-	if err != nil {
-		t.Fatal(err)
-	}
+	kit.Check(t, err)
 	return list
 }
 

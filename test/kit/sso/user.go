@@ -15,6 +15,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/curfew-proxy/curfew/test/kit"
 	"github.com/curfew-proxy/curfew/test/kit/chromium"
 	"github.com/curfew-proxy/curfew/test/kit/harness"
 	"github.com/curfew-proxy/curfew/test/kit/oidc"
@@ -117,9 +118,7 @@ func (u *User) open(t testing.TB, link string) bool {
 func (u *User) roots(t testing.TB) *x509.CertPool {
 	t.Helper()
 	pem, err := os.ReadFile(u.Credentials(t).CA)
-	if err != nil {
-		t.Fatal(err)
-	}
+	kit.Check(t, err)
 	pool := x509.NewCertPool()
 	pool.AppendCertsFromPEM(pem)
 	return pool

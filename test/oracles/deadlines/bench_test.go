@@ -22,6 +22,7 @@ import (
 
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/internal/session"
+	"github.com/curfew-proxy/curfew/test/kit"
 	"github.com/curfew-proxy/curfew/test/kit/harness"
 	"github.com/curfew-proxy/curfew/test/kit/peers"
 	"github.com/curfew-proxy/curfew/test/kit/selfsigned"
@@ -51,7 +52,7 @@ type crowd struct {
 // newCrowd starts an agent with 9,000 open connections of 1,000 people. Extra is further configuration.
 func newCrowd(b *testing.B, extra string) *crowd {
 	l, err := net.Listen("tcp", "127.0.0.1:0")
-	must(b, err)
+	kit.Check(b, err)
 	peers.Serve(b, l, func(c net.Conn) { // peers.Echo would need two more descriptors for each connection
 		_, _ = io.CopyN(struct{ io.Writer }{c}, c, 2)
 	})
@@ -92,26 +93,26 @@ func (c *crowd) config(allow, more string) harness.Config {
 
 func (c *crowd) signIn(name string) {
 	key, err := selfsigned.Client()
-	must(c.b, err)
+	kit.Check(c.b, err)
 	leaf, err := x509.ParseCertificate(key.Certificate[0])
-	must(c.b, err)
+	kit.Check(c.b, err)
 
 	_, err = c.Control.CreateSession(c.b.Context(), api.CreateSessionRequest{Subject: name, Groups: []string{"staff"},
 		Key: session.KeyOf(leaf), TTL: api.Seconds(time.Hour)})
-	must(c.b, err)
+	kit.Check(c.b, err)
 	c.keys = append(c.keys, key)
 }
 
 func (c *crowd) connect(person int, service string) net.Conn {
 	conn, err := tls.Dial("tcp", c.Gateway, &tls.Config{ServerName: service, InsecureSkipVerify: true,
 		Certificates: c.keys[person : person+1]})
-	must(c.b, err)
+	kit.Check(c.b, err)
 
-	must(c.b, conn.SetDeadline(time.Now().Add(harness.Timeout)))
+	kit.Check(c.b, conn.SetDeadline(time.Now().Add(harness.Timeout)))
 	_, err = conn.Write([]byte{1})
-	must(c.b, err)
+	kit.Check(c.b, err)
 	_, err = conn.Read(make([]byte, 1))
-	must(c.b, err)
+	kit.Check(c.b, err)
 	return conn
 }
 
@@ -183,7 +184,7 @@ func BenchmarkRulesWithGrants(b *testing.B) {
 
 	for i := range people {
 		_, err := c.Control.Grant(c.b.Context(), api.GrantRequest{Who: fmt.Sprint("user", i), Name: "prod", Reason: "test"})
-		must(c.b, err)
+		kit.Check(c.b, err)
 	}
 	c.b.ReportMetric(c.atRest(withoutTime+" && "+withGrant, ""), "%core-with-grants")
 
@@ -239,13 +240,13 @@ func BenchmarkKillOfACrowd(b *testing.B) {
 	}()
 
 	c.awaitEnds(began, "revoked certificate")
-	must(b, <-killed)
+	kit.Check(b, <-killed)
 }
 
 func (c *crowd) awaitEnds(end time.Time, alert string) {
 	told := 0
 	for _, conn := range c.held {
-		must(c.b, conn.SetDeadline(end.Add(harness.Timeout)))
+		kit.Check(c.b, conn.SetDeadline(end.Add(harness.Timeout)))
 		if _, err := conn.Read(make([]byte, 1)); strings.Contains(fmt.Sprint(err), alert) {
 			told++
 		}

@@ -12,6 +12,7 @@ import (
 
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/internal/session"
+	"github.com/curfew-proxy/curfew/test/kit"
 	"github.com/curfew-proxy/curfew/test/kit/harness"
 )
 
@@ -88,7 +89,7 @@ func (s *simulation) give(user string, host int, length time.Duration) string {
 		User: session.Identity{Issuer: simulatedIssuer, Subject: user}, Given: session.End{Reason: "granted", At: time.Now()}}
 
 	_, err := p.engine.Raise(g.Cutoff(p.table.Origin(), p.host.Boot(), nil))
-	must(s.t, err)
+	kit.Check(s.t, err)
 	return g.ID
 }
 
@@ -98,7 +99,7 @@ func (s *simulation) revoke(id string, host int) {
 		if g.ID == id {
 			end := session.End{Reason: session.ReasonGrantRevoked, At: time.Now()}
 			_, err := p.engine.Raise(g.Revocation(p.table.Origin(), p.host.Boot(), end))
-			must(s.t, err)
+			kit.Check(s.t, err)
 		}
 	}
 }
@@ -106,11 +107,11 @@ func (s *simulation) revoke(id string, host int) {
 func (s *realSite) give(user string, host int, length time.Duration) string {
 	res, err := s.Nodes[host].Control.Grant(s.t.Context(),
 		api.GrantRequest{Who: user, Name: "prod", For: api.Seconds(length), Reason: "test"})
-	must(s.t, err)
+	kit.Check(s.t, err)
 	return res.Grant.ID
 }
 
 func (s *realSite) revoke(id string, host int) {
 	_, err := s.Nodes[host].Control.Revoke(s.t.Context(), api.RevokeRequest{ID: id, Timeout: api.Seconds(time.Second)})
-	must(s.t, api.ExceptVerdict(err)) // a node may be cut off
+	kit.Check(s.t, api.ExceptVerdict(err)) // a node may be cut off
 }

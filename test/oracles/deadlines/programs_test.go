@@ -89,7 +89,7 @@ func TestPsqlAtTheEndOfItsTime(t *testing.T) {
 func TestDeadlinesMoveAfterAnUpgrade(t *testing.T) {
 	t.Parallel()
 	l, err := net.Listen("tcp", "127.0.0.1:0")
-	must(t, err)
+	kit.Check(t, err)
 	peers.Serve(t, l, sendTheTime)
 
 	c := harness.Config{Gateway: harness.SiteAddress(t), Extra: harness.OwnCluster(t)}
@@ -107,9 +107,9 @@ func TestDeadlinesMoveAfterAnUpgrade(t *testing.T) {
 	var reading sync.WaitGroup
 	for _, service := range []string{"near", "far.web17"} {
 		conn, err := tls.Dial("tcp", agent.Gateway, alice.TLS(t, service, "curfew"))
-		must(t, err)
+		kit.Check(t, err)
 		defer conn.Close()
-		must(t, conn.SetDeadline(time.Now().Add(3*harness.Timeout)))
+		kit.Check(t, conn.SetDeadline(time.Now().Add(3*harness.Timeout)))
 
 		s := &realStream{conn: conn}
 		s.receive()

@@ -20,6 +20,7 @@ import (
 	"time"
 
 	"github.com/curfew-proxy/curfew/agent/api"
+	"github.com/curfew-proxy/curfew/test/kit"
 	"github.com/curfew-proxy/curfew/test/kit/fakeprovider"
 	"github.com/curfew-proxy/curfew/test/kit/harness"
 	"github.com/curfew-proxy/curfew/test/kit/netfault"
@@ -52,11 +53,11 @@ func startRealSite(t *testing.T) *realSite {
 
 	for i, host := range s.Net.Hosts {
 		l, err := host.Listen(clockServer)
-		must(t, err)
+		kit.Check(t, err)
 		peers.Serve(t, l, sendTheTime)
 
 		l, err = host.Listen(engineAddr)
-		must(t, err)
+		kit.Check(t, err)
 		server := &http.Server{Handler: s}
 		go server.Serve(l)
 		t.Cleanup(func() { server.Close() })
@@ -106,12 +107,12 @@ sessions: {absolute_timeout: %s, idle_timeout: %s}
 func (s *realSite) dial(user string, host int, service string) net.Conn {
 	if _, known := s.keys[user]; !known {
 		key, err := selfsigned.Client()
-		must(s.t, err)
+		kit.Check(s.t, err)
 		s.keys[user] = key
 	}
 
 	tcp, err := s.Net.Hosts[host].Dial("", gateway, harness.Timeout)
-	must(s.t, err)
+	kit.Check(s.t, err)
 	return tls.Client(tcp, &tls.Config{ServerName: service, InsecureSkipVerify: true,
 		Certificates: []tls.Certificate{s.keys[user]}})
 }
@@ -188,9 +189,9 @@ func (s *realSite) reload(next settings) {
 
 func (s *realSite) setNetwork(host int, connected bool) {
 	if !connected {
-		must(s.t, netfault.Split(s.Net, host))
+		kit.Check(s.t, netfault.Split(s.Net, host))
 	} else if s.cutOff[host] {
-		must(s.t, netfault.Unite(s.Net, host))
+		kit.Check(s.t, netfault.Unite(s.Net, host))
 	}
 	s.cutOff[host] = !connected
 }
@@ -213,7 +214,7 @@ func (s *realSite) stop(host int, orderly bool) {
 func (s *realSite) start(host int, rebooted bool) {
 	n := s.Nodes[host]
 	if rebooted {
-		must(s.t, os.RemoveAll(filepath.Join(n.Dir, "run")))
+		kit.Check(s.t, os.RemoveAll(filepath.Join(n.Dir, "run")))
 	}
 
 	n.Launch(s.t)

@@ -23,7 +23,7 @@ const guide = "docs/guides/timeouts.md"
 // recipe loads the configuration under a heading of the guide.
 func recipe(t *testing.T, heading, more string) *config.Config {
 	path := filepath.Join(t.TempDir(), "curfew.yaml")
-	must(t, os.WriteFile(path, []byte(kit.ManualBlocks(t, guide, heading, "yaml")[0]+more), 0o600))
+	kit.Check(t, os.WriteFile(path, []byte(kit.ManualBlocks(t, guide, heading, "yaml")[0]+more), 0o600))
 
 	compile := func(expr string) error {
 		_, err := authz.Compile(expr)
@@ -31,13 +31,13 @@ func recipe(t *testing.T, heading, more string) *config.Config {
 	}
 	c, err := config.Load(path, config.Hooks{Compile: compile, CompileClaims: compile, SkipFiles: true,
 		UnknownTimeZones: authz.UnknownTimeZones, Warn: func(p *config.Problem) { t.Error(p) }})
-	must(t, err)
+	kit.Check(t, err)
 	return c
 }
 
 func TestRulesOfTheGuideEndWhenItSays(t *testing.T) {
 	berlin, err := time.LoadLocation("Europe/Berlin")
-	must(t, err)
+	kit.Check(t, err)
 	staff := session.Identity{Groups: []string{"staff", "dba"}}
 
 	for _, c := range []struct {
@@ -56,9 +56,9 @@ func TestRulesOfTheGuideEndWhenItSays(t *testing.T) {
 		{"Production for an hour", 1, staff, "2030-03-29 09:12:00", "Fri 10:12"},
 	} {
 		rule, err := authz.Compile(recipe(t, c.heading, "").Services[c.service].Allow)
-		must(t, err)
+		kit.Check(t, err)
 		c.user.AuthTime, err = time.ParseInLocation(time.DateTime, c.now, berlin)
-		must(t, err)
+		kit.Check(t, err)
 
 		in := authz.Input{Session: &session.Session{Identity: c.user}, Now: c.user.AuthTime}
 		got := "no end"
@@ -79,7 +79,7 @@ func TestIdleRecipeAsksForThePassword(t *testing.T) {
 	afterTheCut := func() time.Time { return user.Identity.AuthTime.Add(s.IdleTimeout + time.Second) }
 	rules, err := authz.NewSet(map[string]authz.Rule{s.Name: {Allow: s.Allow, Require: session.Requirement(s.Require)}},
 		afterTheCut)
-	must(t, err)
+	kit.Check(t, err)
 
 	if err := rules.Authorize(user, s.Name, netip.AddrPort{}); session.ReasonOf(err) != session.ReasonStepUp {
 		t.Errorf("a new connection: %v", err)

@@ -25,9 +25,9 @@ import (
 func serveEcho(t *testing.T, host *network.Host, address string) *os.File {
 	t.Helper()
 	l, err := host.Listen(address)
-	must(t, err)
+	kit.Check(t, err)
 	file, err := l.File()
-	must(t, err)
+	kit.Check(t, err)
 	t.Cleanup(func() { file.Close() })
 
 	peers.Serve(t, l, peers.Echo)
@@ -36,7 +36,7 @@ func serveEcho(t *testing.T, host *network.Host, address string) *os.File {
 
 func dialFrom(t *testing.T, host *network.Host, address string) (c net.Conn) {
 	t.Helper()
-	must(t, host.Do(func() (err error) {
+	kit.Check(t, host.Do(func() (err error) {
 		c, err = net.DialTimeout("tcp", address, harness.Timeout)
 		return err
 	}))
@@ -49,7 +49,7 @@ func dialFrom(t *testing.T, host *network.Host, address string) (c net.Conn) {
 func doctorOn(t *testing.T, host *network.Host, a *harness.Agent, patterns ...string) int {
 	t.Helper()
 	passwd := filepath.Join(t.TempDir(), "passwd")
-	must(t, os.WriteFile(passwd, []byte("root:x:0:0::/:\ncurfew-connector:x:28444:28444::/:\n"), 0o644))
+	kit.Check(t, os.WriteFile(passwd, []byte("root:x:0:0::/:\ncurfew-connector:x:28444:28444::/:\n"), 0o644))
 
 	var out bytes.Buffer
 	cmd := a.NewLaptop(t).Exec(t, "unshare", "--mount",
@@ -76,7 +76,7 @@ func TestWaysAroundCurfew(t *testing.T) {
 
 	serveEcho(t, server, "[::]:7001")
 	serveEcho(t, server, "127.0.0.1:7002")
-	must(t, serveEcho(t, server, hosts.Addr(0)+":7002").Chown(1234, 1234)) // another user's server
+	kit.Check(t, serveEcho(t, server, hosts.Addr(0)+":7002").Chown(1234, 1234)) // another user's server
 	serveEcho(t, laptop, "0.0.0.0:7001")
 
 	early := []net.Conn{dialFrom(t, laptop, hosts.Addr(0)+":7001"), dialFrom(t, server, "[::1]:7001"),

@@ -31,7 +31,7 @@ func TestTrailHasEachChangeWhenItTakesEffect(t *testing.T) {
 	check := func(want ...string) {
 		t.Helper()
 		var trail api.AuditResult
-		must(t, json.Unmarshal([]byte(a.MustCurfew(t, "audit", "--action", "policy", "-o", "json").Stdout), &trail))
+		kit.Check(t, json.Unmarshal([]byte(a.MustCurfew(t, "audit", "--action", "policy", "-o", "json").Stdout), &trail))
 
 		var got []string
 		for _, r := range trail.Records[seen:] {
@@ -73,12 +73,12 @@ func TestTrailHasEachChangeWhenItTakesEffect(t *testing.T) {
 
 	a.Configure(t, config(true, 30))
 	expect(t, reload(t, a), 0)
-	must(t, syscall.Kill(a.ProxyPID(t), syscall.SIGKILL)) // the next proxy process applies the key
+	kit.Check(t, syscall.Kill(a.ProxyPID(t), syscall.SIGKILL)) // the next proxy process applies the key
 	a.WaitReady(t)
 	check("start sessions.connections 20>30")
 
 	a.Stop(t)
-	must(t, os.WriteFile(filepath.Join(a.State(), "restored"), nil, 0o644))
+	kit.Check(t, os.WriteFile(filepath.Join(a.State(), "restored"), nil, 0o644))
 	a.Run(t)
 	check("start services[db].allow >true")
 	expect(t, a.Curfew(t, "audit", "--action", "policy", "--service", "db"), 0, "start: allow: false → true")

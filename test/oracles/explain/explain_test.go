@@ -134,7 +134,7 @@ func TestAddressFromAnotherNode(t *testing.T) {
 	here, there := c.Nodes[0], c.Nodes[1]
 	_, alice := there.CreateSession(t, "alice", time.Hour)
 	tcp, err := there.Host.Dial("", there.Gateway, harness.Timeout)
-	must(t, err)
+	kit.Check(t, err)
 	if !secure(t, tcp, alice, "echo").works(t) {
 		t.Fatal("no connection")
 	}

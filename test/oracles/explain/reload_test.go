@@ -166,7 +166,7 @@ func TestRemovedProvider(t *testing.T) {
 	u := sso.NewUser(t, a, "alice")
 	u.MustLogin(t)
 	open, err := u.DialService(t, "echo", "before")
-	must(t, err)
+	kit.Check(t, err)
 	expect(t, u.Curfew(t, "explain", "echo", "--subject", "alice", "--agent", gateway), 0, "alice may connect")
 	expect(t, reload(t, a, "--dry-run"), 0, "would cut: nothing")
 
@@ -174,7 +174,7 @@ func TestRemovedProvider(t *testing.T) {
 		a.Configure(t, config)
 		expect(t, reload(t, a, "--dry-run"), 0, "would cut: 1 connection, 1 session", "loses   alice")
 	}
-	must(t, probe.Exchange(open, "after the dry runs"))
+	kit.Check(t, probe.Exchange(open, "after the dry runs"))
 
 	expect(t, reload(t, a), 0, "cut: 1 connection, 1 session", "its provider is removed")
 	if !probe.IsCut(t, open) {

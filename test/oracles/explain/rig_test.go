@@ -16,18 +16,12 @@ import (
 
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/agent/host/rundir"
+	"github.com/curfew-proxy/curfew/test/kit"
 	"github.com/curfew-proxy/curfew/test/kit/harness"
 	"github.com/curfew-proxy/curfew/test/kit/probe"
 )
 
 func TestMain(m *testing.M) { harness.Main(m) }
-
-func must(t *testing.T, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
-}
 
 // link is a client's connection to an echo server.
 type link struct{ net.Conn }
@@ -37,7 +31,7 @@ func dial(t *testing.T, a *harness.Agent, creds harness.Credentials, service, so
 	t.Helper()
 	dialer := net.Dialer{LocalAddr: &net.TCPAddr{IP: net.ParseIP(source)}}
 	tcp, err := dialer.Dial("tcp", a.Gateway)
-	must(t, err)
+	kit.Check(t, err)
 	return secure(t, tcp, creds, service)
 }
 
@@ -60,7 +54,7 @@ func (l link) works(t *testing.T) bool {
 func explain(t *testing.T, a *harness.Agent, q api.ExplainQuery) api.Explanation {
 	t.Helper()
 	e, err := a.Control.Explain(t.Context(), q)
-	must(t, err)
+	kit.Check(t, err)
 	return e
 }
 

@@ -15,6 +15,7 @@ import (
 	"github.com/coder/websocket"
 
 	"github.com/curfew-proxy/curfew/internal/demo/network"
+	"github.com/curfew-proxy/curfew/test/kit"
 	"github.com/curfew-proxy/curfew/test/kit/fakeprovider"
 	"github.com/curfew-proxy/curfew/test/kit/harness"
 	"github.com/curfew-proxy/curfew/test/kit/peers"
@@ -126,7 +127,5 @@ func (s *site) waitJoined() {
 // must stops the test after an error that says nothing about orders.
 func (s *site) must(err error) {
 	s.t.Helper()
-	if err != nil {
-		s.t.Fatal(err)
-	}
+	kit.Check(s.t, err)
 }

@@ -18,6 +18,7 @@ import (
 
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/internal/session"
+	"github.com/curfew-proxy/curfew/test/kit"
 	"github.com/curfew-proxy/curfew/test/kit/harness"
 	"github.com/curfew-proxy/curfew/test/kit/peers"
 	"github.com/curfew-proxy/curfew/test/kit/probe"
@@ -32,9 +33,7 @@ const crowdService = "echo"
 // startSmallEcho is peers.StartEcho without the two descriptors of a pipe for each connection.
 func startSmallEcho(t *testing.T) string {
 	l, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
+	kit.Check(t, err)
 
 	peers.Serve(t, l, func(c net.Conn) {
 		defer c.Close()

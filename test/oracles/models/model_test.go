@@ -115,12 +115,8 @@ func (r run) verify(t *testing.T) {
 	t.Parallel()
 	dir, source := t.TempDir(), cmp.Or(r.model, "sessions.pml")
 	model, err := os.ReadFile(source)
-	if err != nil {
-		t.Fatal(err)
-	}
-	if err := os.WriteFile(filepath.Join(dir, source), model, 0o600); err != nil {
-		t.Fatal(err)
-	}
+	kit.Check(t, err)
+	kit.Check(t, os.WriteFile(filepath.Join(dir, source), model, 0o600))
 	var defines []string
 	for _, d := range append(append([]string{}, r.size...), r.more...) {
 		defines = append(defines, "-D"+d)

@@ -177,9 +177,7 @@ func (s *site) logf(format string, args ...any) {
 // check ends the site after an error of the test's own tools. That is no fault of the product.
 func (s *site) check(err error) {
 	s.t.Helper()
-	if err != nil {
-		s.t.Fatal(err)
-	}
+	kit.Check(s.t, err)
 }
 
 func (s *site) read(path string) string {

@@ -12,6 +12,8 @@ import (
 	"sync"
 	"testing"
 	"time"
+
+	"github.com/curfew-proxy/curfew/test/kit"
 )
 
 // arrival is what one end has got of a message.
@@ -51,9 +53,7 @@ type application struct {
 
 func startApplication(t *testing.T) *application {
 	l, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
+	kit.Check(t, err)
 	a := &application{addr: l.Addr().String()}
 	var work sync.WaitGroup
 	t.Cleanup(work.Wait)

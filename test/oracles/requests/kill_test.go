@@ -19,6 +19,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/curfew-proxy/curfew/test/kit"
 	"github.com/curfew-proxy/curfew/test/kit/harness"
 )
 
@@ -27,9 +28,7 @@ func TestKillDropsTheRestOfAnAnsweredUpload(t *testing.T) {
 	const size = 256 << 10 // more than the application's socket takes, and less than the proxy's
 	must := func(err error) {
 		t.Helper()
-		if err != nil {
-			t.Fatal(err)
-		}
+		kit.Check(t, err)
 	}
 
 	unread := make(chan net.Conn, 1)

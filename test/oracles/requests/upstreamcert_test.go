@@ -28,9 +28,7 @@ func TestUpstreamIsCheckedByItsAuthority(t *testing.T) {
 
 	ca := filepath.Join(t.TempDir(), "ca.pem")
 	certificate := pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: app.Certificate().Raw})
-	if err := os.WriteFile(ca, certificate, 0o644); err != nil {
-		t.Fatal(err)
-	}
+	kit.Check(t, os.WriteFile(ca, certificate, 0o644))
 	stranger := selfsigned.NewAuthority(t).File("ca.pem")
 
 	services := []struct {
@@ -60,9 +58,7 @@ func TestUpstreamIsCheckedByItsAuthority(t *testing.T) {
 		t.Run(s.name, func(t *testing.T) {
 			host := s.name + ".curfew.test"
 			conn, err := tls.Dial("tcp", agent.Gateway, keys.TLS(t, host))
-			if err != nil {
-				t.Fatal(err)
-			}
+			kit.Check(t, err)
 			defer conn.Close()
 
 			_ = conn.SetDeadline(time.Now().Add(harness.Timeout)) // fails on a closed socket only

@@ -14,6 +14,8 @@ import (
 	"path/filepath"
 	"testing"
 	"time"
+
+	"github.com/curfew-proxy/curfew/test/kit"
 )
 
 // domain follows the name of a service in TLS server names.
@@ -39,16 +41,16 @@ func newAuthority(t *testing.T) *authority {
 // issue returns a certificate with a new key. The first one is self-signed.
 func (a *authority) issue(t *testing.T, template *x509.Certificate) (*x509.Certificate, *ecdsa.PrivateKey) {
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
-	must(t, err)
+	kit.Check(t, err)
 	issuer, issuerKey := a.root, a.key
 	if issuer == nil {
 		issuer, issuerKey = template, key
 	}
 	template.NotBefore, template.NotAfter = time.Now().Add(-time.Hour), time.Now().AddDate(0, 3, 0)
 	der, err := x509.CreateCertificate(rand.Reader, template, issuer, key.Public(), issuerKey)
-	must(t, err)
+	kit.Check(t, err)
 	certificate, err := x509.ParseCertificate(der)
-	must(t, err)
+	kit.Check(t, err)
 	return certificate, key
 }
 
@@ -58,7 +60,7 @@ func (a *authority) renew(t *testing.T, dir string) *x509.Certificate {
 		DNSNames: []string{"*" + domain}, IPAddresses: []net.IP{net.IPv4(127, 0, 0, 1)},
 		KeyUsage: x509.KeyUsageDigitalSignature, ExtKeyUsage: []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth}})
 	der, err := x509.MarshalPKCS8PrivateKey(key)
-	must(t, err)
+	kit.Check(t, err)
 	replacePEM(t, filepath.Join(dir, "tls.key"), "PRIVATE KEY", der)
 	replacePEM(t, filepath.Join(dir, "tls.pem"), "CERTIFICATE", leaf.Raw, a.root.Raw)
 	return leaf
@@ -69,6 +71,6 @@ func replacePEM(t *testing.T, path, kind string, blocks ...[]byte) {
 	for _, der := range blocks {
 		text = append(text, pem.EncodeToMemory(&pem.Block{Type: kind, Bytes: der})...)
 	}
-	must(t, os.WriteFile(path+".new", text, 0o600))
-	must(t, os.Rename(path+".new", path))
+	kit.Check(t, os.WriteFile(path+".new", text, 0o600))
+	kit.Check(t, os.Rename(path+".new", path))
 }

@@ -13,6 +13,7 @@ import (
 	"regexp"
 	"testing"
 
+	"github.com/curfew-proxy/curfew/test/kit"
 	"github.com/curfew-proxy/curfew/test/kit/harness"
 	"github.com/curfew-proxy/curfew/test/kit/peers"
 )
@@ -50,7 +51,7 @@ func startBalancer(t *testing.T, program string) *balancer {
 		config += fmt.Sprintf("  server %s %s\n", nodeName(i), gatewayAddr(i))
 	}
 	file := filepath.Join(t.TempDir(), "haproxy.cfg")
-	must(t, os.WriteFile(file, []byte(config), 0o600))
+	kit.Check(t, os.WriteFile(file, []byte(config), 0o600))
 	peers.Start(t, exec.Command(program, "-db", "-f", file)).WaitDial(t, b.stats)
 	return b
 }

@@ -21,6 +21,7 @@ import (
 	"github.com/coder/websocket"
 	"github.com/jackc/pgx/v5/pgconn"
 
+	"github.com/curfew-proxy/curfew/test/kit"
 	"github.com/curfew-proxy/curfew/test/kit/peers"
 )
 
@@ -45,9 +46,9 @@ func postgresURL(addr string) string {
 
 func createLedger(t *testing.T, addr string) {
 	conn, err := pgconn.Connect(t.Context(), postgresURL(addr))
-	must(t, err)
+	kit.Check(t, err)
 	defer conn.Close(t.Context())
-	must(t, conn.Exec(t.Context(), "CREATE UNLOGGED TABLE ledger (sum text)").Close())
+	kit.Check(t, conn.Exec(t.Context(), "CREATE UNLOGGED TABLE ledger (sum text)").Close())
 }
 
 // insertFrame takes a moment, so that some ends meet a running statement.

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/curfew-proxy/curfew/agent/api"
+	"github.com/curfew-proxy/curfew/test/kit"
 	"github.com/curfew-proxy/curfew/test/kit/harness"
 	"github.com/curfew-proxy/curfew/test/kit/netfault"
 	"github.com/curfew-proxy/curfew/test/kit/probe"
@@ -35,7 +36,7 @@ var faults = map[string]func(*world, *node) (heal func()){
 
 // partition cuts a node off from the others, at least until one of them has noticed.
 func (w *world) partition(n *node) func() {
-	must(w.t, netfault.Cut(w.cluster.Net, n.index))
+	kit.Check(w.t, netfault.Cut(w.cluster.Net, n.index))
 	return func() {
 		witness := w.nodes[w.schedule.elder]
 		harness.Eventually(w.t, "the partition to be noticed", func() error {
@@ -45,13 +46,13 @@ func (w *world) partition(n *node) func() {
 			}
 			return nil
 		})
-		must(w.t, netfault.Mend(w.cluster.Net, n.index))
+		kit.Check(w.t, netfault.Mend(w.cluster.Net, n.index))
 	}
 }
 
 func (w *world) fillDisk(n *node) func() {
 	filler, err := os.Create(filepath.Join(n.disk(), "filler"))
-	must(w.t, err)
+	kit.Check(w.t, err)
 	defer filler.Close()
 	for block := make([]byte, 1<<20); err == nil; { // the last write fills what is left
 		_, err = filler.Write(block)
@@ -61,7 +62,7 @@ func (w *world) fillDisk(n *node) func() {
 	}
 	n.full = true
 	return func() {
-		must(w.t, os.Remove(filler.Name()))
+		kit.Check(w.t, os.Remove(filler.Name()))
 		n.full = false
 	}
 }

@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	"github.com/curfew-proxy/curfew/agent/api"
+	"github.com/curfew-proxy/curfew/test/kit"
 	"github.com/curfew-proxy/curfew/test/kit/harness"
 )
 
@@ -49,7 +50,7 @@ func (w *world) lock(m move) {
 		w.note("unlock %s at %v", u.subject, n)
 		n.MustCurfew(w.t, "unlock", "--subject", u.subject, "--wait", harness.Timeout.String())
 		again, err := w.login(u.subject, "")
-		must(w.t, err)
+		kit.Check(w.t, err)
 		w.users = append(w.users, again)
 	})
 }

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/curfew-proxy/curfew/internal/demo/network"
+	"github.com/curfew-proxy/curfew/test/kit"
 	"github.com/curfew-proxy/curfew/test/kit/fakeprovider"
 	"github.com/curfew-proxy/curfew/test/kit/harness"
 )
@@ -57,9 +58,9 @@ func (n *node) String() string { return nodeName(n.index) }
 func (w *world) startNode(outside *network.Host) {
 	t, i := w.t, len(w.nodes)
 	host, link := w.cluster.Net.Hosts[i], fmt.Sprintf("front%d-", i)
-	must(t, network.Link(outside, host, link))
-	must(t, outside.Address(link+"0", balancerIP(i)))
-	must(t, host.Address(link+"1", gatewayIP(i)))
+	kit.Check(t, network.Link(outside, host, link))
+	kit.Check(t, outside.Address(link+"0", balancerIP(i)))
+	kit.Check(t, host.Address(link+"1", gatewayIP(i)))
 	w.upstreams.addTaps(t, host, i)
 	w.provider.addTap(t, host, i)
 
@@ -82,12 +83,12 @@ func (w *world) startNode(outside *network.Host) {
 func (n *node) makeFiles(t *testing.T) {
 	var err error
 	n.files, err = os.MkdirTemp("", "curfew-soak-")
-	must(t, err)
+	kit.Check(t, err)
 	t.Cleanup(func() { os.RemoveAll(n.files) })
-	must(t, os.Chmod(n.files, 0o755)) // for the user of the proxy process
-	must(t, os.Mkdir(n.disk(), 0o755))
-	must(t, syscall.Mount("curfew-test", n.disk(), "tmpfs", 0, "size=64m,mode=0755"))
-	t.Cleanup(func() { must(t, syscall.Unmount(n.disk(), syscall.MNT_DETACH)) })
+	kit.Check(t, os.Chmod(n.files, 0o755)) // for the user of the proxy process
+	kit.Check(t, os.Mkdir(n.disk(), 0o755))
+	kit.Check(t, syscall.Mount("curfew-test", n.disk(), "tmpfs", 0, "size=64m,mode=0755"))
+	t.Cleanup(func() { kit.Check(t, syscall.Unmount(n.disk(), syscall.MNT_DETACH)) })
 }
 
 // install replaces the node's program with a new file, as a package does. Another process writes it: a child of this
@@ -97,7 +98,7 @@ func (n *node) install(t *testing.T, program string) {
 	if out, err := exec.Command("install", program, path+".new").CombinedOutput(); err != nil {
 		t.Fatalf("install: %v: %s", err, out)
 	}
-	must(t, os.Rename(path+".new", path))
+	kit.Check(t, os.Rename(path+".new", path))
 }
 
 // The grace time is longer than any run, so an outage of the provider ends no session.

@@ -15,6 +15,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/curfew-proxy/curfew/test/kit"
 	"github.com/curfew-proxy/curfew/test/kit/harness"
 )
 
@@ -71,15 +72,15 @@ func findNumber(t *testing.T, pattern *regexp.Regexp, text string) int {
 		t.Fatalf("%v is not in:\n%s", pattern, text)
 	}
 	n, err := strconv.Atoi(match[1])
-	must(t, err)
+	kit.Check(t, err)
 	return n
 }
 
 func usageOf(t *testing.T, pid int) usage {
 	descriptors, err := os.ReadDir(fmt.Sprintf("/proc/%d/fd", pid))
-	must(t, err)
+	kit.Check(t, err)
 	status, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", pid))
-	must(t, err)
+	kit.Check(t, err)
 	return usage{descriptors: len(descriptors), memoryKiB: findNumber(t, anonymousMemory, string(status))}
 }
 

@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/curfew-proxy/curfew/internal/demo/network"
+	"github.com/curfew-proxy/curfew/test/kit"
 	"github.com/curfew-proxy/curfew/test/kit/fakeprovider"
 	"github.com/curfew-proxy/curfew/test/kit/jwt"
 )
@@ -34,7 +35,7 @@ type provider struct {
 func startProvider(t *testing.T) *provider {
 	p := &provider{Provider: fakeprovider.Start(t), t: t, keysFile: filepath.Join(t.TempDir(), "keys.json")}
 	p.Token = p.serveToken
-	must(t, os.WriteFile(p.keysFile, jwt.Set(p.Key), 0o600))
+	kit.Check(t, os.WriteFile(p.keysFile, jwt.Set(p.Key), 0o600))
 	return p
 }
 

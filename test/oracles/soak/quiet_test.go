@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/curfew-proxy/curfew/agent/api"
+	"github.com/curfew-proxy/curfew/test/kit"
 	"github.com/curfew-proxy/curfew/test/kit/harness"
 )
 
@@ -26,7 +27,7 @@ func (w *world) quietPoint() {
 	for _, n := range w.nodes {
 		w.waitIdle(n)
 		w.waitRenewed(n)
-		must(w.t, w.checkCertificate(n))
+		kit.Check(w.t, w.checkCertificate(n))
 	}
 	w.checkLevels()
 	if w.t.Failed() {

@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/curfew-proxy/curfew/test/kit"
 	"github.com/curfew-proxy/curfew/test/kit/harness"
 )
 
@@ -45,7 +46,7 @@ func TestBadWeek(t *testing.T) {
 func (w *world) connectVeteran() {
 	var err error
 	w.veteran, err = w.login(w.newSubject(), "")
-	must(w.t, err)
+	kit.Check(w.t, err)
 	defer w.balancer.chooseOnly(w.t, w.schedule.elder)()
 	w.connectAll(w.veteran)
 	w.waitMoving()
@@ -123,7 +124,7 @@ func (w *world) prepareUsers() {
 func (w *world) readClockError() (largest time.Duration) {
 	for _, n := range w.nodes {
 		info, err := n.Control.Nodes(w.t.Context())
-		must(w.t, err)
+		kit.Check(w.t, err)
 		for _, other := range info.Nodes {
 			largest = max(largest, other.ClockError.Duration())
 		}

@@ -19,6 +19,7 @@ import (
 	"github.com/coder/websocket"
 
 	"github.com/curfew-proxy/curfew/internal/demo/network"
+	"github.com/curfew-proxy/curfew/test/kit"
 	"github.com/curfew-proxy/curfew/test/kit/peers"
 )
 
@@ -46,7 +47,7 @@ func startUpstreams(t *testing.T, rec *recorder) *upstreams {
 	}))
 	t.Cleanup(web.Close)
 	l, err := net.Listen("tcp", "127.0.0.1:0")
-	must(t, err)
+	kit.Check(t, err)
 	peers.Serve(t, l, func(c net.Conn) {
 		in := bufio.NewReader(c)
 		if line, err := in.ReadString('\n'); err == nil { // $SSH_CONNECTION
@@ -138,7 +139,7 @@ func (u *upstreams) addTaps(t *testing.T, host *network.Host, node int) {
 
 func listenOn(t *testing.T, host *network.Host, addr string, handle func(net.Conn)) {
 	l, err := host.Listen(addr)
-	must(t, err)
+	kit.Check(t, err)
 	peers.Serve(t, l, handle)
 }
 

@@ -19,6 +19,7 @@ import (
 	"time"
 
 	"github.com/curfew-proxy/curfew/agent/api"
+	"github.com/curfew-proxy/curfew/test/kit"
 	"github.com/curfew-proxy/curfew/test/kit/harness"
 )
 
@@ -65,8 +66,8 @@ func (w *world) loginWithin(patience time.Duration, subject, token string) (*use
 	cmd.Env = append(cmd.Env, "TOKEN="+token)
 	cmd.Stdout = &out
 	stderr, err := cmd.StderrPipe()
-	must(w.t, err)
-	must(w.t, cmd.Start())
+	kit.Check(w.t, err)
+	kit.Check(w.t, cmd.Start())
 
 	kill := func() { _ = cmd.Process.Kill() } // it may have exited
 	defer context.AfterFunc(ctx, kill)()
@@ -100,7 +101,7 @@ func (w *world) browse(ctx context.Context, page, subject string) error {
 			return err
 		}}
 	request, err := http.NewRequestWithContext(ctx, http.MethodGet, page, nil)
-	must(w.t, err)
+	kit.Check(w.t, err)
 	answer, err := browser.Do(request)
 	if err != nil {
 		return err
@@ -118,14 +119,14 @@ var markup = regexp.MustCompile(`(?s)<style.*</style>|<[^>]*>|\n`)
 // admit completes a user from the output and the files of "curfew login", and notes the deadline.
 func (w *world) admit(u *user, output []byte) {
 	var s api.Session
-	must(w.t, json.Unmarshal(output, &s))
+	kit.Check(w.t, json.Unmarshal(output, &s))
 	u.session = s.ID.String()
 	keys, err := filepath.Glob(filepath.Join(u.laptop.Home, "curfew", "*", "key.pem"))
 	if len(keys) != 1 {
 		w.t.Fatalf("keys of %s: %v, %v", u.subject, keys, err)
 	}
 	u.key, err = tls.LoadX509KeyPair(filepath.Join(filepath.Dir(keys[0]), "cert.pem"), keys[0])
-	must(w.t, err)
+	kit.Check(w.t, err)
 
 	at := time.Now()
 	deadline := moment(at.Sub(programStart) + s.Deadline.Sub(at))

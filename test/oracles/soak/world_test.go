@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/curfew-proxy/curfew/internal/demo/network"
+	"github.com/curfew-proxy/curfew/test/kit"
 	"github.com/curfew-proxy/curfew/test/kit/harness"
 	"github.com/curfew-proxy/curfew/test/kit/peers"
 )
@@ -51,13 +52,6 @@ type world struct {
 	firstUsage, lastUsage        map[string]usage
 }
 
-func must(t *testing.T, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
-}
-
 // newWorld starts everything but the agents.
 func newWorld(t *testing.T, seed uint64) *world {
 	haproxy := peers.Find(t, "haproxy", "/usr/sbin/haproxy")
@@ -72,7 +66,7 @@ func newWorld(t *testing.T, seed uint64) *world {
 
 func (w *world) startNodes() {
 	own, err := os.Open("/proc/thread-self/ns/net")
-	must(w.t, err)
+	kit.Check(w.t, err)
 	defer own.Close()
 	for range nodeCount {
 		w.startNode(&network.Host{File: own})

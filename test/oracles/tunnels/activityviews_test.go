@@ -43,7 +43,7 @@ func TestViewsShowTheActivityThatCounts(t *testing.T) {
 	// endingLast returns the last session in the order of their ends.
 	endingLast := func(node *harness.Agent) (s api.ClusterSession) {
 		res, err := node.Control.ClusterSessions(t.Context(), "", false, control.Filter{Sort: control.SortByLeft})
-		must(t, err)
+		kit.Check(t, err)
 		if len(res.Sessions) == 2 {
 			s = res.Sessions[1]
 		}

@@ -100,7 +100,7 @@ func newEstate(t *testing.T) *estate {
 	shutOut(t, e.workstation, echoServer)
 
 	certificate, err := os.ReadFile(ca)
-	must(t, errors.Join(err, os.WriteFile(e.path("/run/ca.pem"), certificate, 0o644)))
+	kit.Check(t, errors.Join(err, os.WriteFile(e.path("/run/ca.pem"), certificate, 0o644)))
 	e.signIn(t, aliceID)
 	e.expect(t, aliceID, "curfew addresses --install --yes", 1, "start it: curfew up")
 	e.aliceUp = e.up(t, aliceID)
@@ -172,11 +172,11 @@ func (e *estate) followGuide(t *testing.T) {
 // reload adds services to the agent's file. A refused file is restored.
 func (e *estate) reload(t *testing.T, services string) harness.Result {
 	before, err := os.ReadFile(e.site.ConfigPath())
-	must(t, errors.Join(err, os.WriteFile(e.site.ConfigPath(), append(slices.Clone(before), services...), 0o600)))
+	kit.Check(t, errors.Join(err, os.WriteFile(e.site.ConfigPath(), append(slices.Clone(before), services...), 0o600)))
 
 	r := e.site.Curfew(t, "reload")
 	if r.Code != 0 {
-		must(t, os.WriteFile(e.site.ConfigPath(), before, 0o600))
+		kit.Check(t, os.WriteFile(e.site.ConfigPath(), before, 0o600))
 	}
 	return r
 }
@@ -218,7 +218,7 @@ func (e *estate) addServices(t *testing.T) {
 
 func (e *estate) reachAgentAndNeighbour(t *testing.T) {
 	address := strings.Replace(e.besideAgent, agentName, harness.SiteIP(t), 1)
-	must(t, e.echo(t, aliceID, address))
+	kit.Check(t, e.echo(t, aliceID, address))
 	if !e.isRefused(t, bobID, address) || strings.Contains(e.hosts(t), agentName) {
 		t.Errorf("there is a direct way, or the agent's name is hidden:\n%s", e.hosts(t))
 	}
@@ -262,7 +262,7 @@ type addressList struct {
 
 func (e *estate) portOf(t *testing.T, service string) int {
 	var list addressList
-	must(t, json.Unmarshal([]byte(e.expect(t, aliceID, "curfew addresses -o json", 0)), &list))
+	kit.Check(t, json.Unmarshal([]byte(e.expect(t, aliceID, "curfew addresses -o json", 0)), &list))
 	for _, a := range list.Addresses {
 		if a.Service == service {
 			return a.Port
@@ -282,7 +282,7 @@ func (e *estate) shareSourcePort(t *testing.T) {
 	for _, address := range []string{e.resolve(t, echoName), fmt.Sprint("127.0.0.1:", e.portOf(t, "echo")), echoIP,
 		strings.Replace(e.besideAgent, agentName, harness.SiteIP(t), 1)} {
 		conn, err := e.dial(aliceID, dialer, address)
-		must(t, err)
+		kit.Check(t, err)
 		defer conn.Close()
 		if err := probe.Echo(conn); err != nil {
 			t.Errorf("%s: %v", address, err)
@@ -294,7 +294,7 @@ func (e *estate) keepUsersApart(t *testing.T) {
 	expectRefused := func() {
 		t.Helper()
 		for _, address := range []string{echoName, echoIP, fmt.Sprint("127.0.0.1:", e.portOf(t, "echo"))} {
-			must(t, e.echo(t, aliceID, address))
+			kit.Check(t, e.echo(t, aliceID, address))
 			if !e.isRefused(t, bobID, address) || !e.isRefused(t, rootID, address) {
 				t.Errorf("another user gets through at %s", address)
 			}
@@ -307,13 +307,13 @@ func (e *estate) keepUsersApart(t *testing.T) {
 	e.signIn(t, bobID)
 	e.up(t, bobID)
 	e.expect(t, rootID, "XDG_CONFIG_HOME=/root curfew addresses --install --yes --user user5002", 0)
-	must(t, errors.Join(e.echo(t, bobID, echoName), e.echo(t, bobID, echoIP), e.echo(t, aliceID, echoName)))
+	kit.Check(t, errors.Join(e.echo(t, bobID, echoName), e.echo(t, bobID, echoIP), e.echo(t, aliceID, echoName)))
 
 	removed := e.openBoth(t, bobID)
 	e.expect(t, bobID, "sudo curfew addresses --remove", 0, "removed "+echoName)
 	expectResets(t, removed)
 	expectRefused()
-	must(t, errors.Join(probe.Echo(held[0]), probe.Echo(held[1])))
+	kit.Check(t, errors.Join(probe.Echo(held[0]), probe.Echo(held[1])))
 }
 
 // killingNFT stands for an interruption right after the rules have changed.
@@ -415,7 +415,7 @@ func (e *estate) failOver(t *testing.T) {
 	})
 
 	index := int(primary[1][0] - '1')
-	must(t, errors.Join(e.mongo[index].Process.Kill(), e.redisMaster.Process.Kill()))
+	kit.Check(t, errors.Join(e.mongo[index].Process.Kill(), e.redisMaster.Process.Kill()))
 	e.mongo[index] = nil
 	redisAtSite(t, sentinel, "sentinel set main down-after-milliseconds 1000") // earlier, a busy machine could trigger it
 
@@ -438,7 +438,7 @@ func (e *estate) kill(t *testing.T) {
 		conns = append(conns, conn)
 		if !strings.HasPrefix(member, "mongo") {
 			_, err := io.WriteString(conn, "PING\r\n")
-			must(t, err)
+			kit.Check(t, err)
 		}
 	}
 	harness.Eventually(t, "a connection to each member", e.hasConnections(t, len(members)))
@@ -467,11 +467,11 @@ func (e *estate) runLocalServer(t *testing.T) {
 	var servers []*net.TCPListener
 	for _, address := range []string{"0.0.0.0:7", "0.0.0.0:8"} {
 		server, err := e.line.Far.Listen(address)
-		must(t, err)
+		kit.Check(t, err)
 		defer server.Close()
 		servers = append(servers, server)
 	}
-	must(t, errors.Join(e.echo(t, aliceID, echoName), e.echo(t, aliceID, echoIP)))
+	kit.Check(t, errors.Join(e.echo(t, aliceID, echoName), e.echo(t, aliceID, echoIP)))
 
 	e.expect(t, aliceID, "curfew down", 0)
 	e.expect(t, aliceID, "curfew status", 0, "work only with: curfew up")
@@ -486,7 +486,7 @@ func (e *estate) runLocalServer(t *testing.T) {
 	for i, server := range servers {
 		own := e.open(t, aliceID, fmt.Sprint("127.0.0.1:", 7+i))
 		first, err := server.Accept()
-		must(t, err)
+		kit.Check(t, err)
 		defer first.Close()
 		if first.RemoteAddr().String() != own.LocalAddr().String() {
 			t.Errorf("the local server has got a connection from %s", first.RemoteAddr())

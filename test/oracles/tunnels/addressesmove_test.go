@@ -10,6 +10,7 @@ import (
 	"syscall"
 	"testing"
 
+	"github.com/curfew-proxy/curfew/test/kit"
 	"github.com/curfew-proxy/curfew/test/kit/probe"
 )
 
@@ -22,7 +23,7 @@ const routedSource = "240.127.64.1"
 func (e *estate) openBoth(t *testing.T, uid int) []*net.TCPConn {
 	t.Helper()
 	conns := []*net.TCPConn{e.open(t, uid, echoName), e.open(t, uid, echoIP)}
-	must(t, errors.Join(probe.Echo(conns[0]), probe.Echo(conns[1])))
+	kit.Check(t, errors.Join(probe.Echo(conns[0]), probe.Echo(conns[1])))
 	return conns
 }
 
@@ -44,7 +45,7 @@ func (e *estate) changeNetwork(t *testing.T) {
 	}
 
 	moveTo(2) // the same address, so it is a pause
-	must(t, errors.Join(probe.Echo(open[0]), probe.Echo(open[1])))
+	kit.Check(t, errors.Join(probe.Echo(open[0]), probe.Echo(open[1])))
 
 	for _, host := range []byte{3, 2} { // shutOut knows only the first address
 		moveTo(host)
@@ -60,7 +61,7 @@ func (e *estate) addEarlierRule(t *testing.T) {
 	probe.MustWork(t, open)
 
 	e.expect(t, rootID, "ip rule add table main", 0)
-	must(t, errors.Join(probe.Echo(open), e.echo(t, aliceID, echoIP)))
+	kit.Check(t, errors.Join(probe.Echo(open), e.echo(t, aliceID, echoIP)))
 
 	e.expect(t, rootID, "ip rule delete priority 4095", 0)
 	probe.MustWork(t, open)
@@ -85,7 +86,7 @@ func (e *estate) loseRoutingRules(t *testing.T) {
 	for _, part := range []string{"route", "rule"} {
 		e.expect(t, rootID, "ip "+part+" flush table 12764", 0)
 		e.expect(t, aliceID, "curfew status", 0, echoIP+": its routing rule is missing", "curfew addresses --install")
-		must(t, e.echo(t, aliceID, echoIP))
+		kit.Check(t, e.echo(t, aliceID, echoIP))
 	}
 
 	e.expect(t, rootID, "ip route delete local "+routedSource, 0)

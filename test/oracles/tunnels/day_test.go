@@ -114,7 +114,7 @@ func (l *laptop) atSite(f func()) {
 // client returns a program for the local port of a service.
 func (d *day) client(program, service string, args ...string) *exec.Cmd {
 	host, port, err := net.SplitHostPort(d.ports[service])
-	must(d.t, err)
+	kit.Check(d.t, err)
 
 	for i := range args {
 		args[i] = strings.NewReplacer("{host}", host, "{port}", port).Replace(args[i])
@@ -138,7 +138,7 @@ func (d *day) openPrompt(program *exec.Cmd) *prompt {
 	cmd := d.command("script", "--quiet", "--command", line, os.DevNull)
 	cmd.Env = append(cmd.Env, "TERM=dumb", "PAGER=cat")
 	keys, err := cmd.StdinPipe()
-	must(d.t, err)
+	kit.Check(d.t, err)
 	return &prompt{d.t, d.start(cmd), keys}
 }
 
@@ -146,7 +146,7 @@ func (d *day) openPrompt(program *exec.Cmd) *prompt {
 func (p *prompt) enter(line string) (output func() string) {
 	before := len(p.Output())
 	_, err := fmt.Fprintln(p.keys, line)
-	must(p.t, err)
+	kit.Check(p.t, err)
 	return func() string { return p.Output()[before:] }
 }
 

@@ -31,7 +31,7 @@ func TestDownDeliversOrFails(t *testing.T) {
 	send := func(port string) {
 		c := l.open(port)
 		_, err := io.WriteString(c, "hello")
-		must(t, errors.Join(err, c.Close()))
+		kit.Check(t, errors.Join(err, c.Close()))
 	}
 	up := func() string {
 		var up struct{ Services map[string]string }
@@ -60,7 +60,7 @@ func TestDownWithoutANetworkReportsNoAnsweredRequest(t *testing.T) {
 	c := l.open(l.up()["echo"])
 	probe.MustWork(t, c)
 	defer line.Pause()()
-	must(t, c.Close())
+	kit.Check(t, c.Close())
 	l.expect(l.curfew("down"), 0, "the ports are closed")
 }
 
@@ -80,8 +80,8 @@ func slowlyClosingUp(t *testing.T) (l *laptop, up *peers.Process, interrupt, res
 	probe.MustWork(t, c)
 	resume = line.Pause()
 	_, err := io.WriteString(c, "hello")
-	must(t, errors.Join(err, c.Close()))
-	interrupt = func() { must(t, cmd.Process.Signal(os.Interrupt)) }
+	kit.Check(t, errors.Join(err, c.Close()))
+	interrupt = func() { kit.Check(t, cmd.Process.Signal(os.Interrupt)) }
 	interrupt()
 	l.awaitOutput(up, "Ctrl-C gives up", kit.Patience)
 	return l, up, interrupt, resume

@@ -15,6 +15,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/curfew-proxy/curfew/test/kit"
 	"github.com/curfew-proxy/curfew/test/kit/harness"
 	"github.com/curfew-proxy/curfew/test/kit/netfault"
 	"github.com/curfew-proxy/curfew/test/kit/peers"
@@ -76,8 +77,8 @@ func benchmarkFarDatabase(b *testing.B, protocol string, db peers.Database, tunn
 func benchmarkFarSSH(b *testing.B) {
 	dir := b.TempDir()
 	address := harness.SiteAddress(b)
-	must(b, exec.Command(harness.Program(b), "authority", "create", dir+"/authority").Run())
-	must(b, exec.Command("ssh-keygen", "-q", "-t", "ed25519", "-N", "", "-f", dir+"/key").Run())
+	kit.Check(b, exec.Command(harness.Program(b), "authority", "create", dir+"/authority").Run())
+	kit.Check(b, exec.Command("ssh-keygen", "-q", "-t", "ed25519", "-N", "", "-f", dir+"/key").Run())
 	u := newFarUser(b, service("prod", address, "protocol: ssh", "authority_file: "+dir+"/authority",
 		"gateway_addresses: ["+harness.SiteIP(b)+"/32]", "accounts: [{name: root, allow: 'true'}]"))
 
@@ -85,14 +86,14 @@ func benchmarkFarSSH(b *testing.B) {
 		Parts []struct{ Name, Content string }
 	}
 	r := u.far.site.MustCurfew(b, "authority", "show", "prod", "--config", u.far.site.ConfigPath(), "-o", "json")
-	must(b, json.Unmarshal([]byte(r.Stdout), &shown))
+	kit.Check(b, json.Unmarshal([]byte(r.Stdout), &shown))
 	for _, part := range shown.Parts {
 		if part.Name == "authority" {
-			must(b, os.WriteFile(dir+"/ca.pub", []byte(part.Content), 0o600))
+			kit.Check(b, os.WriteFile(dir+"/ca.pub", []byte(part.Content), 0o600))
 		}
 	}
 
-	must(b, os.MkdirAll("/run/sshd", 0o755))
+	kit.Check(b, os.MkdirAll("/run/sshd", 0o755))
 	sshd := exec.Command(peers.Find(b, "/usr/sbin/sshd"), "-De", "-f/dev/null", "-h", dir+"/key",
 		"-oListenAddress="+address, "-oAuthorizedKeysFile="+dir+"/key.pub", "-oTrustedUserCAKeys="+dir+"/ca.pub",
 		"-oStrictModes=no", "-oPidFile=none", "-oSetEnv=HOME="+dir)
@@ -121,7 +122,7 @@ func benchmarkFarUpload(b *testing.B) {
 	defer app.Close()
 
 	l := newFarUser(b, service("app", upstream.Addr().String(), "protocol: http", "host: app.test", trust)).far
-	must(b, os.WriteFile(l.Home+"/file", make([]byte, uploadBytes), 0o600))
+	kit.Check(b, os.WriteFile(l.Home+"/file", make([]byte, uploadBytes), 0o600))
 	upload := func(address string) {
 		l.mustRun(fmt.Sprintf("curl -sSk --http2 --cert curfew/*/cert.pem --key curfew/*/key.pem -T file "+
 			"-w ' %%{http_version}' --connect-to ::%s https://app.test/ | grep -x '%d 2'", address, uploadBytes))
@@ -175,7 +176,7 @@ func newLaptopBehind(t testing.TB, site *harness.Agent, roundTrip time.Duration)
 	provider := strings.TrimPrefix(l.session.Identity.Issuer, "http://")
 
 	var local net.Listener
-	must(t, l.do(func() (err error) {
+	kit.Check(t, l.do(func() (err error) {
 		local, err = net.Listen("tcp", provider)
 		return err
 	}))

@@ -11,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/curfew-proxy/curfew/test/kit"
 	"github.com/curfew-proxy/curfew/test/kit/harness"
 	"github.com/curfew-proxy/curfew/test/kit/netfault"
 	"github.com/curfew-proxy/curfew/test/kit/peers"
@@ -28,7 +29,7 @@ func TestProgramsSeeTheEndWhileTheProxyHangs(t *testing.T) {
 
 	piped, keyboard := l.shell("curfew connect --stdio echo | { cat; echo the end; }")
 	_, err := io.WriteString(keyboard, "hello\n")
-	must(t, err)
+	kit.Check(t, err)
 	command, _ := l.shell("curfew connect echo -- " +
 		"bash -c 'exec 3<>/dev/tcp/{host}/{port}; echo hello >&3; cat <&3; echo the end'")
 	awaitOutput(t, piped, "hello")
@@ -60,7 +61,7 @@ func TestAFarUserGetsTheReasonBeforeTheEnd(t *testing.T) {
 
 	program, keyboard := l.shell("curfew connect --stdio wiki 2>~/reason | cat - ~/reason")
 	_, err := io.WriteString(keyboard, "GET / HTTP/1.1\r\nHost: wiki.test\r\n\r\n")
-	must(t, err)
+	kit.Check(t, err)
 
 	killConnection(t, site, "far away")
 	awaitOutput(t, program, "far away")

@@ -113,7 +113,7 @@ func working(command, line, answer string) scenario {
 		p, keyboard := l.shell(command)
 		work(workTime, func() bool {
 			_, err := fmt.Fprintln(keyboard, line)
-			must(l.t, err)
+			kit.Check(l.t, err)
 			return true
 		})
 		l.expectLive()
@@ -135,7 +135,7 @@ func (l *laptop) shell(command string) (*peers.Process, io.Writer) {
 	cmd.Env = append(cmd.Env, "LC_ALL=C", "PATH="+filepath.Dir(l.site.Program)+":"+condaPrograms+":/usr/bin:/bin")
 	cmd.SysProcAttr = &syscall.SysProcAttr{Cloneflags: syscall.CLONE_NEWPID}
 	keyboard, err := cmd.StdinPipe()
-	must(l.t, err)
+	kit.Check(l.t, err)
 	return l.start(cmd), keyboard
 }
 
@@ -156,7 +156,7 @@ func (l *laptop) expectLive() {
 // startDownload starts a server that sends 80 KiB/s without end.
 func startDownload(t testing.TB) string {
 	listener, err := net.Listen("tcp", "127.0.0.1:0")
-	must(t, err)
+	kit.Check(t, err)
 	peers.Serve(t, listener, func(c net.Conn) {
 		for range time.Tick(200 * time.Millisecond) {
 			if _, err := c.Write(make([]byte, 16<<10)); err != nil {
@@ -169,7 +169,7 @@ func startDownload(t testing.TB) string {
 
 func downloadKeepsSession(l *laptop) {
 	conn := l.open(l.up()["download"])
-	must(l.t, conn.SetDeadline(time.Now().Add(workTime)))
+	kit.Check(l.t, conn.SetDeadline(time.Now().Add(workTime)))
 	if n, err := io.Copy(io.Discard, conn); !os.IsTimeout(err) {
 		l.t.Errorf("the download ended after %d bytes: %v", n, err)
 	}

@@ -13,6 +13,7 @@ import (
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/agent/control"
 	"github.com/curfew-proxy/curfew/internal/tunnel/tunnelhello"
+	"github.com/curfew-proxy/curfew/test/kit"
 	"github.com/curfew-proxy/curfew/test/kit/harness"
 	"github.com/curfew-proxy/curfew/test/kit/peers"
 	"github.com/curfew-proxy/curfew/test/kit/probe"
@@ -30,7 +31,7 @@ func TestWhichReportsOfInputCount(t *testing.T) {
 	defer client.CloseIdleConnections()
 	idleLeft := func() api.Seconds {
 		shown, err := site.Control.Session(t.Context(), l.session.ID.String())
-		must(t, err)
+		kit.Check(t, err)
 		return shown.IdleLeft
 	}
 
@@ -51,8 +52,8 @@ func TestWhichReportsOfInputCount(t *testing.T) {
 		before := idleLeft()
 		report := fmt.Sprintf(`{"service": %q, "age_seconds": %v}`, c.service, c.age)
 		answer, err := client.Post("https://"+site.Gateway+api.PathInput, "application/json", strings.NewReader(report))
-		must(t, err)
-		must(t, answer.Body.Close())
+		kit.Check(t, err)
+		kit.Check(t, answer.Body.Close())
 
 		if after := idleLeft(); answer.StatusCode != c.status || (after > before) != c.counts {
 			t.Errorf("%s: %s; the time left goes from %v to %v", report, answer.Status, before, after)
@@ -72,13 +73,13 @@ func TestWhichMarkedTunnelsAreWatched(t *testing.T) {
 
 	open := func(with harness.Credentials) {
 		conn, err := tls.Dial("tcp", site.Gateway, with.TLS(t, "echo", "curfew", tunnelhello.Watched(0)))
-		must(t, err)
+		kit.Check(t, err)
 		t.Cleanup(func() { _ = conn.Close() })
 		probe.MustWork(t, conn)
 	}
 	expectWatched := func(want int, when string) {
 		list, err := site.Control.Connections(t.Context(), control.ConnectionFilter{})
-		must(t, err)
+		kit.Check(t, err)
 
 		watched := 0
 		for _, c := range list {

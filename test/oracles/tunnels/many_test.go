@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/curfew-proxy/curfew/test/kit"
 	"github.com/curfew-proxy/curfew/test/kit/harness"
 	"github.com/curfew-proxy/curfew/test/kit/peers"
 	"github.com/curfew-proxy/curfew/test/kit/probe"
@@ -80,9 +81,9 @@ func BenchmarkManyServicesConnection(b *testing.B) {
 			before := harness.CPUTime(b, process.Process.Pid)
 			for range connections {
 				c, err := l.dial(ports["service-0"])
-				must(b, err)
+				kit.Check(b, err)
 				probe.MustWork(b, c)
-				must(b, c.Close())
+				kit.Check(b, c.Close())
 			}
 			return float64((harness.CPUTime(b, process.Process.Pid) - before).Microseconds()) / connections
 		}

@@ -41,7 +41,7 @@ func startReplicaSet(t *testing.T) (members []*peers.Process) {
 	peers.Need(t, "/usr/lib/python3/dist-packages/pymongo/__init__.py")
 	mongod := peers.Find(t, condaPrograms+"/mongod")
 	hosts := filepath.Join(t.TempDir(), "hosts")
-	must(t, os.WriteFile(hosts, []byte("127.0.0.1 localhost\n"+
+	kit.Check(t, os.WriteFile(hosts, []byte("127.0.0.1 localhost\n"+
 		"127.0.1.11 mongo1.internal\n127.0.1.12 mongo2.internal\n127.0.1.13 mongo3.internal\n"), 0o644))
 
 	const script = `mount --bind "$1" /etc/hosts && mount -t tmpfs none "$2" &&
@@ -84,7 +84,7 @@ func startRedisServers(t *testing.T) (services string, master *peers.Process) {
 		ip, port, _ := net.SplitHostPort(address)
 		dir := t.TempDir()
 		config = fmt.Sprintf("bind %s\nport %s\ndir %s\nprotected-mode no\n%s\n", ip, port, dir, config)
-		must(t, os.WriteFile(dir+"/redis.conf", []byte(config), 0o600))
+		kit.Check(t, os.WriteFile(dir+"/redis.conf", []byte(config), 0o600))
 		p := peers.Start(t, exec.Command(peers.Find(t, "redis-server"), append([]string{dir + "/redis.conf"}, args...)...))
 		p.WaitDial(t, address)
 
@@ -116,7 +116,7 @@ func startHTTPS(t *testing.T) (address, ca string) {
 	authority := selfsigned.NewAuthority(t)
 	authority.Issue(t, "wiki.internal")
 	pair, err := tls.LoadX509KeyPair(authority.File("wiki.internal.pem"), authority.File("wiki.internal.key"))
-	must(t, err)
+	kit.Check(t, err)
 
 	server := httptest.NewUnstartedServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		fmt.Fprint(w, "this is ", r.Host)

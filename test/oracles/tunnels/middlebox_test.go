@@ -154,7 +154,7 @@ func TestAQuietTunnelEndsAfterAPowerCutThatAMiddleboxHides(t *testing.T) {
 	probe.MustWork(t, conn)
 
 	resume := line.PowerCut(t, func() {
-		must(t, p.Cmd.Process.Kill())
+		kit.Check(t, p.Cmd.Process.Kill())
 		<-p.Exited()
 	})
 	resume()
@@ -203,7 +203,7 @@ func TestATunnelOutlivesALostKeepAlive(t *testing.T) {
 // anySocketTo reports whether a condition holds for one of the site's sockets to the far end of a line.
 func anySocketTo(t *testing.T, line *netfault.Line, is func(*netlink.TCPInfo) bool) bool {
 	sockets, err := netlink.SocketDiagTCPInfo(unix.AF_INET)
-	must(t, err)
+	kit.Check(t, err)
 
 	for _, s := range sockets {
 		if s.TCPInfo != nil && s.InetDiagMsg.ID.Destination.Equal(line.FarIP) && is(s.TCPInfo) {

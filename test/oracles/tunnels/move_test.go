@@ -32,7 +32,7 @@ func TestChangeOfNetworkLeavesNothingAndHidesNoLoss(t *testing.T) {
 	page := l.open(ports["wiki"])
 	fmt.Fprint(page, "GET / HTTP/1.1\r\nHost: localhost\r\n\r\n")
 	_, err := page.Read(make([]byte, 1))
-	must(t, err)
+	kit.Check(t, err)
 
 	impatient := l.open(ports["app"])
 	probe.MustWork(t, impatient)
@@ -41,15 +41,15 @@ func TestChangeOfNetworkLeavesNothingAndHidesNoLoss(t *testing.T) {
 	script := `exec 3<>/dev/tcp/$CURFEW_HOST/$CURFEW_PORT; echo hello >&3; head -n 1 <&3; read; echo last >&3; echo sent`
 	cmd := l.curfew("connect", "job", "--", "bash", "-c", script)
 	input, err := cmd.StdinPipe()
-	must(t, err)
+	kit.Check(t, err)
 	job := l.start(cmd)
 	kit.Eventually(t, "the job has its answer", func() bool { return strings.Contains(job.Output(), "hello") })
 
 	l.line.LeaveNetwork(t)
-	must(t, impatient.SetLinger(0))
-	must(t, impatient.Close())
+	kit.Check(t, impatient.SetLinger(0))
+	kit.Check(t, impatient.Close())
 	_, err = io.WriteString(input, "\n")
-	must(t, err)
+	kit.Check(t, err)
 	kit.Eventually(t, "the job has sent its last line", func() bool { return strings.Contains(job.Output(), "sent") })
 	l.line.JoinNetwork(t, 3)
 

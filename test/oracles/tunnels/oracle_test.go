@@ -93,7 +93,7 @@ func listen(t testing.TB) *net.TCPListener {
 	var config net.ListenConfig
 	config.SetMultipathTCP(false)
 	l, err := config.Listen(t.Context(), "tcp", harness.SiteIP(t)+":0")
-	must(t, err)
+	kit.Check(t, err)
 	t.Cleanup(func() { l.Close() })
 	return l.(*net.TCPListener)
 }
@@ -194,9 +194,9 @@ func (l *lane) checkDown() {
 	held := l.open(l.local)
 	_ = l.upstream.SetDeadline(time.Now().Add(kit.Patience))
 	tcp, err := l.upstream.AcceptTCP()
-	must(l.t, err)
+	kit.Check(l.t, err)
 	accepted, err := secured(tcp, tls.Server, l.serverTLS)
-	must(l.t, errors.Join(err, accepted.finish(), held.SetDeadline(time.Now().Add(kit.Patience))))
+	kit.Check(l.t, errors.Join(err, accepted.finish(), held.SetDeadline(time.Now().Add(kit.Patience))))
 	_, err = io.ReadAll(held)
 	if r := l.run(l.curfew("down")); err != nil || r.Code != 0 {
 		l.t.Errorf("%s: curfew down: %+v, after %v", l.name, r, err)

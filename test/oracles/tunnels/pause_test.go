@@ -50,7 +50,7 @@ func TestConnectionsOutliveAPause(t *testing.T) {
 	}
 	for _, c := range slices.Concat(open, hasty, stalled) {
 		probe.MustWork(t, c)
-		must(t, c.SetDeadline(time.Time{}))
+		kit.Check(t, c.SetDeadline(time.Time{}))
 	}
 	const download = 40 << 20 // more than the buffers hold
 	for _, c := range stalled {
@@ -62,9 +62,9 @@ func TestConnectionsOutliveAPause(t *testing.T) {
 	line.LeaveNetwork(t) // the same address comes back
 	for i := 0; i < len(open); i += 2 {
 		_, err := open[i].Write([]byte("in flight"))
-		must(t, err)
+		kit.Check(t, err)
 	}
-	must(t, input.Close())
+	kit.Check(t, input.Close())
 	time.Sleep(*pause)
 	expectLoss(t, job) // the pause has outlasted its last bytes
 	for _, site := range sites {
@@ -79,7 +79,7 @@ func TestConnectionsOutliveAPause(t *testing.T) {
 	resume()
 
 	for _, c := range open {
-		must(t, errors.Join(c.SetDeadline(time.Now().Add(3*time.Minute)), c.CloseWrite())) // TCP retries every two
+		kit.Check(t, errors.Join(c.SetDeadline(time.Now().Add(3*time.Minute)), c.CloseWrite())) // TCP retries every two
 		if _, err := io.ReadAll(c); err != nil {
 			t.Errorf("after the pause: %v", err)
 		}
@@ -88,7 +88,7 @@ func TestConnectionsOutliveAPause(t *testing.T) {
 		if err := probe.Echo(hasty[i]); !probe.IsEnd(t, err) || err == io.EOF {
 			t.Errorf("after pause_timeout: %v", err)
 		}
-		must(t, stalled[i].SetDeadline(time.Now().Add(3*time.Minute)))
+		kit.Check(t, stalled[i].SetDeadline(time.Now().Add(3*time.Minute)))
 		if _, err := io.CopyN(io.Discard, stalled[i], download); err != nil {
 			t.Errorf("a program that did not read: %v", err)
 		}
@@ -106,20 +106,20 @@ func TestSilentTunnelEndsBehindANewNAT(t *testing.T) {
 	ports := l.up()
 	lost := l.open(ports["app"])
 	good := l.open(ports["other"])
-	must(t, errors.Join(probe.Echo(lost), probe.Echo(good)))
+	kit.Check(t, errors.Join(probe.Echo(lost), probe.Echo(good)))
 
 	job, input := l.startJobAtSink()
 	l.line.Forget(sourceOf(t, site, "sink").Port())
-	must(t, input.Close())
+	kit.Check(t, input.Close())
 
 	l.line.Forget(sourceOf(t, site, "app").Port())
 	_, err := lost.Write([]byte("x"))
-	must(t, errors.Join(err, lost.SetDeadline(time.Now().Add(3*time.Minute))))
+	kit.Check(t, errors.Join(err, lost.SetDeadline(time.Now().Add(3*time.Minute))))
 	if _, err := lost.Read(make([]byte, 1)); !errors.Is(err, syscall.ECONNRESET) {
 		t.Fatalf("the program reads %v, want a reset", err)
 	}
 
-	must(t, errors.Join(probe.Echo(good), probe.Echo(l.open(ports["app"]))))
+	kit.Check(t, errors.Join(probe.Echo(good), probe.Echo(l.open(ports["app"]))))
 	expectLoss(t, job)
 }
 
@@ -129,7 +129,7 @@ func (l *laptop) startJobAtSink() (job *peers.Process, input io.Closer) {
 	script := `exec 3<>/dev/tcp/$CURFEW_HOST/$CURFEW_PORT; cat <&3; echo listening; read; echo last >&3`
 	cmd := l.curfew("connect", "sink", "--", "bash", "-c", script)
 	input, err := cmd.StdinPipe()
-	must(l.t, err)
+	kit.Check(l.t, err)
 
 	job = l.start(cmd)
 	kit.Eventually(l.t, "the sink has no more to say", func() bool { return strings.Contains(job.Output(), "listening") })
@@ -152,7 +152,7 @@ func expectLoss(t *testing.T, job *peers.Process) {
 // startSink starts a server that ends its own stream at once, and goes on reading.
 func startSink(t *testing.T) string {
 	listener, err := net.Listen("tcp", "127.0.0.1:0")
-	must(t, err)
+	kit.Check(t, err)
 	peers.Serve(t, listener, func(c net.Conn) {
 		_ = c.(*net.TCPConn).CloseWrite()
 		_, _ = io.Copy(io.Discard, c)
@@ -188,7 +188,7 @@ func TestAgentLearnsThatAProgramGaveUpBehindANewNAT(t *testing.T) {
 	kit.Eventually(t, "the tunnel is quiet", func() bool {
 		return twoSecondsAgo.MatchString(l.run(l.command("ss", "--info", "--tcp", "src", source.String())).Stdout)
 	})
-	must(t, errors.Join(program.SetLinger(0), program.Close()))
+	kit.Check(t, errors.Join(program.SetLinger(0), program.Close()))
 
 	kit.Eventually(t, "the agent ends its side", func() bool { return connectionsTo(t, site, "app") == 0 })
 }

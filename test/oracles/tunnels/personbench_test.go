@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/curfew-proxy/curfew/test/kit"
 	"github.com/curfew-proxy/curfew/test/kit/harness"
 	"github.com/curfew-proxy/curfew/test/kit/netfault"
 	"github.com/curfew-proxy/curfew/test/kit/peers"
@@ -63,14 +64,14 @@ func BenchmarkWatchedConnection(b *testing.B) {
 	firstAnswer := func(l *laptop) time.Duration {
 		began := time.Now()
 		c, err := l.startChild("connect", "--stdio", "echo")
-		must(b, err)
+		kit.Check(b, err)
 		_, err = c.Write([]byte("x"))
-		must(b, err)
+		kit.Check(b, err)
 		_, err = c.Read(make([]byte, 1))
-		must(b, err)
+		kit.Check(b, err)
 
 		took := time.Since(began)
-		must(b, c.finish())
+		kit.Check(b, c.finish())
 		return took
 	}
 

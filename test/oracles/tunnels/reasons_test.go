@@ -42,7 +42,7 @@ func killConnection(t *testing.T, node *harness.Agent, reason string) {
 	count := func() int {
 		var err error
 		open, err = node.Control.Connections(t.Context(), control.ConnectionFilter{})
-		must(t, err)
+		kit.Check(t, err)
 		return len(open)
 	}
 
@@ -90,13 +90,13 @@ func TestUsersLearnWhyAConnectionHasEnded(t *testing.T) {
 
 	// Behind a load balancer, the question can arrive at another node.
 	tunnel, err := tls.Dial("tcp", host.Gateway, l.tlsConfig("echo", "curfew"))
-	must(t, err)
+	kit.Check(t, err)
 	defer tunnel.Close()
 	killConnection(t, host, "elsewhere")
 	asker := http.Client{Transport: &http.Transport{TLSClientConfig: l.tlsConfig(""), DisableKeepAlives: true}}
 	question, _ := json.Marshal(api.TunnelEndRequest{Tunnel: session.TunnelIDOf(tunnel.ConnectionState()), AllNodes: true})
 	answer, err := asker.Post("https://"+gateway.Gateway+api.PathTunnelEnd, "application/json", bytes.NewReader(question))
-	must(t, err)
+	kit.Check(t, err)
 	defer answer.Body.Close()
 	if text, _ := io.ReadAll(answer.Body); !strings.Contains(string(text), killed+"elsewhere") {
 		t.Errorf("another node answers: %s", text)
@@ -147,8 +147,8 @@ func TestAClosedServiceKeepsItsPortAndSaysWhenItOpens(t *testing.T) {
 	}
 
 	config, err := os.ReadFile(host.ConfigPath())
-	must(t, err)
-	must(t, os.WriteFile(host.ConfigPath(), bytes.ReplaceAll(config, []byte("2999-06"), []byte("1999-06")), 0o600))
+	kit.Check(t, err)
+	kit.Check(t, os.WriteFile(host.ConfigPath(), bytes.ReplaceAll(config, []byte("2999-06"), []byte("1999-06")), 0o600))
 	host.MustCurfew(t, "reload")
 	l.expect(l.ssh(server, "ssh://"+ports["box"], "echo good morning"), 0, "good morning")
 }
@@ -191,10 +191,10 @@ func TestRefusedCommandExitsWithFour(t *testing.T) {
 	} {
 		cmd := l.curfew("connect", row[0], "--", "sh", "-c", row[1])
 		keyboard, err := cmd.StdinPipe()
-		must(t, err)
+		kit.Check(t, err)
 		output, err := cmd.StdoutPipe()
-		must(t, err)
-		must(t, cmd.Start())
+		kit.Check(t, err)
+		kit.Check(t, cmd.Start())
 		t.Cleanup(func() { _ = cmd.Process.Kill() })
 
 		for lines := bufio.NewScanner(output); lines.Text() != "ready"; {
@@ -208,7 +208,7 @@ func TestRefusedCommandExitsWithFour(t *testing.T) {
 
 	site.MustCurfew(t, "kill", "--subject", "alice")
 	for i, want := range []int{0, 4, 4, 4, 4} {
-		must(t, keyboards[i].Close())
+		kit.Check(t, keyboards[i].Close())
 		if code := exitCode(commands[i]); code != want {
 			t.Errorf("%v has ended with %d, want %d", commands[i], code, want)
 		}
@@ -227,17 +227,17 @@ func TestRefusedCommandGoesOnAfterASignIn(t *testing.T) {
 	cmd := l.curfew("connect", "wiki", "--", "sh", "-c",
 		`echo ready; while read line; do curl -sS --noproxy "*" http://{host}:{port}; done`)
 	keyboard, err := cmd.StdinPipe()
-	must(t, err)
+	kit.Check(t, err)
 	job := l.start(cmd)
 	awaitOutput(t, job, "ready")
 
 	site.MustCurfew(t, "kill", "--subject", "alice")
 	_, err = io.WriteString(keyboard, "\n")
-	must(t, err)
+	kit.Check(t, err)
 	awaitOutput(t, job, "connection to wiki: your session has ended")
 
 	l.login(site)
 	_, err = io.WriteString(keyboard, "\n")
-	must(t, err)
+	kit.Check(t, err)
 	awaitOutput(t, job, "the page")
 }

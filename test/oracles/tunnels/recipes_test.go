@@ -28,7 +28,7 @@ const condaPrograms = "/opt/curfew-test-tunnels/bin"
 func fromGuide(t testing.TB, prefix string) string {
 	t.Helper()
 	guide, err := os.ReadFile("../../../docs/guides/clients.md")
-	must(t, err)
+	kit.Check(t, err)
 	for line := range strings.SplitSeq(string(guide), "\n") {
 		if strings.HasPrefix(line, prefix) {
 			return line
@@ -48,7 +48,7 @@ func TestSSHRecipe(t *testing.T) {
 	t.Parallel()
 	server := peers.OpenSSH(t)
 	l := newLaptop(t, newSite(t, guideService(t, "bastion", server.Addr), ""), nil)
-	must(t, os.Symlink(".", l.Home+"/.ssh")) // l.ssh reads ~/config
+	kit.Check(t, os.Symlink(".", l.Home+"/.ssh")) // l.ssh reads ~/config
 	l.expect(l.command("sh", "-c", fromGuide(t, "curfew ssh-config")), 0, "")
 	l.expect(l.ssh(server, strings.TrimPrefix(fromGuide(t, "ssh "), "ssh "), "echo hello"), 0, "hello")
 }
@@ -67,7 +67,7 @@ func startServer(t testing.TB, program, args string) (string, *peers.Process) {
 // messages at irregular times.
 func startMosquitto(t testing.TB) string {
 	address, _ := startServer(t, "/usr/sbin/mosquitto", "-p PORT")
-	must(t, exec.Command(peers.Find(t, "mosquitto_pub"), "-L", "mqtt://"+address+"/sensors/gate", "-r", "-m", "ajar").Run())
+	kit.Check(t, exec.Command(peers.Find(t, "mosquitto_pub"), "-L", "mqtt://"+address+"/sensors/gate", "-r", "-m", "ajar").Run())
 
 	events := exec.Command("bash", "-c", `for ((i = 0; ; i++)); do echo event; sleep $((1 + i % 3)); done |
 		mosquitto_pub -L mqtt://`+address+`/events -q 1 -l`)
@@ -90,7 +90,7 @@ func startEtcd(t testing.TB) string {
 	address, _ := startServer(t, "etcd", "--listen-client-urls https://127.0.0.1:PORT --listen-peer-urls http://127.0.0.1:0"+
 		" --advertise-client-urls https://127.0.0.1:PORT --unsafe-no-fsync"+
 		" --cert-file "+ca.File("etcd.pem")+" --key-file "+ca.File("etcd.key"))
-	must(t, exec.Command(peers.Find(t, "etcdctl"), "--endpoints", "https://"+address, "--cacert", ca.File("ca.pem"),
+	kit.Check(t, exec.Command(peers.Find(t, "etcdctl"), "--endpoints", "https://"+address, "--cacert", ca.File("ca.pem"),
 		"--dial-timeout=1m", "--command-timeout=1m", "put", "gate", "ajar").Run())
 	return strings.Replace(guideService(t, "grpc", address), "/etc/curfew/ca.pem", ca.File("ca.pem"), 1)
 }
@@ -135,11 +135,11 @@ func startKubernetes(t testing.TB) (service, kubeconfig string) {
 	ca := selfsigned.NewAuthority(t)
 	ca.Issue(t, "kubernetes")
 	pair, err := tls.LoadX509KeyPair(ca.File("kubernetes.pem"), ca.File("kubernetes.key"))
-	must(t, err)
+	kit.Check(t, err)
 	server.TLS, server.EnableHTTP2 = &tls.Config{Certificates: []tls.Certificate{pair}}, true
 	server.StartTLS()
 	t.Cleanup(server.Close)
-	must(t, os.WriteFile(ca.File("kubeconfig"), []byte(`current-context: test
+	kit.Check(t, os.WriteFile(ca.File("kubeconfig"), []byte(`current-context: test
 contexts: [{name: test, context: {cluster: test, user: alice}}]
 clusters: [{name: test, cluster: {server: "https://127.0.0.1:1", certificate-authority: ca.pem}}]
 users: [{name: alice, user: {token: demo}}]

@@ -34,7 +34,7 @@ func BenchmarkRecord(b *testing.B) {
 		b.Skip("it needs the flag -record")
 	}
 	wanted, err := regexp.Compile(*recordFlag)
-	must(b, err)
+	kit.Check(b, err)
 
 	r := &recorder{TB: b, wanted: wanted, ca: selfsigned.NewAuthority(b)}
 	r.ca.Issue(b, "server")
@@ -107,7 +107,7 @@ func (r *recorder) record(name, server, line string) {
 
 func (r *recorder) serve(handle func(net.Conn)) (address string) {
 	listener, err := net.Listen("tcp", "127.0.0.1:0")
-	must(r, err)
+	kit.Check(r, err)
 
 	peers.Serve(r, listener, handle)
 	return listener.Addr().String()
@@ -163,5 +163,5 @@ func (r *recording) addConnection() (note func(size int)) {
 func (r *recording) save(t testing.TB) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	must(t, os.WriteFile(kit.Source(t, "proxy/testdata/traffic")+"/"+r.name+".txt", r.lines, 0o644))
+	kit.Check(t, os.WriteFile(kit.Source(t, "proxy/testdata/traffic")+"/"+r.name+".txt", r.lines, 0o644))
 }

@@ -120,7 +120,7 @@ func recordNATS(r *recorder) {
 
 func recordMongoDB(r *recorder) {
 	server, _ := startServer(r, condaPrograms+"/mongod", "--port PORT --dbpath . --nounixsocket --quiet --replSet one")
-	must(r, r.command(server, "$CLIENT mongo_initiate").Run())
+	kit.Check(r, r.command(server, "$CLIENT mongo_initiate").Run())
 	kit.Eventually(r, "MongoDB has a primary", func() bool {
 		return r.command(server, "echo | $CLIENT mongo_insert rare").Run() == nil
 	})

@@ -17,6 +17,7 @@ import (
 
 	"github.com/coder/websocket"
 
+	"github.com/curfew-proxy/curfew/test/kit"
 	"github.com/curfew-proxy/curfew/test/kit/peers"
 )
 
@@ -24,7 +25,7 @@ import (
 
 func (r *recorder) tlsConfig(version uint16) *tls.Config {
 	pair, err := tls.LoadX509KeyPair(r.ca.File("server.pem"), r.ca.File("server.key"))
-	must(r, err)
+	kit.Check(r, err)
 
 	return &tls.Config{Certificates: []tls.Certificate{pair}, MaxVersion: version, NextProtos: []string{"h2", "http/1.1"}}
 }
@@ -81,7 +82,7 @@ func (r *recorder) startRDP(desktop string) string {
 	_, port, _ := strings.Cut(desktop, ":")
 	config := fmt.Appendf(nil, xrdpConfig, r.ca.File("server.pem"), r.ca.File("server.key"), port)
 	file := r.TempDir() + "/xrdp.ini"
-	must(r, os.WriteFile(file, config, 0o600))
+	kit.Check(r, os.WriteFile(file, config, 0o600))
 
 	return r.runServer("xrdp --nodaemon --port tcp://127.0.0.1:$PORT --config " + file)
 }

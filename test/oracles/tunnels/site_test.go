@@ -27,13 +27,6 @@ import (
 
 func TestMain(m *testing.M) { harness.Main(m) }
 
-func must(t testing.TB, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
-}
-
 // service returns a line for the configuration. More has further keys, in the style of "a: b".
 func service(name, upstream string, more ...string) string {
 	return fmt.Sprintf("  - {name: %s, upstream: %q, %s}\n", name, upstream,
@@ -49,10 +42,10 @@ func newSite(t testing.TB, services, extra string) *harness.Agent {
 func newNamedSite(t testing.TB, host, services, extra string) *harness.Agent {
 	gateway, secret := harness.SiteAddress(t), filepath.Join(t.TempDir(), "secret")
 	url := "https://" + strings.Replace(gateway, harness.SiteIP(t), host, 1)
-	must(t, os.WriteFile(secret, []byte("demo"), 0o600))
+	kit.Check(t, os.WriteFile(secret, []byte("demo"), 0o600))
 	p, err := demoprovider.Listen(demoprovider.Config{ClientID: "curfew", ClientSecret: "demo",
 		RedirectURL: url + "/callback/sso", Users: []demoprovider.User{{Name: "alice"}}})
-	must(t, err)
+	kit.Check(t, err)
 	go func() { _ = p.Run(t.Context()) }() // until the end of the test
 	extra += fmt.Sprintf("\nbind_address: {enabled: true}\n"+harness.SlowHandshakes+
 		"providers: [{name: sso, issuer: %q, client_id: curfew, client_secret_file: %q}]", p.Issuer(), secret)
@@ -64,10 +57,10 @@ func reconfigure(t testing.TB, site *harness.Agent, from, to string) {
 	t.Helper()
 
 	config, err := os.ReadFile(site.ConfigPath())
-	must(t, err)
+	kit.Check(t, err)
 
 	config = bytes.Replace(config, []byte(from), []byte(to), 1)
-	must(t, os.WriteFile(site.ConfigPath(), config, 0o600))
+	kit.Check(t, os.WriteFile(site.ConfigPath(), config, 0o600))
 	site.MustCurfew(t, "reload")
 }
 
@@ -180,7 +173,7 @@ func (l *laptop) dial(address string) (conn *net.TCPConn, err error) {
 // open returns a connection that lasts until the end of the test.
 func (l *laptop) open(address string) *net.TCPConn {
 	conn, err := l.dial(address)
-	must(l.t, err)
+	kit.Check(l.t, err)
 	l.t.Cleanup(func() { conn.Close() })
 	return conn
 }
@@ -195,7 +188,7 @@ func upstreamTLS(t testing.TB) (config *tls.Config, key string) {
 	authority := selfsigned.NewAuthority(t)
 	authority.Issue(t, "upstream")
 	pair, err := tls.LoadX509KeyPair(authority.File("upstream.pem"), authority.File("upstream.key"))
-	must(t, err)
+	kit.Check(t, err)
 	return &tls.Config{Certificates: []tls.Certificate{pair}},
 		fmt.Sprintf("upstream_tls: {ca: %q, server_name: upstream}", authority.File("ca.pem"))
 }

@@ -9,6 +9,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/curfew-proxy/curfew/test/kit"
 	"github.com/curfew-proxy/curfew/test/kit/harness"
 	"github.com/curfew-proxy/curfew/test/kit/peers"
 )
@@ -115,7 +116,7 @@ func TestSSHKeepsGatewaysApart(t *testing.T) {
 	production, staging := newSite(t, box, ""), newSite(t, box, "")
 	l := newLaptop(t, production, nil)
 	earlier := "Host box\n    ProxyCommand curfew connect --agent " + production.Gateway + " --stdio box\n"
-	must(t, errors.Join(os.Mkdir(l.Home+"/.ssh", 0o700), os.WriteFile(l.Home+"/.ssh/config", []byte(earlier), 0o600)))
+	kit.Check(t, errors.Join(os.Mkdir(l.Home+"/.ssh", 0o700), os.WriteFile(l.Home+"/.ssh/config", []byte(earlier), 0o600)))
 	l.login(staging)
 	l.expect(l.curfew("ssh-config"), 0, "box is taken by "+production.Gateway)
 	l.expect(l.command("sh", "-c", "curfew ssh-config --agent "+production.Gateway+" > ~/config"), 0, "")

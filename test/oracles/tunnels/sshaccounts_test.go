@@ -28,7 +28,7 @@ type accountServer struct {
 
 func newAccountServer(t *testing.T, name string) *accountServer {
 	s := &accountServer{name: name, addr: fmt.Sprintf("127.0.0.1:%d", peers.FreePort(t)), dir: t.TempDir()}
-	must(t, exec.Command(harness.Binary(t), "authority", "create", s.dir+"/authority").Run())
+	kit.Check(t, exec.Command(harness.Binary(t), "authority", "create", s.dir+"/authority").Run())
 	return s
 }
 
@@ -46,7 +46,7 @@ func (s *accountServer) start(t *testing.T, site *harness.Agent, authorizedKeys 
 		Parts []struct{ Name, Content string }
 	}
 	r := site.MustCurfew(t, "authority", "show", s.name, "--config", site.ConfigPath(), "--path", s.dir+"/ca.pub", "-o", "json")
-	must(t, json.Unmarshal([]byte(r.Stdout), &shown))
+	kit.Check(t, json.Unmarshal([]byte(r.Stdout), &shown))
 	parts := map[string]string{}
 	for _, p := range shown.Parts {
 		parts[p.Name] = p.Content
@@ -59,19 +59,21 @@ func (s *accountServer) start(t *testing.T, site *harness.Agent, authorizedKeys 
 		"GSSAPIAuthentication yes\nHostbasedAuthentication yes\n"
 	config += fmt.Sprintf("TrustedUserCAKeys %s\nAuthorizedPrincipalsFile %s/principals\n", authorizedKeys, s.dir) +
 		"AuthenticationMethods publickey,password\nMatch User sync\nAuthenticationMethods publickey\n"
-	write := func(file, content string) { must(t, os.WriteFile(filepath.Join(s.dir, file), []byte(content), 0o644)) }
+	write := func(file, content string) {
+		kit.Check(t, os.WriteFile(filepath.Join(s.dir, file), []byte(content), 0o644))
+	}
 	write("config", config)
 	write("principals", "staff\ndaemon\n")
 	write("curfew.conf", "")
-	must(t, exec.Command("ssh-keygen", "-q", "-t", "ed25519", "-N", "", "-f", s.dir+"/host").Run())
+	kit.Check(t, exec.Command("ssh-keygen", "-q", "-t", "ed25519", "-N", "", "-f", s.dir+"/host").Run())
 	cmd := exec.Command(peers.Find(t, "/usr/sbin/sshd"), "-D", "-e", "-f", s.dir+"/config")
 	cmd.SysProcAttr = &syscall.SysProcAttr{Cloneflags: syscall.CLONE_NEWPID} // its users' processes end with it
 	s.Process = peers.Start(t, cmd)
 	s.WaitDial(t, s.addr)
 
 	// Only the other authority knows the application's key.
-	must(t, exec.Command("ssh-keygen", "-q", "-t", "ed25519", "-N", "", "-f", s.dir+"/app").Run())
-	must(t, exec.Command("ssh-keygen", "-qs", strings.TrimSuffix(authorizedKeys, ".pub"), "-I", "app", "-n", "staff,root",
+	kit.Check(t, exec.Command("ssh-keygen", "-q", "-t", "ed25519", "-N", "", "-f", s.dir+"/app").Run())
+	kit.Check(t, exec.Command("ssh-keygen", "-qs", strings.TrimSuffix(authorizedKeys, ".pub"), "-I", "app", "-n", "staff,root",
 		s.dir+"/app.pub").Run())
 	elsewhere := harness.NewLaptop(t)
 	application := func(args ...string) *exec.Cmd {
@@ -86,7 +88,7 @@ func (s *accountServer) start(t *testing.T, site *harness.Agent, authorizedKeys 
 
 	write("ca.pub", parts["authority"])
 	write("curfew.conf", parts["sshd_config"])
-	must(t, s.Process.Process.Signal(syscall.SIGHUP))
+	kit.Check(t, s.Process.Process.Signal(syscall.SIGHUP))
 	kit.Eventually(t, "sshd to reload", func() bool { return strings.Count(s.Output(), "Server listening") == 2 })
 
 	// The user has no shell, so the old connection and a new one each open a tunnel to sshd itself.
@@ -119,11 +121,11 @@ func newAccountSite(t *testing.T) *accountSite {
 	s.staging.start(t, site, s.box.Key+".pub")
 	s.laptop = newSignedOutLaptop(t, site)
 	s.Home = filepath.Join(s.Home, "My Files")
-	must(t, os.Mkdir(s.Home, 0o700))
+	kit.Check(t, os.Mkdir(s.Home, 0o700))
 	s.login(site)
 	settings := "StrictHostKeyChecking no\nUserKnownHostsFile /dev/null\nBatchMode yes\n"
-	must(t, os.WriteFile(s.Home+"/plain", []byte(settings), 0o600))
-	must(t, os.WriteFile(s.Home+"/config", []byte(settings), 0o600))
+	kit.Check(t, os.WriteFile(s.Home+"/plain", []byte(settings), 0o600))
+	kit.Check(t, os.WriteFile(s.Home+"/config", []byte(settings), 0o600))
 	s.addSSHConfig()
 	return s
 }
@@ -228,10 +230,10 @@ func TestSSHLosesAnAccount(t *testing.T) {
 	t.Parallel()
 	s := newAccountSite(t)
 	config, err := os.ReadFile(s.site.ConfigPath())
-	must(t, err)
+	kit.Check(t, err)
 	takeAway := func(account string) {
 		without := strings.Replace(string(config), account+", allow: 'true'", account+", allow: 'false'", 1)
-		must(t, os.WriteFile(s.site.ConfigPath(), []byte(without), 0o600))
+		kit.Check(t, os.WriteFile(s.site.ConfigPath(), []byte(without), 0o600))
 		s.site.MustCurfew(t, "reload")
 	}
 

@@ -8,6 +8,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/curfew-proxy/curfew/test/kit"
 	"github.com/curfew-proxy/curfew/test/kit/harness"
 	"github.com/curfew-proxy/curfew/test/kit/netfault"
 )
@@ -18,12 +19,12 @@ func TestSSHCertificateForOneConnectorOpensNoOther(t *testing.T) {
 	rule := newAccountServer(t, "ssh")
 	site := newSite(t, strings.Replace(rule.service(), "protocol:", "connectors: {}, protocol:", 1), harness.OwnCluster(t))
 	earlier := t.TempDir() + "/earlier" // the key that the servers trusted before
-	must(t, exec.Command("ssh-keygen", "-q", "-t", "ed25519", "-N", "", "-f", earlier).Run())
+	kit.Check(t, exec.Command("ssh-keygen", "-q", "-t", "ed25519", "-N", "", "-f", earlier).Run())
 
 	var last *harness.Connector
 	for _, name := range []string{"web1", "web2"} {
 		host := netfault.NewLine(t, 0).Far
-		must(t, host.Do(func() error {
+		kit.Check(t, host.Do(func() error {
 			(&accountServer{name: "ssh." + name, addr: rule.addr, dir: t.TempDir()}).start(t, site, earlier+".pub")
 			return nil
 		}))
@@ -32,8 +33,8 @@ func TestSSHCertificateForOneConnectorOpensNoOther(t *testing.T) {
 	}
 	s := &accountSite{laptop: newLaptop(t, site, nil)}
 	settings := []byte("StrictHostKeyChecking no\nUserKnownHostsFile /dev/null\nBatchMode yes\n")
-	must(t, os.WriteFile(s.Home+"/plain", settings, 0o600))
-	must(t, os.WriteFile(s.Home+"/config", settings, 0o600))
+	kit.Check(t, os.WriteFile(s.Home+"/plain", settings, 0o600))
+	kit.Check(t, os.WriteFile(s.Home+"/config", settings, 0o600))
 	s.addSSHConfig()
 	s.expect(s.sh("ssh -F config root@ssh.web1 true && ssh -F config root@ssh.web2 echo hello"), 0, "hello")
 	const withFirst = "cp curfew/*/key.pem* curfew/*/ssh/ssh.web1-cert.pub . && ssh -F plain -oIdentitiesOnly=yes " +
@@ -41,7 +42,7 @@ func TestSSHCertificateForOneConnectorOpensNoOther(t *testing.T) {
 	s.expect(s.sh(withFirst+"root@ssh.web1 echo hello"), 0, "hello")
 	s.expect(s.sh(withFirst+"root@ssh.web2 true"), 255, denied)
 
-	must(t, last.Cmd.Process.Kill())
+	kit.Check(t, last.Cmd.Process.Kill())
 	<-last.Exited()
 	s.expect(s.sh("ssh -F config root@ssh.web2 true"), 255, "the connector of ssh.web2 is away")
 }

@@ -18,11 +18,11 @@ import (
 
 // startWithPenalties runs an sshd with its default penalties. It accepts the key "host", and no certificate.
 func (s *accountServer) startWithPenalties(t *testing.T, sshd string) {
-	must(t, exec.Command("ssh-keygen", "-q", "-t", "ed25519", "-N", "", "-f", s.dir+"/host").Run())
+	kit.Check(t, exec.Command("ssh-keygen", "-q", "-t", "ed25519", "-N", "", "-f", s.dir+"/host").Run())
 	config := fmt.Sprintf("PerSourcePenaltyExemptList 127.0.0.9\nListenAddress %s\nHostKey %[2]s/host\n"+
 		"AuthorizedKeysFile %[2]s/host.pub\nStrictModes no\nPidFile none\nSetEnv HOME=%[2]s\n"+
 		"Match User sync\nBanner none\n", s.addr, s.dir)
-	must(t, os.WriteFile(s.dir+"/config", []byte(config), 0o600))
+	kit.Check(t, os.WriteFile(s.dir+"/config", []byte(config), 0o600))
 
 	const withEmptyDir = `mount -t tmpfs tmpfs /var && mkdir /var/empty && exec "$@"` // this build needs it
 	cmd := exec.Command("sh", "-c", withEmptyDir, "sh", sshd, "-Def", s.dir+"/config")
@@ -68,7 +68,7 @@ func TestFailedSSHLoginsLockNobodyOut(t *testing.T) {
 
 	var shown struct{ Parts []struct{ Content string } }
 	r := site.MustCurfew(t, "authority", "show", "prod", "--config", site.ConfigPath(), "-o", "json")
-	must(t, json.Unmarshal([]byte(r.Stdout), &shown))
+	kit.Check(t, json.Unmarshal([]byte(r.Stdout), &shown))
 	if len(shown.Parts) < 3 {
 		t.Fatalf("the steps lack the exemption: %s", r.Stdout)
 	}
@@ -79,10 +79,10 @@ func TestFailedSSHLoginsLockNobodyOut(t *testing.T) {
 		const ownDirs = "mount -t tmpfs tmpfs /var; mount -t tmpfs tmpfs /run; mkdir /var/empty /run/sshd\n"
 		l.expect(l.command("unshare", "--mount", "sh", "-ec", ownDirs+step+step+test), 0, want)
 	}
-	must(t, os.WriteFile(server.dir+"/older", []byte("HostKey "+server.dir+"/host\n"), 0o600))
+	kit.Check(t, os.WriteFile(server.dir+"/older", []byte("HostKey "+server.dir+"/host\n"), 0o600))
 	follow(peers.Find(t, "/usr/sbin/sshd"), server.dir+"/older", "") // 9.2 on Debian 12
 	follow(sshd, server.dir+"/config", "127.0.0.9")
-	must(t, server.Process.Process.Signal(syscall.SIGHUP))
+	kit.Check(t, server.Process.Process.Signal(syscall.SIGHUP))
 	kit.Eventually(t, "sshd to reload", func() bool { return strings.Count(server.Output(), "Server listening") == 2 })
 
 	mistype()

@@ -36,9 +36,9 @@ func TestEachShellOfAControlMasterGetsTheWarningAndTheReason(t *testing.T) {
 	shells := []*peers.Process{open("'echo ready; sleep 600'"), open("'echo ready; sleep 600'")}
 
 	config, err := os.ReadFile(site.ConfigPath())
-	must(t, err)
+	kit.Check(t, err)
 	rule := fmt.Sprintf(`allow: 'now < timestamp(%q)'`, time.Now().Add(8*time.Minute).Format(time.RFC3339))
-	must(t, os.WriteFile(site.ConfigPath(), []byte(strings.Replace(string(config), "allow: 'true'", rule, 1)), 0o600))
+	kit.Check(t, os.WriteFile(site.ConfigPath(), []byte(strings.Replace(string(config), "allow: 'true'", rule, 1)), 0o600))
 	site.MustCurfew(t, "reload")
 	l.expect(l.curfew("extend"), 0, "") // the tunnel then asks for its ends at once
 	shows("your access to box ends in", shells...)

@@ -6,6 +6,8 @@ import (
 	"fmt"
 	"os"
 	"testing"
+
+	"github.com/curfew-proxy/curfew/test/kit"
 )
 
 // asNobody runs a command under a local name that is no account.
@@ -27,7 +29,7 @@ func TestSSHTakesTheUserFromHerOwnSettings(t *testing.T) {
 	try := func(settings, line string) {
 		t.Helper()
 		const quiet = "StrictHostKeyChecking no\nUserKnownHostsFile /dev/null\nBatchMode yes\n"
-		must(t, os.WriteFile(s.Home+"/.ssh/config", []byte(quiet+settings), 0o600))
+		kit.Check(t, os.WriteFile(s.Home+"/.ssh/config", []byte(quiet+settings), 0o600))
 		if r := s.run(s.sh("rm -f curfew/*/ssh/*-cert.pub; " + line)); r.Code != 0 {
 			t.Errorf("%s with %q: %+v", line, settings, r)
 		}

@@ -35,7 +35,7 @@ func TestUpstreamWithTLSGetsTheClientsProtocol(t *testing.T) {
 			transport.Protocols.SetHTTP2(http2)
 			transport.Protocols.SetUnencryptedHTTP2(http2)
 			response, err := (&http.Client{Transport: transport, Timeout: kit.Patience}).Get(url)
-			must(t, err)
+			kit.Check(t, err)
 			if got, err := io.ReadAll(response.Body); string(got) != want {
 				t.Errorf("%s with %s: %q, %v", url, want, got, err)
 			}
@@ -84,11 +84,11 @@ func BenchmarkStdio(b *testing.B) {
 
 		began = time.Now()
 		c, err := l.startChild("connect", "--stdio", "echo")
-		must(b, err)
+		kit.Check(b, err)
 		_, _ = c.Write([]byte("x"))
 		_, err = c.Read(make([]byte, 1))
 		tunnelled += time.Since(began)
-		must(b, errors.Join(err, c.finish()))
+		kit.Check(b, errors.Join(err, c.finish()))
 	}
 	b.ReportMetric(float64(tunnelled-directly)/float64(roundTrip)/float64(b.N), "added-round-trips")
 }

@@ -8,6 +8,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/curfew-proxy/curfew/test/kit"
 	"github.com/curfew-proxy/curfew/test/kit/netfault"
 	"github.com/curfew-proxy/curfew/test/kit/peers"
 )
@@ -20,7 +21,7 @@ func (l *laptop) expectConnections(want int, line string) {
 	l.t.Helper()
 	opened := func() int {
 		n, err := strconv.Atoi(activeOpens.FindStringSubmatch(l.run(l.command("cat", "/proc/net/snmp")).Stdout)[1])
-		must(l.t, err)
+		kit.Check(l.t, err)
 		return n
 	}
 

@@ -68,7 +68,7 @@ func newWorkstation(t *testing.T, site *harness.Agent) *workstation {
 	_, port, _ := net.SplitHostPort(site.Gateway)
 	w := &workstation{line: netfault.NewLine(t, 0), agent: agentName + ":" + port}
 	var holder *peers.Process
-	must(t, w.line.Far.Do(func() error {
+	kit.Check(t, w.line.Far.Do(func() error {
 		holder = peers.Start(t, exec.Command("unshare", "--mount", "--propagation", "private", "sh", "-c", workstationSetup,
 			"sh", site.Program, harness.Demo(t), usualHosts, harness.SiteIP(t)))
 		return nil
@@ -85,7 +85,7 @@ func newWorkstation(t *testing.T, site *harness.Agent) *workstation {
 // serveAgentName runs a DNS server at the site.
 func serveAgentName(t *testing.T) {
 	conn, err := net.ListenPacket("udp", harness.SiteIP(t)+":53")
-	must(t, err)
+	kit.Check(t, err)
 	site := &dnsmessage.AResource{A: [4]byte(net.ParseIP(harness.SiteIP(t)).To4())}
 
 	go func() {
@@ -130,7 +130,7 @@ func runToEnd(t testing.TB, cmd *exec.Cmd) (output string, code int) {
 	cmd.Stderr = &out
 	cmd.WaitDelay = time.Second
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
-	must(t, cmd.Start())
+	kit.Check(t, cmd.Start())
 
 	code = exitCode(cmd)
 	if code < 0 {
@@ -170,7 +170,7 @@ func (w *workstation) path(name string) string { return fmt.Sprintf("/proc/%d/ro
 
 func (w *workstation) hosts(t testing.TB) string {
 	content, err := os.ReadFile(w.path("/etc/hosts"))
-	must(t, err)
+	kit.Check(t, err)
 	return string(content)
 }
 
@@ -203,7 +203,7 @@ func (w *workstation) dial(uid int, dialer net.Dialer, address string) (conn *ne
 func (w *workstation) open(t testing.TB, uid int, address string) *net.TCPConn {
 	t.Helper()
 	conn, err := w.dial(uid, net.Dialer{}, w.resolve(t, address))
-	must(t, err)
+	kit.Check(t, err)
 	t.Cleanup(func() { conn.Close() })
 	return conn
 }

@@ -19,7 +19,7 @@ import (
 
 func connectAt(t *testing.T, n *harness.Node, files harness.Credentials) (net.Conn, error) {
 	t.Helper()
-	tcp := must(n.Host.Dial("", fmt.Sprintf("%s:%d", n.Addr, harness.ServicePort), harness.Timeout))(t)
+	tcp := kit.Must(n.Host.Dial("", fmt.Sprintf("%s:%d", n.Addr, harness.ServicePort), harness.Timeout))(t)
 	return handshake(t, tcp, files.TLS(t, ""))
 }
 
@@ -28,7 +28,7 @@ func killEverywhere(t *testing.T, c *harness.Cluster, at *harness.Node, user str
 	t.Helper()
 	var conns []net.Conn
 	for _, n := range c.Nodes {
-		conns = append(conns, must(connectAt(t, n, files))(t))
+		conns = append(conns, kit.Must(connectAt(t, n, files))(t))
 	}
 	kill, result := at.KillJSON(t, "--subject", user, "--wait", harness.Timeout.String())
 	if result.Code != 0 || len(kill.Nodes) != len(c.Nodes) {
@@ -79,7 +79,7 @@ func TestClusterOfOldAndNewNodes(t *testing.T) {
 func mustTakeMaintenance(t *testing.T, c *harness.Cluster) {
 	t.Helper()
 	s, files := c.Nodes[1].CreateSession(t, "worker", time.Hour)
-	conn := must(connectAt(t, c.Nodes[1], files))(t)
+	conn := kit.Must(connectAt(t, c.Nodes[1], files))(t)
 
 	harness.Eventually(t, "the records of the upgraded members", func() error {
 		return contains(c.Nodes[0].Curfew(t, "kill", "--all", "--spare-processes", "--dry-run").Stdout, "would end")
@@ -88,7 +88,7 @@ func mustTakeMaintenance(t *testing.T, c *harness.Cluster) {
 
 	probe.MustBeCut(t, conn)
 	refusedEverywhere(t, c, files)
-	check(t, contains(c.Nodes[1].Curfew(t, "sessions", "show", s.ID.String()).Stdout, "maintenance"))
+	kit.Check(t, contains(c.Nodes[1].Curfew(t, "sessions", "show", s.ID.String()).Stdout, "maintenance"))
 }
 
 // The steps are those of docs/reference/releases.md.
@@ -100,7 +100,7 @@ func TestUpgradeOfTheFirstCluster(t *testing.T) {
 	_, killed := c.Nodes[2].CreateSession(t, "batch/7", time.Hour)
 	c.Nodes[0].MustCurfew(t, "kill", "--subject", "batch/7", "--wait", harness.Timeout.String())
 	_, live := c.Nodes[1].CreateSession(t, subject, time.Hour)
-	shared := gatewayKey(must(connectAt(t, c.Nodes[0], live))(t))
+	shared := gatewayKey(kit.Must(connectAt(t, c.Nodes[0], live))(t))
 	for _, i := range []int{2, 1, 0} {
 		c.Nodes[i].Stop(t)
 	}
@@ -108,11 +108,11 @@ func TestUpgradeOfTheFirstCluster(t *testing.T) {
 		n.Program, n.Args = harness.Binary(t), nil
 		n.Launch(t)
 		n.WaitExit(t)
-		check(t, contains(n.Log(), "was in a cluster of the first release"))
+		kit.Check(t, contains(n.Log(), "was in a cluster of the first release"))
 	}
 
 	dir := filepath.Join(c.Nodes[0].State(), "cluster")
-	check(t, os.Rename(dir, dir+".old"))
+	kit.Check(t, os.Rename(dir, dir+".old"))
 	c.Nodes[0].Launch(t)
 	c.Nodes[0].Found(t)
 	token := c.Token(t, "--uses", "2")
@@ -128,7 +128,7 @@ func TestUpgradeOfTheFirstCluster(t *testing.T) {
 	_, fresh := c.Nodes[0].CreateSession(t, "for-its-ca", time.Hour)
 	live.CA, killed.CA = fresh.CA, fresh.CA
 	for _, n := range c.Nodes {
-		if bytes.Equal(gatewayKey(must(connectAt(t, n, live))(t)), shared) {
+		if bytes.Equal(gatewayKey(kit.Must(connectAt(t, n, live))(t)), shared) {
 			t.Error("a gateway has the shared key")
 		}
 	}

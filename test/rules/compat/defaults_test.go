@@ -27,7 +27,7 @@ func TestOmittedProtocolIsNoDifferenceBetweenReleases(t *testing.T) {
 		c := harness.StartCluster(t, harness.ClusterConfig{Nodes: 2, Programs: []string{r.program(t), harness.Binary(t)}})
 		for _, n := range c.Nodes {
 			text := strings.Replace(readText(t, n.ConfigPath()), "services:\n", "services:\n"+service, 1)
-			check(t, os.WriteFile(n.ConfigPath(), []byte(text), 0o600))
+			kit.Check(t, os.WriteFile(n.ConfigPath(), []byte(text), 0o600))
 			n.MustCurfew(t, "reload", "--run", filepath.Join(n.Dir, "run"))
 		}
 
@@ -119,7 +119,7 @@ func TestNodesOfThisTreeCompareTheValuesInEffect(t *testing.T) {
 		t.Errorf("with the defaults written out: %q", list)
 	}
 	list := strings.Join(write("sessions: {idle_counts: client}\n", "", c.Nodes[1]), "\n")
-	check(t, errors.Join(contains(list, `"sessions" differs`), contains(list, "service echo differs")))
+	kit.Check(t, errors.Join(contains(list, `"sessions" differs`), contains(list, "service echo differs")))
 }
 
 // fileWriter returns a function that adds top-level keys and a web application with more keys to the original files of
@@ -140,13 +140,13 @@ func fileWriter(t *testing.T, c *harness.Cluster) func(top, service string, node
 
 		for _, n := range nodes {
 			text := strings.Replace(original[n], "services:\n", top+services, 1)
-			check(t, os.WriteFile(n.ConfigPath(), []byte(text), 0o600))
+			kit.Check(t, os.WriteFile(n.ConfigPath(), []byte(text), 0o600))
 			n.MustCurfew(t, "reload", "--run", filepath.Join(n.Dir, "run"))
 		}
 
 		for _, n := range c.Nodes {
 			kit.Eventually(t, "the new files at "+n.Name, func() bool {
-				return slices.ContainsFunc(must(n.Control.Services(t.Context()))(t), func(s api.ServiceInfo) bool {
+				return slices.ContainsFunc(kit.Must(n.Control.Services(t.Context()))(t), func(s api.ServiceInfo) bool {
 					return s.Name == marker && len(s.Nodes) == len(nodes)
 				})
 			})
@@ -197,6 +197,6 @@ func TestUpgradeInPlaceKeepsTheIdleRuleOfOpenTunnels(t *testing.T) {
 		}
 
 		records := s.MustCurfew(t, "audit", "--action", "policy").Stdout
-		check(t, contains(records, "idle_counts: client → person"))
+		kit.Check(t, contains(records, "idle_counts: client → person"))
 	})
 }

@@ -48,16 +48,16 @@ func (r release) startEndorsed(t *testing.T, program string) *endorsedSite {
 
 	requireGrant(t, s.Agent)
 	give := func(who string) api.Grant {
-		return must(s.Control.Grant(t.Context(), api.GrantRequest{Who: who, Name: "prod", Reason: "INC-42"}))(t).Grant
+		return kit.Must(s.Control.Grant(t.Context(), api.GrantRequest{Who: who, Name: "prod", Reason: "INC-42"}))(t).Grant
 	}
 	s.grant = give(subject)
 	s.MustCurfew(t, "revoke", give("revoked").ID, "--reason", "done")
-	s.standing = must(s.connect(t, s.follower.Credentials(t)))(t)
+	s.standing = kit.Must(s.connect(t, s.follower.Credentials(t)))(t)
 
 	issued := selfsigned.NewIssuer(t).For(t, "127.0.0.1")
-	check(t, os.WriteFile(filepath.Join(s.Dir, "cert.pem"), issued.Full(), 0o600))
-	check(t, os.WriteFile(filepath.Join(s.Dir, "key.pem"), issued.Key, 0o600))
-	check(t, os.WriteFile(s.revoked.CA, issued.Full(), 0o600))
+	kit.Check(t, os.WriteFile(filepath.Join(s.Dir, "cert.pem"), issued.Full(), 0o600))
+	kit.Check(t, os.WriteFile(filepath.Join(s.Dir, "key.pem"), issued.Key, 0o600))
+	kit.Check(t, os.WriteFile(s.revoked.CA, issued.Full(), 0o600))
 	reconfigure(t, s.Agent, "\nservices:", "\ntls: {certificate: cert.pem, key: key.pem}\nservices:")
 	s.follower.run(t, 0, "status")
 	return s
@@ -68,7 +68,7 @@ func TestUpgradeInPlaceWithGrantsAndAnEndorsedCertificate(t *testing.T) {
 	each(t, live, func(t *testing.T, r release) {
 		program, replace := installed(t, r.program(t))
 		s := r.startEndorsed(t, program)
-		grants := asJSON(t, must(s.Control.Grants(t.Context()))(t))
+		grants := asJSON(t, kit.Must(s.Control.Grants(t.Context()))(t))
 		notes := map[string]any{}
 		for _, name := range []string{"name.json", "gateway.json", "recorded-config.json"} {
 			notes[name] = readJSON(t, s.State(), name)
@@ -84,16 +84,16 @@ func TestUpgradeInPlaceWithGrantsAndAnEndorsedCertificate(t *testing.T) {
 		s.MustCurfew(t, "upgrade")
 
 		probe.MustWork(t, s.standing)
-		keeps(t, "grants", grants, asJSON(t, must(s.Control.Grants(t.Context()))(t)), "until", "left_seconds")
+		keeps(t, "grants", grants, asJSON(t, kit.Must(s.Control.Grants(t.Context()))(t)), "until", "left_seconds")
 		for name, before := range notes {
 			keeps(t, name, before, readJSON(t, s.State(), name))
 		}
-		check(t, contains(s.MustCurfew(t, "audit", "-o", "json").Stdout, "sessions.idle_counts"))
+		kit.Check(t, contains(s.MustCurfew(t, "audit", "-o", "json").Stdout, "sessions.idle_counts"))
 		if now := ruleRecords(); recorded == 0 || now != recorded {
 			t.Errorf("the trail has the rule %d times, and had it %d times", now, recorded)
 		}
 		_, err := s.connect(t, s.revoked)
-		check(t, contains(fmt.Sprint(err), "access denied"))
+		kit.Check(t, contains(fmt.Sprint(err), "access denied"))
 
 		s.follower.Program = harness.Binary(t)
 		s.behind[0].Program = harness.Binary(t)
@@ -111,13 +111,13 @@ func (r release) recordEndorsed(t *testing.T) string {
 	s := r.startEndorsed(t, r.program(t))
 	dir := t.TempDir()
 
-	info := must(openClient(t, s.follower.home()).Info(t.Context()))(t)
-	check(t, os.WriteFile(filepath.Join(dir, "endorsement"), []byte(info.Endorsements[0]), 0o600))
-	check(t, os.WriteFile(filepath.Join(dir, "grant.json"), must(json.Marshal(s.grant))(t), 0o600))
+	info := kit.Must(openClient(t, s.follower.home()).Info(t.Context()))(t)
+	kit.Check(t, os.WriteFile(filepath.Join(dir, "endorsement"), []byte(info.Endorsements[0]), 0o600))
+	kit.Check(t, os.WriteFile(filepath.Join(dir, "grant.json"), kit.Must(json.Marshal(s.grant))(t), 0o600))
 
 	s.Stop(t)
-	must(tool(s.Dir, "cp", "-r", "state", dir))(t)
-	check(t, os.CopyFS(filepath.Join(dir, "client"), os.DirFS(s.follower.home())))
+	kit.Must(tool(s.Dir, "cp", "-r", "state", dir))(t)
+	kit.Check(t, os.CopyFS(filepath.Join(dir, "client"), os.DirFS(s.follower.home())))
 	return dir
 }
 
@@ -131,14 +131,14 @@ func TestStoredGrantsAndEndorsement(t *testing.T) {
 		_, bootID := entries(t, state)
 		disk := openStore(t, state, bootID)
 		defer disk.Close()
-		grants := slices.DeleteFunc(must(disk.LoadCutoffs())(t), func(c session.Cutoff) bool { return !c.IsGrant() })
+		grants := slices.DeleteFunc(kit.Must(disk.LoadCutoffs())(t), func(c session.Cutoff) bool { return !c.IsGrant() })
 		if len(grants) != 2 {
 			t.Errorf("want two grants: %+v", grants)
 		}
 
 		var grant api.Grant
-		check(t, json.Unmarshal([]byte(readText(t, filepath.Join(sample, "grant.json"))), &grant))
-		signed := must(endorsement.Parse(readText(t, filepath.Join(sample, "endorsement")), grant.Created))(t)
+		kit.Check(t, json.Unmarshal([]byte(readText(t, filepath.Join(sample, "grant.json"))), &grant))
+		signed := kit.Must(endorsement.Parse(readText(t, filepath.Join(sample, "endorsement")), grant.Created))(t)
 
 		user := openClient(t, filepath.Join(sample, "client"))
 		keeps(t, "agent", readJSON(t, user.Store.Path("agent.json")),

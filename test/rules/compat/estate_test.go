@@ -37,7 +37,7 @@ func (c *connector) start(t *testing.T, program string, args ...string) {
 }
 
 func (c *connector) kill(t *testing.T) {
-	check(t, c.Cmd.Process.Kill())
+	kit.Check(t, c.Cmd.Process.Kill())
 	<-c.Exited()
 }
 
@@ -59,12 +59,12 @@ func shellYAML(authority string) string {
 func startEstate(t *testing.T, agent, dialing string) *estate {
 	redis := peers.SecureRedis(t).Addr
 	password := filepath.Join(t.TempDir(), "password")
-	check(t, os.WriteFile(password, []byte(peers.Alice.Password), 0o600))
+	kit.Check(t, os.WriteFile(password, []byte(peers.Alice.Password), 0o600))
 	cache := fmt.Sprintf("  - {name: cache, protocol: redis, upstream: %q, connectors: {env: prod}, allow: 'true', "+
 		"accounts: [{name: default, allow: 'true', password_file: %q}]}\n", redis, password)
 
 	e := &estate{authority: filepath.Join(t.TempDir(), "shell.authority")}
-	check(t, exec.Command(agent, "authority", "create", e.authority).Run())
+	kit.Check(t, exec.Command(agent, "authority", "create", e.authority).Run())
 	e.site = startSite(t, harness.Config{Program: agent, Extra: harness.OwnCluster(t),
 		Services: cache + shellYAML(e.authority)})
 
@@ -93,7 +93,7 @@ func (e *estate) addHost(t *testing.T, program string) *harness.Agent {
 func awaitRecord(t *testing.T, at, of *harness.Agent) {
 	t.Helper()
 	harness.Eventually(t, "the record of a member", func() error {
-		return contains(fmt.Sprint(must(at.Control.Services(t.Context()))(t)), of.Name)
+		return contains(fmt.Sprint(kit.Must(at.Control.Services(t.Context()))(t)), of.Name)
 	})
 }
 
@@ -110,9 +110,9 @@ func (d *desk) listen(t *testing.T, args ...string) (dial func() net.Conn) {
 			return conn
 		}
 
-		check(t, err)
+		kit.Check(t, err)
 		t.Cleanup(func() { conn.Close() })
-		check(t, conn.SetDeadline(time.Now().Add(harness.Timeout)))
+		kit.Check(t, conn.SetDeadline(time.Now().Add(harness.Timeout)))
 		return conn
 	}
 }
@@ -142,14 +142,14 @@ func mustBeLoggedOut(t *testing.T, conn net.Conn) {
 func (d *desk) signer(t *testing.T) string {
 	t.Helper()
 	d.run(t, 0, "ssh-certificate", "shell")
-	files := must(filepath.Glob(filepath.Join(d.home(), "*", "*", "shell*-cert.pub")))(t)
+	files := kit.Must(filepath.Glob(filepath.Join(d.home(), "*", "*", "shell*-cert.pub")))(t)
 	if len(files) != 1 {
 		t.Fatalf("certificates: %v", files)
 	}
 
-	key, _, _, _, err := ssh.ParseAuthorizedKey(must(os.ReadFile(files[0]))(t))
-	check(t, err)
-	check(t, os.Remove(files[0]))
+	key, _, _, _, err := ssh.ParseAuthorizedKey(kit.Must(os.ReadFile(files[0]))(t))
+	kit.Check(t, err)
+	kit.Check(t, os.Remove(files[0]))
 	return string(ssh.MarshalAuthorizedKey(key.(*ssh.Certificate).SignatureKey))
 }
 
@@ -164,7 +164,7 @@ func TestUpgradeInPlaceWithAccountsConnectorsAndRecords(t *testing.T) {
 		d.login(t)
 		dialCache := d.listen(t, "cache.web1")
 		cache := dialCache()
-		check(t, loggedIn(cache))
+		kit.Check(t, loggedIn(cache))
 		own := d.listen(t, "own."+host.Name)()
 		probe.MustWork(t, own)
 		signer := d.signer(t)
@@ -172,11 +172,11 @@ func TestUpgradeInPlaceWithAccountsConnectorsAndRecords(t *testing.T) {
 		replace(harness.Binary(t))
 		e.MustCurfew(t, "upgrade")
 
-		check(t, loggedIn(cache))
+		kit.Check(t, loggedIn(cache))
 		probe.MustWork(t, own)
 		probe.MustWork(t, d.listen(t, "own."+host.Name)())
 		later := dialCache()
-		check(t, loggedIn(later))
+		kit.Check(t, loggedIn(later))
 		if now := d.signer(t); now != signer {
 			t.Errorf("the authority is %s, and was %s", now, signer)
 		}
@@ -206,7 +206,7 @@ func TestNewConnectorAndClientAtAnOldAgent(t *testing.T) {
 		d := newDesk(t, harness.Binary(t), e.site)
 		d.login(t)
 		cache := d.listen(t, "cache.web1")()
-		check(t, loggedIn(cache))
+		kit.Check(t, loggedIn(cache))
 		d.signer(t)
 
 		e.MustCurfew(t, "kill", "--subject", subject)

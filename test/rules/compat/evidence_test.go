@@ -22,7 +22,7 @@ import (
 
 // startWithStatement starts a site that lists a statement of the user "batch". Its server neither answers nor closes.
 func startWithStatement(t *testing.T, c harness.Config) *site {
-	server := must(net.Listen("tcp", "127.0.0.1:0"))(t)
+	server := kit.Must(net.Listen("tcp", "127.0.0.1:0"))(t)
 	begun := make(chan struct{}, 1)
 	peers.Serve(t, server, func(conn net.Conn) {
 		if _, err := conn.Read(make([]byte, 1)); err == nil && len(begun) == 0 {
@@ -34,10 +34,10 @@ func startWithStatement(t *testing.T, c harness.Config) *site {
 	c.Services += fmt.Sprintf("  - {name: busy, protocol: redis, upstream: %q, allow: 'true'}\n", server.Addr())
 	s := startSite(t, c)
 	_, files := s.CreateSession(t, "batch", time.Hour)
-	conn := must(tls.Dial("tcp", s.Gateway, files.TLS(t, "busy")))(t)
+	conn := kit.Must(tls.Dial("tcp", s.Gateway, files.TLS(t, "busy")))(t)
 	defer conn.Close()
 
-	must(io.WriteString(conn, "*3\r\n$4\r\nEVAL\r\n$4\r\nslow\r\n$1\r\n0\r\n"))(t)
+	kit.Must(io.WriteString(conn, "*3\r\n$4\r\nEVAL\r\n$4\r\nslow\r\n$1\r\n0\r\n"))(t)
 	kit.Eventually(t, "the statement", func() bool { return len(begun) > 0 })
 	listedStatement(t, s.Agent)
 	return s
@@ -55,7 +55,7 @@ func listedStatement(t *testing.T, a *harness.Agent) any {
 
 func lastDrill(t *testing.T, a *harness.Agent) any {
 	t.Helper()
-	last := must(a.Control.Status(t.Context()))(t).Drill
+	last := kit.Must(a.Control.Status(t.Context()))(t).Drill
 	if last == nil {
 		t.Fatal("the agent knows of no drill")
 	}
@@ -70,11 +70,11 @@ func (r release) recordEvidence(t *testing.T) string {
 	dir := t.TempDir()
 	listed := map[string]any{"statement.json": listedStatement(t, s.Agent), "drill.json": lastDrill(t, s.Agent)}
 	for name, value := range listed {
-		check(t, os.WriteFile(filepath.Join(dir, name), must(json.Marshal(value))(t), 0o600))
+		kit.Check(t, os.WriteFile(filepath.Join(dir, name), kit.Must(json.Marshal(value))(t), 0o600))
 	}
 
 	s.Stop(t)
-	must(tool(s.Dir, "cp", "-r", "state", "state.mark", dir))(t)
+	kit.Must(tool(s.Dir, "cp", "-r", "state", "state.mark", dir))(t)
 	return dir
 }
 
@@ -83,10 +83,10 @@ func TestStoredStatementAndDrill(t *testing.T) {
 		sample := filepath.Join(r.sample(t), "evidence")
 
 		// A statement expires after an hour, so the copy gets a new end.
-		file := must(filepath.Glob(filepath.Join(sample, "state", "statements", "*.json")))(t)[0]
+		file := kit.Must(filepath.Glob(filepath.Join(sample, "state", "statements", "*.json")))(t)[0]
 		until := fmt.Sprintf(`"until":%q`, time.Now().Add(time.Hour).Format(time.RFC3339))
 		renewed := regexp.MustCompile(`"until":"[^"]+"`).ReplaceAllString(readText(t, file), until)
-		check(t, os.WriteFile(file, []byte(renewed), 0o600))
+		kit.Check(t, os.WriteFile(file, []byte(renewed), 0o600))
 
 		a := harness.Start(t, harness.Config{Services: serviceYAML("other", "127.0.0.1:9")})
 		restartWithState(t, a, sample)
@@ -111,8 +111,8 @@ func TestUpgradeInPlaceWithAStatementADeadlineAndADrill(t *testing.T) {
 		first := time.Now().Add(85 * time.Second).Format(time.RFC3339)
 		reconfigure(t, s.Agent, never, first)
 		_, files := s.CreateSession(t, subject, time.Hour)
-		office := must(handshake(t, must(net.Dial("tcp", s.Gateway))(t), files.TLS(t, "office")))(t)
-		other := must(s.connect(t, files))(t)
+		office := kit.Must(handshake(t, kit.Must(net.Dial("tcp", s.Gateway))(t), files.TLS(t, "office")))(t)
+		other := kit.Must(s.connect(t, files))(t)
 
 		replace(harness.Binary(t))
 		s.MustCurfew(t, "upgrade")
@@ -125,7 +125,7 @@ func TestUpgradeInPlaceWithAStatementADeadlineAndADrill(t *testing.T) {
 		closing := time.Now().Add(time.Second)
 		reconfigure(t, s.Agent, first, closing.Format(time.RFC3339Nano))
 		err := probe.MustEnd(t, office)
-		check(t, contains(fmt.Sprint(err), "access denied"))
+		kit.Check(t, contains(fmt.Sprint(err), "access denied"))
 		if early := time.Until(closing); early > time.Millisecond {
 			t.Errorf("the connection has ended %v too early", early)
 		}

@@ -21,23 +21,23 @@ func TestStateAtTheOldDefaultPlace(t *testing.T) {
 	kit.Long(t)
 	t.Parallel()
 	varLib := t.TempDir()
-	check(t, os.Chmod(varLib, 0o755))
+	kit.Check(t, os.Chmod(varLib, 0o755))
 	s := startSite(t, harness.Config{Program: first.program(t), DefaultState: true,
 		Wrapper: []string{"unshare", "--mount", "sh", "-c", `mount --bind "$0" /var/lib && exec "$@"`, varLib}})
 	d, killed := s.use(t, first)
 	s.Stop(t)
 	old := filepath.Join(varLib, "curfew")
-	check(t, exec.Command("chown", "-R", "0:0", old).Run()) // as systemd does
+	kit.Check(t, exec.Command("chown", "-R", "0:0", old).Run()) // as systemd does
 	for range 2 {
-		check(t, os.Chmod(old, 0o700)) // as the unit of that release does
+		kit.Check(t, os.Chmod(old, 0o700)) // as the unit of that release does
 		restart(t, s.Agent, harness.Binary(t))
-		must(s.connect(t, d.Credentials(t)))(t).Close()
+		kit.Must(s.connect(t, d.Credentials(t)))(t).Close()
 		if _, err := s.connect(t, killed); !probe.IsEnd(t, err) {
 			t.Error("a killed session is back")
 		}
 		s.Stop(t)
 	}
-	if left := must(os.ReadDir(old))(t); len(left) != 3 {
+	if left := kit.Must(os.ReadDir(old))(t); len(left) != 3 {
 		t.Errorf("%v, want only audit, state and state.mark", left)
 	}
 }
@@ -50,7 +50,7 @@ func TestFirstCertificateDoesNotComeBack(t *testing.T) {
 	restart(t, s.Agent, releases[1].program(t))
 	_, files := s.CreateSession(t, subject, time.Hour)
 	restart(t, s.Agent, harness.Binary(t))
-	must(s.connect(t, files))(t)
+	kit.Must(s.connect(t, files))(t)
 }
 
 // The stored sample needs no git history.
@@ -59,20 +59,20 @@ func TestFirstCertificateStaysUntilItIsDeleted(t *testing.T) {
 	t.Parallel()
 	s := startSite(t, harness.Config{URL: "https://renamed.localhost:8443"})
 	s.Stop(t)
-	check(t, os.RemoveAll(s.State()))
-	check(t, os.Rename(filepath.Join(first.sample(t), "single"), s.State()))
-	check(t, exec.Command("chown", "-R", "nobody", s.State()).Run())
+	kit.Check(t, os.RemoveAll(s.State()))
+	kit.Check(t, os.Rename(filepath.Join(first.sample(t), "single"), s.State()))
+	kit.Check(t, exec.Command("chown", "-R", "nobody", s.State()).Run())
 	s.Run(t)
 	_, files := s.CreateSession(t, subject, time.Hour)
 	files.CA = filepath.Join(s.State(), "agent-cert.pem")
-	must(s.connect(t, files))(t)
-	check(t, contains(fmt.Sprint(must(s.Control.Status(t.Context()))(t).Problems), "not valid for renamed.localhost"))
+	kit.Must(s.connect(t, files))(t)
+	kit.Check(t, contains(fmt.Sprint(kit.Must(s.Control.Status(t.Context()))(t).Problems), "not valid for renamed.localhost"))
 
-	check(t, os.Remove(filepath.Join(s.State(), "agent-key.pem")))
+	kit.Check(t, os.Remove(filepath.Join(s.State(), "agent-key.pem")))
 	restart(t, s.Agent, s.Program)
 	if _, err := s.connect(t, files); !errors.As(err, new(x509.UnknownAuthorityError)) {
 		t.Errorf("the gateway has the old certificate: %v", err)
 	}
 	_, files = s.CreateSession(t, subject, time.Hour)
-	must(s.connect(t, files))(t)
+	kit.Must(s.connect(t, files))(t)
 }

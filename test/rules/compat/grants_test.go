@@ -19,9 +19,9 @@ import (
 
 // requireGrant makes the service echo of a node need the grant prod.
 func requireGrant(t *testing.T, n *harness.Agent) {
-	config := must(os.ReadFile(n.ConfigPath()))(t)
+	config := kit.Must(os.ReadFile(n.ConfigPath()))(t)
 	config = bytes.Replace(config, []byte("allow: 'true'"), []byte(`allow: '"prod" in grants'`), 1)
-	check(t, os.WriteFile(n.ConfigPath(), append(config, "grants: [{name: prod, max: 1h}]\n"...), 0o600))
+	kit.Check(t, os.WriteFile(n.ConfigPath(), append(config, "grants: [{name: prod, max: 1h}]\n"...), 0o600))
 	n.MustCurfew(t, "reload")
 }
 
@@ -35,7 +35,7 @@ func TestUpgradeDoubtsEarlierAddressesFromEntra(t *testing.T) {
 			reconfigure(t, s.Agent, "client_id:", fmt.Sprintf("profile: entra, trust_unverified_email: %t, client_id:", trusts))
 			d := newDesk(t, r.program(t), s)
 			d.login(t)
-			conn := must(s.connect(t, d.Credentials(t)))(t)
+			conn := kit.Must(s.connect(t, d.Credentials(t)))(t)
 
 			replace(harness.Binary(t))
 			s.MustCurfew(t, "upgrade")

@@ -22,8 +22,8 @@ import (
 // installed returns the path of a link to a program, and a function that replaces it as a package would.
 func installed(t *testing.T, program string) (path string, replace func(program string)) {
 	path = filepath.Join(t.TempDir(), "curfew")
-	check(t, os.Symlink(program, path))
-	return path, func(program string) { check(t, errors.Join(os.Remove(path), os.Symlink(program, path))) }
+	kit.Check(t, os.Symlink(program, path))
+	return path, func(program string) { kit.Check(t, errors.Join(os.Remove(path), os.Symlink(program, path))) }
 }
 
 // The release's proxy process goes on relaying, and asks the tree's about each decision.
@@ -34,14 +34,14 @@ func TestUpgradeInPlaceCutsNothing(t *testing.T) {
 		s := startSite(t, harness.Config{Program: program})
 		working, waiting := newDesk(t, r.program(t), s), newDesk(t, r.program(t), s)
 		working.login(t)
-		conns := []net.Conn{must(s.connect(t, working.Credentials(t)))(t), working.localPort(t, "connect", "echo")}
+		conns := []net.Conn{kit.Must(s.connect(t, working.Credentials(t)))(t), working.localPort(t, "connect", "echo")}
 		s.MustCurfew(t, "lock", "--subject", "mallory", "--reason", "has left")
 		finishSignIn := waiting.beginSignIn(t, "login", s.Gateway, "--accept-new")
 		locks := s.MustCurfew(t, "locks", "-o", "json").Stdout
 
 		replace(harness.Binary(t))
 		s.MustCurfew(t, "upgrade", "--run", filepath.Join(s.Dir, "run"))
-		status := must(s.Control.Status(t.Context()))(t)
+		status := kit.Must(s.Control.Status(t.Context()))(t)
 		if status.Version == r.String() || len(status.OldProcesses) != 1 || status.Connections != len(conns) {
 			t.Fatalf("after the upgrade: %+v", status)
 		}
@@ -50,17 +50,17 @@ func TestUpgradeInPlaceCutsNothing(t *testing.T) {
 		}
 		keeps(t, "locks", decode(t, []byte(locks)), decode(t, []byte(s.MustCurfew(t, "locks", "-o", "json").Stdout)))
 		create := s.Curfew(t, "sessions", "create", "--subject", "mallory", "--out", t.TempDir())
-		check(t, contains(create.Stderr, "a lock applies"))
+		kit.Check(t, contains(create.Stderr, "a lock applies"))
 		finishSignIn()
-		conns = append(conns, must(s.connect(t, waiting.Credentials(t)))(t))
+		conns = append(conns, kit.Must(s.connect(t, waiting.Credentials(t)))(t))
 
-		oldest := must(s.Control.Connections(t.Context(), control.ConnectionFilter{}))(t)[0]
+		oldest := kit.Must(s.Control.Connections(t.Context(), control.ConnectionFilter{}))(t)[0]
 		s.Program = harness.Binary(t)
 		s.MustCurfew(t, "kill", "--connection", fmt.Sprint(oldest.ID))
 		probe.MustBeCut(t, conns[0])
 		conns = conns[1:]
 		kit.Eventually(t, "the old process to release it", func() bool {
-			return must(s.Control.Status(t.Context()))(t).Connections == len(conns)
+			return kit.Must(s.Control.Status(t.Context()))(t).Connections == len(conns)
 		})
 
 		kill, result := s.KillJSON(t, "--subject", subject)
@@ -90,20 +90,20 @@ admins: [{allow: '"security" in identity.groups', roles: [view, kill]}]`
 // complaints returns the warnings of all nodes about their cluster, which include differences between their settings.
 func complaints(t *testing.T, c *harness.Cluster) (list []string) {
 	for _, n := range c.Nodes {
-		list = append(list, must(n.Control.Nodes(t.Context()))(t).Warnings...)
+		list = append(list, kit.Must(n.Control.Nodes(t.Context()))(t).Warnings...)
 	}
 	return list
 }
 
 // awaitVersion waits until all nodes know which release a node runs, and have its lease, which names its latest record.
 func awaitVersion(t *testing.T, c *harness.Cluster, upgraded *harness.Node) {
-	version := must(upgraded.Control.Status(t.Context()))(t).Version
+	version := kit.Must(upgraded.Control.Status(t.Context()))(t).Version
 	isCurrent := func(x api.NodeInfo) bool {
 		return x.Name == upgraded.Name && x.Version == version && (x.Self || x.Leased)
 	}
 	for _, n := range c.Nodes {
 		kit.Eventually(t, "the new record at "+n.Name, func() bool {
-			return slices.ContainsFunc(must(n.Control.Nodes(t.Context()))(t).Nodes, isCurrent)
+			return slices.ContainsFunc(kit.Must(n.Control.Nodes(t.Context()))(t).Nodes, isCurrent)
 		})
 	}
 }
@@ -121,7 +121,7 @@ func TestRollingUpgradeInPlace(t *testing.T) {
 		_, files := c.Nodes[0].CreateSession(t, subject, time.Hour)
 		var conns []net.Conn
 		for _, n := range c.Nodes {
-			conns = append(conns, must(connectAt(t, n, files))(t))
+			conns = append(conns, kit.Must(connectAt(t, n, files))(t))
 		}
 
 		for i, n := range c.Nodes {

@@ -25,8 +25,8 @@ import (
 // snapshot returns the mode and the hash of each file at or below a path.
 func snapshot(t *testing.T, root string) map[string]string {
 	files := map[string]string{}
-	check(t, filepath.Walk(root, func(path string, info fs.FileInfo, err error) error {
-		check(t, err)
+	kit.Check(t, filepath.Walk(root, func(path string, info fs.FileInfo, err error) error {
+		kit.Check(t, err)
 		content, _ := os.ReadFile(path) // a directory has none
 		files[path] = fmt.Sprintf("%v %x", info.Mode(), sha256.Sum256(content))
 		return nil
@@ -43,7 +43,7 @@ func (d *desk) refuses(t *testing.T, path, message string, commands ...[]string)
 		if args[0] == "kill" {
 			code = 3 // something may be left
 		}
-		check(t, contains(d.run(t, code, args...).Stderr, message))
+		kit.Check(t, contains(d.run(t, code, args...).Stderr, message))
 		if after := snapshot(t, path); !maps.Equal(before, after) {
 			t.Fatalf("%v has changed files from\n%v to\n%v", args, before, after)
 		}
@@ -67,18 +67,18 @@ func TestNewerFormatsAreRefusedUntouched(t *testing.T) {
 		},
 	} {
 		t.Run(filepath.Base(file), func(t *testing.T) {
-			defer os.WriteFile(file, must(os.ReadFile(file))(t), 0)
-			check(t, os.WriteFile(file, []byte("99\n"), 0))
+			defer os.WriteFile(file, kit.Must(os.ReadFile(file))(t), 0)
+			kit.Check(t, os.WriteFile(file, []byte("99\n"), 0))
 			d.refuses(t, filepath.Dir(file), "a newer Curfew has written it", commands...)
-			check(t, os.WriteFile(file, []byte("two\n"), 0))
+			kit.Check(t, os.WriteFile(file, []byte("two\n"), 0))
 			d.refuses(t, file, file+" has no version number", commands[0])
 		})
 	}
-	db := must(bbolt.Open(s.State()+"/sessions.db", 0, nil))(t)
-	check(t, db.Update(func(tx *bbolt.Tx) error {
+	db := kit.Must(bbolt.Open(s.State()+"/sessions.db", 0, nil))(t)
+	kit.Check(t, db.Update(func(tx *bbolt.Tx) error {
 		return tx.Bucket([]byte("meta")).Put([]byte("format"), []byte("curfew-sessions-99"))
 	}))
-	check(t, db.Close())
+	kit.Check(t, db.Close())
 	d.refuses(t, s.State(), "use the version that wrote it", agent)
 }
 
@@ -97,7 +97,7 @@ func TestNewerAPIIsRefused(t *testing.T) {
 func TestNewerJoinTokenIsRefused(t *testing.T) {
 	kit.Long(t)
 	_, err := pki.ParseToken("curfew-join-2.e30")
-	check(t, contains(fmt.Sprint(err), "version 2, from a newer Curfew"))
+	kit.Check(t, contains(fmt.Sprint(err), "version 2, from a newer Curfew"))
 }
 
 func TestNewerMessagesOfUpAreRefused(t *testing.T) {
@@ -107,15 +107,15 @@ func TestNewerMessagesOfUpAreRefused(t *testing.T) {
 	d.login(t)
 	d.localPort(t, "up", "--foreground")
 	socket := filepath.Join(d.home(), "up.sock")
-	conn := must(net.Dial("unix", socket))(t)
+	conn := kit.Must(net.Dial("unix", socket))(t)
 	defer conn.Close()
-	must(fmt.Fprintln(conn, "describe-2"))(t)
-	check(t, contains(string(must(io.ReadAll(conn))(t)), "newer Curfew"))
+	kit.Must(fmt.Fprintln(conn, "describe-2"))(t)
+	kit.Check(t, contains(string(kit.Must(io.ReadAll(conn))(t)), "newer Curfew"))
 
-	check(t, os.Remove(socket))
-	peers.Serve(t, must(net.Listen("unix", socket))(t), func(c net.Conn) {
+	kit.Check(t, os.Remove(socket))
+	peers.Serve(t, kit.Must(net.Listen("unix", socket))(t), func(c net.Conn) {
 		fmt.Fscanln(c, new(string))
 		fmt.Fprintln(c, `{"version": 2, "services": []}`)
 	})
-	check(t, contains(d.run(t, 1, "up").Stderr, "messages of version 2"))
+	kit.Check(t, contains(d.run(t, 1, "up").Stderr, "messages of version 2"))
 }

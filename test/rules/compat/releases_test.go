@@ -104,7 +104,7 @@ func check(t *testing.T, err error) {
 func must[T any](value T, err error) func(*testing.T) T {
 	return func(t *testing.T) T {
 		t.Helper()
-		check(t, err)
+		kit.Check(t, err)
 		return value
 	}
 }

@@ -15,6 +15,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/curfew-proxy/curfew/test/kit"
 	"github.com/curfew-proxy/curfew/test/kit/harness"
 	"github.com/curfew-proxy/curfew/test/kit/peers"
 )
@@ -24,7 +25,7 @@ var update = flag.Bool("update", false, "add what is new to the lists in testdat
 // sample unpacks what the release has stored. README.md lists the directories.
 func (r release) sample(t *testing.T) string {
 	t.Helper()
-	archive := must(zip.OpenReader(r.samplePath()))(t)
+	archive := kit.Must(zip.OpenReader(r.samplePath()))(t)
 	defer archive.Close()
 	return unpack(t, archive)
 }
@@ -37,8 +38,8 @@ func copyDir(t *testing.T, dir string) string { return unpack(t, os.DirFS(dir)) 
 func unpack(t *testing.T, files fs.FS) string {
 	t.Helper()
 	dir := t.TempDir()
-	check(t, os.CopyFS(dir, files))
-	check(t, filepath.WalkDir(dir, func(path string, d fs.DirEntry, err error) error {
+	kit.Check(t, os.CopyFS(dir, files))
+	kit.Check(t, filepath.WalkDir(dir, func(path string, d fs.DirEntry, err error) error {
 		if err == nil && d.IsDir() {
 			return os.Chmod(path, 0o700)
 		}
@@ -103,19 +104,19 @@ func (r release) record(t *testing.T) {
 	}
 	all := t.TempDir()
 	for name, dir := range dirs {
-		check(t, os.CopyFS(filepath.Join(all, name), os.DirFS(dir)))
+		kit.Check(t, os.CopyFS(filepath.Join(all, name), os.DirFS(dir)))
 	}
-	file := must(os.Create(r.samplePath()))(t)
+	file := kit.Must(os.Create(r.samplePath()))(t)
 	archive := zip.NewWriter(file)
-	check(t, archive.AddFS(os.DirFS(all)))
-	check(t, archive.Close())
-	check(t, file.Close())
+	kit.Check(t, archive.AddFS(os.DirFS(all)))
+	kit.Check(t, archive.Close())
+	kit.Check(t, file.Close())
 }
 
 // recordAddresses returns what the release installs in /etc. It runs in namespaces with their own /etc, /run and rules.
 func (r release) recordAddresses(t *testing.T) string {
 	etc := t.TempDir()
-	check(t, os.WriteFile(filepath.Join(etc, "hosts"), []byte("127.0.0.1 localhost\n"), 0o644))
+	kit.Check(t, os.WriteFile(filepath.Join(etc, "hosts"), []byte("127.0.0.1 localhost\n"), 0o644))
 
 	const script = `mount --bind "$1" /etc; mount -t tmpfs run /run; ip link set lo up; "$0" addresses --apply --user 1000`
 	cmd := exec.Command("unshare", "--mount", "--net", "sh", "-ec", script, r.program(t), etc)

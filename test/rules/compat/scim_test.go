@@ -10,6 +10,7 @@ import (
 	"path/filepath"
 	"testing"
 
+	"github.com/curfew-proxy/curfew/test/kit"
 	"github.com/curfew-proxy/curfew/test/kit/harness"
 )
 
@@ -18,7 +19,7 @@ const scimSecret = "0123456789abcdef0123456789abcdef"
 // scimYAML configures the SCIM client "hr", for users who sign in with an issuer's tokens.
 func scimYAML(t *testing.T, issuer *harness.Issuer) string {
 	secret := filepath.Join(t.TempDir(), "secret")
-	check(t, os.WriteFile(secret, []byte(scimSecret), 0o600))
+	kit.Check(t, os.WriteFile(secret, []byte(scimSecret), 0o600))
 
 	return issuer.YAML() +
 		fmt.Sprintf("scim: [{name: hr, issuer: %q, token_file: %q, user_name: subject}]", issuer.URL, secret)

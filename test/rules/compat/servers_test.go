@@ -18,7 +18,7 @@ import (
 
 // greeter starts a server that says a word.
 func greeter(t *testing.T, word string) string {
-	l := must(net.Listen("tcp", "127.0.0.1:0"))(t)
+	l := kit.Must(net.Listen("tcp", "127.0.0.1:0"))(t)
 	peers.Serve(t, l, func(c net.Conn) { fmt.Fprint(c, word) })
 	return l.Addr().String()
 }
@@ -66,7 +66,7 @@ func TestUserOfStagingNeverReachesProduction(t *testing.T) {
 		staging.MustCurfew(t, "drain")
 		hears(t, moved(), "staging")
 		_, port := d.start(t, `\bdb\s\D*(127\.0\.0\.1:\d+)\D`, "up", "--foreground")
-		hears(t, must(net.Dial("tcp", port))(t), "staging")
+		hears(t, kit.Must(net.Dial("tcp", port))(t), "staging")
 		for _, dial := range db {
 			hears(t, dial(), "staging")
 		}
@@ -84,8 +84,8 @@ func TestUserOfStagingNeverReachesProduction(t *testing.T) {
 		}
 
 		production.MustCurfew(t, "cluster", "remove", staging.Name)
-		check(t, contains(d.run(t, 1, "connect", "--stdio", "db").Stderr, "another server than before"))
-		check(t, contains(d.run(t, 0, "connect", "--stdio", "shared").Stdout, "shared"))
+		kit.Check(t, contains(d.run(t, 1, "connect", "--stdio", "db").Stderr, "another server than before"))
+		kit.Check(t, contains(d.run(t, 0, "connect", "--stdio", "shared").Stdout, "shared"))
 	})
 }
 
@@ -106,7 +106,7 @@ func TestUpgradeNamesServicesWithDifferentUpstreams(t *testing.T) {
 		replace(harness.Binary(t))
 		for _, command := range []string{"upgrade", "services", "status"} {
 			result := staging.Curfew(t, command)
-			check(t, contains(result.Stdout+result.Stderr, "service db: clients do not fail over"))
+			kit.Check(t, contains(result.Stdout+result.Stderr, "service db: clients do not fail over"))
 		}
 		hears(t, db(), "staging")
 	})
@@ -116,7 +116,7 @@ func TestUpgradeNamesServicesWithDifferentUpstreams(t *testing.T) {
 func reconfigure(t *testing.T, node *harness.Agent, from, to string) {
 	t.Helper()
 	config := strings.Replace(readText(t, node.ConfigPath()), from, to, 1)
-	check(t, os.WriteFile(node.ConfigPath(), []byte(config), 0o600))
+	kit.Check(t, os.WriteFile(node.ConfigPath(), []byte(config), 0o600))
 	node.MustCurfew(t, "reload")
 }
 
@@ -141,7 +141,7 @@ func TestTunnelStaysWithStagingWhenAReplicaChanges(t *testing.T) {
 	db := d.listen(t, "db")
 	reconfigure(t, first, atStaging, greeter(t, "production"))
 	hears(t, db(), "staging")
-	check(t, contains(d.run(t, 0, "connect", "--stdio", "db").Stdout, "staging"))
+	kit.Check(t, contains(d.run(t, 0, "connect", "--stdio", "db").Stdout, "staging"))
 
 	// A change at the last node of a server costs no connection.
 	reconfigure(t, second, atStaging, greeter(t, "moved"))
@@ -169,21 +169,21 @@ func TestUserChoosesWhenStagingGetsOrLosesItsService(t *testing.T) {
 	reconfigure(t, staging.Agent, "name: spare,", "name: db,")
 	refusal := d.run(t, 1, connect...).Stderr
 	for _, want := range []string{"db." + staging.Name, "db." + production.Name, remedy} {
-		check(t, contains(refusal, want))
+		kit.Check(t, contains(refusal, want))
 	}
 	hears(t, db(), "")
 
 	printedLogin := strings.Fields(regexp.MustCompile("login [^`]+").FindString(refusal))
 	d.signIn(t, printedLogin...)
-	check(t, contains(d.run(t, 0, connect...).Stdout, "staging"))
+	kit.Check(t, contains(d.run(t, 0, connect...).Stdout, "staging"))
 
 	up, port := d.start(t, `\bdb is at (127\.0\.0\.1:\d+)\D`, "up", "--foreground")
 	reconfigure(t, staging.Agent, "name: db,", "name: spare,")
-	hears(t, must(net.Dial("tcp", port))(t), "")
+	hears(t, kit.Must(net.Dial("tcp", port))(t), "")
 	for _, want := range []string{"no longer offered by " + staging.Name, remedy} {
 		harness.Eventually(t, "the reason", func() error { return contains(up.Output(), want) })
 	}
 
 	d.signIn(t, printedLogin...)
-	check(t, contains(d.run(t, 0, connect...).Stdout, "production"))
+	kit.Check(t, contains(d.run(t, 0, connect...).Stdout, "production"))
 }

@@ -19,6 +19,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/curfew-proxy/curfew/test/kit"
 	"github.com/curfew-proxy/curfew/test/kit/fakeprovider"
 	"github.com/curfew-proxy/curfew/test/kit/harness"
 	"github.com/curfew-proxy/curfew/test/kit/peers"
@@ -91,7 +92,7 @@ func (s *site) logOutAtProvider(t *testing.T, user string) {
 // connect opens a connection as psql would, with the files of a session.
 func (s *site) connect(t *testing.T, files harness.Credentials) (net.Conn, error) {
 	t.Helper()
-	return handshake(t, must(net.Dial("tcp", s.Gateway))(t), files.TLS(t, "echo"))
+	return handshake(t, kit.Must(net.Dial("tcp", s.Gateway))(t), files.TLS(t, "echo"))
 }
 
 func handshake(t *testing.T, tcp net.Conn, config *tls.Config) (net.Conn, error) {
@@ -160,7 +161,7 @@ func (d *desk) beginSignIn(t *testing.T, args ...string) (finish func()) {
 		case <-time.After(harness.Timeout):
 			t.Fatalf("%v hangs", args)
 		}
-		check(t, contains(p.Output(), "signed in as"))
+		kit.Check(t, contains(p.Output(), "signed in as"))
 	}
 }
 
@@ -175,7 +176,7 @@ func browse(t *testing.T, page string) (answer func()) {
 	t.Helper()
 	var q url.Values // of the request to the provider that waits for an answer
 	browser := http.Client{
-		Jar: must(cookiejar.New(nil))(t), Timeout: harness.Timeout,
+		Jar: kit.Must(cookiejar.New(nil))(t), Timeout: harness.Timeout,
 		Transport: &http.Transport{TLSClientConfig: &tls.Config{InsecureSkipVerify: true}, DisableKeepAlives: true},
 		CheckRedirect: func(r *http.Request, _ []*http.Request) error {
 			if r.URL.Path != "/auth" {
@@ -185,12 +186,12 @@ func browse(t *testing.T, page string) (answer func()) {
 			return http.ErrUseLastResponse
 		},
 	}
-	must(browser.Get(page))(t).Body.Close()
+	kit.Must(browser.Get(page))(t).Body.Close()
 	return func() {
 		for q != nil {
 			callback := q.Get("redirect_uri") + "?" + url.Values{"state": q["state"], "code": q["nonce"]}.Encode()
 			q = nil
-			must(browser.Get(callback))(t).Body.Close()
+			kit.Must(browser.Get(callback))(t).Body.Close()
 		}
 	}
 }
@@ -199,7 +200,7 @@ func browse(t *testing.T, page string) (answer func()) {
 func (d *desk) localPort(t *testing.T, args ...string) net.Conn {
 	t.Helper()
 	_, addr := d.start(t, `echo\D*(127\.0\.0\.1:\d+)\D`, args...)
-	conn := must(net.Dial("tcp", addr))(t)
+	conn := kit.Must(net.Dial("tcp", addr))(t)
 	t.Cleanup(func() { conn.Close() })
 	probe.MustWork(t, conn)
 	return conn
@@ -209,6 +210,6 @@ func decode(t *testing.T, text []byte) (value any) {
 	t.Helper()
 	d := json.NewDecoder(bytes.NewReader(text))
 	d.UseNumber()
-	check(t, d.Decode(&value))
+	kit.Check(t, d.Decode(&value))
 	return value
 }

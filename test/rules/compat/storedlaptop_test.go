@@ -20,9 +20,9 @@ import (
 func useKubernetesAndSSH(t *testing.T, program string) string {
 	dir := t.TempDir()
 	token := filepath.Join(dir, "kube.token")
-	check(t, os.WriteFile(token, []byte("sample"), 0o600))
+	kit.Check(t, os.WriteFile(token, []byte("sample"), 0o600))
 	authority := filepath.Join(dir, "shell.authority")
-	check(t, exec.Command(program, "authority", "create", authority).Run())
+	kit.Check(t, exec.Command(program, "authority", "create", authority).Run())
 
 	kube := fmt.Sprintf("  - {name: kube, protocol: http, upstream: '127.0.0.1:9', upstream_tls: {}, allow: 'true', "+
 		"kubernetes: {token_file: %q}}\n", token)

@@ -25,7 +25,7 @@ func (s *site) use(t *testing.T, r release) (*desk, harness.Credentials) {
 	d.login(t)
 	d.signIn(t, append(r.extend(), "--bind-address")...)
 	_, killed := s.CreateSession(t, "batch/7", time.Hour)
-	must(s.connect(t, killed))(t)
+	kit.Must(s.connect(t, killed))(t)
 	s.MustCurfew(t, "kill", "--subject", "batch/7", "--reason", `laptop "stolen"`)
 	s.logOutAtProvider(t, "left-the-company")
 	return d, killed
@@ -57,7 +57,7 @@ func TestUpgradeOfASingleAgent(t *testing.T) {
 		if _, err := s.connect(t, killed); !probe.IsEnd(t, err) {
 			t.Error("a killed session is back")
 		}
-		conn := must(s.connect(t, d.Credentials(t)))(t)
+		conn := kit.Must(s.connect(t, d.Credentials(t)))(t)
 		d.run(t, 0, "status") // the old client still trusts the gateway
 		d.Program = harness.Binary(t)
 		tunnel := d.localPort(t, "connect", "echo")
@@ -74,7 +74,7 @@ func TestUpgradeOfASingleAgent(t *testing.T) {
 		})
 		s.MustCurfew(t, "audit", "verify", "--dir", filepath.Join(s.Dir, "audit"))
 		if r != first {
-			check(t, contains(s.MustCurfew(t, "audit", "--action", "kill").Stdout, "stolen"))
+			kit.Check(t, contains(s.MustCurfew(t, "audit", "--action", "kill").Stdout, "stolen"))
 		}
 	})
 }
@@ -98,7 +98,7 @@ func workingDay(t *testing.T, r release, client, agent string) {
 	d.run(t, 1, "connect", "echo")
 	d.run(t, 2, "kill")
 	d.login(t)
-	conns := []net.Conn{d.localPort(t, "connect", "echo"), must(s.connect(t, d.Credentials(t)))(t)}
+	conns := []net.Conn{d.localPort(t, "connect", "echo"), kit.Must(s.connect(t, d.Credentials(t)))(t)}
 	conns = append(conns, d.localPort(t, "up", "--foreground"))
 	d.signIn(t, r.extend()...)
 	for _, conn := range conns {
@@ -111,11 +111,11 @@ func workingDay(t *testing.T, r release, client, agent string) {
 	for _, conn := range conns {
 		probe.MustBeCut(t, conn)
 	}
-	check(t, contains(d.run(t, 4, "connect", "echo").Stderr, "laptop stolen"))
+	kit.Check(t, contains(d.run(t, 4, "connect", "echo").Stderr, "laptop stolen"))
 
 	d = newDesk(t, client, s)
 	d.login(t)
-	conn := must(s.connect(t, d.Credentials(t)))(t)
+	conn := kit.Must(s.connect(t, d.Credentials(t)))(t)
 	d.run(t, 0, "logout")
 	probe.MustBeCut(t, conn)
 }
@@ -127,7 +127,7 @@ func TestCommandsOnTheHostOfAnOldAgent(t *testing.T) {
 		s := startSite(t, harness.Config{Program: r.program(t)})
 		s.Program = harness.Binary(t)
 		_, files := s.CreateSession(t, subject, time.Hour)
-		conn := must(s.connect(t, files))(t)
+		conn := kit.Must(s.connect(t, files))(t)
 		run := filepath.Join(s.Dir, "run")
 		s.MustCurfew(t, "reload", "--run", run)
 		s.MustCurfew(t, "kill", "--local", "--run", run, "--subject", subject)
@@ -146,12 +146,12 @@ func TestUpOfAnotherRelease(t *testing.T) {
 		d := newDesk(t, programs[0], startSite(t, harness.Config{}))
 		d.login(t)
 		port := fmt.Sprint(peers.FreePort(t)) // other tests could take the usual one between the two runs
-		check(t, os.WriteFile(filepath.Join(d.home(), "ports.json"), fmt.Appendf(nil, `{"%s/echo": %s}`, d.site.Gateway, port), 0o600))
+		kit.Check(t, os.WriteFile(filepath.Join(d.home(), "ports.json"), fmt.Appendf(nil, `{"%s/echo": %s}`, d.site.Gateway, port), 0o600))
 		for range 2 {
 			conn := d.localPort(t, "up", "--foreground")
 			slices.Reverse(programs)
 			d.Program = programs[0]
-			check(t, contains(d.run(t, 0, "status").Stdout, port))
+			kit.Check(t, contains(d.run(t, 0, "status").Stdout, port))
 			d.run(t, 0, "down")
 			probe.MustBeCut(t, conn)
 		}

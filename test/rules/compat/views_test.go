@@ -17,7 +17,7 @@ func TestDrillAcrossReleases(t *testing.T) {
 		c := harness.StartCluster(t, harness.ClusterConfig{Nodes: 2, Programs: []string{harness.Binary(t), r.program(t)}})
 		for _, leader := range c.Nodes {
 			leader.MustCurfew(t, "drill")
-			if last := must(leader.Control.Status(t.Context()))(t).Drill; last == nil || last.Nodes != 2 {
+			if last := kit.Must(leader.Control.Status(t.Context()))(t).Drill; last == nil || last.Nodes != 2 {
 				t.Errorf("the drill of %s: %+v", leader.Name, last)
 			}
 		}

@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/curfew-proxy/curfew/test/kit"
 	"github.com/curfew-proxy/curfew/test/kit/harness"
 	"github.com/curfew-proxy/curfew/test/kit/peers"
 	"github.com/curfew-proxy/curfew/test/kit/probe"
@@ -19,16 +20,12 @@ import (
 func TestFileOfTheGuide(t *testing.T) {
 	t.Parallel()
 	guide, err := os.ReadFile("../../../docs/guides/production.md")
-	if err != nil {
-		t.Fatal(err)
-	}
+	kit.Check(t, err)
 	_, config, _ := strings.Cut(string(guide), "```haproxy\n")
 	config, _, _ = strings.Cut(config, "```")
 	file := filepath.Join(t.TempDir(), "haproxy.cfg")
 	config = "global\n maxconn 200\n" + strings.ReplaceAll(config, "10.0.0.", "127.0.1.")
-	if err := os.WriteFile(file, []byte(config), 0o600); err != nil {
-		t.Fatal(err)
-	}
+	kit.Check(t, os.WriteFile(file, []byte(config), 0o600))
 	a := harness.Start(t, harness.Config{Gateway: "127.0.1.11:8443", Extra: "trusted_proxies: [127.0.0.1]",
 		Services: service("echo", "127.0.1.11:5432", peers.StartEcho(t), office)})
 	_, creds := a.CreateSession(t, "alice", time.Hour)

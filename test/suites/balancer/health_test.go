@@ -12,6 +12,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/curfew-proxy/curfew/test/kit"
 	"github.com/curfew-proxy/curfew/test/kit/harness"
 	"github.com/curfew-proxy/curfew/test/kit/peers"
 	"github.com/curfew-proxy/curfew/test/kit/probe"
@@ -68,9 +69,7 @@ func TestChecksPassAndLeaveNoTrace(t *testing.T) {
 		a.Gateway, metrics)
 	for _, to := range []string{echo, pg, web} { // the checks of a stranger that checkSections leaves out
 		c := tls.Client(dial(t, outsideIP, to), &tls.Config{InsecureSkipVerify: true})
-		if err := errors.Join(c.Handshake(), c.Close()); err != nil {
-			t.Fatal(err)
-		}
+		kit.Check(t, errors.Join(c.Handshake(), c.Close()))
 	}
 	for range 6 {
 		stats := haproxy(t, sections)

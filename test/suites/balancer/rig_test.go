@@ -17,6 +17,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/curfew-proxy/curfew/test/kit"
 	"github.com/curfew-proxy/curfew/test/kit/harness"
 	"github.com/curfew-proxy/curfew/test/kit/peers"
 	"github.com/curfew-proxy/curfew/test/kit/probe"
@@ -54,9 +55,7 @@ func haproxy(t *testing.T, sections string) (statsURL string) {
 	config := "global\n maxconn 200\n nbthread 1\n max-spread-checks 500ms\ndefaults\n mode tcp\n source " + balancerIP +
 		"\n timeout connect 30s\n timeout check 30s\n timeout client 1h\n timeout server 1h\n" + sections +
 		"listen stats\n mode http\n bind " + stats + "\n stats uri /\n"
-	if err := os.WriteFile(file, []byte(config), 0o600); err != nil {
-		t.Fatal(err)
-	}
+	kit.Check(t, os.WriteFile(file, []byte(config), 0o600))
 	peers.Start(t, exec.Command(peers.Find(t, "haproxy", "/usr/sbin/haproxy"), "-db", "-f", file)).WaitDial(t, stats)
 	return "http://" + stats + "/;csv"
 }
@@ -73,9 +72,7 @@ func front(t *testing.T, to, options string) string {
 func dial(t *testing.T, from, to string) net.Conn {
 	t.Helper()
 	c, err := tryDial(t, from, to)
-	if err != nil {
-		t.Fatal(err)
-	}
+	kit.Check(t, err)
 	return c
 }
 
@@ -121,9 +118,7 @@ func get(t *testing.T, from, to, url string, config *tls.Config) string {
 			return c, c.Handshake()
 		}}
 	req, err := http.NewRequest(http.MethodGet, url, nil)
-	if err != nil {
-		t.Fatal(err)
-	}
+	kit.Check(t, err)
 	resp, err := transport.RoundTrip(req)
 	if err != nil {
 		return err.Error()

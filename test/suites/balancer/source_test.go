@@ -18,6 +18,7 @@ import (
 	"github.com/pires/go-proxyproto"
 
 	"github.com/curfew-proxy/curfew/agent/control"
+	"github.com/curfew-proxy/curfew/test/kit"
 	"github.com/curfew-proxy/curfew/test/kit/harness"
 	"github.com/curfew-proxy/curfew/test/kit/peers"
 	"github.com/curfew-proxy/curfew/test/kit/probe"
@@ -148,9 +149,7 @@ func TestWebAndAPISeeTheClient(t *testing.T) {
 func TestBoundAddressAndOutgoingHeader(t *testing.T) {
 	t.Parallel()
 	up, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
+	kit.Check(t, err)
 	peers.Serve(t, up, func(c net.Conn) {
 		if h, err := proxyproto.Read(bufio.NewReader(c)); err == nil {
 			fmt.Fprint(c, h.SourceAddr, " ", h.DestinationAddr) // the client compares it

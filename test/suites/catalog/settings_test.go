@@ -15,6 +15,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/curfew-proxy/curfew/test/kit"
 	"github.com/curfew-proxy/curfew/test/kit/harness"
 	"github.com/curfew-proxy/curfew/test/kit/probe"
 	"github.com/curfew-proxy/curfew/test/kit/sso"
@@ -32,9 +33,7 @@ func TestDifferentSettingsAreReported(t *testing.T) {
 	client := http.Client{Transport: &http.Transport{DisableKeepAlives: true,
 		DialContext: func(context.Context, string, string) (net.Conn, error) { return net.Dial("unix", a.Socket) }}}
 	answer, err := client.Get("http://agent/metrics")
-	if err != nil {
-		t.Fatal(err)
-	}
+	kit.Check(t, err)
 	defer answer.Body.Close()
 	if text, _ := io.ReadAll(answer.Body); !bytes.Contains(text, []byte(`curfew_problems{about="settings"} 2`)) {
 		t.Errorf("no metric:\n%s", text)

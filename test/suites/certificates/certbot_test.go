@@ -39,7 +39,7 @@ func startPebble(t *testing.T) *pebble {
 	management := free()
 	config := fmt.Sprintf(`{"pebble": {"listenAddress": %q, "managementListenAddress": %q, "httpPort": 80,
 		"certificate": "tls.crt", "privateKey": "tls.key"}}`, p.address, management)
-	must(t, os.WriteFile(filepath.Join(p.dir, "pebble.json"), []byte(config), 0o600))
+	kit.Check(t, os.WriteFile(filepath.Join(p.dir, "pebble.json"), []byte(config), 0o600))
 	cmd := exec.Command(peers.Find(t, "pebble"), "-config", "pebble.json", "-dnsserver", dns)
 	cmd.Dir = p.dir
 	cmd.Env = []string{"PEBBLE_VA_NOSLEEP=1", "PEBBLE_WFE_NONCEREJECT=0", "PEBBLE_AUTHZREUSE=0"}
@@ -94,12 +94,12 @@ func TestCertbotRecipe(t *testing.T) {
 		t.Errorf("the guide shows another dry run than:\n%s", got)
 	}
 	mustWarn(t, agent, "a copy of the old ca.pem", "upgrade")
-	must(t, daily())
+	kit.Check(t, daily())
 
 	first, err := agent.Control.Status(t.Context())
-	must(t, err)
+	kit.Check(t, err)
 	root, err := os.ReadFile(p.root)
-	must(t, err)
+	kit.Check(t, err)
 	if *first.AuthorityFingerprint != api.FingerprintOf(selfsigned.Parse(t, root)...) || len(first.Problems) > 0 {
 		t.Errorf("the status lacks the root's fingerprint, or has problems: %+v", first)
 	}
@@ -112,19 +112,19 @@ func TestCertbotRecipe(t *testing.T) {
 		}
 		return err
 	})
-	must(t, daily())
-	must(t, onHoliday())
+	kit.Check(t, daily())
+	kit.Check(t, onHoliday())
 }
 
 // readableCopy returns a copy of a file that the user of the proxy process can read.
 func readableCopy(t *testing.T, path string) string {
 	text, err := os.ReadFile(path)
-	must(t, err)
+	kit.Check(t, err)
 	f, err := os.CreateTemp("", "curfew-roots")
-	must(t, err)
+	kit.Check(t, err)
 	t.Cleanup(func() { os.Remove(f.Name()) })
 
 	_, err = f.Write(text)
-	must(t, errors.Join(err, f.Chmod(0o644), f.Close()))
+	kit.Check(t, errors.Join(err, f.Chmod(0o644), f.Close()))
 	return f.Name()
 }

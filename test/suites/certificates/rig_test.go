@@ -16,6 +16,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/curfew-proxy/curfew/test/kit"
 	"github.com/curfew-proxy/curfew/test/kit/harness"
 	"github.com/curfew-proxy/curfew/test/kit/peers"
 	"github.com/curfew-proxy/curfew/test/kit/probe"
@@ -37,9 +38,9 @@ func must(t *testing.T, err error) {
 type layout func(t *testing.T, dir string, made selfsigned.Issued)
 
 func overwrite(t *testing.T, dir string, made selfsigned.Issued) {
-	must(t, os.MkdirAll(dir, 0o700))
-	must(t, os.WriteFile(filepath.Join(dir, "tls.key"), made.Key, 0o600))
-	must(t, os.WriteFile(filepath.Join(dir, "tls.crt"), made.Full(), 0o600))
+	kit.Check(t, os.MkdirAll(dir, 0o700))
+	kit.Check(t, os.WriteFile(filepath.Join(dir, "tls.key"), made.Key, 0o600))
+	kit.Check(t, os.WriteFile(filepath.Join(dir, "tls.crt"), made.Full(), 0o600))
 }
 
 // certbot replaces one link after the other.
@@ -47,8 +48,8 @@ func certbot(t *testing.T, dir string, made selfsigned.Issued) {
 	version := filepath.Join("archive", rand.Text())
 	overwrite(t, filepath.Join(dir, version), made)
 	for _, name := range []string{"tls.key", "tls.crt"} {
-		must(t, os.RemoveAll(filepath.Join(dir, name)))
-		must(t, os.Symlink(filepath.Join(version, name), filepath.Join(dir, name)))
+		kit.Check(t, os.RemoveAll(filepath.Join(dir, name)))
+		kit.Check(t, os.Symlink(filepath.Join(version, name), filepath.Join(dir, name)))
 	}
 }
 
@@ -57,14 +58,14 @@ func kubelet(t *testing.T, dir string, made selfsigned.Issued) {
 	version, data := ".."+rand.Text(), filepath.Join(dir, "..data")
 	overwrite(t, filepath.Join(dir, version), made)
 	old, err := os.Readlink(data)
-	must(t, os.Symlink(version, data+"_tmp"))
-	must(t, os.Rename(data+"_tmp", data))
+	kit.Check(t, os.Symlink(version, data+"_tmp"))
+	kit.Check(t, os.Rename(data+"_tmp", data))
 	if err == nil {
-		must(t, os.RemoveAll(filepath.Join(dir, old)))
+		kit.Check(t, os.RemoveAll(filepath.Join(dir, old)))
 		return
 	}
 	for _, name := range []string{"tls.key", "tls.crt"} {
-		must(t, os.Symlink(filepath.Join("..data", name), filepath.Join(dir, name)))
+		kit.Check(t, os.Symlink(filepath.Join("..data", name), filepath.Join(dir, name)))
 	}
 }
 
@@ -137,7 +138,7 @@ func (r *rig) hold() (check func()) {
 	config := files.TLS(r.t, "echo", "curfew")
 	config.VerifyConnection = nil // it knows no intermediates
 	conn, err := r.dial(config)
-	must(r.t, err)
+	kit.Check(r.t, err)
 	r.t.Cleanup(func() { conn.Close() })
 	check = func() {
 		r.t.Helper()

@@ -43,9 +43,7 @@ func TestPrintedCommandsWork(t *testing.T) {
 
 	u := d.newUser(t)
 	u.Home = filepath.Join(u.Home, "René Doe")
-	if err := os.Mkdir(u.Home, 0o700); err != nil {
-		t.Fatal(err)
-	}
+	kit.Check(t, os.Mkdir(u.Home, 0o700))
 	u.Env = append(u.Env, "LANG=C.UTF-8")
 	shell := u.shell()
 
@@ -133,9 +131,7 @@ func (u *user) tryWays(powerShell peers.Shell) (tried int) {
 // linesOfAllProtocols returns the commands of curfew status, also for kinds of services that the desk lacks.
 func (u *user) linesOfAllProtocols() (lines []string) {
 	address, err := curfew.ParseAddress(u.desk.Gateway)
-	if err != nil {
-		u.t.Fatal(err)
-	}
+	kit.Check(u.t, err)
 	agent := &curfew.Agent{Address: address, Store: curfew.OpenStore(filepath.Join(u.Home, "curfew"), address)}
 	up := &curfew.Up{Agent: address, Services: map[string]string{"x": "127.0.0.1:23456"}}
 
@@ -163,9 +159,7 @@ func linesOfGuides(t *testing.T) (lines []string) {
 
 	for _, page := range append(pages, "../../../README.md") {
 		text, err := os.ReadFile(page)
-		if err != nil {
-			t.Fatal(err)
-		}
+		kit.Check(t, err)
 		for _, match := range command.FindAllStringSubmatch(string(text), -1) {
 			lines = append(lines, match[1])
 		}
@@ -185,9 +179,7 @@ func (u *user) checkSameArguments(lines []string) {
 	dir := t.TempDir()
 	for _, line := range lines {
 		program, _, _ := strings.Cut(line, " ")
-		if err := os.WriteFile(filepath.Join(dir, program), []byte(printArguments), 0o700); err != nil {
-			t.Fatal(err)
-		}
+		kit.Check(t, os.WriteFile(filepath.Join(dir, program), []byte(printArguments), 0o700))
 	}
 	script := dir + "/" + strings.Join(lines, "\n"+dir+"/")
 	want := strings.Split(u.paste(peers.Sh, script), "\n")

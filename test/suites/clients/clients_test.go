@@ -21,6 +21,7 @@ import (
 
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/internal/session"
+	"github.com/curfew-proxy/curfew/test/kit"
 	"github.com/curfew-proxy/curfew/test/kit/harness"
 )
 
@@ -163,9 +164,7 @@ var inDocument = regexp.MustCompile(`(?s)(<!-- made by go test \./test/suites/cl
 func checkTable(t *testing.T, table string) {
 	t.Helper()
 	text, err := os.ReadFile(document)
-	if err != nil {
-		t.Fatal(err)
-	}
+	kit.Check(t, err)
 	changed := inDocument.ReplaceAllString(string(text), "${1}"+strings.ReplaceAll(strings.TrimSuffix(table, "\n"), "$", "$$")+"${2}")
 	switch {
 	case !inDocument.Match(text):
@@ -186,9 +185,7 @@ func keepRowIfSkipped(t *testing.T, table *strings.Builder, name string) {
 		return
 	}
 	text, err := os.ReadFile(document)
-	if err != nil {
-		t.Fatal(err)
-	}
+	kit.Check(t, err)
 	table.WriteString(regexp.MustCompile(`(?m)^\| ` + regexp.QuoteMeta(name) + ` \|.*\n`).FindString(string(text)))
 }
 
@@ -223,9 +220,7 @@ func (u *user) kill() {
 func (u *user) signIn(key session.Key) {
 	u.t.Helper()
 	made, err := u.desk.Control.CreateSession(u.t.Context(), api.CreateSessionRequest{Subject: "alice", Key: key, TTL: api.Seconds(time.Hour)})
-	if err != nil {
-		u.t.Fatal(err)
-	}
+	kit.Check(u.t, err)
 	u.session = made.Session
 }
 

@@ -48,9 +48,7 @@ func serveApplications(t *testing.T, services map[string]string) (*user, func(li
 func (u *user) access(t *testing.T, service string) (access curfew.Access) {
 	t.Helper()
 
-	if err := json.Unmarshal([]byte(u.MustCurfew(t, "status", "-o", "json", service).Stdout), &access); err != nil {
-		t.Fatal(err)
-	}
+	kit.Check(t, json.Unmarshal([]byte(u.MustCurfew(t, "status", "-o", "json", service).Stdout), &access))
 	return access
 }
 
@@ -71,9 +69,7 @@ func startRegistry(t *testing.T) string {
 	addr := fmt.Sprintf("127.0.0.1:%d", peers.FreePort(t))
 	file := filepath.Join(t.TempDir(), "registry.yml")
 	config := fmt.Sprintf("{version: 0.1, storage: {inmemory: {}}, http: {addr: %q}}", addr)
-	if err := os.WriteFile(file, []byte(config), 0o600); err != nil {
-		t.Fatal(err)
-	}
+	kit.Check(t, os.WriteFile(file, []byte(config), 0o600))
 
 	peers.Start(t, exec.Command(peers.Find(t, "docker-registry"), "serve", file)).WaitDial(t, addr)
 	return addr
@@ -116,9 +112,7 @@ func TestProgramsWorkAtALocalPort(t *testing.T) {
 			origin := "http://" + u.access(t, "socket"+suffix).Local
 			ws, _, err := websocket.Dial(t.Context(), origin,
 				&websocket.DialOptions{HTTPHeader: http.Header{"Origin": {origin}}})
-			if err != nil {
-				t.Fatal(err)
-			}
+			kit.Check(t, err)
 			_ = ws.CloseNow() // only the handshake counts
 		})
 	}
@@ -133,9 +127,7 @@ func uploadBlob(t *testing.T, addr string) {
 	defer client.CloseIdleConnections()
 
 	begun, err := client.Post("http://"+addr+"/v2/image/blobs/uploads/", "", nil)
-	if err != nil {
-		t.Fatal(err)
-	}
+	kit.Check(t, err)
 	begun.Body.Close()
 
 	to, err := begun.Location()

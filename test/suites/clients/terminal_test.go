@@ -12,6 +12,7 @@ import (
 	"syscall"
 	"testing"
 
+	"github.com/curfew-proxy/curfew/test/kit"
 	"github.com/curfew-proxy/curfew/test/kit/harness"
 	"github.com/curfew-proxy/curfew/test/kit/peers"
 )
@@ -31,18 +32,14 @@ func openTerminal(t *testing.T, laptop *harness.Laptop, command string) *termina
 	cmd.Env = append(cmd.Env, "TERM=dumb", "PAGER=cat", "PSQL_PAGER=", "HISTFILE=/dev/null",
 		"PASSWORD="+peers.MariaDBPassword)
 	keys, err := cmd.StdinPipe()
-	if err != nil {
-		t.Fatal(err)
-	}
+	kit.Check(t, err)
 	return &terminal{Process: peers.Start(t, cmd), keys: keys}
 }
 
 // enter types a line.
 func (y *terminal) enter(t *testing.T, line string) {
 	t.Helper()
-	if _, err := io.WriteString(y.keys, line+"\n"); err != nil {
-		t.Fatal(err)
-	}
+	kit.Must(io.WriteString(y.keys, line+"\n"))(t)
 }
 
 // wait waits until the terminal shows text after its first n bytes.

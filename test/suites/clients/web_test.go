@@ -24,6 +24,7 @@ import (
 
 	"github.com/curfew-proxy/curfew/agent/api"
 	curfew "github.com/curfew-proxy/curfew/internal/client"
+	"github.com/curfew-proxy/curfew/test/kit"
 	"github.com/curfew-proxy/curfew/test/kit/chromium"
 	"github.com/curfew-proxy/curfew/test/kit/harness"
 	"github.com/curfew-proxy/curfew/test/kit/peers"
@@ -89,9 +90,7 @@ func (s *site) signIn(t *testing.T, name, subject, letter string, ttl time.Durat
 	key := sha256.Sum256([]byte("curfew session cookie " + name + "." + s.domain + " " + secret))
 	made, err := s.Control.CreateSession(t.Context(),
 		api.CreateSessionRequest{Subject: subject, Key: key, TTL: api.Seconds(ttl)})
-	if err != nil {
-		t.Fatal(err)
-	}
+	kit.Check(t, err)
 	return made.Session, "__Host-curfew-session=" + secret
 }
 
@@ -156,9 +155,7 @@ func (s *site) subscribe(t *testing.T, cookie string, n int,
 	transport := &http.Transport{ForceAttemptHTTP2: true,
 		TLSClientConfig: &tls.Config{RootCAs: s.Roots(t), ServerName: "wiki." + s.domain, Certificates: keys}}
 	conn, err := transport.NewClientConn(t.Context(), "https", net.JoinHostPort("127.0.0.1", s.port))
-	if err != nil {
-		t.Fatal(err)
-	}
+	kit.Check(t, err)
 	t.Cleanup(func() { conn.Close() })
 	another = func() (*http.Response, error) {
 		r, _ := http.NewRequestWithContext(t.Context(), http.MethodGet, s.url("wiki")+"/events", nil) // it is valid

@@ -12,6 +12,7 @@ import (
 
 	"github.com/vishvananda/netlink"
 
+	"github.com/curfew-proxy/curfew/test/kit"
 	"github.com/curfew-proxy/curfew/test/kit/harness"
 )
 
@@ -31,9 +32,7 @@ func TestAHostThatHasLostItsAddressSaysSo(t *testing.T) {
 
 	a.Stop(t)
 	now := hosts.Addr(20)
-	if err := host.Do(func() error { return replaceAddress(old, now) }); err != nil {
-		t.Fatal(err)
-	}
+	kit.Check(t, host.Do(func() error { return replaceAddress(old, now) }))
 	a.Run(t)
 	if text := status(); !strings.Contains(text, "no longer has the address "+old) || !strings.Contains(text, now) {
 		t.Errorf("with a new address:\n%s", text)

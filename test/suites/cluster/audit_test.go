@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/curfew-proxy/curfew/agent/api"
+	"github.com/curfew-proxy/curfew/test/kit"
 	"github.com/curfew-proxy/curfew/test/kit/harness"
 )
 
@@ -22,9 +23,7 @@ func TestAuditOfABusyNode(t *testing.T) {
 	const kills = 200
 	for range kills {
 		reason := strings.Repeat("<", 1000) // six bytes each in JSON
-		if _, err := r.nodes[1].Control.Kill(t.Context(), api.KillRequest{Group: "nobody", Reason: reason}); err != nil {
-			t.Fatal(err)
-		}
+		kit.Must(r.nodes[1].Control.Kill(t.Context(), api.KillRequest{Group: "nobody", Reason: reason}))(t)
 	}
 	found, err := r.nodes[0].Control.Audit(t.Context(), api.AuditQuery{Action: api.AuditKill, Limit: 1000})
 	if err != nil || len(found.Silent) > 0 || len(found.Records) < kills/2 || !found.More {

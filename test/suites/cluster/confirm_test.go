@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/curfew-proxy/curfew/agent/api"
+	"github.com/curfew-proxy/curfew/test/kit"
 	"github.com/curfew-proxy/curfew/test/kit/harness"
 	"github.com/curfew-proxy/curfew/test/kit/peers"
 	"github.com/curfew-proxy/curfew/test/kit/probe"
@@ -35,7 +36,7 @@ func newOffice(t *testing.T, c harness.ClusterConfig) *office {
 	t.Helper()
 	key := harness.NewIssuer(t)
 	dir := t.TempDir()
-	must(t, os.WriteFile(filepath.Join(dir, "secret"), []byte(secret), 0o600))
+	kit.Check(t, os.WriteFile(filepath.Join(dir, "secret"), []byte(secret), 0o600))
 	c.Extra = key.YAML() + fmt.Sprintf(`admins: [{allow: 'true', roles: [view, kill, cluster]}]
 webhooks: [{name: siem, token_file: %[2]s/secret}]
 scim: [{name: hr, issuer: '%[1]s', token_file: %[2]s/secret}]`, issuer, dir)
@@ -137,9 +138,7 @@ func TestKillAtTheLimitOfDescriptors(t *testing.T) {
 		var strangers []net.Conn
 		for range limit {
 			c, err := n.Host.Dial("", fmt.Sprintf("%s:%d", n.Addr, harness.ServicePort), harness.Timeout)
-			if err != nil {
-				t.Fatal(err)
-			}
+			kit.Check(t, err)
 			strangers = append(strangers, c)
 		}
 		res := kill("kill", "--subject", user)

@@ -11,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/curfew-proxy/curfew/test/kit"
 	"github.com/curfew-proxy/curfew/test/kit/harness"
 )
 
@@ -19,9 +20,7 @@ func TestConnectionsOfAllNodes(t *testing.T) {
 	r := newRig(t, harness.ClusterConfig{Nodes: 2})
 	here, there := r.nodes[0], r.nodes[1]
 	_, credentials := there.CreateSession(t, "alice", time.Hour)
-	if _, err := there.open(t, credentials, 0); err != nil {
-		t.Fatal(err)
-	}
+	kit.Must(there.open(t, credentials, 0))(t)
 	harness.Eventually(t, "the connection of the other node", func() error {
 		res := here.Curfew(t, "connections", "--all-nodes", "--subject", "alice")
 		if res.Code != 0 || !strings.Contains(res.Stdout, "alice") || !strings.Contains(res.Stdout, there.Name) {

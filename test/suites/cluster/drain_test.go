@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/curfew-proxy/curfew/agent/api"
+	"github.com/curfew-proxy/curfew/test/kit"
 	"github.com/curfew-proxy/curfew/test/kit/harness"
 	"github.com/curfew-proxy/curfew/test/kit/netfault"
 )
@@ -28,9 +29,7 @@ func TestStopWaitsForAKillThatWaitsForANode(t *testing.T) {
 	harness.Signal(t, stopping.EnforcerPID(), syscall.SIGTERM)
 	stopping.WaitLog(t, "draining")
 
-	if err := netfault.Cut(r.Net, 1); err != nil {
-		t.Fatal(err)
-	}
+	kit.Check(t, netfault.Cut(r.Net, 1))
 
 	// The stopping node takes up to 9 s to leave the cluster while a member is silent. The kill must last longer.
 	kill, res := stopping.KillJSON(t, "--subject", "alice", "--wait", "12s")
@@ -40,9 +39,7 @@ func TestStopWaitsForAKillThatWaitsForANode(t *testing.T) {
 	}
 
 	stopping.WaitExit(t)
-	if err := netfault.Mend(r.Net, 1); err != nil {
-		t.Fatal(err)
-	}
+	kit.Check(t, netfault.Mend(r.Net, 1))
 	stopping.Run(t)
 
 	query := api.AuditQuery{Action: api.AuditKill, Node: stopping.Name, Limit: 10}

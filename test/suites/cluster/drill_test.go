@@ -20,6 +20,7 @@ import (
 
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/internal/session"
+	"github.com/curfew-proxy/curfew/test/kit"
 	"github.com/curfew-proxy/curfew/test/kit/harness"
 )
 
@@ -94,9 +95,7 @@ func (n *node) shows(t *testing.T, command string, texts ...string) {
 func (n *node) recordsSince(t *testing.T, since time.Time) []api.AuditRecord {
 	t.Helper()
 	res, err := n.Control.Audit(t.Context(), api.AuditQuery{Since: since, Limit: 100})
-	if err != nil {
-		t.Fatal(err)
-	}
+	kit.Check(t, err)
 	return slices.DeleteFunc(res.Records, func(r api.AuditRecord) bool {
 		return r.Action == api.AuditCluster || r.Time.Before(since)
 	})
@@ -232,12 +231,8 @@ func TestDrillFindsADetachedGate(t *testing.T) {
 
 	for _, direction := range []string{"gate_ingress", "gate_egress"} {
 		gate, err := link.LoadPinnedLink(filepath.Join("/sys/fs/bpf/curfew", broken.Name, direction), nil)
-		if err != nil {
-			t.Fatal(err)
-		}
-		if err := errors.Join(gate.Detach(), gate.Close()); err != nil {
-			t.Fatal(err)
-		}
+		kit.Check(t, err)
+		kit.Check(t, errors.Join(gate.Detach(), gate.Close()))
 
 		leader.mustFailDrill(t, broken, api.DrillFailed, api.ProblemDataAfterEnd, "data has passed after the end")
 		if direction == "gate_ingress" { // a member publishes its health every few seconds, so once is enough

@@ -32,9 +32,7 @@ func TestKillUnderFIPSOnly(t *testing.T) {
 	unapproved.CurvePreferences = []tls.CurveID{tls.X25519}
 	for _, n := range r.nodes {
 		tcp, err := n.Host.Dial("", fmt.Sprintf("%s:%d", n.Addr, harness.ServicePort), harness.Timeout)
-		if err != nil {
-			t.Fatal(err)
-		}
+		kit.Check(t, err)
 		defer tcp.Close()
 		if tls.Client(tcp, unapproved).HandshakeContext(t.Context()) == nil {
 			t.Errorf("the proxy process of %s is not in FIPS mode", n.Name)

@@ -18,6 +18,7 @@ import (
 
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/agent/control"
+	"github.com/curfew-proxy/curfew/test/kit"
 	"github.com/curfew-proxy/curfew/test/kit/harness"
 	"github.com/curfew-proxy/curfew/test/kit/netfault"
 	"github.com/curfew-proxy/curfew/test/kit/probe"
@@ -41,7 +42,7 @@ func TestKillOfALargeGroup(t *testing.T) {
 	spared := r.holdAll(t, outsider)
 	r.waitSessions(t, unconnected+len(members)+1)
 
-	must(t, netfault.Lose(r.Net, 20))
+	kit.Check(t, netfault.Lose(r.Net, 20))
 	out := killer.MustCurfew(t, "kill", "--group", group, "-v", "--wait", harness.Timeout.String()).Stdout
 	r.checkKillReport(t, out, unconnected+len(members), len(members))
 	for _, s := range doomed {
@@ -63,21 +64,14 @@ func TestKillOfALargeGroup(t *testing.T) {
 	onlyOutsiderIsLeft()
 
 	// The node crashes and starts alone, so it can know the ends only from its own disk.
-	must(t, netfault.Lose(r.Net, 0))
+	kit.Check(t, netfault.Lose(r.Net, 0))
 	restarted.Kill(t)
-	must(t, netfault.Cut(r.Net, 2))
+	kit.Check(t, netfault.Cut(r.Net, 2))
 	restarted.Run(t)
 	onlyOutsiderIsLeft()
-	must(t, netfault.Mend(r.Net, 2))
+	kit.Check(t, netfault.Mend(r.Net, 2))
 	r.waitJoined(t)
 	onlyOutsiderIsLeft()
-}
-
-func must(t *testing.T, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
 }
 
 // createMembers creates sessions in a group, spread over all nodes. Their keys are random, so they cannot connect.
@@ -99,13 +93,13 @@ func (r *rig) createMembers(t *testing.T, group string, sessions int) {
 			return nil
 		})
 	}
-	must(t, creating.Wait())
+	kit.Check(t, creating.Wait())
 }
 
 // liveSessions returns the live sessions that a node knows.
 func (n *node) liveSessions(t *testing.T) (list []api.SessionInfo) {
 	t.Helper()
-	must(t, json.Unmarshal([]byte(n.MustCurfew(t, "sessions", "-o", "json").Stdout), &list))
+	kit.Check(t, json.Unmarshal([]byte(n.MustCurfew(t, "sessions", "-o", "json").Stdout), &list))
 	return list
 }
 
@@ -151,7 +145,7 @@ func (r *rig) holdAll(t *testing.T, creds harness.Credentials) (all []*stream) {
 	t.Helper()
 	for _, n := range r.nodes {
 		tcp, err := n.Host.Dial("", fmt.Sprintf("%s:%d", n.Addr, harness.ServicePort), harness.Timeout)
-		must(t, err)
+		kit.Check(t, err)
 		t.Cleanup(func() { _ = tcp.Close() })
 		all = append(all, &stream{node: n, conn: tls.Client(tcp, creds.TLS(t, ""))})
 	}

@@ -99,9 +99,7 @@ func TestGuideForTheSecurityOfficer(t *testing.T) {
 	hosts := harness.NewNetwork(t, server+1)
 	upstream := hosts.Addr(server) + ":9100"
 	listener, err := hosts.Hosts[server].Listen(upstream)
-	if err != nil {
-		t.Fatal(err)
-	}
+	kit.Check(t, err)
 	peers.Serve(t, listener, peers.Echo)
 
 	const rule = `"dba" in identity.groups && identity.subject != "guest"`
@@ -119,9 +117,7 @@ func TestGuideForTheSecurityOfficer(t *testing.T) {
 	connect := func(user, group string) {
 		_, creds := gw.CreateSession(t, user, 8*time.Hour, "--group", group)
 		tcp, err := gw.Host.Dial("", db1.Gateway, harness.Timeout)
-		if err != nil {
-			t.Fatal(err)
-		}
+		kit.Check(t, err)
 		t.Cleanup(func() { tcp.Close() })
 
 		err = probe.Exchange(tls.Client(tcp, creds.TLS(t, "db")), "ping")

@@ -12,6 +12,7 @@ import (
 
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/internal/session"
+	"github.com/curfew-proxy/curfew/test/kit"
 	"github.com/curfew-proxy/curfew/test/kit/harness"
 )
 
@@ -36,7 +37,7 @@ func TestKillWithAnIssuerSparesNamesakes(t *testing.T) {
 
 	k, err := killer.Control.Kill(t.Context(),
 		api.KillRequest{Issuer: issuer, Subject: name, Timeout: api.Seconds(harness.Timeout)})
-	must(t, api.ExceptVerdict(err))
+	kit.Check(t, api.ExceptVerdict(err))
 	if !slices.Equal(k.Verdict.MayGoOn, []string{api.GoesOnInCreatedSession}) {
 		t.Errorf("the verdict omits the session that was created under her name: %+v", k.Verdict)
 	}

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/curfew-proxy/curfew/agent/api"
+	"github.com/curfew-proxy/curfew/test/kit"
 	"github.com/curfew-proxy/curfew/test/kit/harness"
 )
 
@@ -28,9 +29,7 @@ func TestBadTokens(t *testing.T) {
 	for name, token := range map[string]string{
 		"of another cluster": other.Token(t), "damaged": used[:len(used)-9] + "AAAA", "nonsense": "curfew-join-1.xyz", "used up": used,
 	} {
-		if err := os.RemoveAll(stranger.State()); err != nil {
-			t.Fatal(err)
-		}
+		kit.Check(t, os.RemoveAll(stranger.State()))
 		stranger.Args = []string{"--join", token}
 		stranger.Launch(t)
 		stranger.WaitExit(t)
@@ -65,9 +64,7 @@ func TestAuthorities(t *testing.T) {
 	})
 	r.nodes[0].Stop(t)
 	third.Stop(t)
-	if err := os.RemoveAll(third.State()); err != nil {
-		t.Fatal(err)
-	}
+	kit.Check(t, os.RemoveAll(third.State()))
 	third.Args = []string{"--join", strings.TrimSpace(second.MustCurfew(t, "cluster", "token").Stdout)}
 	third.Run(t)
 	res := second.Curfew(t, "audit", "--action", "cluster", "-o", "json")
@@ -121,9 +118,7 @@ func TestReset(t *testing.T) {
 	r.waitJoined(t, r.nodes[0])
 	stolen := r.nodes[2]
 	stolen.Stop(t)
-	if err := os.RemoveAll(stolen.State()); err != nil {
-		t.Fatal(err)
-	}
+	kit.Check(t, os.RemoveAll(stolen.State()))
 	stolen.Args = []string{"--join", old}
 	stolen.Launch(t)
 	stolen.WaitExit(t)

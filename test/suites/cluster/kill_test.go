@@ -45,9 +45,7 @@ func TestKillEverywhere(t *testing.T) {
 	r := newRig(t, harness.ClusterConfig{Nodes: 5})
 	for _, loss := range []int{0, 20} {
 		t.Run(fmt.Sprintf("%d%% loss", loss), func(t *testing.T) {
-			if err := netfault.Lose(r.Net, loss); err != nil {
-				t.Fatal(err)
-			}
+			kit.Check(t, netfault.Lose(r.Net, loss))
 			seen := latencies{}
 			for round := range *rounds {
 				maker, killer := r.nodes[round%5], r.nodes[(round+2)%5]
@@ -144,9 +142,7 @@ func TestKillThatFindsNothingNamesSilentNodes(t *testing.T) {
 	}
 	over, _ := r.nodes[0].CreateSession(t, "bob", time.Hour)
 	r.nodes[0].MustCurfew(t, "kill", over.ID.String(), patiently)
-	if err := netfault.Cut(r.Net, 2); err != nil {
-		t.Fatal(err)
-	}
+	kit.Check(t, netfault.Cut(r.Net, 2))
 	_, hidden := lost.CreateSession(t, "alice", time.Hour)
 
 	// The kills wait side by side, so that each can give the connected node more time to answer.
@@ -166,9 +162,7 @@ func TestKillThatFindsNothingNamesSilentNodes(t *testing.T) {
 	}
 	killing.Wait()
 
-	if err := netfault.Mend(r.Net, 2); err != nil {
-		t.Fatal(err)
-	}
+	kit.Check(t, netfault.Mend(r.Net, 2))
 	r.waitJoined(t)
 	r.refused(t, hidden)
 }
@@ -229,9 +223,7 @@ func TestMinorityRestarts(t *testing.T) {
 	for _, n := range minority {
 		_ = n.mustOpen(t, revoked, 0).conn.Close() // the node knows the session
 	}
-	if err := netfault.Split(r.Net, 6, 7, 8); err != nil {
-		t.Fatal(err)
-	}
+	kit.Check(t, netfault.Split(r.Net, 6, 7, 8))
 	if _, res := r.nodes[0].KillJSON(t, "--subject", "alice", "--wait", "1s"); res.Code != 3 {
 		t.Errorf("kill: status %d, want 3:\n%s", res.Code, res.Stderr)
 	}
@@ -257,9 +249,7 @@ func TestMinorityRestarts(t *testing.T) {
 		})
 	}
 	(&rig{Cluster: r.Cluster, nodes: minority}).refused(t, revoked)
-	if err := netfault.Unite(r.Net, 6, 7, 8); err != nil {
-		t.Fatal(err)
-	}
+	kit.Check(t, netfault.Unite(r.Net, 6, 7, 8))
 	r.waitJoined(t)
 	r.refused(t, revoked)
 	_, fresh := r.nodes[8].CreateSession(t, "bob", time.Hour)
@@ -276,9 +266,7 @@ func TestPartition(t *testing.T) {
 	streams := r.openAll(t, creds, 0)
 	lost := r.nodes[4]
 	// The client runs on the agent's host and stays connected.
-	if err := netfault.Cut(r.Net, 4); err != nil {
-		t.Fatal(err)
-	}
+	kit.Check(t, netfault.Cut(r.Net, 4))
 	until := time.Now().Add(*cut)
 	_, hidden := lost.CreateSession(t, "alice", time.Hour)
 	_, res := r.nodes[1].KillJSON(t, "--subject", "alice", "--wait", "1s")
@@ -293,9 +281,7 @@ func TestPartition(t *testing.T) {
 		t.Error("the disconnected node ended a session without a reason")
 	}
 	mended := hostclock.Clock{}.Boot()
-	if err := netfault.Mend(r.Net, 4); err != nil {
-		t.Fatal(err)
-	}
+	kit.Check(t, netfault.Mend(r.Net, 4))
 	after := streams[4].mustEnd(t).Sub(mended)
 	t.Logf("disconnected for %v: the kill reached the node %v after the network was back", *cut, after.Round(time.Millisecond))
 	if after > 10*time.Second { // the log has the exact time

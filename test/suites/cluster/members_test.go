@@ -12,6 +12,7 @@ import (
 
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/agent/host/hostclock"
+	"github.com/curfew-proxy/curfew/test/kit"
 	"github.com/curfew-proxy/curfew/test/kit/harness"
 	"github.com/curfew-proxy/curfew/test/kit/netfault"
 	"github.com/curfew-proxy/curfew/test/kit/probe"
@@ -21,9 +22,7 @@ import (
 func (n *node) sees(t *testing.T, other string) api.NodeInfo {
 	t.Helper()
 	info, err := n.Control.Nodes(t.Context())
-	if err != nil {
-		t.Fatal(err)
-	}
+	kit.Check(t, err)
 	for _, x := range info.Nodes {
 		if x.Name == other {
 			return x
@@ -36,9 +35,7 @@ func (n *node) sees(t *testing.T, other string) api.NodeInfo {
 func TestSessionIsFoundElsewhere(t *testing.T) {
 	t.Parallel()
 	r := newRig(t, harness.ClusterConfig{Nodes: 3})
-	if err := netfault.Lose(r.Net, 60); err != nil { // other nodes receive sessions late
-		t.Fatal(err)
-	}
+	kit.Check(t, netfault.Lose(r.Net, 60)) // other nodes receive sessions late
 	late := 0
 	for i := range 20 {
 		_, creds := r.nodes[i%3].CreateSession(t, fmt.Sprint("user", i), time.Hour)
@@ -53,9 +50,7 @@ func TestSessionIsFoundElsewhere(t *testing.T) {
 		t.Errorf("%d of 20 were refused, with 60 %% loss", late)
 	}
 	t.Logf("%d of 20 were refused, with 60 %% loss", late)
-	if err := netfault.Lose(r.Net, 0); err != nil {
-		t.Fatal(err)
-	}
+	kit.Check(t, netfault.Lose(r.Net, 0))
 	harness.Eventually(t, "the links to recover from the loss", func() error { // each try has a new session
 		_, creds := r.nodes[0].CreateSession(t, "alice", time.Hour)
 		s, err := r.nodes[1].open(t, creds, 0)
@@ -84,9 +79,7 @@ func TestStrictService(t *testing.T) {
 			streams := r.openAll(t, creds, 10*time.Millisecond)
 			lost := r.nodes[2]
 			cut := hostclock.Clock{}.Boot()
-			if err := netfault.Cut(r.Net, 2); err != nil {
-				t.Fatal(err)
-			}
+			kit.Check(t, netfault.Cut(r.Net, 2))
 			if !strict {
 				time.Sleep(8 * time.Second) // longer than a strict service takes
 				if !streams[2].live(t) {
@@ -112,9 +105,7 @@ func TestStrictService(t *testing.T) {
 			if !streams[0].live(t) || !streams[1].live(t) {
 				t.Error("a connection ended at a node with a majority")
 			}
-			if err := netfault.Mend(r.Net, 2); err != nil {
-				t.Fatal(err)
-			}
+			kit.Check(t, netfault.Mend(r.Net, 2))
 			harness.Eventually(t, "the service to be open again", func() error {
 				s, err := lost.open(t, creds, 0)
 				if err == nil {

@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/curfew-proxy/curfew/test/kit"
 	"github.com/curfew-proxy/curfew/test/kit/harness"
 	"github.com/curfew-proxy/curfew/test/kit/netfault"
 )
@@ -28,9 +29,7 @@ func TestClusterOnANarrowPath(t *testing.T) {
 
 func testNarrowPath(t *testing.T, ipv6 bool, mtuAtJoin int) {
 	lan := harness.NewNetwork(t, 2)
-	if err := netfault.Narrow(lan, mtuAtJoin); err != nil {
-		t.Fatal(err)
-	}
+	kit.Check(t, netfault.Narrow(lan, mtuAtJoin))
 	r := newRig(t, harness.ClusterConfig{Nodes: 2, Net: lan, IPv6: ipv6})
 	near := r.nodes[0]
 	far := r.nodes[1]
@@ -42,9 +41,7 @@ func testNarrowPath(t *testing.T, ipv6 bool, mtuAtJoin int) {
 	_, alice := near.CreateSession(t, "alice", time.Hour, groups...)
 	standing := far.mustOpen(t, alice, 0)
 
-	if err := netfault.Narrow(lan, 1280); err != nil {
-		t.Fatal(err)
-	}
+	kit.Check(t, netfault.Narrow(lan, 1280))
 	_, bob := near.CreateSession(t, "bob", time.Hour, groups...)
 	far.mustOpen(t, bob, 0)
 	near.MustCurfew(t, "kill", "--subject", "alice", "--wait", harness.Timeout.String())

@@ -32,9 +32,7 @@ func (n *node) awaitSuspended(t *testing.T, want ...string) {
 // onItsHost runs a user's command on the node's own host, which reaches the node in every partition.
 func (n *node) onItsHost(t *testing.T, run func() harness.Result) (r harness.Result) {
 	t.Helper()
-	if err := n.Host.Do(func() error { r = run(); return nil }); err != nil {
-		t.Fatal(err)
-	}
+	kit.Check(t, n.Host.Do(func() error { r = run(); return nil }))
 	return r
 }
 
@@ -47,9 +45,7 @@ func TestCutOffNodeStopsServingByDefault(t *testing.T) {
 	_, alice := r.nodes[0].CreateSession(t, "alice", time.Hour)
 	streams := r.openAll(t, alice, 0)
 
-	if err := netfault.Cut(r.Net, 2); err != nil {
-		t.Fatal(err)
-	}
+	kit.Check(t, netfault.Cut(r.Net, 2))
 	streams[2].mustEnd(t)
 	lost.awaitSuspended(t, "echo")
 	if _, err := lost.open(t, alice, 0); !probe.IsEnd(t, err) {

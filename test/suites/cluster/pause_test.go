@@ -39,9 +39,7 @@ func TestClockStepOutlivesRestartsAndUpgrades(t *testing.T) {
 	t.Parallel()
 	offset := filepath.Join(t.TempDir(), "offset")
 	setClock := func(d time.Duration) {
-		if err := os.WriteFile(offset, []byte(d.String()), 0o600); err != nil {
-			t.Fatal(err)
-		}
+		kit.Check(t, os.WriteFile(offset, []byte(d.String()), 0o600))
 	}
 	setClock(0)
 	r := newRig(t, harness.ClusterConfig{Nodes: 1, Wrapper: func(int) []string {

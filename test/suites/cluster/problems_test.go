@@ -10,6 +10,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/curfew-proxy/curfew/test/kit"
 	"github.com/curfew-proxy/curfew/test/kit/harness"
 )
 
@@ -30,9 +31,7 @@ func TestProblemsAreNamedAlike(t *testing.T) {
 		return nil
 	})
 	var rows []struct{ Name, Detail, Hint string }
-	if err := json.Unmarshal([]byte(here.Curfew(t, "doctor", "-o", "json").Stdout), &rows); err != nil {
-		t.Fatal(err)
-	}
+	kit.Check(t, json.Unmarshal([]byte(here.Curfew(t, "doctor", "-o", "json").Stdout), &rows))
 	metrics, hints := here.Metrics(t), map[string]bool{}
 	for about, text := range problems {
 		found := false

@@ -15,6 +15,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/curfew-proxy/curfew/test/kit"
 	"github.com/curfew-proxy/curfew/test/kit/harness"
 )
 
@@ -68,9 +69,7 @@ func (n *node) editConfig(t *testing.T, old, now string) {
 	if err == nil {
 		err = os.WriteFile(n.ConfigPath(), []byte(strings.ReplaceAll(string(body), old, now)), 0o600)
 	}
-	if err != nil {
-		t.Fatal(err)
-	}
+	kit.Check(t, err)
 }
 
 // One of two nodes is lost for good, and the other one restarts. Each way in its hint works.

@@ -56,9 +56,7 @@ func (n *node) rebuild(t *testing.T) {
 	t.Helper()
 	files, _ := filepath.Glob(n.State() + "/*") // the pattern is good
 	for _, file := range append(files, n.State()+".mark") {
-		if err := os.RemoveAll(file); err != nil {
-			t.Fatal(err)
-		}
+		kit.Check(t, os.RemoveAll(file))
 	}
 	n.Launch(t)
 }

@@ -35,9 +35,7 @@ func newSecretRig(t *testing.T, service string) secretRig {
 	for _, n := range r.nodes {
 		n.Stop(t)
 		text, err := os.ReadFile(n.ConfigPath())
-		if err != nil {
-			t.Fatal(err)
-		}
+		kit.Check(t, err)
 		putFile(t, n.ConfigPath(), strings.Replace(string(text), "cluster: {", keys, 1))
 	}
 	return r
@@ -45,9 +43,7 @@ func newSecretRig(t *testing.T, service string) secretRig {
 
 func putFile(t *testing.T, path, text string) {
 	t.Helper()
-	if err := os.WriteFile(path, []byte(text), 0o600); err != nil {
-		t.Fatal(err)
-	}
+	kit.Check(t, os.WriteFile(path, []byte(text), 0o600))
 }
 
 func (r secretRig) newSecret(t *testing.T) { putFile(t, r.file, rand.Text()+rand.Text()) }
@@ -82,9 +78,7 @@ func (r secretRig) form(t *testing.T, start ...*node) (id string) {
 func (n *node) emptyVolume(t *testing.T) {
 	t.Helper()
 	for _, path := range []string{n.State(), n.State() + ".mark"} {
-		if err := os.RemoveAll(path); err != nil {
-			t.Fatal(err)
-		}
+		kit.Check(t, os.RemoveAll(path))
 	}
 }
 

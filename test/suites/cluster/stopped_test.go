@@ -164,9 +164,7 @@ func TestOrdersPassOverAStoppedNode(t *testing.T) {
 	if err == nil {
 		err = os.WriteFile(off.ConfigPath(), bytes.Replace(config, []byte("alone: false"), []byte("alone: true"), 1), 0o600)
 	}
-	if err != nil {
-		t.Fatal(err)
-	}
+	kit.Check(t, err)
 	off.Run(t)
 	if _, err := off.open(t, creds, 0); !probe.IsEnd(t, err) || !strings.Contains(off.Log(), "may lack locks") {
 		t.Errorf("want a refusal of the killed session, and a warning: %v\n%s", err, off.Log())
@@ -196,9 +194,7 @@ func TestKillPassesOverASilentStrictNode(t *testing.T) {
 	})
 	othersSee("the lease", func(n api.NodeInfo) bool { return n.Leased })
 
-	if err := netfault.Cut(r.Net, 2); err != nil {
-		t.Fatal(err)
-	}
+	kit.Check(t, netfault.Cut(r.Net, 2))
 	held.mustEnd(t)
 	othersSee("the end of its time", func(n api.NodeInfo) bool { return n.Passed })
 	if !upgraded.live(t) {
@@ -208,9 +204,7 @@ func TestKillPassesOverASilentStrictNode(t *testing.T) {
 	if res.Code != 0 || !slices.Equal(kill.Totals().Passed, []string{silent.Name}) {
 		t.Errorf("kill: %+v", res)
 	}
-	if err := netfault.Mend(r.Net, 2); err != nil {
-		t.Fatal(err)
-	}
+	kit.Check(t, netfault.Mend(r.Net, 2))
 	r.refused(t, creds)
 	silent.WaitReady(t)
 	r.refused(t, creds)

@@ -31,7 +31,7 @@ func residentKiB(b *testing.B, pid int) (kib float64) {
 	status, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", pid))
 	_, field, _ := strings.Cut(string(status), "RssAnon:")
 	_, scanErr := fmt.Sscan(field, &kib)
-	must(b, errors.Join(err, scanErr))
+	kit.Check(b, errors.Join(err, scanErr))
 	return kib
 }
 
@@ -55,7 +55,7 @@ func atRest(b *testing.B, members []*member) (kib, percent float64) {
 func (m *member) timeConnections(service string, enough func(n int) bool) (times []float64) {
 	for !enough(len(times)) {
 		began := time.Now()
-		must(m.t, m.try(service))
+		kit.Check(m.t, m.try(service))
 		times = append(times, time.Since(began).Seconds()*1000)
 		time.Sleep(20 * time.Millisecond)
 	}
@@ -115,7 +115,7 @@ func BenchmarkFleet(b *testing.B) {
 		b.ReportMetric(times[len(times)-1], "ms-max-"+name)
 	}
 	for _, name := range names {
-		must(b, first.try("echo."+name))
+		kit.Check(b, first.try("echo."+name))
 	}
 }
 
@@ -126,7 +126,7 @@ func BenchmarkRoundTrips(b *testing.B) {
 	line := netfault.NewLine(b, roundTrip*time.Millisecond)
 	up := line.FarIP.String() + ":7000"
 	l, err := line.Far.Listen(up)
-	must(b, err)
+	kit.Check(b, err)
 	peers.Serve(b, l, peers.Echo)
 	m := newSite(b, service("echo", up)+direct(up))
 	m.connect("far", harness.Connector{Host: line.Far, Allow: []string{up}})
@@ -136,7 +136,7 @@ func BenchmarkRoundTrips(b *testing.B) {
 		for range 20 {
 			users.Go(func() error { return m.try(name) })
 		}
-		must(b, users.Wait())
+		kit.Check(b, users.Wait())
 		return time.Since(began).Seconds() * 1000 / roundTrip
 	}
 	for _, name := range []string{"echo.far", "direct"} {

@@ -11,6 +11,7 @@ import (
 	"syscall"
 	"testing"
 
+	"github.com/curfew-proxy/curfew/test/kit"
 	"github.com/curfew-proxy/curfew/test/kit/harness"
 	"github.com/curfew-proxy/curfew/test/kit/peers"
 )
@@ -18,21 +19,21 @@ import (
 // cloneOf returns a connector on a copy of another one's disk. It reaches no server, so a user who gets to it fails.
 func cloneOf(t *testing.T, original *harness.Connector, hostname, machineID string) *harness.Connector {
 	dir, err := os.MkdirTemp("", "curfew-test-")
-	must(t, err)
+	kit.Check(t, err)
 	t.Cleanup(func() { os.RemoveAll(dir) })
-	must(t, exec.Command("cp", "-a", original.Dir+"/.", dir).Run())
+	kit.Check(t, exec.Command("cp", "-a", original.Dir+"/.", dir).Run())
 
 	// On a copy of the whole disk, the directory keeps its inode.
 	var home map[string]any
 	path := filepath.Join(dir, "home.json")
 	body, err := os.ReadFile(path)
-	must(t, err)
-	must(t, json.Unmarshal(body, &home))
+	kit.Check(t, err)
+	kit.Check(t, json.Unmarshal(body, &home))
 	info, err := os.Stat(dir)
-	must(t, err)
+	kit.Check(t, err)
 	home["inode"] = info.Sys().(*syscall.Stat_t).Ino
 	body, _ = json.Marshal(home)
-	must(t, os.WriteFile(path, body, 0))
+	kit.Check(t, os.WriteFile(path, body, 0))
 
 	return &harness.Connector{Token: original.Token, Allow: []string{"127.0.0.1:1"}, Dir: dir,
 		Hostname: hostname, MachineID: machineID}
@@ -49,7 +50,7 @@ func TestACloneGetsNoConnectionOfItsOriginal(t *testing.T) {
 	reachesOriginal := func() {
 		t.Helper()
 		for range 12 {
-			must(t, m.try("echo.web1"))
+			kit.Check(t, m.try("echo.web1"))
 		}
 	}
 
@@ -91,7 +92,7 @@ func TestAConnectorCanMoveOrBeRenamed(t *testing.T) {
 	restart := func() {
 		t.Helper()
 		prints(t, c.Start(t).Process, "msg=connected")
-		must(t, m.try("echo.a"))
+		kit.Check(t, m.try("echo.a"))
 		stop(t, c)
 	}
 
@@ -101,15 +102,15 @@ func TestAConnectorCanMoveOrBeRenamed(t *testing.T) {
 
 	t.Log("a backup replaces its directory")
 	backup := c.Dir + ".backup"
-	must(t, exec.Command("cp", "-a", c.Dir, backup).Run())
-	must(t, os.RemoveAll(c.Dir))
-	must(t, os.Rename(backup, c.Dir))
+	kit.Check(t, exec.Command("cp", "-a", c.Dir, backup).Run())
+	kit.Check(t, os.RemoveAll(c.Dir))
+	kit.Check(t, os.Rename(backup, c.Dir))
 	restart()
 
 	c.MachineID = "two"
 	note := filepath.Join(c.Dir, "home.json")
 	failsWith(t, c.Start(t), "rm "+note)
-	must(t, os.Remove(note))
+	kit.Check(t, os.Remove(note))
 	restart()
 }
 
@@ -130,7 +131,7 @@ func TestARebuiltHostGetsItsNameBack(t *testing.T) {
 	rebuilt := host(replacing)
 	prints(t, rebuilt.Process, "belongs to a host that is still connected")
 	stop(t, rebuilt)
-	must(t, second.try("echo.web1"))
+	kit.Check(t, second.try("echo.web1"))
 
 	stop(t, old)
 	first.says("away, seen", "connectors")
@@ -154,5 +155,5 @@ func TestWrappedTokensAndCapitalsWork(t *testing.T) {
 	wrapped := token[:60] + "\r\n  " + token[60:120] + " " + token[120:]
 	(&harness.Connector{Token: wrapped, Allow: []string{strings.ToUpper(up)}}).Start(t)
 	m.WaitConnector(t, "a")
-	must(t, m.try("echo.a"))
+	kit.Check(t, m.try("echo.a"))
 }

@@ -22,18 +22,18 @@ func TestACrashResetsBothEnds(t *testing.T) {
 	for _, victim := range []string{"connector", "proxy process"} {
 		t.Run(victim, func(t *testing.T) {
 			listener, err := net.ListenTCP("tcp", &net.TCPAddr{IP: net.IPv4(127, 0, 0, 1)})
-			must(t, err)
+			kit.Check(t, err)
 			defer listener.Close()
 			m := newSite(t, service("raw", listener.Addr().String()))
 			connector := m.connect("web17", allowing(listener.Addr().String()))
 
 			client, err := m.dial(m.alice, "raw.web17")
-			must(t, err)
-			must(t, listener.SetDeadline(time.Now().Add(kit.Patience)))
+			kit.Check(t, err)
+			kit.Check(t, listener.SetDeadline(time.Now().Add(kit.Patience)))
 			server, err := listener.Accept()
-			must(t, err)
+			kit.Check(t, err)
 			defer server.Close()
-			must(t, server.SetDeadline(time.Now().Add(kit.Patience)))
+			kit.Check(t, server.SetDeadline(time.Now().Add(kit.Patience)))
 
 			// No byte is left unread, because that alone would cause a reset.
 			go func() { _, _ = io.CopyN(server, server, 1) }()

@@ -31,14 +31,14 @@ type closedHost struct {
 
 func newClosedHost(t *testing.T) *closedHost {
 	h := &closedHost{line: netfault.NewLine(t, 0)}
-	must(t, h.line.Far.Do(func() error {
+	kit.Check(t, h.line.Far.Do(func() error {
 		h.sshd, h.postgres = peers.OpenSSH(t), peers.Postgres(t)
 		return exec.Command("nft", `add table inet t; add chain inet t in { type filter hook input priority 0; };`+
 			`add rule inet t in iifname != "lo" tcp flags & (syn | ack) == syn drop`).Run()
 	}))
 	var err error
 	h.raw, err = h.line.Far.Listen("0.0.0.0:7000")
-	must(t, err)
+	kit.Check(t, err)
 	t.Cleanup(func() { h.raw.Close() })
 	_, err = net.DialTimeout("tcp", h.line.FarIP.String()+":7000", 300*time.Millisecond)
 	if probe.StateOf(err) != probe.Hangs {
@@ -53,11 +53,11 @@ func newClosedHost(t *testing.T) *closedHost {
 // pair returns both ends of a connection to the listener.
 func (h *closedHost) pair(user harness.Credentials) (client, server net.Conn) {
 	client, err := h.dial(user, "raw.web17")
-	must(h.t, errors.Join(err, h.raw.SetDeadline(time.Now().Add(kit.Patience))))
+	kit.Check(h.t, errors.Join(err, h.raw.SetDeadline(time.Now().Add(kit.Patience))))
 	server, err = h.raw.Accept()
-	must(h.t, err)
+	kit.Check(h.t, err)
 	h.t.Cleanup(func() { server.Close() })
-	must(h.t, server.SetDeadline(time.Now().Add(kit.Patience)))
+	kit.Check(h.t, server.SetDeadline(time.Now().Add(kit.Patience)))
 	return client, server
 }
 
@@ -76,7 +76,7 @@ func (h *closedHost) startClients(user harness.Credentials) []*peers.Process {
 
 // serverSockets returns the connections that the servers have.
 func (h *closedHost) serverSockets() (out []byte) {
-	must(h.t, h.line.Far.Do(func() (err error) {
+	kit.Check(h.t, h.line.Far.Do(func() (err error) {
 		out, err = exec.Command("ss", "-Htn", "state", "established", "src", "127.0.0.1").Output()
 		return err
 	}))

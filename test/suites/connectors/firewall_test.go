@@ -32,7 +32,7 @@ func TestFirewallRulesOfTheGuideAdmitTheConnector(t *testing.T) {
 	host := harness.NewNetwork(t, 1).Hosts[0]
 
 	server, err := host.Listen("127.0.0.1:5432")
-	must(t, err)
+	kit.Check(t, err)
 	peers.Serve(t, server, peers.Echo)
 
 	var admitted, problems strings.Builder

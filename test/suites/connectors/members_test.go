@@ -38,7 +38,7 @@ func TestAnUpgradeCutsNothingAndARestartLosesNoConnector(t *testing.T) {
 	}
 	m.Stop(t)
 	m.Run(t)
-	must(t, m.try("echo.a")) // the member waits for it
+	kit.Check(t, m.try("echo.a")) // the member waits for it
 }
 
 func TestConnectorsOutliveTheirFirstMember(t *testing.T) {
@@ -64,7 +64,7 @@ func TestConnectorsOutliveTheirFirstMember(t *testing.T) {
 	prints(t, early.Start(t).Process, "member="+second.Name)
 	(&harness.Connector{Token: token, Allow: []string{up}}).Start(t)
 	second.WaitConnector(t, "a", "b")
-	must(t, second.try("echo.a"))
+	kit.Check(t, second.try("echo.a"))
 }
 
 func TestThroughAProxyAndABalancer(t *testing.T) {
@@ -81,7 +81,7 @@ func TestThroughAProxyAndABalancer(t *testing.T) {
 		for range 10 {
 			conn := m.open("echo.a")
 			_, _ = io.WriteString(conn, "last words")
-			must(t, conn.CloseWrite())
+			kit.Check(t, conn.CloseWrite())
 			if got, err := io.ReadAll(conn); string(got) != "last words" || err != nil {
 				t.Fatalf("after a half-close: %q, %v", got, err)
 			}

@@ -40,7 +40,7 @@ func newRemoteSite(t *testing.T, idle time.Duration) *remoteSite {
 
 	up := harness.SiteAddress(t)
 	l, err := net.Listen("tcp", up)
-	must(t, err)
+	kit.Check(t, err)
 	peers.Serve(t, l, peers.Echo)
 
 	c := harness.Config{Services: service("echo", up), Gateway: gateway, URL: "https://" + balancer, Host: s.gatewayLine.Far,
@@ -155,5 +155,5 @@ func TestABurstOfUsersGetsThrough(t *testing.T) {
 	for range 60 {
 		users.Go(func() error { return m.try("echo.a") })
 	}
-	must(t, users.Wait())
+	kit.Check(t, users.Wait())
 }

@@ -20,6 +20,7 @@ import (
 	"golang.org/x/crypto/ssh"
 
 	"github.com/curfew-proxy/curfew/agent/api"
+	"github.com/curfew-proxy/curfew/test/kit"
 	"github.com/curfew-proxy/curfew/test/kit/harness"
 	"github.com/curfew-proxy/curfew/test/kit/peers"
 	"github.com/curfew-proxy/curfew/test/kit/probe"
@@ -60,7 +61,7 @@ func TestNamesakesShareNoSettings(t *testing.T) {
 		lasting := []net.Conn{m.open("count" + free), m.open("idle" + free), m.open("age" + free)}
 		m.open("count" + limited)
 		for _, name := range []string{"rule", "opa", "count"} {
-			must(t, m.try(name+free))
+			kit.Check(t, m.try(name+free))
 			if !m.refuses(name + limited) {
 				t.Errorf("%s admits alice", name+limited)
 			}
@@ -70,7 +71,7 @@ func TestNamesakesShareNoSettings(t *testing.T) {
 		brief := map[string]net.Conn{}
 		for _, name := range []string{"idle" + limited, "age" + limited} {
 			conn, err := m.dial(m.alice, name)
-			must(t, err)
+			kit.Check(t, err)
 			brief[name] = conn
 		}
 		for name, conn := range brief {
@@ -100,7 +101,7 @@ func TestOrdersAndReloadsTellNamesakesApart(t *testing.T) {
 
 	_, bob := m.CreateSession(t, "bob", time.Hour)
 	bobs, err := m.dial(bob, own)
-	must(t, err)
+	kit.Check(t, err)
 	probe.MustWork(t, bobs)
 	far := m.open("ssh.a")
 
@@ -112,7 +113,7 @@ func TestOrdersAndReloadsTellNamesakesApart(t *testing.T) {
 		}
 	}
 	_, err = m.Control.Kill(t.Context(), api.KillRequest{Service: own})
-	must(t, err)
+	kit.Check(t, err)
 	if !probe.IsCut(t, bobs) || probe.Echo(far) != nil {
 		t.Fatalf("a kill of %s must end only bob's session", own)
 	}
@@ -141,7 +142,7 @@ func TestServerNamesChooseAmongNamesakes(t *testing.T) {
 	t.Parallel()
 	greeter := func(text string) string {
 		l, err := net.Listen("tcp", "127.0.0.1:0")
-		must(t, err)
+		kit.Check(t, err)
 		peers.Serve(t, l, func(c net.Conn) {
 			fmt.Fprint(c, text)
 			_, _ = io.Copy(io.Discard, c) // until the client closes
@@ -160,7 +161,7 @@ func TestServerNamesChooseAmongNamesakes(t *testing.T) {
 		var got []byte
 		conn, err := tls.Dial("tcp", m.Gateway, m.alice.TLS(t, name))
 		if err == nil {
-			must(t, conn.SetDeadline(time.Now().Add(harness.Timeout)))
+			kit.Check(t, conn.SetDeadline(time.Now().Add(harness.Timeout)))
 			fmt.Fprint(conn, "?\r\n\r\n")
 			got, err = io.ReadAll(io.LimitReader(conn, 3))
 			conn.Close()
@@ -180,11 +181,11 @@ func (m *member) sshCertificate(service string) *ssh.Certificate {
 	transport := &http.Transport{TLSClientConfig: m.alice.TLS(m.t, harness.SiteIP(m.t)), DisableKeepAlives: true}
 	resp, err := (&http.Client{Transport: transport}).Post("https://"+m.Gateway+api.PathSSHCertificate,
 		"application/json", strings.NewReader(`{"service": "`+service+`"}`))
-	must(m.t, err)
+	kit.Check(m.t, err)
 	defer resp.Body.Close()
 
 	var answer api.SSHCertificate
-	must(m.t, json.NewDecoder(resp.Body).Decode(&answer))
+	kit.Check(m.t, json.NewDecoder(resp.Body).Decode(&answer))
 	key, _, _, _, err := ssh.ParseAuthorizedKey([]byte(answer.Certificate))
 	if err != nil {
 		m.t.Fatalf("%s: %s: %v", service, resp.Status, err)
@@ -197,7 +198,7 @@ func TestNamesakesHaveTheirOwnAccounts(t *testing.T) {
 	keys := map[string]string{}
 	for _, account := range []string{"near", "far"} {
 		file := filepath.Join(t.TempDir(), "authority")
-		must(t, exec.Command(harness.Binary(t), "authority", "create", file).Run())
+		kit.Check(t, exec.Command(harness.Binary(t), "authority", "create", file).Run())
 		keys[account] = "protocol: ssh, gateway_addresses: [127.0.0.1/32], authority_file: " + file +
 			", accounts: [{name: " + account + ", allow: 'true'}]"
 	}

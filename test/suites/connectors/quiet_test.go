@@ -50,7 +50,7 @@ func startQuietUpstreams(t *testing.T) quietUpstreams {
 	t.Cleanup(app.Close)
 
 	l, err := net.Listen("tcp", "127.0.0.1:0")
-	must(t, err)
+	kit.Check(t, err)
 	peers.Serve(t, l, func(c net.Conn) {
 		wait()
 		peers.Echo(c)
@@ -61,7 +61,7 @@ func startQuietUpstreams(t *testing.T) quietUpstreams {
 // dialledSockets returns the cookies of the open sockets that the connectors' host has to the middleboxes.
 func (s *remoteSite) dialledSockets(upstream string) map[[2]uint32]bool {
 	var sockets []*netlink.Socket
-	must(s.t, s.connectorLine.Far.Do(func() (err error) {
+	kit.Check(s.t, s.connectorLine.Far.Do(func() (err error) {
 		sockets, err = netlink.SocketDiagTCP(unix.AF_INET)
 		return err
 	}))
@@ -129,12 +129,12 @@ func TestAnOldProcessKeepsQuietConnectionsOpen(t *testing.T) {
 	m.connect("a", harness.Connector{Allow: []string{up, quiet.late, quiet.app}, Env: []string{proxy}})
 
 	halfClosed, err := m.dial(m.alice, "late.a")
-	must(t, err)
+	kit.Check(t, err)
 	fmt.Fprint(halfClosed, "request")
-	must(t, halfClosed.CloseWrite())
+	kit.Check(t, halfClosed.CloseWrite())
 
 	request, err := m.dial(m.alice, "app-a.test")
-	must(t, err)
+	kit.Check(t, err)
 	fmt.Fprint(request, "GET / HTTP/1.1\r\nHost: app-a.test\r\nConnection: close\r\n\r\n")
 
 	open := m.open("echo.a")
@@ -142,9 +142,9 @@ func TestAnOldProcessKeepsQuietConnectionsOpen(t *testing.T) {
 	m.order("upgrade")
 
 	control, err := net.Dial("tcp", squid)
-	must(t, err)
+	kit.Check(t, err)
 	defer control.Close()
-	must(t, control.SetDeadline(time.Now().Add(kit.Patience)))
+	kit.Check(t, control.SetDeadline(time.Now().Add(kit.Patience)))
 	fmt.Fprintf(control, "CONNECT %s HTTP/1.1\r\n\r\n", up)
 	if got, err := probe.ReadToEnd(t, control); err != nil || !strings.HasPrefix(string(got), "HTTP/1.1 200") {
 		t.Fatalf("the middlebox has not cut the control: %q, %v", got, err)

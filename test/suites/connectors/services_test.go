@@ -20,6 +20,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/curfew-proxy/curfew/agent/api"
+	"github.com/curfew-proxy/curfew/test/kit"
 	"github.com/curfew-proxy/curfew/test/kit/harness"
 	"github.com/curfew-proxy/curfew/test/kit/peers"
 	"github.com/curfew-proxy/curfew/test/kit/probe"
@@ -31,7 +32,7 @@ func (m *member) get(host, path string) string {
 	req, _ := http.NewRequest(http.MethodGet, "https://"+m.Gateway+path, nil)
 	req.Host = host
 	resp, err := transport.RoundTrip(req)
-	must(m.t, err)
+	kit.Check(m.t, err)
 	defer resp.Body.Close()
 	body, _ := io.ReadAll(resp.Body)
 	return string(body)
@@ -95,21 +96,21 @@ func TestLabelsAndPolicyChooseTheHosts(t *testing.T) {
 func TestAConnectorReachesOnlyWhatItAllows(t *testing.T) {
 	t.Parallel()
 	dir, err := os.MkdirTemp("", "curfew-test-")
-	must(t, err)
+	kit.Check(t, err)
 	defer os.RemoveAll(dir)
 	path := filepath.Join(dir, "app.sock")
 	l, err := net.Listen("unix", path)
-	must(t, err)
+	kit.Check(t, err)
 	peers.Serve(t, l, peers.Echo)
-	must(t, os.Chmod(dir, 0o755))
-	must(t, os.Chmod(path, 0o666))
+	kit.Check(t, os.Chmod(dir, 0o755))
+	kit.Check(t, os.Chmod(path, 0o666))
 	m := newSite(t, service("socket", path)+service("other", peers.StartEcho(t))+service("brief", path, "idle_timeout: 1s"))
 	m.connect("a", allowing(path))
 	var burst errgroup.Group // of more connections than there are spares
 	for range 20 {
 		burst.Go(func() error { return m.try("socket.a") })
 	}
-	must(t, burst.Wait())
+	kit.Check(t, burst.Wait())
 	if !m.refuses("other.a") {
 		t.Error("the member has reached an address that the connector does not list")
 	}
@@ -119,7 +120,7 @@ func TestAConnectorReachesOnlyWhatItAllows(t *testing.T) {
 		t.Errorf("doctor: %s, %v", text, err)
 	}
 	_, err = m.dial(m.alice, "brief.a")
-	must(t, err)
+	kit.Check(t, err)
 	m.says("service-idle", "audit", "--service", "brief.a")
 }
 
@@ -139,7 +140,7 @@ func TestUsersReadThatAConnectorIsAway(t *testing.T) {
 	m.lists("cache.a(away) wiki.a(away)")
 	m.says("away, seen", "connectors")
 	conn, err := m.dial(m.alice, "cache.a")
-	must(t, err)
+	kit.Check(t, err)
 	fmt.Fprint(conn, "PING\r\n")
 	line, _ := bufio.NewReader(conn).ReadString('\n')
 	if page := m.get(host, "/a"); !strings.Contains(line, "cache.a is away") || !strings.Contains(page, "is away") {
@@ -160,14 +161,14 @@ func TestConnectorsWithOneNameStandIn(t *testing.T) {
 	}
 	harness.Signal(t, hung.PID(), syscall.SIGSTOP)
 	for range 20 {
-		must(t, m.try("echo.a"))
+		kit.Check(t, m.try("echo.a"))
 	}
 }
 
 func TestAConnectorIsForgottenAndCanReturn(t *testing.T) {
 	t.Parallel()
 	up, offset := peers.StartEcho(t), filepath.Join(t.TempDir(), "offset")
-	setClock := func(d time.Duration) { must(t, os.WriteFile(offset, []byte(d.String()), 0o600)) }
+	setClock := func(d time.Duration) { kit.Check(t, os.WriteFile(offset, []byte(d.String()), 0o600)) }
 	setClock(-8 * 24 * time.Hour) // so the connector's certificate is due
 	c := harness.Config{Services: service("echo", up), Extra: harness.OwnCluster(t),
 		Wrapper: []string{"sh", "-c", `CURFEW_TEST_WALL_OFFSET=$(cat "$0") exec "$@"`, offset}}

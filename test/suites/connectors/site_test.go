@@ -22,13 +22,6 @@ import (
 
 func TestMain(m *testing.M) { harness.Main(m) }
 
-func must(t testing.TB, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
-}
-
 // service returns a line of the configuration, for all connectors and all users. More has further keys.
 func service(name, upstream string, more ...string) string {
 	keys := strings.Join(more, ", ")
@@ -96,7 +89,7 @@ func (m *member) dial(user harness.Credentials, service string) (*tls.Conn, erro
 func (m *member) open(service string) *tls.Conn {
 	m.t.Helper()
 	conn, err := m.dial(m.alice, service)
-	must(m.t, err)
+	kit.Check(m.t, err)
 	probe.MustWork(m.t, conn)
 	return conn
 }
@@ -181,6 +174,6 @@ func failsWith(t testing.TB, c *harness.Connector, text string) {
 }
 
 func stop(t testing.TB, c *harness.Connector) {
-	must(t, c.Cmd.Process.Kill())
+	kit.Check(t, c.Cmd.Process.Kill())
 	exits(t, c.Process)
 }

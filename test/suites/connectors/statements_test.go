@@ -163,7 +163,7 @@ func TestACancelWaitsUntilItsConnectorReachesTheServer(t *testing.T) {
 func TestAServerThatIsDownHoldsNoConnection(t *testing.T) {
 	t.Parallel()
 	l, err := net.Listen("tcp", fmt.Sprint("127.0.0.1:", peers.FreePort(t)))
-	must(t, err)
+	kit.Check(t, err)
 	var served atomic.Int32
 	peers.Serve(t, l, func(server net.Conn) {
 		_, _ = server.Read(make([]byte, 1)) // the unread rest makes the close a reset
@@ -174,7 +174,7 @@ func TestAServerThatIsDownHoldsNoConnection(t *testing.T) {
 	m := newSite(t, service("cache", l.Addr().String(), "protocol: redis"))
 	m.connect("a", allowing(l.Addr().String()))
 	conn, err := m.dial(m.alice, "cache.a")
-	must(t, err)
+	kit.Check(t, err)
 	_, _ = io.WriteString(conn, "*3\r\n$5\r\nBLPOP\r\n$4\r\njobs\r\n$1\r\n0\r\n")
 	m.logs("statements may still run", 1)
 	m.waitUnlisted("alice")
@@ -184,7 +184,7 @@ func TestAServerThatIsDownHoldsNoConnection(t *testing.T) {
 func TestAScriptWhoseClientHasGone(t *testing.T) {
 	t.Parallel()
 	l, err := net.Listen("tcp", "127.0.0.1:0")
-	must(t, err)
+	kit.Check(t, err)
 	begun, orphaned, finish := make(chan bool, 2), make(chan bool, 2), make(chan bool)
 	defer close(finish)
 	peers.Serve(t, l, func(server net.Conn) {
@@ -200,7 +200,7 @@ func TestAScriptWhoseClientHasGone(t *testing.T) {
 	m.connect("b", allowing(l.Addr().String()))
 	abandon := func(user harness.Credentials, service string, n int) {
 		conn, err := m.dial(user, service)
-		must(t, err)
+		kit.Check(t, err)
 		_, _ = io.WriteString(conn, "*3\r\n$4\r\nEVAL\r\n$4\r\nslow\r\n$1\r\n0\r\n")
 		kit.Eventually(t, "the script begins", func() bool { return len(begun) == n })
 		conn.NetConn().Close()
@@ -226,7 +226,7 @@ func TestAProxyClosesWhileAnAnswerIsAwaited(t *testing.T) {
 	)
 
 	l, err := net.Listen("tcp", "127.0.0.1:0")
-	must(t, err)
+	kit.Check(t, err)
 	var begun atomic.Bool
 	peers.Serve(t, l, func(server net.Conn) {
 		request := make([]byte, 1000)
@@ -243,11 +243,11 @@ func TestAProxyClosesWhileAnAnswerIsAwaited(t *testing.T) {
 	m := newSite(t, service("db", l.Addr().String(), "protocol: postgres"))
 	m.connect("a", m.behindAProxy(l.Addr().String()))
 	conn, err := m.dial(m.alice, "db.a")
-	must(t, err)
+	kit.Check(t, err)
 
 	_, _ = io.WriteString(conn, startup)
 	_, err = io.ReadFull(conn, make([]byte, len(welcome)))
-	must(t, err)
+	kit.Check(t, err)
 	_, _ = io.WriteString(conn, query)
 	kit.Eventually(t, "the statement begins", begun.Load)
 

@@ -8,6 +8,8 @@ import (
 	"encoding/json"
 	"reflect"
 	"testing"
+
+	"github.com/curfew-proxy/curfew/test/kit"
 )
 
 func TestStatusSaysWhetherAConnectorNeedsAToken(t *testing.T) {
@@ -21,7 +23,7 @@ func TestStatusSaysWhetherAConnectorNeedsAToken(t *testing.T) {
 		running.Dir: {"joined": true, "name": "web17", "labels": map[string]any{"env": "prod"}},
 	} {
 		var got map[string]any
-		must(t, json.Unmarshal([]byte(m.MustCurfew(t, "connector", "status", "--state", dir, "-o", "json").Stdout), &got))
+		kit.Check(t, json.Unmarshal([]byte(m.MustCurfew(t, "connector", "status", "--state", dir, "-o", "json").Stdout), &got))
 		if !reflect.DeepEqual(got, want) {
 			t.Errorf("got %v, want %v", got, want)
 		}

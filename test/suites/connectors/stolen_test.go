@@ -28,10 +28,10 @@ import (
 func keyOf(t testing.TB, c *harness.Connector) tls.Certificate {
 	var state struct{ Key, Certificate []byte }
 	body, err := os.ReadFile(filepath.Join(c.Dir, "connector.json"))
-	must(t, errors.Join(err, json.Unmarshal(body, &state)))
+	kit.Check(t, errors.Join(err, json.Unmarshal(body, &state)))
 	key, keyErr := x509.ParseECPrivateKey(state.Key)
 	leaf, err := x509.ParseCertificate(state.Certificate)
-	must(t, errors.Join(keyErr, err))
+	kit.Check(t, errors.Join(keyErr, err))
 	return tls.Certificate{Certificate: [][]byte{leaf.Raw}, PrivateKey: key, Leaf: leaf}
 }
 
@@ -43,9 +43,9 @@ func thiefsTLS(key tls.Certificate, serverName string, protocols ...string) *tls
 // greet sends a Hello as a thief. The connection lasts until the end of the test.
 func (m *member) greet(key tls.Certificate, hello dialout.Hello) (_ *tls.Conn, w dialout.Welcome) {
 	conn, err := tls.Dial("tcp", m.Gateway, thiefsTLS(key, "", dialout.ALPN))
-	must(m.t, err)
+	kit.Check(m.t, err)
 	m.t.Cleanup(func() { conn.Close() })
-	must(m.t, errors.Join(conn.SetDeadline(time.Now().Add(kit.Patience)), dialout.Send(conn, hello),
+	kit.Check(m.t, errors.Join(conn.SetDeadline(time.Now().Add(kit.Patience)), dialout.Send(conn, hello),
 		dialout.Receive(conn, dialout.MaxFromMember, &w)))
 	return conn, w
 }
@@ -62,7 +62,7 @@ func TestAStolenKeyOpensNoSessionAndNoOtherHost(t *testing.T) {
 		method, path, _ := strings.Cut(route, " ")
 		req, _ := http.NewRequest(method, "https://"+m.Gateway+path, strings.NewReader(`{"all": true}`))
 		resp, err := web.Do(req)
-		must(t, err)
+		kit.Check(t, err)
 		body, _ := io.ReadAll(resp.Body)
 		resp.Body.Close()
 		if resp.StatusCode != http.StatusUnauthorized && !strings.Contains(string(body), api.CodeUnknownKey) {
@@ -81,7 +81,7 @@ func TestAStolenKeyOpensNoSessionAndNoOtherHost(t *testing.T) {
 	if welcome.Error != "" {
 		t.Fatalf("the key gets no spare: %+v", welcome)
 	}
-	must(t, dialout.Send(chatty, dialout.Answer{}))
+	kit.Check(t, dialout.Send(chatty, dialout.Answer{}))
 	_, _ = probe.ReadToEnd(t, chatty) // a spare may not send without a request
 	refused := 0
 	for range 300 {
@@ -92,7 +92,7 @@ func TestAStolenKeyOpensNoSessionAndNoOtherHost(t *testing.T) {
 	if refused == 0 {
 		t.Error("one name has got 300 spares")
 	}
-	must(t, m.try("echo.b"))
+	kit.Check(t, m.try("echo.b"))
 }
 
 func TestATokenGivesOnlyItsNamesAndLabels(t *testing.T) {
@@ -116,7 +116,7 @@ func TestATokenGivesOnlyItsNamesAndLabels(t *testing.T) {
 		t.Errorf("another name: %+v", w)
 	}
 	forged, err := dialout.ParseToken(fleet)
-	must(t, err)
+	kit.Check(t, err)
 	forged.Grant.Labels["env"] = "prod"
 	failsWith(t, join(forged.Text(), "web4"), "damaged")
 

@@ -41,10 +41,10 @@ func newUploadSite(t *testing.T, extra string) *uploadSite {
 	issuer := httptest.NewTLSServer(nil)
 	issuer.Close()
 	ca := filepath.Join(t.TempDir(), "ca.pem")
-	must(t, os.WriteFile(ca, pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: issuer.Certificate().Raw}), 0o644))
+	kit.Check(t, os.WriteFile(ca, pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: issuer.Certificate().Raw}), 0o644))
 
 	l, err := net.ListenTCP("tcp", &net.TCPAddr{IP: net.IPv4(127, 0, 0, 1)})
-	must(t, err)
+	kit.Check(t, err)
 	t.Cleanup(func() { l.Close() })
 
 	at := l.Addr().String()
@@ -82,11 +82,11 @@ func (s *uploadSite) leave(user harness.Credentials, u upload) slowServer {
 	sent := make(chan error, 1)
 	go func() { sent <- s.send(user, u) }()
 
-	must(s.t, s.listener.SetDeadline(time.Now().Add(kit.Patience)))
+	kit.Check(s.t, s.listener.SetDeadline(time.Now().Add(kit.Patience)))
 	socket, err := s.listener.AcceptTCP()
-	must(s.t, err)
+	kit.Check(s.t, err)
 	s.t.Cleanup(func() { socket.Close() })
-	must(s.t, socket.SetDeadline(time.Now().Add(kit.Patience)))
+	kit.Check(s.t, socket.SetDeadline(time.Now().Add(kit.Patience)))
 
 	var stream interface {
 		io.ReadWriter
@@ -94,14 +94,14 @@ func (s *uploadSite) leave(user harness.Credentials, u upload) slowServer {
 	} = socket
 	if u.tls {
 		secured := tls.Server(socket, s.tls)
-		must(s.t, secured.Handshake())
+		kit.Check(s.t, secured.Handshake())
 		stream = secured
 	}
 
 	rest := bufio.NewReader(stream)
 	if u.protocol != "tcp" {
 		_, err := http.ReadRequest(rest)
-		must(s.t, err)
+		kit.Check(s.t, err)
 
 		answer := "204 No Content"
 		if u.protocol == "websocket" {
@@ -110,10 +110,10 @@ func (s *uploadSite) leave(user harness.Credentials, u upload) slowServer {
 		fmt.Fprintf(stream, "HTTP/1.1 %s\r\n\r\n", answer)
 	}
 	if u.halfCloses {
-		must(s.t, errors.Join(stream.CloseWrite(), socket.CloseWrite()))
+		kit.Check(s.t, errors.Join(stream.CloseWrite(), socket.CloseWrite()))
 	}
 
-	must(s.t, <-sent)
+	kit.Check(s.t, <-sent)
 	return slowServer{u, socket, rest}
 }
 
@@ -170,7 +170,7 @@ func (s *uploadSite) leaveAll(user harness.Credentials) (servers []slowServer) {
 
 func (s *uploadSite) connections() []api.ConnectionInfo {
 	list, err := s.Control.Connections(s.t.Context(), control.ConnectionFilter{})
-	must(s.t, err)
+	kit.Check(s.t, err)
 	return list
 }
 
@@ -197,7 +197,7 @@ func (s *uploadSite) wantDropped(servers []slowServer) {
 	})
 
 	for _, server := range servers {
-		must(s.t, server.socket.SetDeadline(time.Now().Add(kit.Patience)))
+		kit.Check(s.t, server.socket.SetDeadline(time.Now().Add(kit.Patience)))
 		if n, err := io.Copy(io.Discard, server.rest); n >= heldUpload || !errors.Is(err, syscall.ECONNRESET) {
 			s.t.Errorf("%+v: the server has read %d bytes and the error %v", server.upload, n, err)
 		}
@@ -252,7 +252,7 @@ func TestAConnectorDeliversAnUploadWhoseClientHasGone(t *testing.T) {
 	s.order("upgrade")
 
 	for _, server := range servers {
-		must(t, server.socket.SetDeadline(time.Now().Add(kit.Patience)))
+		kit.Check(t, server.socket.SetDeadline(time.Now().Add(kit.Patience)))
 		if n, err := io.CopyN(io.Discard, server.rest, heldUpload); err != nil {
 			t.Errorf("%+v: the server has read %d bytes and the error %v", server.upload, n, err)
 		}

@@ -16,6 +16,7 @@ import (
 	"github.com/chromedp/chromedp"
 	"github.com/chromedp/chromedp/kb"
 
+	"github.com/curfew-proxy/curfew/test/kit"
 	"github.com/curfew-proxy/curfew/test/kit/harness"
 	"github.com/curfew-proxy/curfew/test/kit/sso"
 )
@@ -26,9 +27,7 @@ func checkScreenReader(t testing.TB, b *sso.Tab, regions ...string) {
 	tree, err := sso.Run(b, chromedp.Action[accessibility.GetFullAXTreeResult](func(ctx context.Context, target *chromedp.Target) (accessibility.GetFullAXTreeResult, error) {
 		return cdp.Call(ctx, target, accessibility.GetFullAXTree, accessibility.GetFullAXTreeParams{})
 	}))
-	if err != nil {
-		t.Fatal(err)
-	}
+	kit.Check(t, err)
 	named := []string{"button", "link", "searchbox", "textbox", "checkbox", "combobox", "table", "columnheader", "region", "dialog"}
 	count := map[string]int{}
 	for _, n := range tree.Nodes {
@@ -63,9 +62,7 @@ func focused(t testing.TB, b *sso.Tab) string {
 		const e = document.activeElement;
 		return e.matches(":focus-visible") && getComputedStyle(e).outlineStyle !== "none" ? e.id || e.ariaLabel || e.hash || e.textContent : "";
 	})()`))
-	if err != nil {
-		t.Fatal(err)
-	}
+	kit.Check(t, err)
 	return name
 }
 

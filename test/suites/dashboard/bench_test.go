@@ -19,6 +19,7 @@ import (
 
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/agent/control"
+	"github.com/curfew-proxy/curfew/test/kit"
 	"github.com/curfew-proxy/curfew/test/kit/harness"
 	"github.com/curfew-proxy/curfew/test/kit/peers"
 	"github.com/curfew-proxy/curfew/test/kit/sso"
@@ -41,9 +42,7 @@ func BenchmarkDashboard(b *testing.B) {
 	_, credentials := agent.CreateSession(b, "alice", time.Hour)
 	for range someConnections {
 		c, err := tls.Dial("tcp", agent.Gateway, credentials.TLS(b, "orders-db"))
-		if err != nil {
-			b.Fatal(err)
-		}
+		kit.Check(b, err)
 		defer c.Close()
 	}
 	page := openDashboard(b, agent)
@@ -109,9 +108,7 @@ func cpuShare(t testing.TB, agent *harness.Agent, busy bool) float64 {
 		if busy {
 			_, credentials := agent.CreateSession(t, "mallory", time.Hour)
 			c, err := tls.Dial("tcp", agent.Gateway, credentials.TLS(t, "orders-db"))
-			if err != nil {
-				t.Fatal(err)
-			}
+			kit.Check(t, err)
 			agent.KillJSON(t, "--subject", "mallory")
 			_ = c.Close() // the kill may have closed it
 		}

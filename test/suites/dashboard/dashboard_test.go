@@ -20,6 +20,7 @@ import (
 	"github.com/chromedp/cdproto/runtime"
 	"github.com/chromedp/chromedp"
 
+	"github.com/curfew-proxy/curfew/test/kit"
 	"github.com/curfew-proxy/curfew/test/kit/harness"
 	"github.com/curfew-proxy/curfew/test/kit/peers"
 	"github.com/curfew-proxy/curfew/test/kit/probe"
@@ -39,9 +40,7 @@ func TestAdministrators(t *testing.T) {
 func testRemoteCommands(t *testing.T, agent *harness.Agent) {
 	victim, credentials := agent.CreateSession(t, "mallory", time.Hour)
 	c, err := tls.Dial("tcp", agent.Gateway, credentials.TLS(t, "orders-db"))
-	if err != nil {
-		t.Fatal(err)
-	}
+	kit.Check(t, err)
 	defer c.Close()
 
 	for _, who := range []struct {
@@ -222,15 +221,11 @@ func populate(t testing.TB, agent *harness.Agent) (conns []net.Conn) {
 		_, credentials := agent.CreateSession(t, p.name, p.left, "--group", p.group)
 		for range p.connections {
 			c, err := tls.Dial("tcp", agent.Gateway, credentials.TLS(t, "orders-db"))
-			if err != nil {
-				t.Fatal(err)
-			}
+			kit.Check(t, err)
 			t.Cleanup(func() { c.Close() })
 			conns = append(conns, c)
 			go func() { _, _ = c.Write(make([]byte, p.bytes)) }() // the kill may cut it
-			if _, err := io.ReadFull(c, make([]byte, p.bytes)); err != nil {
-				t.Fatal(err)
-			}
+			kit.Must(io.ReadFull(c, make([]byte, p.bytes)))(t)
 		}
 	}
 	return conns

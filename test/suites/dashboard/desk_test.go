@@ -13,6 +13,7 @@ import (
 
 	"github.com/chromedp/chromedp"
 
+	"github.com/curfew-proxy/curfew/test/kit"
 	"github.com/curfew-proxy/curfew/test/kit/harness"
 	"github.com/curfew-proxy/curfew/test/kit/oidc"
 	"github.com/curfew-proxy/curfew/test/kit/peers"
@@ -60,7 +61,7 @@ func startDesk(t *testing.T) *desk {
 func dial(t *testing.T, node *harness.Agent, credentials harness.Credentials, service string) *tls.Conn {
 	t.Helper()
 	c, err := tls.Dial("tcp", node.Gateway, credentials.TLS(t, service))
-	must(t, err)
+	kit.Check(t, err)
 	t.Cleanup(func() { c.Close() })
 	probe.MustWork(t, c)
 	return c

@@ -15,6 +15,7 @@ import (
 	"github.com/chromedp/chromedp"
 	"github.com/chromedp/chromedp/kb"
 
+	"github.com/curfew-proxy/curfew/test/kit"
 	"github.com/curfew-proxy/curfew/test/kit/harness"
 	"github.com/curfew-proxy/curfew/test/kit/peers"
 	"github.com/curfew-proxy/curfew/test/kit/sso"
@@ -35,9 +36,7 @@ func TestDashboardInAnEmergency(t *testing.T) {
 	for _, name := range []string{"bob", "bob", "mallory" + override + "x", strings.Repeat("long", 30) + "@example.com"} {
 		_, credentials := agent.CreateSession(t, name, time.Hour, append(groups, "--group", "a"+override)...)
 		c, err := tls.Dial("tcp", agent.Gateway, credentials.TLS(t, "orders-db"))
-		if err != nil {
-			t.Fatal(err)
-		}
+		kit.Check(t, err)
 		t.Cleanup(func() { c.Close() })
 	}
 	agent.MustCurfew(t, "lock", "--group", "guests"+override, "--reason", "שלום "+override+"gone")

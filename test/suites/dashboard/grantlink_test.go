@@ -15,6 +15,7 @@ import (
 
 	"github.com/chromedp/chromedp"
 
+	"github.com/curfew-proxy/curfew/test/kit"
 	"github.com/curfew-proxy/curfew/test/kit/oidc"
 	"github.com/curfew-proxy/curfew/test/kit/sso"
 )
@@ -40,9 +41,7 @@ func TestGrantFromALinkInARefusal(t *testing.T) {
   - {name: backup, max: 4h, give: '"security" in identity.groups'}
   - {name: prod, max: 4h, give: '"security" in identity.groups'}
 `)
-	if err := d.Provider.SetClaims("alice", oidc.Claims{"email": holder, "email_verified": true}); err != nil {
-		t.Fatal(err)
-	}
+	kit.Check(t, d.Provider.SetClaims("alice", oidc.Claims{"email": holder, "email_verified": true}))
 
 	alice := d.Browser(t)
 	alice.Size(t, 390, 700)

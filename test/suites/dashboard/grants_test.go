@@ -47,9 +47,7 @@ admins: [{allow: 'identity.subject == "nobody"', roles: [view]}]
 	o.look(t, "giver")
 
 	c, err := tls.Dial("tcp", agent.Gateway, credentials.TLS(t, "orders-db"))
-	if err != nil {
-		t.Fatal(err)
-	}
+	kit.Check(t, err)
 	defer c.Close()
 
 	probe.MustWork(t, c)
@@ -57,9 +55,7 @@ admins: [{allow: 'identity.subject == "nobody"', roles: [view]}]
 	// She gets the role view.
 	text, err := os.ReadFile(agent.ConfigPath())
 	text = bytes.Replace(text, []byte(`== "nobody"`), []byte(`== "carol"`), 1)
-	if err := errors.Join(err, os.WriteFile(agent.ConfigPath(), text, 0o600)); err != nil {
-		t.Fatal(err)
-	}
+	kit.Check(t, errors.Join(err, os.WriteFile(agent.ConfigPath(), text, 0o600)))
 	agent.MustCurfew(t, "reload")
 	o.Do(t, chromedp.Reload(), chromedp.WaitVisible(chromedp.CSS("#sessions tr")))
 	o.open(t, "accesses")

@@ -91,9 +91,7 @@ func (o *office) connect(t *testing.T, node *harness.Agent, user, group string) 
 	t.Helper()
 	_, credentials := node.CreateSession(t, user, time.Hour, "--group", group)
 	c, err := tls.Dial("tcp", node.Gateway, credentials.TLS(t, "orders-db"))
-	if err != nil {
-		t.Fatal(err)
-	}
+	kit.Check(t, err)
 	t.Cleanup(func() { c.Close() })
 
 	probe.MustWork(t, c)
@@ -203,9 +201,7 @@ func (o *office) testConnectors(t *testing.T) {
 	(&harness.Connector{Token: token, Name: "web17", Allow: []string{o.echo}}).Start(t)
 	gone := (&harness.Connector{Token: token, Name: "web18", Allow: []string{o.echo}}).Start(t)
 	o.first.WaitConnector(t, "web17", "web18")
-	if err := gone.Cmd.Process.Kill(); err != nil {
-		t.Fatal(err)
-	}
+	kit.Check(t, gone.Cmd.Process.Kill())
 
 	// The other node learns the version and the address from the first.
 	version := strings.Fields(o.first.MustCurfew(t, "version").Stdout)[1]

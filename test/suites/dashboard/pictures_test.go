@@ -22,6 +22,7 @@ import (
 	"github.com/chromedp/chromedp"
 
 	"github.com/curfew-proxy/curfew/agent/api"
+	"github.com/curfew-proxy/curfew/test/kit"
 	"github.com/curfew-proxy/curfew/test/kit/chromium"
 	"github.com/curfew-proxy/curfew/test/kit/sso"
 )
@@ -76,7 +77,7 @@ func TestPictures(t *testing.T) {
 func (s *site) liveUntilNow(t *testing.T, o *office) {
 	ago := func(text string) time.Duration {
 		d, err := time.ParseDuration(text)
-		must(t, err)
+		kit.Check(t, err)
 		return d
 	}
 
@@ -158,7 +159,7 @@ func (s *site) liveLastMinute(t *testing.T, o *office) {
 func afternoonZone(t *testing.T) string {
 	distance := func(name string) time.Duration {
 		zone, err := time.LoadLocation(name)
-		must(t, err)
+		kit.Check(t, err)
 
 		now := time.Now().In(zone)
 		return now.Sub(time.Date(now.Year(), now.Month(), now.Day(), 16, 30, 0, 0, zone)).Abs()
@@ -208,9 +209,7 @@ func (o *office) cutBelow(t *testing.T, width int64, element string, margin int6
 
 	bottom := fmt.Sprintf("Math.ceil(document.querySelector(%q).getBoundingClientRect().bottom)", element)
 	height, err := sso.Run(o.Tab, chromedp.Evaluate[int64](bottom))
-	if err != nil {
-		t.Fatal(err)
-	}
+	kit.Check(t, err)
 	o.Size(t, width, height+margin)
 }
 

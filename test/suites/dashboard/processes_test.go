@@ -13,6 +13,7 @@ import (
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/internal/report/killreport"
 	"github.com/curfew-proxy/curfew/internal/session"
+	"github.com/curfew-proxy/curfew/test/kit"
 	"github.com/curfew-proxy/curfew/test/kit/sso"
 )
 
@@ -21,9 +22,7 @@ import (
 func fakeAnswer(t *testing.T, b *sso.Tab, prefix string, answer any) (restore func()) {
 	t.Helper()
 	encoded, err := json.Marshal(answer)
-	if err != nil {
-		t.Fatal(err)
-	}
+	kit.Check(t, err)
 
 	b.Eval(t, fmt.Sprintf(`(() => {
 		window.realFetch ??= fetch;

@@ -14,15 +14,14 @@ import (
 	"github.com/chromedp/chromedp"
 
 	"github.com/curfew-proxy/curfew/agent/api"
+	"github.com/curfew-proxy/curfew/test/kit"
 )
 
 // answer makes the page get a canned answer to each request whose URL matches a regular expression.
 func (o *office) answer(t *testing.T, pattern string, body any) {
 	t.Helper()
 	encoded, err := json.Marshal(body)
-	if err != nil {
-		t.Fatal(err)
-	}
+	kit.Check(t, err)
 
 	o.Eval(t, fmt.Sprintf(`(next => window.fetch = async (url, options) =>
 		RegExp(%q).test(url) ? Response.json(%s) : next(url, options))(fetch)`, pattern, encoded))

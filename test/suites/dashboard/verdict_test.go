@@ -12,6 +12,7 @@ import (
 
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/internal/report/killreport"
+	"github.com/curfew-proxy/curfew/test/kit"
 	"github.com/curfew-proxy/curfew/test/kit/harness"
 	"github.com/curfew-proxy/curfew/test/kit/sso"
 )
@@ -27,9 +28,7 @@ func testVerdicts(t *testing.T, b *sso.Tab) {
 		res := api.KillResult{Verified: true}
 		res.Nodes = []api.KilledNode{res.AsNode("gw-1"), other}
 		encoded, err := json.Marshal(killreport.Kill{Request: api.KillRequest{Subject: "alice"}, Result: res}.Report())
-		if err != nil {
-			t.Fatal(err)
-		}
+		kit.Check(t, err)
 
 		b.Eval(t, fmt.Sprintf(`void import("./results.js").then(m => m.showReport(%s))`, encoded))
 		b.Shows(t, ".result.bad > strong", "Access may not be over: "+want)
@@ -41,9 +40,7 @@ func testVerdicts(t *testing.T, b *sso.Tab) {
 func testEndOfOneConnection(t *testing.T, b *sso.Tab, agent *harness.Agent) {
 	t.Helper()
 	before, err := agent.Control.Status(t.Context())
-	if err != nil {
-		t.Fatal(err)
-	}
+	kit.Check(t, err)
 
 	b.Do(t, chromedp.Click(chromedp.CSS("a[href='#connections']")))
 	b.PressInRow(t, "End the connection of mallory\uFFFDx to orders-db")

@@ -18,6 +18,7 @@ import (
 	"time"
 
 	"github.com/curfew-proxy/curfew/agent/api"
+	"github.com/curfew-proxy/curfew/test/kit"
 	"github.com/curfew-proxy/curfew/test/kit/harness"
 	"github.com/curfew-proxy/curfew/test/kit/peers"
 	"github.com/curfew-proxy/curfew/test/kit/probe"
@@ -120,9 +121,7 @@ func copyOfHome(t *testing.T, home string) string {
 		}
 		return err
 	})
-	if err != nil {
-		t.Fatal(err)
-	}
+	kit.Check(t, err)
 	return dir
 }
 
@@ -130,14 +129,10 @@ func copyOfHome(t *testing.T, home string) string {
 func testOlderClientIsRefused(t *testing.T, f *accountFixture) {
 	c := f.interns[0]
 	pair, err := tls.LoadX509KeyPair(c.keyFile("cert.pem"), c.keyFile("key.pem"))
-	if err != nil {
-		t.Fatal(err)
-	}
+	kit.Check(t, err)
 	tunnel, err := tls.Dial("tcp", f.agent.Gateway, &tls.Config{Certificates: []tls.Certificate{pair},
 		ServerName: f.trusted.name, NextProtos: []string{"curfew"}, InsecureSkipVerify: true})
-	if err != nil {
-		t.Fatal(err)
-	}
+	kit.Check(t, err)
 	defer tunnel.Close()
 	_, _ = io.WriteString(tunnel, redisCommand("ACL WHOAMI")+redisCommand("QUIT")) // the read fails, too
 	if got, _ := probe.ReadToEnd(t, tunnel); !strings.Contains(string(got), "other users may reach this local port") {
@@ -159,9 +154,7 @@ func wantNoCertificateFor(t *testing.T, dir, account string) {
 		}
 		return nil
 	})
-	if err != nil {
-		t.Fatal(err)
-	}
+	kit.Check(t, err)
 }
 
 // wantFindings checks what "curfew doctor" says about accounts. The keys are SERVICE/NAME. An empty value stands for a

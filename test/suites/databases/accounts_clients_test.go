@@ -19,6 +19,7 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 
 	"github.com/curfew-proxy/curfew/agent/api"
+	"github.com/curfew-proxy/curfew/test/kit"
 	"github.com/curfew-proxy/curfew/test/kit/harness"
 	"github.com/curfew-proxy/curfew/test/kit/peers"
 )
@@ -85,9 +86,7 @@ func askRESP3(t *testing.T, c *client) string {
 
 func askPgx(t *testing.T, c *client) string {
 	config, err := pgconn.ParseConfig(postgresDSN(c) + fmt.Sprintf(" password='%s'", c.account.Password))
-	if err != nil {
-		t.Fatal(err)
-	}
+	kit.Check(t, err)
 	config.LookupFunc = func(context.Context, string) ([]string, error) { return []string{c.host}, nil }
 	ctx, cancel := context.WithTimeout(t.Context(), harness.Timeout)
 	defer cancel()
@@ -124,9 +123,7 @@ func goDriver(t *testing.T, c *client) *sql.DB {
 		config.TLS = files.TLS(t, "")
 	}
 	connector, err := mysql.NewConnector(config)
-	if err != nil {
-		t.Fatal(err)
-	}
+	kit.Check(t, err)
 	db := sql.OpenDB(connector)
 	db.SetMaxIdleConns(0)
 	t.Cleanup(func() { db.Close() })
@@ -157,9 +154,7 @@ func askNode(t *testing.T, clients []*client) []string {
 	for _, c := range clients {
 		target, err := json.Marshal(map[string]string{"host": c.host, "port": c.port, "servername": c.serverName,
 			"keys": c.keys, "user": c.account.User, "password": c.account.Password})
-		if err != nil {
-			t.Fatal(err)
-		}
+		kit.Check(t, err)
 		args = append(args, string(target))
 	}
 	return answersOf(t, start(t, command(t, "node", args)), len(clients))

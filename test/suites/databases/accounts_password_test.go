@@ -10,6 +10,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/curfew-proxy/curfew/test/kit"
 	"github.com/curfew-proxy/curfew/test/kit/harness"
 	"github.com/curfew-proxy/curfew/test/kit/peers"
 )
@@ -106,9 +107,7 @@ func checkStoredPasswords(t *testing.T, f *fixture) {
 			t.Errorf("status after the repair: %+v", status)
 		}
 
-		if err := os.Remove(lateFile); err != nil {
-			t.Fatal(err)
-		}
+		kit.Check(t, os.Remove(lateFile))
 		a.MustCurfew(t, "reload", "--run", filepath.Join(a.Dir, "run"))
 		wantDisabled()
 	})

@@ -14,6 +14,7 @@ import (
 	"github.com/go-sql-driver/mysql"
 
 	"github.com/curfew-proxy/curfew/agent/api"
+	"github.com/curfew-proxy/curfew/test/kit"
 	"github.com/curfew-proxy/curfew/test/kit/harness"
 	"github.com/curfew-proxy/curfew/test/kit/peers"
 )
@@ -131,9 +132,7 @@ func testCancelUserCanOnlyEndThreads(t *testing.T, f *accountFixture) {
 	config.User = user.User
 	config.Passwd = user.Password
 	connector, err := mysql.NewConnector(config)
-	if err != nil {
-		t.Fatal(err)
-	}
+	kit.Check(t, err)
 	db := sql.OpenDB(connector)
 	defer db.Close()
 
@@ -153,15 +152,11 @@ func testCancelUserCanOnlyEndThreads(t *testing.T, f *accountFixture) {
 
 	// Other users can call the procedure if they have a global EXECUTE, as the administrator has.
 	bystander, err := db.Conn(t.Context())
-	if err != nil {
-		t.Fatal(err)
-	}
+	kit.Check(t, err)
 	defer bystander.Close()
 
 	var id int
-	if err := bystander.QueryRowContext(t.Context(), "SELECT CONNECTION_ID()").Scan(&id); err != nil {
-		t.Fatal(err)
-	}
+	kit.Check(t, bystander.QueryRowContext(t.Context(), "SELECT CONNECTION_ID()").Scan(&id))
 	f.admin().run(t, fmt.Sprintf("CALL curfew_cancel.end_thread(%d)", id))
 	if _, err := bystander.ExecContext(t.Context(), "DO 1"); err != nil {
 		t.Errorf("the procedure has ended a thread for another caller: %v", err)

@@ -12,6 +12,7 @@ import (
 	"path/filepath"
 	"testing"
 
+	"github.com/curfew-proxy/curfew/test/kit"
 	"github.com/curfew-proxy/curfew/test/kit/harness"
 	"github.com/curfew-proxy/curfew/test/kit/peers"
 )
@@ -119,9 +120,7 @@ func (a *agent) up(t *testing.T, laptop *harness.Laptop, s service) string {
 		ports[a.Gateway+"/"+name] = peers.FreePort(t)
 	}
 	text, err := json.Marshal(ports)
-	if err := errors.Join(err, os.WriteFile(filepath.Join(laptop.Home, "curfew", "ports.json"), text, 0o600)); err != nil {
-		t.Fatal(err)
-	}
+	kit.Check(t, errors.Join(err, os.WriteFile(filepath.Join(laptop.Home, "curfew", "ports.json"), text, 0o600)))
 	addr := fmt.Sprintf("127.0.0.1:%d", ports[a.Gateway+"/"+s.name])
 	start(t, laptop.Command(t, "up", "--foreground")).waitFor(t, addr)
 	return addr

@@ -11,6 +11,7 @@ import (
 	"syscall"
 	"testing"
 
+	"github.com/curfew-proxy/curfew/test/kit"
 	"github.com/curfew-proxy/curfew/test/kit/harness"
 	"github.com/curfew-proxy/curfew/test/kit/peers"
 )
@@ -57,9 +58,7 @@ func (f *fixture) javaCommand(t *testing.T, args ...string) *exec.Cmd {
 	for _, s := range f.services {
 		hosts += " " + s.name + ".curfew.test"
 	}
-	if err := os.WriteFile(hostsFile, []byte(hosts+"\n"), 0o600); err != nil {
-		t.Fatal(err)
-	}
+	kit.Check(t, os.WriteFile(hostsFile, []byte(hosts+"\n"), 0o600))
 	return command(t, peers.Find(t, "java"), append([]string{"-XX:TieredStopAtLevel=1", "-Djdk.net.hosts.file=" + hostsFile,
 		"-cp", strings.Join(append(drivers, f.java.compiled(t)), ":")}, args...))
 }

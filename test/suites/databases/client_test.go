@@ -14,6 +14,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/curfew-proxy/curfew/test/kit"
 	"github.com/curfew-proxy/curfew/test/kit/harness"
 	"github.com/curfew-proxy/curfew/test/kit/peers"
 )
@@ -56,9 +57,7 @@ func (c *client) run(t *testing.T, statements ...string) (string, int) {
 	var out strings.Builder
 	cmd := c.command(t, c, statements...)
 	cmd.Stdout, cmd.Stderr = &out, &out
-	if err := cmd.Start(); err != nil {
-		t.Fatal(err)
-	}
+	kit.Check(t, cmd.Start())
 	timer := time.AfterFunc(harness.Timeout, func() { _ = cmd.Process.Kill() }) // it may have exited
 	_ = cmd.Wait()                                                              // ProcessState has the result
 	if !timer.Stop() {
@@ -99,17 +98,13 @@ type program struct {
 func start(t *testing.T, cmd *exec.Cmd) *program {
 	t.Helper()
 	input, err := cmd.StdinPipe()
-	if err != nil {
-		t.Fatal(err)
-	}
+	kit.Check(t, err)
 	return &program{peers.Start(t, cmd), input}
 }
 
 func (p *program) send(t *testing.T, line string) {
 	t.Helper()
-	if _, err := fmt.Fprintln(p.input, line); err != nil {
-		t.Fatal(err)
-	}
+	kit.Must(fmt.Fprintln(p.input, line))(t)
 }
 
 func (p *program) hasExited() bool {

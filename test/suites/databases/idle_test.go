@@ -24,9 +24,7 @@ func idleConfig(t *testing.T) harness.Config {
 		ClientID: "curfew", ClientSecret: secret.Password, RedirectURL: "https://" + gateway + "/callback/sso",
 		Users: []demoprovider.User{{Name: "alice"}},
 	})
-	if err != nil {
-		t.Fatal(err)
-	}
+	kit.Check(t, err)
 	go func() { _ = p.Run(t.Context()) }() // sign-ins fail, too
 	return harness.Config{Gateway: gateway, Extra: fmt.Sprintf("sessions: {idle_timeout: 8s}\n"+
 		"providers: [{name: sso, issuer: %q, client_id: curfew, client_secret_file: %q}]", p.Issuer(), secret.PasswordFile(t))}

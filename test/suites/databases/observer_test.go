@@ -14,6 +14,7 @@ import (
 	_ "github.com/go-sql-driver/mysql"
 	_ "github.com/jackc/pgx/v5/stdlib"
 
+	"github.com/curfew-proxy/curfew/test/kit"
 	"github.com/curfew-proxy/curfew/test/kit/harness"
 	"github.com/curfew-proxy/curfew/test/kit/peers"
 )
@@ -35,9 +36,7 @@ func (f *fixture) connectObserver(t *testing.T) {
 	default:
 		return
 	}
-	if err != nil {
-		t.Fatal(err)
-	}
+	kit.Check(t, err)
 
 	t.Cleanup(func() { f.observer.Close() })
 }

@@ -7,6 +7,8 @@ import (
 	"testing"
 
 	"github.com/jackc/pgx/v5/pgconn"
+
+	"github.com/curfew-proxy/curfew/test/kit"
 )
 
 // testKillInPipeline has writes behind the running one that would commit at once. PostgreSQL goes on with them after a
@@ -18,9 +20,7 @@ func testKillInPipeline(t *testing.T, f *fixture) {
 				c := f.newClient(t, cell{localPort, s})
 				conn, err := pgconn.Connect(t.Context(),
 					fmt.Sprintf("postgres://%s:%s@%s:%s/shop", c.account.User, c.account.Password, c.host, c.port))
-				if err != nil {
-					t.Fatal(err)
-				}
+				kit.Check(t, err)
 				defer conn.Conn().Close()
 				release, pipeline := f.blockWrites(t), conn.StartPipeline(t.Context())
 				for _, sql := range []string{f.write, "INSERT INTO orders VALUES (1)", "INSERT INTO orders VALUES (2)"} {
@@ -28,9 +28,7 @@ func testKillInPipeline(t *testing.T, f *fixture) {
 						pipeline.SendPipelineSync()
 					}
 				}
-				if err := pipeline.Sync(); err != nil {
-					t.Fatal(err)
-				}
+				kit.Check(t, pipeline.Sync())
 				f.waitAnswer(t, f.writers, "blocked_clients:1")
 				if kill, res := c.agent.KillJSON(t, c.session); res.Code != 0 || kill.StatementsCancelled == 0 {
 					t.Errorf("kill: %+v", res)

@@ -37,13 +37,9 @@ type tap struct {
 func (f *fixture) startTap(t *testing.T, breaksTLS bool) *tap {
 	t.Helper()
 	kit.Need(t, kit.Namespaces)
-	if err := addTapHost(); err != nil {
-		t.Fatal(err)
-	}
+	kit.Check(t, addTapHost())
 	l, err := net.Listen("tcp", tapHost+":0")
-	if err != nil {
-		t.Fatal(err)
-	}
+	kit.Check(t, err)
 
 	p := &tap{addr: l.Addr().String(), breaksTLS: breaksTLS}
 	peers.Serve(t, l, func(agent net.Conn) {

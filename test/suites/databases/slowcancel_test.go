@@ -12,6 +12,7 @@ import (
 	"sync/atomic"
 	"testing"
 
+	"github.com/curfew-proxy/curfew/test/kit"
 	"github.com/curfew-proxy/curfew/test/kit/harness"
 	"github.com/curfew-proxy/curfew/test/kit/peers"
 )
@@ -19,9 +20,7 @@ import (
 // startSilenceable returns an address that leads to a server. Connections that begin while silent is set get no answer.
 func startSilenceable(t *testing.T, server string, silent *atomic.Bool) string {
 	l, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
+	kit.Check(t, err)
 
 	peers.Serve(t, l, func(client net.Conn) {
 		if silent.Load() {

@@ -10,15 +10,14 @@ import (
 	"strconv"
 	"testing"
 
+	"github.com/curfew-proxy/curfew/test/kit"
 	"github.com/curfew-proxy/curfew/test/kit/harness"
 )
 
 // startRenumbering relays connections to a MySQL server, and greets them all with one ID of its own.
 func startRenumbering(t *testing.T, server string, id uint32) (addr string) {
 	l, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
+	kit.Check(t, err)
 	t.Cleanup(func() { l.Close() })
 
 	relay := func(client net.Conn) {

@@ -11,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/curfew-proxy/curfew/test/kit"
 	"github.com/curfew-proxy/curfew/test/kit/harness"
 )
 
@@ -89,9 +90,7 @@ type rawConn struct {
 
 func (c *client) dial(t *testing.T) *rawConn {
 	conn, err := net.Dial("tcp", net.JoinHostPort(c.host, c.port))
-	if err != nil {
-		t.Fatal(err)
-	}
+	kit.Check(t, err)
 	t.Cleanup(func() { conn.Close() })
 	_ = conn.SetDeadline(time.Now().Add(2 * harness.Timeout)) // it is open
 	return &rawConn{conn, t}
@@ -105,9 +104,7 @@ func (r *rawConn) startTLS(c *client) {
 }
 
 func (r *rawConn) check(err error) {
-	if err != nil {
-		r.t.Fatal(err)
-	}
+	kit.Check(r.t, err)
 }
 
 func (r *rawConn) send(text string) {

@@ -29,13 +29,9 @@ func testKillAfterAnUpgrade(t *testing.T, f *fixture) {
 
 			// Another file, because the agent would notice a change of the first one by itself.
 			config, err := os.ReadFile(a.ConfigPath())
-			if err != nil {
-				t.Fatal(err)
-			}
+			kit.Check(t, err)
 			changed := strings.ReplaceAll(string(config), file, peers.Canceller.PasswordFile(t))
-			if err := os.WriteFile(a.ConfigPath(), []byte(changed), 0o600); err != nil {
-				t.Fatal(err)
-			}
+			kit.Check(t, os.WriteFile(a.ConfigPath(), []byte(changed), 0o600))
 
 			a.MustCurfew(t, reader, "--run", run)
 			if kill, res := a.KillJSON(t, c.session); res.Code != 0 || kill.StatementsCancelled != 1 {

@@ -67,11 +67,11 @@ func (s stranger) run(t *testing.T, tmp string, args ...string) (string, error) 
 // publicDir returns a directory of a user that all others can enter, unlike that of t.TempDir.
 func publicDir(t *testing.T, uid int) string {
 	dir, err := os.MkdirTemp("", "demo-")
-	must(t, err)
-	t.Cleanup(func() { must(t, os.RemoveAll(dir)) })
+	kit.Check(t, err)
+	t.Cleanup(func() { kit.Check(t, os.RemoveAll(dir)) })
 
-	must(t, os.Chmod(dir, 0o755))
-	must(t, os.Chown(dir, uid, -1))
+	kit.Check(t, os.Chmod(dir, 0o755))
+	kit.Check(t, os.Chown(dir, uid, -1))
 	return dir
 }
 
@@ -80,20 +80,13 @@ func eachStranger(t *testing.T, test func(t *testing.T, s stranger, bin, tmp str
 	kit.SkipIfShort(t, "builds and runs the programs")
 
 	bin := publicDir(t, os.Geteuid())
-	must(t, exec.Command("install", "-m", "755", harness.Binary(t), harness.Demo(t), bin).Run())
+	kit.Check(t, exec.Command("install", "-m", "755", harness.Binary(t), harness.Demo(t), bin).Run())
 
 	for _, s := range strangers() {
 		t.Run(s.name, func(t *testing.T) {
 			t.Parallel()
 			test(t, s, bin, publicDir(t, s.uid))
 		})
-	}
-}
-
-func must(t *testing.T, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
 	}
 }
 
@@ -168,7 +161,7 @@ func TestAgentNeverFallsBack(t *testing.T) {
 		}
 
 		path := filepath.Join(tmp, "curfew.yaml")
-		must(t, os.WriteFile(path, fmt.Appendf(nil, `name: no-fallback
+		kit.Check(t, os.WriteFile(path, fmt.Appendf(nil, `name: no-fallback
 listen: [127.0.0.1:18443]
 url: https://127.0.0.1:18443
 state: %[1]s/state
@@ -176,7 +169,7 @@ run: %[1]s/run
 user: %[2]s
 services: [{name: app, upstream: "127.0.0.1:1", allow: "false"}]
 `, tmp, user), 0o600))
-		must(t, os.Chown(path, s.uid, -1))
+		kit.Check(t, os.Chown(path, s.uid, -1))
 
 		out, err := s.run(t, tmp, filepath.Join(bin, "curfew"), "agent", "--config", path)
 		refused := strings.Contains(out, "not permitted") || strings.Contains(out, "permission denied")

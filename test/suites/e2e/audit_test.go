@@ -19,6 +19,7 @@ import (
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/agent/control"
 	"github.com/curfew-proxy/curfew/internal/session"
+	"github.com/curfew-proxy/curfew/test/kit"
 	"github.com/curfew-proxy/curfew/test/kit/harness"
 	"github.com/curfew-proxy/curfew/test/kit/peers"
 )
@@ -135,9 +136,7 @@ func (r *rig) writeHalfLine(t *testing.T) {
 		_, err = f.WriteString(`{"n":99,"prev":"`)
 		err = errors.Join(err, f.Close())
 	}
-	if err != nil {
-		t.Fatal(err)
-	}
+	kit.Check(t, err)
 }
 
 // When the file system of the audit trail is full, kills are still recorded, also after a restart. The status shows the problem.
@@ -157,9 +156,7 @@ func TestAuditTrailOnAFullDisk(t *testing.T) {
 	r.Run(t)
 	r.CreateSession(t, "before", time.Hour) // the first record takes the reserve
 	filler, err := os.Create(filepath.Join(r.auditDir(), "filler"))
-	if err != nil {
-		t.Fatal(err)
-	}
+	kit.Check(t, err)
 	defer filler.Close()
 	for block := make([]byte, 4096); err == nil; {
 		_, err = filler.Write(block)
@@ -196,9 +193,7 @@ func TestAuditTrailOnAFullDisk(t *testing.T) {
 		r.CreateSession(t, "bob", time.Hour)
 		return r.prints(t, "missing in the audit trail", "status")
 	})
-	if err := filler.Truncate(0); err != nil {
-		t.Fatal(err)
-	}
+	kit.Check(t, filler.Truncate(0))
 	r.CreateSession(t, "bob", time.Hour)
 	harness.Eventually(t, "the end of the problem", func() error {
 		if status := r.MustCurfew(t, "status").Stdout; strings.Contains(status, "audit") {

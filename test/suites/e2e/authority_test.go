@@ -14,6 +14,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/curfew-proxy/curfew/test/kit"
 	"github.com/curfew-proxy/curfew/test/kit/peers"
 	"github.com/curfew-proxy/curfew/test/kit/selfsigned"
 )
@@ -23,21 +24,15 @@ func TestOtherClientsAcceptAnIssuedCertificate(t *testing.T) {
 	t.Parallel()
 	made := selfsigned.NewIssued(t)
 	dir, err := os.MkdirTemp("", "curfew-authority-") // not t.TempDir: the agent's unprivileged process reads the root there
-	if err != nil {
-		t.Fatal(err)
-	}
+	kit.Check(t, err)
 	t.Cleanup(func() { _ = os.RemoveAll(dir) })
 	write := func(name string, content []byte) string {
 		path := filepath.Join(dir, name)
-		if err := os.WriteFile(path, content, 0o600); err != nil {
-			t.Fatal(err)
-		}
+		kit.Check(t, os.WriteFile(path, content, 0o600))
 		return path
 	}
 	root, key := write("root.pem", made.Root), write("key.pem", made.Key)
-	if err := errors.Join(os.Chmod(dir, 0o755), os.Chmod(root, 0o644)); err != nil {
-		t.Fatal(err)
-	}
+	kit.Check(t, errors.Join(os.Chmod(dir, 0o755), os.Chmod(root, 0o644)))
 	trust := "SSL_CERT_FILE=" + root
 	whole, withoutRoot := selfsigned.Chain(made.Leaf, made.Intermediate, made.Root), selfsigned.Chain(made.Leaf, made.Intermediate)
 	for _, tc := range []struct {
@@ -59,9 +54,7 @@ func TestOtherClientsAcceptAnIssuedCertificate(t *testing.T) {
 			}
 			_, c := d.CreateSession(t, "alice", time.Hour)
 			u := newUser(t, d.Agent, "alice")
-			if err := os.Symlink(filepath.Dir(c.CA), filepath.Join(u.Home, "copies")); err != nil {
-				t.Fatal(err)
-			}
+			kit.Check(t, os.Symlink(filepath.Dir(c.CA), filepath.Join(u.Home, "copies")))
 			d.acceptedByAll(t, u)
 		})
 	}

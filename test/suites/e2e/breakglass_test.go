@@ -17,6 +17,7 @@ import (
 	"time"
 
 	"github.com/curfew-proxy/curfew/agent/api"
+	"github.com/curfew-proxy/curfew/test/kit"
 	"github.com/curfew-proxy/curfew/test/kit/harness"
 	"github.com/curfew-proxy/curfew/test/kit/probe"
 )
@@ -131,9 +132,7 @@ func mountDisk(t *testing.T, dir string) (freeze func() (thaw func())) {
 		}
 	}
 	image := filepath.Join(t.TempDir(), "disk")
-	if err := errors.Join(os.WriteFile(image, nil, 0o600), os.Truncate(image, 16<<20)); err != nil {
-		t.Fatal(err)
-	}
+	kit.Check(t, errors.Join(os.WriteFile(image, nil, 0o600), os.Truncate(image, 16<<20)))
 	run("mkfs.ext4", "-q", "-m", "0", image)
 	run("mount", "-o", "loop", image, dir)
 	t.Cleanup(func() {
@@ -141,9 +140,7 @@ func mountDisk(t *testing.T, dir string) (freeze func() (thaw func())) {
 			t.Error(err)
 		}
 	})
-	if err := errors.Join(os.Remove(filepath.Join(dir, "lost+found")), os.Chmod(dir, 0o700)); err != nil {
-		t.Fatal(err)
-	}
+	kit.Check(t, errors.Join(os.Remove(filepath.Join(dir, "lost+found")), os.Chmod(dir, 0o700)))
 	return func() func() {
 		run("fsfreeze", "--freeze", dir)
 		frozen := true

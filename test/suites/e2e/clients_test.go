@@ -61,9 +61,7 @@ func (u *user) file(name string) string { return filepath.Join(u.Home, "copies",
 
 func (u *user) copyFiles(t *testing.T) {
 	t.Helper()
-	if err := os.MkdirAll(filepath.Join(u.Home, "copies"), 0o700); err != nil {
-		t.Fatal(err)
-	}
+	kit.Check(t, os.MkdirAll(filepath.Join(u.Home, "copies"), 0o700))
 	for _, name := range []string{"cert.pem", "key.pem", "ca.pem"} {
 		found, err := filepath.Glob(filepath.Join(u.Home, "curfew", "*", name))
 		if err != nil || len(found) != 1 {
@@ -73,9 +71,7 @@ func (u *user) copyFiles(t *testing.T) {
 		if err == nil {
 			err = os.WriteFile(u.file(name), body, 0o600)
 		}
-		if err != nil {
-			t.Fatal(err)
-		}
+		kit.Check(t, err)
 	}
 }
 
@@ -114,9 +110,7 @@ func newDesk(t *testing.T, more string, wrapper ...string) *desk {
 		d.ports[name] = fmt.Sprintf("127.0.0.1:%d", peers.FreePort(t))
 	}
 	secret := filepath.Join(t.TempDir(), "secret")
-	if err := os.WriteFile(secret, []byte("a-secret-of-the-test"), 0o600); err != nil {
-		t.Fatal(err)
-	}
+	kit.Check(t, os.WriteFile(secret, []byte("a-secret-of-the-test"), 0o600))
 	// The provider and the agent need each other's address.
 	gateway := fmt.Sprintf("127.0.0.1:%d", peers.FreePort(t))
 	provider := oidc.Start(t, oidc.Options{
@@ -178,14 +172,10 @@ func (u *user) with(t *testing.T, name string, args ...string) *exec.Cmd {
 func follow(t *testing.T, name string, cmd *exec.Cmd) *runningClient {
 	t.Helper()
 	out, err := cmd.StdoutPipe()
-	if err != nil {
-		t.Fatal(err)
-	}
+	kit.Check(t, err)
 	var errOut strings.Builder
 	cmd.Stderr = &errOut
-	if err := cmd.Start(); err != nil {
-		t.Fatal(err)
-	}
+	kit.Check(t, cmd.Start())
 	e := &runningClient{name: name, ends: make(chan ended, 1)}
 	first := make(chan string, 1)
 	go func() {
@@ -336,13 +326,9 @@ func TestSessionsEndAtATimeOfDay(t *testing.T) {
 func (d *desk) limitSessions(t *testing.T, timeout string) {
 	t.Helper()
 	old, err := os.ReadFile(d.ConfigPath())
-	if err != nil {
-		t.Fatal(err)
-	}
+	kit.Check(t, err)
 	changed := regexp.MustCompile(`absolute_timeout: \w+`).ReplaceAll(old, []byte("absolute_timeout: "+timeout))
-	if err := os.WriteFile(d.ConfigPath(), changed, 0o600); err != nil {
-		t.Fatal(err)
-	}
+	kit.Check(t, os.WriteFile(d.ConfigPath(), changed, 0o600))
 	d.MustCurfew(t, "reload", "--run", filepath.Join(d.Dir, "run"))
 }
 

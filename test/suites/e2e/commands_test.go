@@ -17,6 +17,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/curfew-proxy/curfew/test/kit"
 	"github.com/curfew-proxy/curfew/test/kit/harness"
 	"github.com/curfew-proxy/curfew/test/kit/peers"
 	"github.com/curfew-proxy/curfew/test/kit/probe"
@@ -92,9 +93,7 @@ func TestDemoIsKept(t *testing.T) {
 	cmd.Cancel = nil // the demo must end in order
 	var out output
 	cmd.Stdout, cmd.Stderr = &out, &out
-	if err := cmd.Start(); err != nil {
-		t.Fatal(err)
-	}
+	kit.Check(t, cmd.Start())
 	ended := make(chan error, 1)
 	go func() { ended <- cmd.Wait() }()
 	t.Cleanup(func() { _ = cmd.Process.Signal(os.Interrupt); <-ended })
@@ -107,9 +106,7 @@ func TestDemoIsKept(t *testing.T) {
 	})
 	socket := says.FindStringSubmatch(out.String())[1]
 	laptop.MustCurfew(t, "sessions", "--socket", socket)
-	if err := cmd.Process.Signal(os.Interrupt); err != nil {
-		t.Fatal(err)
-	}
+	kit.Check(t, cmd.Process.Signal(os.Interrupt))
 	err := <-ended
 	ended <- err // for the cleanup
 	if err != nil {
@@ -173,13 +170,9 @@ func TestConfigCheckBesideTheRunningAgent(t *testing.T) {
 	r.MustCurfew(t, "config", "check", r.ConfigPath())
 	other := peers.Redis(t)
 	body, err := os.ReadFile(r.ConfigPath())
-	if err != nil {
-		t.Fatal(err)
-	}
+	kit.Check(t, err)
 	path := filepath.Join(t.TempDir(), "changed.yaml")
-	if err := os.WriteFile(path, bytes.Replace(body, []byte(r.addr), []byte(other), 1), 0o600); err != nil {
-		t.Fatal(err)
-	}
+	kit.Check(t, os.WriteFile(path, bytes.Replace(body, []byte(r.addr), []byte(other), 1), 0o600))
 	if res := r.Curfew(t, "config", "check", path); res.Code != 1 || !strings.Contains(res.Stderr, "another program listens on "+other) {
 		t.Errorf("a port that Redis uses: %+v", res)
 	}
@@ -205,9 +198,7 @@ func TestMetricsListener(t *testing.T) {
 	r := newRig(t, "metrics: "+addr)
 	r.CreateSession(t, "alice", time.Hour)
 	resp, err := http.Get("http://" + addr + "/metrics")
-	if err != nil {
-		t.Fatal(err)
-	}
+	kit.Check(t, err)
 	defer resp.Body.Close()
 	body, err := io.ReadAll(resp.Body)
 	if err != nil || resp.StatusCode != http.StatusOK || !strings.Contains(string(body), "\ncurfew_sessions 1\n") {

@@ -73,31 +73,23 @@ func killSlowly(t *testing.T, agent *harness.Agent, selector ...string) {
 func testLostReset(t *testing.T, settings string, kill func(*testing.T, *harness.Agent)) {
 	line := netfault.NewLine(t, 100*time.Millisecond)
 	listener, err := line.Far.Listen(line.FarIP.String() + ":80")
-	if err != nil {
-		t.Fatal(err)
-	}
+	kit.Check(t, err)
 	defer listener.Close()
 
 	address := unusedAddress(t)
 	agent := harness.Start(t, harness.Config{Services: service("app", address, listener.Addr().String(), settings)})
 	_, alice := agent.CreateSession(t, "alice", time.Hour)
 	client, err := dialTLS(t, address, alice)
-	if err != nil {
-		t.Fatal(err)
-	}
+	kit.Check(t, err)
 	_, _ = io.WriteString(client, "GET / HTTP/1.1\r\nHost: app.curfew.test\r\n\r\n")
 
 	_ = listener.SetDeadline(time.Now().Add(harness.Timeout))
 	server, err := listener.Accept()
-	if err != nil {
-		t.Fatal(err)
-	}
+	kit.Check(t, err)
 	defer server.Close()
 
 	_ = server.SetDeadline(time.Now().Add(harness.Timeout))
-	if _, err := http.ReadRequest(bufio.NewReader(server)); err != nil {
-		t.Fatal(err)
-	}
+	kit.Must(http.ReadRequest(bufio.NewReader(server)))(t)
 
 	// A late acknowledgement would get a reset of its own.
 	kit.Eventually(t, "a quiet line", func() bool { return tcpstate.Of(server).SinceData > 500*time.Millisecond })

@@ -15,6 +15,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/curfew-proxy/curfew/test/kit"
 	"github.com/curfew-proxy/curfew/test/kit/harness"
 	"github.com/curfew-proxy/curfew/test/kit/peers"
 )
@@ -61,9 +62,7 @@ except OSError as e:
 		"s_client", "-quiet", "-connect", "127.0.0.1:7000",
 		"-cert", creds.Cert, "-key", creds.Key, "-CAfile", creds.CA)
 	silence, speech, err := os.Pipe()
-	if err != nil {
-		t.Fatal(err)
-	}
+	kit.Check(t, err)
 	t.Cleanup(func() { silence.Close(); speech.Close() })
 	openssl.Stdin = silence
 	client := peers.Start(t, openssl)
@@ -105,9 +104,7 @@ func TestFullDisk(t *testing.T) {
 	_, creds := r.CreateSession(t, "alice", time.Hour)
 	conn := mustConnect(t, r.addr, creds)
 	filler, err := os.Create(filepath.Join(r.State(), "filler"))
-	if err != nil {
-		t.Fatal(err)
-	}
+	kit.Check(t, err)
 	defer filler.Close()
 	for block := make([]byte, 4096); err == nil; {
 		_, err = filler.Write(block)
@@ -157,17 +154,13 @@ func TestServiceManager(t *testing.T) {
 	t.Parallel()
 	path := filepath.Join(t.TempDir(), "notify")
 	socket, err := net.ListenUnixgram("unixgram", &net.UnixAddr{Name: path, Net: "unixgram"})
-	if err != nil {
-		t.Fatal(err)
-	}
+	kit.Check(t, err)
 	defer socket.Close()
 	expect := func(what string) {
 		t.Helper()
 		buf := make([]byte, 4096)
 		for {
-			if err := socket.SetReadDeadline(time.Now().Add(harness.Timeout)); err != nil {
-				t.Fatal(err)
-			}
+			kit.Check(t, socket.SetReadDeadline(time.Now().Add(harness.Timeout)))
 			n, err := socket.Read(buf)
 			if err != nil {
 				t.Fatalf("waiting for %s: %v", what, err)
@@ -195,9 +188,7 @@ func TestServiceManager(t *testing.T) {
 func TestCapabilitiesOfTheUnitSuffice(t *testing.T) {
 	t.Parallel()
 	unit, err := os.ReadFile("../../../packaging/curfew.service")
-	if err != nil {
-		t.Fatal(err)
-	}
+	kit.Check(t, err)
 	_, set, found := strings.Cut(string(unit), "\nCapabilityBoundingSet=")
 	set, _, _ = strings.Cut(set, "\n")
 	if !found || set == "" {

@@ -15,9 +15,7 @@ import (
 // checkOfTheUnit returns the arguments of the unit's ExecStartPre, for another file.
 func checkOfTheUnit(t *testing.T, path string) []string {
 	unit, err := os.ReadFile("../../../packaging/curfew.service")
-	if err != nil {
-		t.Fatal(err)
-	}
+	kit.Check(t, err)
 
 	_, line, _ := strings.Cut(string(unit), "\nExecStartPre=curfew ")
 	line, _, _ = strings.Cut(line, "\n")
@@ -60,9 +58,7 @@ func TestStartWaitsForALateAddress(t *testing.T) {
 	check := operator.Background(t, operator.Command(t, checkArgs...))
 	kit.Eventually(t, "the check waits", func() bool { return strings.Contains(check.Output(), late) })
 
-	if err := net.Hosts[0].Address("lo", late); err != nil {
-		t.Fatal(err)
-	}
+	kit.Check(t, net.Hosts[0].Address("lo", late))
 	a.WaitReady(t)
 	kit.Eventually(t, "the check passes", func() bool { return strings.Contains(check.Output(), "is right") })
 	if n := strings.Count(a.Log()+check.Output(), waiting); n != 2 {

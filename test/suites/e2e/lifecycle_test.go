@@ -46,14 +46,10 @@ func TestServiceLimit(t *testing.T) {
 
 	// An echo would race with the limit, so the log must show that the agent has admitted both connections.
 	conn, err := dialTLS(t, addr, creds)
-	if err != nil {
-		t.Fatal(err)
-	}
+	kit.Check(t, err)
 	mustAbort(t, conn)
 
-	if _, err := dialTLS(t, addr, creds); err != nil {
-		t.Fatal(err)
-	}
+	kit.Must(dialTLS(t, addr, creds))(t)
 	kit.Eventually(t, "the second connection", func() bool { return strings.Count(a.Log(), "connection opened") == 2 })
 	harness.Eventually(t, "the reason to be logged", func() error {
 		if !strings.Contains(a.Log(), "reason=service-limit") {
@@ -138,9 +134,7 @@ func TestIdleCounts(t *testing.T) {
 			}
 			cut := make(chan bool, 1)
 			l, err := net.Listen("tcp", "127.0.0.1:0")
-			if err != nil {
-				t.Fatal(err)
-			}
+			kit.Check(t, err)
 			defer l.Close()
 			go func() {
 				conn, err := l.Accept()
@@ -161,9 +155,7 @@ func TestIdleCounts(t *testing.T) {
 			a := harness.Start(t, harness.Config{Services: service("chatter", addr, l.Addr().String(), ", idle_counts: "+counts)})
 			_, creds := a.CreateSession(t, "alice", time.Hour, "--idle", "3s")
 			conn, err := dialTLS(t, addr, creds)
-			if err != nil {
-				t.Fatal(err)
-			}
+			kit.Check(t, err)
 			_, err = probe.ReadToEnd(t, conn)
 			mustBeAlertOrReset(t, err)
 			if early := <-cut; early != (counts == "client") {
@@ -306,23 +298,17 @@ func TestDamagedSessionFile(t *testing.T) {
 	r.Stop(t)
 	path := filepath.Join(r.State(), "sessions.db")
 	body, err := os.ReadFile(path)
-	if err != nil {
-		t.Fatal(err)
-	}
+	kit.Check(t, err)
 	for i := range body[:len(body)/2] {
 		body[i] ^= 0x55
 	}
-	if err := os.WriteFile(path, body, 0o600); err != nil {
-		t.Fatal(err)
-	}
+	kit.Check(t, os.WriteFile(path, body, 0o600))
 	res := r.Curfew(t, "agent", "--config", r.ConfigPath())
 	if res.Code == 0 || !strings.Contains(res.Stderr, "the session file is damaged") || !strings.Contains(res.Stderr, "Move the file away") {
 		t.Fatalf("a damaged session file: status %d\n%s", res.Code, res.Stderr)
 	}
 	r.CheckNothingLeft(t)
-	if err := os.Remove(path); err != nil {
-		t.Fatal(err)
-	}
+	kit.Check(t, os.Remove(path))
 	r.Run(t)
 	mustRefuse(t, r.addr, creds)
 }
@@ -333,19 +319,13 @@ func TestKillAllSparesTheRest(t *testing.T) {
 	t.Parallel()
 	r := newRig(t, "")
 	other, err := net.Dial("tcp", r.echo.addr) // not through the agent
-	if err != nil {
-		t.Fatal(err)
-	}
+	kit.Check(t, err)
 	defer other.Close()
-	if err := probe.Echo(other); err != nil {
-		t.Fatal(err)
-	}
+	kit.Check(t, probe.Echo(other))
 	_, creds := r.CreateSession(t, "alice", time.Hour)
 	conn := mustConnect(t, r.addr, creds)
 	unauthenticated, err := net.Dial("tcp", r.Gateway) // a socket of the proxy process without a session
-	if err != nil {
-		t.Fatal(err)
-	}
+	kit.Check(t, err)
 	defer unauthenticated.Close()
 	if k, res := r.KillJSON(t, "--all"); res.Code != 0 || k.Destroyed+k.Gone != 1 {
 		t.Fatalf("%+v %+v", k, res)

@@ -8,6 +8,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/curfew-proxy/curfew/test/kit"
 	"github.com/curfew-proxy/curfew/test/kit/harness"
 )
 
@@ -36,9 +37,7 @@ func TestAnUnsafeRuleThatWasInUseStillStarts(t *testing.T) {
 	if err == nil {
 		err = os.WriteFile(recorded, []byte(strings.Replace(string(text), "== 1", "== 0", 1)), 0o600)
 	}
-	if err != nil {
-		t.Fatal(err)
-	}
+	kit.Check(t, err)
 
 	if r := check("--wait-for-addresses"); r.Code != 0 {
 		t.Fatalf("the unit's check: %+v", r)

@@ -13,6 +13,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/curfew-proxy/curfew/test/kit"
 	"github.com/curfew-proxy/curfew/test/kit/harness"
 	"github.com/curfew-proxy/curfew/test/kit/probe"
 )
@@ -69,12 +70,8 @@ func (m *machine) file() string { return filepath.Join(m.Home, "token") }
 // put replaces the token file atomically.
 func (m *machine) put(t *testing.T, token string) {
 	t.Helper()
-	if err := os.WriteFile(m.file()+".new", []byte(token), 0o600); err != nil {
-		t.Fatal(err)
-	}
-	if err := os.Rename(m.file()+".new", m.file()); err != nil {
-		t.Fatal(err)
-	}
+	kit.Check(t, os.WriteFile(m.file()+".new", []byte(token), 0o600))
+	kit.Check(t, os.Rename(m.file()+".new", m.file()))
 }
 
 // watch runs login --watch until the test ends. It returns the output, which has one line per session.
@@ -84,9 +81,7 @@ func (m *machine) watch(t *testing.T) *output {
 	cmd := m.Command(t, "login", "--accept-new", "--watch", "-o", "json", "--token-file", m.file(), m.rig.Gateway)
 	cmd.Cancel = nil // the command must end in order
 	cmd.Stdout, cmd.Stderr = out, os.Stderr
-	if err := cmd.Start(); err != nil {
-		t.Fatal(err)
-	}
+	kit.Check(t, cmd.Start())
 	t.Cleanup(func() {
 		_ = cmd.Process.Signal(syscall.SIGTERM)
 		if err := cmd.Wait(); err != nil {

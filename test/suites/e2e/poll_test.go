@@ -12,6 +12,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/curfew-proxy/curfew/test/kit"
 	"github.com/curfew-proxy/curfew/test/kit/harness"
 	"github.com/curfew-proxy/curfew/test/kit/jwt"
 	"github.com/curfew-proxy/curfew/test/kit/probe"
@@ -45,9 +46,7 @@ func TestSignalsArePolled(t *testing.T) {
 	})
 	tr := httptest.NewServer(mux)
 	t.Cleanup(tr.Close)
-	if err := os.WriteFile(filepath.Join(dir, "access"), []byte("access"), 0o600); err != nil {
-		t.Fatal(err)
-	}
+	kit.Check(t, os.WriteFile(filepath.Join(dir, "access"), []byte("access"), 0o600))
 	r := newRig(t, issuer.YAML()+fmt.Sprintf(`
 signals: [{name: idp, issuer: '%[3]s', audience: curfew, jwks_uri: '%[2]s/keys',
   poll: '%[2]s/poll', access_token_file: %[1]s/access}]

@@ -79,13 +79,9 @@ func sendText(text string) func(*testing.T, string) {
 	return func(t *testing.T, addr string) {
 		t.Helper()
 		c, err := net.Dial("tcp", addr)
-		if err != nil {
-			t.Fatal(err)
-		}
+		kit.Check(t, err)
 		defer c.Close()
-		if _, err := c.Write([]byte(text)); err != nil {
-			t.Fatal(err)
-		}
+		kit.Must(c.Write([]byte(text)))(t)
 		_, _ = probe.ReadToEnd(t, c) // any end will do
 	}
 }

@@ -35,9 +35,7 @@ func TestReloadTakesAllOrNothing(t *testing.T) {
 	old, fresh := strings.Repeat("o1d-", 10), strings.Repeat("n3w-", 10)
 	write := func(text string) {
 		t.Helper()
-		if err := os.WriteFile(token, []byte(text), 0o600); err != nil {
-			t.Fatal(err)
-		}
+		kit.Check(t, os.WriteFile(token, []byte(text), 0o600))
 	}
 	extra := func(certificate string) string {
 		ca.Issue(t, certificate)
@@ -49,9 +47,7 @@ func TestReloadTakesAllOrNothing(t *testing.T) {
 	_, creds := r.CreateSession(t, "alice", time.Hour)
 	conn := mustConnect(t, r.addr, creds)
 	taken, err := net.Listen("tcp", unusedAddress(t))
-	if err != nil {
-		t.Fatal(err)
-	}
+	kit.Check(t, err)
 	t.Cleanup(func() { taken.Close() })
 	denied := strings.Replace(service("echo", r.addr, r.echo.addr, ""), "'true'", "'false'", 1)
 	r.Configure(t, harness.Config{Services: denied + service("more", taken.Addr().String(), r.echo.addr, ""), Extra: extra("after.example")})
@@ -115,9 +111,7 @@ func TestReloadSaysThatLiveSessionsKeepTheirLimits(t *testing.T) {
 func certificateName(t *testing.T, r *rig) string {
 	t.Helper()
 	conn, err := tls.Dial("tcp", r.Gateway, &tls.Config{InsecureSkipVerify: true}) // only reads the certificate
-	if err != nil {
-		t.Fatal(err)
-	}
+	kit.Check(t, err)
 	defer conn.Close()
 	return conn.ConnectionState().PeerCertificates[0].Subject.CommonName
 }
@@ -187,9 +181,7 @@ func TestReloadCommandReportsTheOutcome(t *testing.T) {
 		t.Errorf("with a mistake in the file: %+v", got)
 	}
 	taken, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
+	kit.Check(t, err)
 	defer taken.Close()
 	r.Configure(t, harness.Config{Services: old + service("more", taken.Addr().String(), r.echo.addr, "")})
 	var result rundir.ReloadResult

@@ -17,6 +17,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/curfew-proxy/curfew/test/kit"
 	"github.com/curfew-proxy/curfew/test/kit/harness"
 	"github.com/curfew-proxy/curfew/test/kit/selfsigned"
 )
@@ -48,9 +49,7 @@ func (r *received) await(t *testing.T, want string) {
 // serveSyslog returns the address of a server with TLS. It stops after the agents that a test starts later.
 func serveSyslog(t *testing.T, config *tls.Config, into io.Writer) net.Addr {
 	l, err := tls.Listen("tcp", "127.0.0.1:0", config)
-	if err != nil {
-		t.Fatal(err)
-	}
+	kit.Check(t, err)
 
 	var serving sync.WaitGroup
 	t.Cleanup(serving.Wait)
@@ -76,9 +75,7 @@ func TestReloadRenewsTheFilesOfAuditReceivers(t *testing.T) {
 	ca := filepath.Join(t.TempDir(), "ca.pem")
 	token := filepath.Join(t.TempDir(), "token")
 	write := func(path string, content []byte) {
-		if err := os.WriteFile(path, content, 0o600); err != nil {
-			t.Fatal(err)
-		}
+		kit.Check(t, os.WriteFile(path, content, 0o600))
 	}
 	trust := func(c tls.Certificate) {
 		write(ca, pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: c.Certificate[0]}))

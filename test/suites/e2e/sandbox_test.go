@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"github.com/curfew-proxy/curfew/agent/api"
+	"github.com/curfew-proxy/curfew/test/kit"
 	"github.com/curfew-proxy/curfew/test/kit/harness"
 )
 
@@ -23,9 +24,7 @@ import (
 func publicDir(t *testing.T) string {
 	t.Helper()
 	dir := t.TempDir()
-	if err := errors.Join(os.Chmod(filepath.Dir(dir), 0o755), os.Chmod(dir, 0o755)); err != nil {
-		t.Fatal(err)
-	}
+	kit.Check(t, errors.Join(os.Chmod(filepath.Dir(dir), 0o755), os.Chmod(dir, 0o755)))
 	return dir
 }
 
@@ -63,14 +62,10 @@ func TestSandboxFollowsLinksOfSystemFiles(t *testing.T) {
 	})
 	hosts := filepath.Join(dir, "names/hosts")
 	err := errors.Join(os.Remove(hosts), os.WriteFile(hosts, []byte("127.0.0.1 echo.test\n"), 0o644), os.Chmod(hosts, 0o644))
-	if err != nil {
-		t.Fatal(err)
-	}
+	kit.Check(t, err)
 	mustFind(t, a.Curfew(t, "doctor", "-o", "json"), map[string]bool{
 		"system files": true, "state": true, "audit.dir": true, "upstream of echo": true, "name opa.test": false})
-	if err := os.Chmod(hosts, 0o600); err != nil {
-		t.Fatal(err)
-	}
+	kit.Check(t, os.Chmod(hosts, 0o600))
 
 	strict := a.Curfew(t, "doctor", "--strict", "-o", "json")
 	mustFind(t, strict, map[string]bool{"system files": false})
@@ -83,33 +78,23 @@ func TestSandboxFollowsLinksOfSystemFiles(t *testing.T) {
 func TestSandboxAllowsTheSyslogSocket(t *testing.T) {
 	t.Parallel()
 	link, path := filepath.Join(publicDir(t), "log"), filepath.Join(publicDir(t), "log")
-	if err := os.Symlink(path, link); err != nil {
-		t.Fatal(err)
-	}
+	kit.Check(t, os.Symlink(path, link))
 	r := newRig(t, "audit: {syslog: 'unix://"+link+"'}")
 	syslog, err := net.ListenUnixgram("unixgram", &net.UnixAddr{Name: path})
-	if err != nil {
-		t.Fatal(err)
-	}
+	kit.Check(t, err)
 	defer syslog.Close()
-	if err := os.Chmod(path, 0o666); err != nil {
-		t.Fatal(err)
-	}
+	kit.Check(t, os.Chmod(path, 0o666))
 	mustFind(t, r.Curfew(t, "doctor", "-o", "json"), map[string]bool{"audit.syslog": true})
 	r.CreateSession(t, "alice", time.Hour)
 	_ = syslog.SetReadDeadline(time.Now().Add(harness.Timeout)) // the read fails, too
-	if _, err := syslog.Read(make([]byte, 4096)); err != nil {
-		t.Fatal(err)
-	}
+	kit.Must(syslog.Read(make([]byte, 4096)))(t)
 }
 
 func TestDoctorSaysThatTheAgentHangs(t *testing.T) {
 	t.Parallel()
 	path := filepath.Join(t.TempDir(), "control")
 	silent, err := net.Listen("unix", path)
-	if err != nil {
-		t.Fatal(err)
-	}
+	kit.Check(t, err)
 	defer silent.Close()
 
 	res := harness.NewLaptop(t).Curfew(t, "doctor", "--socket", path, "-o", "json")

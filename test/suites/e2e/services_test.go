@@ -34,9 +34,7 @@ func TestUpstreamTLSBehindProxyHeader(t *testing.T) {
 	ca.Issue(t, "db.internal")
 	ca.Issue(t, "agent")
 	l, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
+	kit.Check(t, err)
 	defer l.Close()
 	type seen struct {
 		header []byte
@@ -45,9 +43,7 @@ func TestUpstreamTLSBehindProxyHeader(t *testing.T) {
 	}
 	got := make(chan seen, 1)
 	pair, err := tls.LoadX509KeyPair(ca.File("db.internal.pem"), ca.File("db.internal.key"))
-	if err != nil {
-		t.Fatal(err)
-	}
+	kit.Check(t, err)
 	roots := x509.NewCertPool()
 	roots.AddCert(ca.Certificate)
 	go func() {
@@ -113,9 +109,7 @@ func TestBoundAddress(t *testing.T) {
 		Users:   map[string]oidc.Claims{"alice": {"sub": "alice"}},
 	})
 	secret := filepath.Join(t.TempDir(), "secret")
-	if err := os.WriteFile(secret, []byte("secret-of-the-test"), 0o600); err != nil {
-		t.Fatal(err)
-	}
+	kit.Check(t, os.WriteFile(secret, []byte("secret-of-the-test"), 0o600))
 	config := harness.Config{
 		Gateway:  gateway,
 		Services: fmt.Sprintf("  - {name: echo, plain_listen: [%q], upstream: %q, allow: 'true'}\n", plain, e.addr),
@@ -128,9 +122,7 @@ func TestBoundAddress(t *testing.T) {
 	}
 	s := u.login(t, "--bind-address")
 	conn, err := net.Dial("tcp", plain)
-	if err != nil {
-		t.Fatal(err)
-	}
+	kit.Check(t, err)
 	defer conn.Close()
 	if err := probe.Echo(conn); err != nil {
 		t.Fatalf("the plain listener refused the bound source address: %v\n%s", err, a.Log())
@@ -189,9 +181,7 @@ func TestNothingLeaks(t *testing.T) {
 	mustConnect(t, r.addr, creds).Close()
 	descriptors := func() int {
 		list, err := os.ReadDir(fmt.Sprintf("/proc/%d/fd", r.ProxyPID(t)))
-		if err != nil {
-			t.Fatal(err)
-		}
+		kit.Check(t, err)
 		return len(list)
 	}
 	harness.Eventually(t, "the first connection to be gone", func() error { return connections(t, r, 0) })
@@ -204,9 +194,7 @@ func TestNothingLeaks(t *testing.T) {
 		conn.Close()
 		for _, garbage := range []string{"GET / HTTP/1.0\r\n\r\n", "\x16\x03\x01\x02\x00\x01", "\x00", ""} {
 			c, err := net.Dial("tcp", r.addr)
-			if err != nil {
-				t.Fatal(err)
-			}
+			kit.Check(t, err)
 			_, _ = c.Write([]byte(garbage)) // the agent may have closed the connection
 			c.Close()
 		}
@@ -226,14 +214,10 @@ func TestNothingLeaks(t *testing.T) {
 func connections(t *testing.T, r *rig, want int) error {
 	t.Helper()
 	pinned, err := bpf.OpenPinned(r.Name)
-	if err != nil {
-		t.Fatal(err)
-	}
+	kit.Check(t, err)
 	defer pinned.Close()
 	sessions, err := pinned.Sessions()
-	if err != nil {
-		t.Fatal(err)
-	}
+	kit.Check(t, err)
 	have := 0
 	for _, s := range sessions {
 		have += s.Sockets

@@ -12,6 +12,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/curfew-proxy/curfew/test/kit"
 	"github.com/curfew-proxy/curfew/test/kit/harness"
 	"github.com/curfew-proxy/curfew/test/kit/jwt"
 	"github.com/curfew-proxy/curfew/test/kit/probe"
@@ -23,9 +24,7 @@ func TestSignals(t *testing.T) {
 	dir := t.TempDir()
 	issuer := harness.NewIssuer(t)
 	token := strings.Repeat("t0ken-", 8)
-	if err := os.WriteFile(filepath.Join(dir, "token"), []byte(token), 0o600); err != nil {
-		t.Fatal(err)
-	}
+	kit.Check(t, os.WriteFile(filepath.Join(dir, "token"), []byte(token), 0o600))
 	keys := httptest.NewServer(jwt.Serve(issuer.Key))
 	t.Cleanup(keys.Close)
 	issuer.Keys = fmt.Sprintf("jwks_uri: %q", keys.URL)

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/curfew-proxy/curfew/agent/api"
+	"github.com/curfew-proxy/curfew/test/kit"
 	"github.com/curfew-proxy/curfew/test/kit/harness"
 )
 
@@ -42,9 +43,7 @@ func killDuringDrain(t *testing.T, local bool) {
 	for _, action := range []string{api.AuditKill, api.AuditEnd, api.AuditClose} {
 		var found api.AuditResult
 		out := r.MustCurfew(t, "audit", "--action", action, "-o", "json")
-		if err := json.Unmarshal([]byte(out.Stdout), &found); err != nil {
-			t.Fatal(err)
-		}
+		kit.Check(t, json.Unmarshal([]byte(out.Stdout), &found))
 
 		recorded := 0
 		for _, record := range found.Records {

@@ -12,6 +12,7 @@ import (
 	"syscall"
 	"testing"
 
+	"github.com/curfew-proxy/curfew/test/kit"
 	"github.com/curfew-proxy/curfew/test/kit/harness"
 	"github.com/curfew-proxy/curfew/test/kit/probe"
 )
@@ -25,9 +26,7 @@ type echo struct {
 func startEcho(t *testing.T) *echo {
 	t.Helper()
 	l, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
+	kit.Check(t, err)
 	e := &echo{addr: l.Addr().String(), ends: make(chan error, 20_000)}
 	var conns sync.WaitGroup
 	go func() {

@@ -16,6 +16,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/curfew-proxy/curfew/test/kit"
 	"github.com/curfew-proxy/curfew/test/kit/harness"
 	"github.com/curfew-proxy/curfew/test/kit/jwt"
 	"github.com/curfew-proxy/curfew/test/kit/peers"
@@ -153,9 +154,7 @@ func TestStreams(t *testing.T) {
 	t.Parallel()
 	tr, dir := newTransmitter(t), t.TempDir()
 	for name, text := range map[string]string{"token": strings.Repeat("t0ken-", 8), "access": "access"} {
-		if err := os.WriteFile(filepath.Join(dir, name), []byte(text), 0o600); err != nil {
-			t.Fatal(err)
-		}
+		kit.Check(t, os.WriteFile(filepath.Join(dir, name), []byte(text), 0o600))
 	}
 	e := startEcho(t)
 	agent := harness.Start(t, harness.Config{

@@ -19,6 +19,7 @@ import (
 
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/internal/net/tcpstate"
+	"github.com/curfew-proxy/curfew/test/kit"
 )
 
 var (
@@ -95,11 +96,11 @@ func (f *fleet) timeKill(b *testing.B) (lastByte, report time.Duration) {
 	var reading sync.WaitGroup
 	for _, n := range f.Nodes {
 		tcp, err := f.dial(n.Gateway)
-		must(b, err)
+		kit.Check(b, err)
 		defer tcp.Close()
 		conn := tls.Client(tcp, creds.TLS(b, "s0"))
 		_, err = conn.Read(make([]byte, 1))
-		must(b, err)
+		kit.Check(b, err)
 		sockets = append(sockets, tcp)
 		reading.Go(func() { _, _ = io.Copy(io.Discard, conn) }) // until the kill
 	}

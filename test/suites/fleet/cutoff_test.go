@@ -24,7 +24,7 @@ import (
 func cutOff(t *testing.T, n *harness.Node) (mend func()) {
 	program := peers.Find(t, "nft")
 	nft := func(rules string) {
-		must(t, n.Host.Do(exec.CommandContext(t.Context(), program, rules).Run))
+		kit.Check(t, n.Host.Do(exec.CommandContext(t.Context(), program, rules).Run))
 	}
 
 	nft("add table ip cut; add chain ip cut in { type filter hook input priority 0; }; add rule ip cut in udp dport 7946 drop")

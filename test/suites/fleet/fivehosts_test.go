@@ -48,7 +48,7 @@ func TestOnePasswordAndOneKillForFiveHosts(t *testing.T) {
 	})
 	f.signIn(t, gateway, nil)
 	config := filepath.Join(t.TempDir(), "config")
-	must(t, os.WriteFile(config, []byte(f.says(t, "Host ssh.*", "ssh-config").Stdout), 0o600))
+	kit.Check(t, os.WriteFile(config, []byte(f.says(t, "Host ssh.*", "ssh-config").Stdout), 0o600))
 	for _, other := range []string{"ssh.example.test", "ssh.a'b"} {
 		r := f.alice.Run(t, f.alice.Exec(t, "ssh", "-F", config, "-G", other))
 		if strings.Contains(r.Stdout, "curfew connect") {
@@ -72,7 +72,7 @@ func TestOnePasswordAndOneKillForFiveHosts(t *testing.T) {
 	ssh(0)
 	working := []*peers.Process{ssh(1)}
 
-	must(t, netfault.Cut(f.Net, 0)) // the gateway loses power
+	kit.Check(t, netfault.Cut(f.Net, 0)) // the gateway loses power
 	proxy := gateway.ProxyPID(t)
 	harness.Signal(t, gateway.EnforcerPID(), syscall.SIGSTOP)
 	harness.Signal(t, proxy, syscall.SIGKILL)
@@ -86,17 +86,17 @@ func TestOnePasswordAndOneKillForFiveHosts(t *testing.T) {
 	if !wikiOpens("/") || slices.ContainsFunc(working, exited) {
 		t.Fatal("work does not go on without the gateway")
 	}
-	must(t, netfault.Mend(f.Net, 0))
+	kit.Check(t, netfault.Mend(f.Net, 0))
 	gateway.Run(t)
 	f.settle(t)
 
 	stolen := f.alice.Credentials(t).TLS(t, "ssh") // the client wipes its key at the end
 	admits := func(n *harness.Node) bool {
 		tcp, err := f.dial(n.Gateway)
-		must(t, err)
+		kit.Check(t, err)
 		defer tcp.Close()
 
-		must(t, tcp.SetDeadline(time.Now().Add(harness.Timeout)))
+		kit.Check(t, tcp.SetDeadline(time.Now().Add(harness.Timeout)))
 		banner, err := bufio.NewReader(tls.Client(tcp, stolen)).ReadString('\n')
 		return !probe.IsEnd(t, err) && strings.Contains(banner, "OpenSSH")
 	}

@@ -46,7 +46,7 @@ func (f *fleet) add(t testing.TB, extra string, services func() string) *harness
 	i := len(f.Nodes)
 	host, addr := f.Net.Hosts[i], f.Net.Addr(i)
 	c := harness.Config{Host: host, Gateway: addr + ":8443", Extra: "cluster: {listen: '" + addr + ":7946'}\n" + extra}
-	must(t, host.Do(func() error {
+	kit.Check(t, host.Do(func() error {
 		c.Services = services()
 		return nil
 	}))
@@ -126,7 +126,7 @@ func (f *fleet) start(t testing.TB, program string, args ...string) *peers.Proce
 	}
 
 	_, err := cmd.StdinPipe()
-	must(t, err)
+	kit.Check(t, err)
 	return f.alice.Background(t, cmd)
 }
 
@@ -161,14 +161,7 @@ func local(name, protocol, upstream string) string {
 
 func serve(t testing.TB, handle func(net.Conn)) string {
 	l, err := net.Listen("tcp", "127.0.0.1:0")
-	must(t, err)
+	kit.Check(t, err)
 	peers.Serve(t, l, handle)
 	return l.Addr().String()
-}
-
-func must(t testing.TB, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
 }

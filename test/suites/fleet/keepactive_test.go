@@ -56,9 +56,9 @@ func TestKeepActive(t *testing.T) {
 	}
 
 	config, err := os.ReadFile(gateway.ConfigPath())
-	must(t, err)
+	kit.Check(t, err)
 	config = bytes.Replace(config, []byte("keep_active: false"), []byte("keep_active: true"), 1)
-	must(t, os.WriteFile(gateway.ConfigPath(), config, 0o600))
+	kit.Check(t, os.WriteFile(gateway.ConfigPath(), config, 0o600))
 	harness.Signal(t, gateway.EnforcerPID(), syscall.SIGHUP)
 	prints(t, job, "no longer kept active, and can end as idle: the operator forbids")
 	sso.MustAudit(t, host.Agent, api.AuditRefusal, "keep-active-forbidden")

@@ -20,6 +20,7 @@ import (
 
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/internal/client"
+	"github.com/curfew-proxy/curfew/test/kit"
 	"github.com/curfew-proxy/curfew/test/kit/harness"
 	"github.com/curfew-proxy/curfew/test/kit/probe"
 	"github.com/curfew-proxy/curfew/test/kit/selfsigned"
@@ -60,11 +61,11 @@ func TestClientPassesNodesThatCannotServe(t *testing.T) {
 	}
 
 	_, err := gateway.Control.Drain(t.Context(), api.DrainRequest{})
-	must(t, err)
+	kit.Check(t, err)
 	tcp, err := f.dial(gateway.Gateway)
-	must(t, err)
+	kit.Check(t, err)
 	defer tcp.Close()
-	must(t, tcp.SetDeadline(time.Now().Add(harness.Timeout)))
+	kit.Check(t, tcp.SetDeadline(time.Now().Add(harness.Timeout)))
 	choosy := tls.Client(tcp, f.alice.Credentials(t).TLS(t, "any", client.ALPN, api.ALPNIfReady))
 	if !probe.IsEnd(t, choosy.Handshake()) {
 		t.Error("a node that drains takes a client that has a choice")
@@ -91,7 +92,7 @@ func TestClientPassesNodesThatCannotServe(t *testing.T) {
 func (f *fleet) ownCertificate(t *testing.T) (section string, cert []byte) {
 	own := selfsigned.Certificate(t, f.Net.Addr(0))
 	key, err := x509.MarshalPKCS8PrivateKey(own.PrivateKey)
-	must(t, err)
+	kit.Check(t, err)
 	cert = pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: own.Certificate[0]})
 	return fmt.Sprintf("tls: {certificate: %s, key: %s}", sso.SecretFile(t, string(cert)),
 		sso.SecretFile(t, string(pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: key})))), cert
@@ -118,11 +119,11 @@ func TestCatalogCannotClaimAnotherAgent(t *testing.T) {
 	other := harness.Start(t, harness.Config{Host: f.Net.Hosts[1], Gateway: f.Net.Addr(1) + ":8443",
 		Services: local("any", "tcp", "127.0.0.1:1")})
 	status, err := other.Control.Status(t.Context())
-	must(t, err)
+	kit.Check(t, err)
 	path := filepath.Join(filepath.Dir(f.alice.Credentials(t).CA), "cluster.json")
 	stored, err := os.ReadFile(path)
 	claim := fmt.Sprintf(`"nodes": [{"name": "x", "address": %q, "fingerprint": %q},`, other.Gateway, status.Fingerprint)
-	must(t, errors.Join(err, os.WriteFile(path, bytes.Replace(stored, []byte(`"nodes": [`), []byte(claim), 1), 0o600)))
+	kit.Check(t, errors.Join(err, os.WriteFile(path, bytes.Replace(stored, []byte(`"nodes": [`), []byte(claim), 1), 0o600)))
 	f.says(t, "you have never signed in", "connect", "--stdio", "any", "--agent", other.Gateway)
 }
 
@@ -133,8 +134,8 @@ func (f *fleet) signInSeparately(t *testing.T, host *harness.Node) {
 	earlier.Visit = f.alice.Visit
 	earlier.MustLogin(t)
 	dir := filepath.Dir(earlier.Credentials(t).CA)
-	must(t, os.Remove(filepath.Join(dir, "cluster.json")))
-	must(t, os.Rename(dir, filepath.Join(f.alice.Home, "curfew", filepath.Base(dir))))
+	kit.Check(t, os.Remove(filepath.Join(dir, "cluster.json")))
+	kit.Check(t, os.Rename(dir, filepath.Join(f.alice.Home, "curfew", filepath.Base(dir))))
 }
 
 func TestLogoutEndsTheSeparateSessionOfAHostThatIsOff(t *testing.T) {
@@ -172,7 +173,7 @@ func TestLogoutAsTheFirstCommandEndsASeparateSession(t *testing.T) {
 	section, cert := f.ownCertificate(t)
 	gateway, host := f.addNamed(t, section), f.addNamed(t, "")
 	f.signIn(t, gateway, cert)
-	must(t, os.Remove(filepath.Join(filepath.Dir(f.alice.Credentials(t).CA), "cluster.json")))
+	kit.Check(t, os.Remove(filepath.Join(filepath.Dir(f.alice.Credentials(t).CA), "cluster.json")))
 	f.signInSeparately(t, host)
 	if r := f.says(t, "also signed out", "logout"); r.Code != 0 {
 		t.Errorf("%+v", r)

@@ -31,7 +31,7 @@ func TestCommandsDoNotWaitForARetiredFirstNode(t *testing.T) {
 	})
 
 	var silent net.Listener
-	must(t, first.Host.Do(func() (err error) {
+	kit.Check(t, first.Host.Do(func() (err error) {
 		silent, err = net.Listen("tcp", first.Gateway)
 		return err
 	}))

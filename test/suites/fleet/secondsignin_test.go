@@ -22,7 +22,7 @@ import (
 func (f *fleet) shareProvider(t *testing.T, n *harness.Node) {
 	address := strings.TrimPrefix(f.issuer, "http://")
 	l, err := n.Host.Listen(address)
-	must(t, err)
+	kit.Check(t, err)
 
 	peers.Serve(t, l, func(c net.Conn) {
 		provider, err := f.Net.Hosts[0].Dial("", address, harness.Timeout)
@@ -54,8 +54,8 @@ func TestGuideOnASecondNodeForSignIns(t *testing.T) {
 	section = strings.NewReplacer("https://accounts.example.com", f.issuer,
 		"/etc/curfew/corp.secret", sso.SecretFile(t, "s3cret")).Replace(section)
 	config, err := os.ReadFile(db1.ConfigPath())
-	must(t, err)
-	must(t, os.WriteFile(db1.ConfigPath(), append([]byte(section), config...), 0o600))
+	kit.Check(t, err)
+	kit.Check(t, os.WriteFile(db1.ConfigPath(), append([]byte(section), config...), 0o600))
 	r := db1.MustCurfew(t, "upgrade", "--run", filepath.Join(db1.Dir, "run"))
 	if strings.Contains(r.Stdout+r.Stderr, "restart") {
 		t.Errorf("the upgrade is not enough: %+v", r)

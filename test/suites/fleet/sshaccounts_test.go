@@ -34,7 +34,7 @@ func TestSSHCertificateComesFromItsHost(t *testing.T) {
 	gateway := add("first")
 	f.signIn(t, gateway, nil)
 	config := filepath.Join(t.TempDir(), "config")
-	must(t, os.WriteFile(config, []byte(f.says(t, `Match host "ssh.*,`, "ssh-config").Stdout), 0o600))
+	kit.Check(t, os.WriteFile(config, []byte(f.says(t, `Match host "ssh.*,`, "ssh-config").Stdout), 0o600))
 	later := add("second")
 	f.settle(t)
 	expect := func(n *harness.Node, account string) {
@@ -49,7 +49,7 @@ func TestSSHCertificateComesFromItsHost(t *testing.T) {
 		if shown, err := exec.Command("ssh-keygen", "-Lf", path).Output(); !strings.Contains(string(shown), " "+account+"\n") {
 			t.Errorf("the certificate for %s: %v\n%s", n.Name, err, shown)
 		}
-		must(t, os.Remove(path))
+		kit.Check(t, os.Remove(path))
 	}
 	expect(gateway, "first")
 	expect(later, "second")
@@ -86,10 +86,10 @@ func TestSSHCertificateCountsAtEachReplica(t *testing.T) {
 	f.says(t, "for after is", "ssh-certificate", "box."+signer.Name, "--account", "after")
 
 	config, err := os.ReadFile(relay.ConfigPath())
-	must(t, err)
+	kit.Check(t, err)
 	for account, cuts := range map[string]string{"unused": "nothing", "before": "1 conn", "after": "1 conn"} {
 		without := strings.Replace(string(config), account+", allow: 'true'", account+", allow: 'false'", 1)
-		must(t, os.WriteFile(relay.ConfigPath(), []byte(without), 0o600))
+		kit.Check(t, os.WriteFile(relay.ConfigPath(), []byte(without), 0o600))
 		if r := relay.MustCurfew(t, "reload", "--dry-run"); !strings.Contains(r.Stdout, "would cut: "+cuts) {
 			t.Errorf("the end of the account %q should cut: %s\n%s", account, cuts, r.Stdout)
 		}

@@ -63,7 +63,7 @@ func testPlainSSHName(t *testing.T, f *fleet) {
 		if !strings.Contains(string(shown), " "+account+"\n") {
 			t.Errorf("the certificate for %s: %v\n%s", host, err, shown)
 		}
-		must(t, os.Remove(file[1]))
+		kit.Check(t, os.Remove(file[1]))
 	}
 
 	first := add("first")

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/curfew-proxy/curfew/agent/api"
+	"github.com/curfew-proxy/curfew/test/kit"
 	"github.com/curfew-proxy/curfew/test/kit/harness"
 	"github.com/curfew-proxy/curfew/test/kit/probe"
 )
@@ -22,7 +23,7 @@ func (o *office) testSearchByService(t *testing.T) {
 	_, files := o.gateway.CreateSession(t, "mallory", time.Hour)
 	give(t, o.gateway, "mallory", time.Hour, o.host)
 	c, err := tls.Dial("tcp", o.host.Gateway, files.TLS(t, "echo"))
-	check(t, err)
+	kit.Check(t, err)
 	defer c.Close()
 	probe.MustWork(t, c)
 
@@ -47,8 +48,8 @@ func (o *office) testReloadNamesHolders(t *testing.T) {
 	id := o.give(t)
 	edit := func(old, text string) {
 		config, err := os.ReadFile(o.gateway.ConfigPath())
-		check(t, err)
-		check(t, os.WriteFile(o.gateway.ConfigPath(), bytes.Replace(config, []byte(old), []byte(text), 1), 0o600))
+		kit.Check(t, err)
+		kit.Check(t, os.WriteFile(o.gateway.ConfigPath(), bytes.Replace(config, []byte(old), []byte(text), 1), 0o600))
 	}
 
 	edit(declared, strings.Replace(declared, "4h", "5m", 1))

@@ -134,7 +134,7 @@ func TestRevocationInAPartition(t *testing.T) {
 	alice := p.newHolder(t, "alice")
 	long := alice.connect(t, p.back)
 	short, earliest, latest := p.connectForAMoment(t)
-	check(t, netfault.Split(p.Net, 1))
+	kit.Check(t, netfault.Split(p.Net, 1))
 
 	r := p.front.Curfew(t, "revoke", alice.grant, "--wait", "200ms")
 	if r.Code != 3 {
@@ -144,16 +144,16 @@ func TestRevocationInAPartition(t *testing.T) {
 	alice.mustBeRefused(t, p.front)
 
 	mustEndBetween(t, earliest, latest, func() bool { return !probe.IsCut(t, short) })
-	check(t, probe.Echo(long))
+	kit.Check(t, probe.Echo(long))
 
 	// Otherwise the node can count as down just after WaitJoined, and an order does not wait for such a node.
 	kit.Eventually(t, "the node to count as down", func() bool {
 		info, err := p.front.Control.Nodes(t.Context())
-		check(t, err)
+		kit.Check(t, err)
 		return slices.ContainsFunc(info.Nodes, func(n api.NodeInfo) bool { return n.State == api.NodeDead })
 	})
 
-	check(t, netfault.Unite(p.Net, 1))
+	kit.Check(t, netfault.Unite(p.Net, 1))
 	p.WaitJoined(t, p.Nodes...)
 	revoke(t, p.front.Agent, alice.grant)
 	probe.MustBeCut(t, long)

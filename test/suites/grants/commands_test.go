@@ -10,6 +10,7 @@ import (
 	"testing"
 
 	"github.com/curfew-proxy/curfew/agent/api"
+	"github.com/curfew-proxy/curfew/test/kit"
 	"github.com/curfew-proxy/curfew/test/kit/harness"
 	"github.com/curfew-proxy/curfew/test/kit/probe"
 	"github.com/curfew-proxy/curfew/test/kit/sso"
@@ -34,7 +35,7 @@ func (o *office) testCommandInARefusal(t *testing.T) {
 	id := decode[[]api.Grant](t, o.gateway.MustCurfew(t, "grants", "-o", "json"))[0].ID
 	awaitGrant(t, o.host, id)
 	c := sso.Dial(t, port)
-	check(t, probe.Echo(c))
+	kit.Check(t, probe.Echo(c))
 	mustContain(t, o.alice.Curfew(t, "status").Stdout, "your grant prod ("+id+")")
 	sso.WaitForText(t, id, func() harness.Result { return o.host.Curfew(t, "audit", "accesses") })
 

@@ -69,16 +69,16 @@ func TestKernelEndsAGrantWithoutTheAgent(t *testing.T) {
 // isAcknowledged sends a byte, and reports whether the peer's kernel takes it before it was sent twice more.
 func isAcknowledged(t *testing.T, c net.Conn) bool {
 	raw, err := c.(*tls.Conn).NetConn().(*net.TCPConn).SyscallConn()
-	check(t, err)
-	check(t, c.SetDeadline(time.Now().Add(kit.Patience)))
+	kit.Check(t, err)
+	kit.Check(t, c.SetDeadline(time.Now().Add(kit.Patience)))
 	if _, err := c.Write([]byte{1}); probe.IsEnd(t, err) {
 		return false
 	}
 
 	var info *unix.TCPInfo
 	kit.Eventually(t, "the fate of a byte", func() bool {
-		check(t, raw.Control(func(fd uintptr) { info, err = unix.GetsockoptTCPInfo(int(fd), unix.SOL_TCP, unix.TCP_INFO) }))
-		check(t, err)
+		kit.Check(t, raw.Control(func(fd uintptr) { info, err = unix.GetsockoptTCPInfo(int(fd), unix.SOL_TCP, unix.TCP_INFO) }))
+		kit.Check(t, err)
 		return info.Unacked == 0 || info.Retransmits >= 2
 	})
 	return info.Unacked == 0 && info.State == unix.BPF_TCP_ESTABLISHED

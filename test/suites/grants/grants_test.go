@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/curfew-proxy/curfew/agent/api"
+	"github.com/curfew-proxy/curfew/test/kit"
 	"github.com/curfew-proxy/curfew/test/kit/harness"
 	"github.com/curfew-proxy/curfew/test/kit/probe"
 )
@@ -31,7 +32,7 @@ func give(t *testing.T, at *harness.Agent, who string, length time.Duration, oth
 	t.Helper()
 	res, err := at.Control.Grant(t.Context(),
 		api.GrantRequest{Who: who, Name: "prod", For: api.Seconds(length), Reason: "INC-42"})
-	check(t, err)
+	kit.Check(t, err)
 
 	for _, other := range others {
 		awaitGrant(t, other, res.Grant.ID)
@@ -86,7 +87,7 @@ func (h holder) dial(t *testing.T, n *harness.Node) (net.Conn, error) {
 func (h holder) connect(t *testing.T, n *harness.Node) net.Conn {
 	t.Helper()
 	c, err := h.dial(t, n)
-	check(t, err)
+	kit.Check(t, err)
 	return c
 }
 
@@ -112,11 +113,4 @@ func decode[T any](t *testing.T, r harness.Result) (value T) {
 		t.Fatalf("%v: %+v", err, r)
 	}
 	return value
-}
-
-func check(t *testing.T, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
 }

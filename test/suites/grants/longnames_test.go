@@ -10,6 +10,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/curfew-proxy/curfew/test/kit"
 	"github.com/curfew-proxy/curfew/test/kit/harness"
 	"github.com/curfew-proxy/curfew/test/kit/oidc"
 	"github.com/curfew-proxy/curfew/test/kit/peers"
@@ -39,7 +40,7 @@ func TestProgramsShowAWholeCommand(t *testing.T) {
 		{"alice", "alexandra.featherstonehaugh@research.example.com", true},
 		{"bob", strings.Repeat("b", 64) + "@" + strings.Repeat(strings.Repeat("d", 60)+".", 3) + "test", false},
 	} {
-		check(t, d.Provider.SetClaims(c.name, oidc.Claims{"email": c.address, "email_verified": true}))
+		kit.Check(t, d.Provider.SetClaims(c.name, oidc.Claims{"email": c.address, "email_verified": true}))
 		u := sso.NewUser(t, d.Agent, c.name)
 		u.MustLogin(t)
 
@@ -61,7 +62,7 @@ func TestProgramsShowAWholeCommand(t *testing.T) {
 // refusalAtPort returns what the usual program of a protocol prints at a local port.
 func refusalAtPort(t *testing.T, u *sso.User, protocol, address string) string {
 	host, port, err := net.SplitHostPort(address)
-	check(t, err)
+	kit.Check(t, err)
 
 	return outputOf(t, u, map[string][]string{
 		"postgres": {"psql", "-Xw", "-h", host, "-p", port, "-c", "SELECT 1"},
@@ -74,7 +75,7 @@ func refusalAtPort(t *testing.T, u *sso.User, protocol, address string) string {
 // refusalAtGateway returns what psql prints if it connects without the client.
 func refusalAtGateway(t *testing.T, u *sso.User, agent *harness.Agent, service string) string {
 	host, port, err := net.SplitHostPort(agent.Gateway)
-	check(t, err)
+	kit.Check(t, err)
 
 	files := u.Credentials(t)
 	return outputOf(t, u, "psql", "-Xw", "-c", "SELECT 1", fmt.Sprintf(

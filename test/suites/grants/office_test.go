@@ -69,7 +69,7 @@ func startOffice(t *testing.T) *office {
 
 	d := sso.Deploy(t, "  - {name: unused, upstream: '127.0.0.1:1', allow: 'false'}\n", "",
 		declared+harness.OwnCluster(t))
-	check(t, d.Provider.SetClaims("alice", oidc.Claims{"preferred_username": "boss"}))
+	kit.Check(t, d.Provider.SetClaims("alice", oidc.Claims{"preferred_username": "boss"}))
 	o.gateway = d.Agent
 
 	token := strings.TrimSpace(o.gateway.MustCurfew(t, "cluster", "token").Stdout)
@@ -114,7 +114,7 @@ func (o *office) start(t *testing.T, input, program string, args ...string) *pee
 	}
 
 	stdin, err := cmd.StdinPipe()
-	check(t, err)
+	kit.Check(t, err)
 	fmt.Fprint(stdin, input)
 	return peers.Start(t, cmd)
 }

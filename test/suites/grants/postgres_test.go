@@ -34,18 +34,18 @@ const (
 
 func (o *office) testStatements(t *testing.T) {
 	server, err := pgx.Connect(t.Context(), "postgres://postgres@"+o.postgres)
-	check(t, err)
+	kit.Check(t, err)
 	defer server.Close(t.Context())
 	runs := func(statement string) (found bool) {
 		const find = "SELECT count(*) > 0 FROM pg_stat_activity WHERE wait_event = 'PgSleep' AND query = $1"
-		check(t, server.QueryRow(t.Context(), find, statement).Scan(&found))
+		kit.Check(t, server.QueryRow(t.Context(), find, statement).Scan(&found))
 		return found
 	}
 
 	id := o.give(t)
 	abandoned := o.send(t, "reports", stubborn)
 	kit.Eventually(t, "the first statement", func() bool { return runs(stubborn) })
-	check(t, abandoned.SetLinger(0)) // a reset, because the agent keeps a half-closed connection
+	kit.Check(t, abandoned.SetLinger(0)) // a reset, because the agent keeps a half-closed connection
 	abandoned.Close()
 	sso.WaitForText(t, " on reports", func() harness.Result {
 		return o.host.Curfew(t, "kill", "--subject", "alice", "--dry-run")
@@ -66,10 +66,10 @@ func (o *office) testStatements(t *testing.T) {
 // send sends a statement of alice, and does not wait for its result.
 func (o *office) send(t *testing.T, service, statement string) *net.TCPConn {
 	config, err := pgx.ParseConfig("postgres://postgres@" + o.host.Gateway + "?sslmode=require&sslnegotiation=direct")
-	check(t, err)
+	kit.Check(t, err)
 	config.TLSConfig = o.alice.Credentials(t).TLS(t, service, "postgresql")
 	c, err := pgx.ConnectConfig(t.Context(), config)
-	check(t, err)
+	kit.Check(t, err)
 
 	socket := c.PgConn().Conn().(*tls.Conn).NetConn().(*net.TCPConn)
 	t.Cleanup(func() { socket.Close() })

@@ -23,7 +23,7 @@ import (
 func startSingle(t *testing.T) *harness.Node {
 	host := harness.NewNetwork(t, 1).Hosts[0]
 	l, err := host.Listen("127.0.0.1:9001")
-	check(t, err)
+	kit.Check(t, err)
 	peers.Serve(t, l, peers.Echo)
 
 	service := fmt.Sprintf("  - {name: echo, upstream: '%s', allow: '%s'}\n", l.Addr(), needsGrant)
@@ -34,12 +34,12 @@ func startSingle(t *testing.T) *harness.Node {
 // backUp copies the state of a stopped agent. Restore takes the steps of the guide.
 func backUp(t *testing.T, a *harness.Agent) (restore func()) {
 	archive := filepath.Join(t.TempDir(), "state.tar")
-	check(t, exec.Command("tar", "-C", a.Dir, "-cf", archive, "state").Run())
+	kit.Check(t, exec.Command("tar", "-C", a.Dir, "-cf", archive, "state").Run())
 
 	return func() {
-		check(t, os.RemoveAll(a.State()))
-		check(t, exec.Command("tar", "-C", a.Dir, "-xpf", archive).Run())
-		check(t, os.WriteFile(filepath.Join(a.State(), "restored"), nil, 0o644))
+		kit.Check(t, os.RemoveAll(a.State()))
+		kit.Check(t, exec.Command("tar", "-C", a.Dir, "-xpf", archive).Run())
+		kit.Check(t, os.WriteFile(filepath.Join(a.State(), "restored"), nil, 0o644))
 	}
 }
 
@@ -64,7 +64,7 @@ func TestSingleAgentLosesNoGrantAndNoRevocation(t *testing.T) {
 	n.MustCurfew(t, "upgrade", "--run", filepath.Join(n.Dir, "run"))
 	mustContain(t, revoke(t, n.Agent, after.grant), "1 connection ended")
 	probe.MustBeCut(t, cut)
-	check(t, probe.Echo(spared))
+	kit.Check(t, probe.Echo(spared))
 	mustRemember()
 
 	crashed := n.ProxyPID(t)

@@ -9,13 +9,14 @@ import (
 	"path/filepath"
 	"testing"
 
+	"github.com/curfew-proxy/curfew/test/kit"
 	"github.com/curfew-proxy/curfew/test/kit/peers"
 )
 
 func (o *office) testSSHAccount(t *testing.T) {
 	o.trustAuthority(t)
 	config := filepath.Join(t.TempDir(), "config")
-	check(t, os.WriteFile(config, []byte(o.alice.Curfew(t, "ssh-config").Stdout), 0o600))
+	kit.Check(t, os.WriteFile(config, []byte(o.alice.Curfew(t, "ssh-config").Stdout), 0o600))
 	loginAsRoot := func() *peers.Process {
 		return o.start(t, "inside", "ssh", "-F", config, "-oStrictHostKeyChecking=no", "-oUserKnownHostsFile=/dev/null",
 			"-oBatchMode=yes", "root@box", "cat")
@@ -44,7 +45,7 @@ func (o *office) trustAuthority(t *testing.T) {
 
 	for _, p := range decode[struct{ Parts []part }](t, shown).Parts {
 		if p.Name == "authority" {
-			check(t, os.WriteFile(o.sshd.Key+".pub", []byte("cert-authority "+p.Content), 0o600))
+			kit.Check(t, os.WriteFile(o.sshd.Key+".pub", []byte("cert-authority "+p.Content), 0o600))
 		}
 	}
 }

@@ -15,6 +15,7 @@ import (
 
 	"github.com/coder/websocket"
 
+	"github.com/curfew-proxy/curfew/test/kit"
 	"github.com/curfew-proxy/curfew/test/kit/harness"
 	"github.com/curfew-proxy/curfew/test/kit/probe"
 	"github.com/curfew-proxy/curfew/test/kit/sso"
@@ -66,7 +67,7 @@ func (o *office) testRuleAboutPaths(t *testing.T) {
 	defer transport.CloseIdleConnections()
 	get := func(path string) {
 		answer, err := (&http.Client{Transport: transport, Jar: client.Jar, Timeout: harness.Timeout}).Get(site + path)
-		check(t, err)
+		kit.Check(t, err)
 		answer.Body.Close()
 	}
 
@@ -81,10 +82,10 @@ func (o *office) testRuleAboutPaths(t *testing.T) {
 	}
 
 	stream, err := client.Get(site + "/admin/stream")
-	check(t, err)
+	kit.Check(t, err)
 	defer stream.Body.Close()
 	socket, _, err := websocket.Dial(ctx, site+"/admin/socket", &websocket.DialOptions{HTTPClient: client})
-	check(t, err)
+	kit.Check(t, err)
 	defer socket.CloseNow()
 
 	mustContain(t, revoke(t, o.gateway, id), "1 connection and 1 web request ended")

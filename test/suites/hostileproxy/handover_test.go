@@ -23,6 +23,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/curfew-proxy/curfew/agent"
+	"github.com/curfew-proxy/curfew/test/kit"
 	"github.com/curfew-proxy/curfew/test/kit/harness"
 	"github.com/curfew-proxy/curfew/test/kit/peers"
 	"github.com/curfew-proxy/curfew/test/kit/probe"
@@ -159,9 +160,7 @@ func compromiseNewest(t *testing.T, services string) *compromised {
 	t.Helper()
 	program := filepath.Join(t.TempDir(), "curfew")
 	point := func(to string) {
-		if err := errors.Join(os.Symlink(to, program+".new"), os.Rename(program+".new", program)); err != nil {
-			t.Fatal(err)
-		}
+		kit.Check(t, errors.Join(os.Symlink(to, program+".new"), os.Rename(program+".new", program)))
 	}
 	point(harness.Binary(t))
 	c := &compromised{addr: fmt.Sprint("127.0.0.1:", peers.FreePort(t))}
@@ -178,9 +177,7 @@ func compromiseNewest(t *testing.T, services string) *compromised {
 		err = errors.Join(err, os.WriteFile(filepath.Join(c.Dir, name), content, 0o755))
 		syscall.ForkLock.RUnlock()
 	}
-	if err != nil {
-		t.Fatal(err)
-	}
+	kit.Check(t, err)
 	point(filepath.Join(c.Dir, "script"))
 	c.run(t, "upgrade")
 	c.sleeper, c.old = c.ProxyPID(t), c.connect(t, "alice")
@@ -197,9 +194,7 @@ func (c *compromised) connect(t *testing.T, user string) net.Conn {
 	t.Helper()
 	_, files := c.CreateSession(t, user, time.Hour)
 	conn, err := tls.Dial("tcp", c.addr, files.TLS(t, "echo"))
-	if err != nil {
-		t.Fatal(err)
-	}
+	kit.Check(t, err)
 	t.Cleanup(func() { conn.Close() })
 	probe.MustWork(t, conn)
 	return conn
@@ -208,9 +203,7 @@ func (c *compromised) connect(t *testing.T, user string) net.Conn {
 func (c *compromised) attack(t *testing.T, name string) {
 	t.Helper()
 	order := filepath.Join(c.State(), "attack")
-	if err := os.Symlink(name, order); err != nil {
-		t.Fatal(err)
-	}
+	kit.Check(t, os.Symlink(name, order))
 	var report []byte
 	harness.Eventually(t, "the attack", func() (err error) { report, err = os.ReadFile(order); return err })
 	if string(report) != "<nil>" {

@@ -41,16 +41,12 @@ type reaperRig struct {
 
 func newReaperRig(t *testing.T, admit func(*net.UnixConn) bool) *reaperRig {
 	run, err := os.MkdirTemp("", "reaper") // the path of a socket must be short
-	if err != nil {
-		t.Fatal(err)
-	}
+	kit.Check(t, err)
 	r := &reaperRig{Client: reaper.NewClient(run), t: t, kernel: fakemarks.New(), socket: reaper.SocketPath(run)}
 	r.sshd = r.listen("127.0.0.1:0")
 
 	l, err := rundir.ListenForChild("unix", r.socket, nobody, nobody)
-	if err != nil {
-		t.Fatal(err)
-	}
+	kit.Check(t, err)
 	keeper := reaper.NewKeeper(r.kernel, bpf.Now, slog.New(slog.NewTextHandler(t.Output(), nil)))
 	keeper.Use(map[string]reaper.Service{"box": {Upstream: r.sshd.Addr().String()}})
 
@@ -76,9 +72,7 @@ func (r *reaperRig) listen(address string) *net.TCPListener {
 	config.SetMultipathTCP(false)
 
 	l, err := config.Listen(r.t.Context(), "tcp4", address)
-	if err != nil {
-		r.t.Fatal(err)
-	}
+	kit.Check(r.t, err)
 	r.t.Cleanup(func() { _ = l.Close() })
 	return l.(*net.TCPListener)
 }
@@ -88,9 +82,7 @@ func (r *reaperRig) connect(l *net.TCPListener) (client, server *net.TCPConn) {
 	if err == nil {
 		server, err = l.AcceptTCP()
 	}
-	if err != nil {
-		r.t.Fatal(err)
-	}
+	kit.Check(r.t, err)
 
 	r.t.Cleanup(func() {
 		_ = client.Close()
@@ -114,9 +106,7 @@ func (r *reaperRig) cookieOf(conn *net.TCPConn) (cookie uint64) {
 func (r *reaperRig) login() uint64 {
 	client, _ := r.connect(r.sshd)
 	login, err := r.Claim(r.t.Context(), "box", client, reaper.Record{})
-	if err != nil {
-		r.t.Fatal(err)
-	}
+	kit.Check(r.t, err)
 	return login
 }
 
@@ -133,9 +123,7 @@ func TestOnlyOwnConnectionsToTheUpstreamCanBeClaimed(t *testing.T) {
 	_, _ = reset.Read(make([]byte, 1))
 
 	udp, err := net.DialUDP("udp4", nil, net.UDPAddrFromAddrPort(r.sshd.Addr().(*net.TCPAddr).AddrPort()))
-	if err != nil {
-		t.Fatal(err)
-	}
+	kit.Check(t, err)
 	defer udp.Close()
 
 	for what, socket := range map[string]syscall.Conn{
@@ -151,9 +139,7 @@ func TestOnlyOwnConnectionsToTheUpstreamCanBeClaimed(t *testing.T) {
 	if _, err := r.Claim(t.Context(), "other", own, reaper.Record{}); !probe.IsEnd(t, err) {
 		t.Error("a claim for a service without the setting was accepted")
 	}
-	if _, err := r.Claim(t.Context(), "box", own, reaper.Record{Login: r.cookieOf(direct)}); err != nil {
-		t.Fatal(err)
-	}
+	kit.Must(r.Claim(t.Context(), "box", own, reaper.Record{Login: r.cookieOf(direct)}))(t)
 
 	claims, _ := r.kernel.Claims()
 	if want := r.cookieOf(ownServer); len(claims) != 1 || claims[0].Socket.Cookie != want || claims[0].Login != want {
@@ -167,13 +153,9 @@ func TestProxyCannotNameAProcess(t *testing.T) {
 
 	numbers := []uint64{0, uint64(job), uint64(os.Getpid()), 1<<64 - 1}
 	for _, number := range numbers {
-		if err := r.Update(t.Context(), reaper.Record{Login: number, Deadline: 1}); err != nil {
-			t.Fatal(err)
-		}
+		kit.Check(t, r.Update(t.Context(), reaper.Record{Login: number, Deadline: 1}))
 	}
-	if err := r.End(t.Context(), numbers, false); err != nil {
-		t.Fatal(err)
-	}
+	kit.Check(t, r.End(t.Context(), numbers, false))
 
 	list, err := r.List(t.Context(), reaper.ListOptions{Await: numbers, Patience: kit.Patience})
 	if err != nil || len(list) != 1 || list[0].Outcome != nil || !r.kernel.Runs(job) {
@@ -193,9 +175,7 @@ func TestProxyCannotReviveALogin(t *testing.T) {
 		t.Errorf("a connection has joined the ended login, or: %v", err)
 	}
 
-	if err := r.End(t.Context(), []uint64{login}, true); err != nil {
-		t.Fatal(err)
-	}
+	kit.Check(t, r.End(t.Context(), []uint64{login}, true))
 	kit.Eventually(t, "a signal", func() bool { return len(r.kernel.Signals(stuck)) > 0 })
 	if got := r.kernel.Signals(stuck); got[0] != unix.SIGKILL {
 		t.Errorf("the process got %v", got)
@@ -205,9 +185,7 @@ func TestProxyCannotReviveALogin(t *testing.T) {
 func TestGarbageLeavesNoDescriptorInTheReaper(t *testing.T) {
 	r := newReaperRig(t, anybody)
 	reading, writing, err := os.Pipe()
-	if err != nil {
-		t.Fatal(err)
-	}
+	kit.Check(t, err)
 	defer reading.Close()
 
 	random := rand.NewChaCha8([32]byte{1})
@@ -217,9 +195,7 @@ func TestGarbageLeavesNoDescriptorInTheReaper(t *testing.T) {
 		copy(message, []byte{1, byte(i % 8)}) // the version, and a verb
 
 		conn, err := net.DialUnix("unix", nil, &net.UnixAddr{Name: r.socket})
-		if err != nil {
-			t.Fatal(err)
-		}
+		kit.Check(t, err)
 		fd := int(writing.Fd())
 		_, _, _ = conn.WriteMsgUnix(message, unix.UnixRights(fd, fd, fd), nil) // the server may hang up
 		_ = conn.Close()
@@ -239,9 +215,7 @@ func TestGarbageLeavesNoDescriptorInTheReaper(t *testing.T) {
 func TestReaperServesOnlyItsChildren(t *testing.T) {
 	r := newReaperRig(t, rundir.IsChild)
 	conn, err := net.Dial("unix", r.socket)
-	if err != nil {
-		t.Fatal(err)
-	}
+	kit.Check(t, err)
 	defer conn.Close()
 
 	_, _ = conn.Write(make([]byte, 200)) // a child would get an error as its answer
@@ -269,9 +243,7 @@ func TestClaimFromAnotherNamespaceIsRefused(t *testing.T) {
 		}
 		done <- err
 	}()
-	if err := <-done; err != nil {
-		t.Fatal(err)
-	}
+	kit.Check(t, <-done)
 	defer twin.Close()
 
 	if _, err := r.Claim(t.Context(), "box", twin.(*net.TCPConn), reaper.Record{}); !probe.IsEnd(t, err) {
@@ -286,9 +258,7 @@ func TestLingeringSocketHoldsUpNoStop(t *testing.T) {
 	_ = stuck.SetLinger(3600)
 
 	conn, err := net.DialUnix("unix", nil, &net.UnixAddr{Name: r.socket})
-	if err != nil {
-		t.Fatal(err)
-	}
+	kit.Check(t, err)
 	defer conn.Close()
 
 	raw, _ := stuck.SyscallConn()
@@ -298,9 +268,7 @@ func TestLingeringSocketHoldsUpNoStop(t *testing.T) {
 		}
 		_, _, err = conn.WriteMsgUnix([]byte{1}, unix.UnixRights(int(fd)), nil)
 	})
-	if err != nil {
-		t.Fatal(err)
-	}
+	kit.Check(t, err)
 	_ = stuck.Close()
 	r.login() // so the server has accepted the first connection, too
 

@@ -29,6 +29,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/curfew-proxy/curfew/agent/api"
+	"github.com/curfew-proxy/curfew/test/kit"
 	"github.com/curfew-proxy/curfew/test/kit/harness"
 	"github.com/curfew-proxy/curfew/test/kit/probe"
 )
@@ -162,9 +163,7 @@ func signatures(t *testing.T, a *harness.Agent) []api.AuditRecord {
 	t.Helper()
 	var found api.AuditResult
 	out := a.MustCurfew(t, "audit", "--action", "certificate", "--limit", "10000", "-o", "json").Stdout
-	if err := json.Unmarshal([]byte(out), &found); err != nil {
-		t.Fatal(err)
-	}
+	kit.Check(t, json.Unmarshal([]byte(out), &found))
 	return found.Records
 }
 
@@ -216,13 +215,9 @@ func TestKeyStaysInThePrivilegedProcess(t *testing.T) {
 	services, authority := withAccounts(t)
 	a := harness.Start(t, harness.Config{Services: services, Program: harness.Binary(t)})
 	file, err := os.ReadFile(authority)
-	if err != nil {
-		t.Fatal(err)
-	}
+	kit.Check(t, err)
 	pair, err := tls.X509KeyPair(file, file)
-	if err != nil {
-		t.Fatal(err)
-	}
+	kit.Check(t, err)
 	scalar, _ := pair.PrivateKey.(*ecdsa.PrivateKey).Bytes()
 	reversed := slices.Clone(scalar)
 	slices.Reverse(reversed)
@@ -247,13 +242,9 @@ func TestKeyStaysInThePrivilegedProcess(t *testing.T) {
 func inMemory(t *testing.T, pid int, texts [][]byte) bool {
 	t.Helper()
 	maps, err := os.ReadFile(fmt.Sprintf("/proc/%d/maps", pid))
-	if err != nil {
-		t.Fatal(err)
-	}
+	kit.Check(t, err)
 	memory, err := os.Open(fmt.Sprintf("/proc/%d/mem", pid))
-	if err != nil {
-		t.Fatal(err)
-	}
+	kit.Check(t, err)
 	defer memory.Close()
 	for line := range strings.Lines(string(maps)) {
 		var from, to int64

@@ -12,6 +12,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/curfew-proxy/curfew/test/kit"
 	"github.com/curfew-proxy/curfew/test/kit/peers"
 )
 
@@ -90,6 +91,6 @@ func median(times []time.Duration) float64 {
 func peakMemory(t testing.TB, pid int) float64 {
 	found := regexp.MustCompile(`VmHWM:\s*(\d+)`).FindStringSubmatch(read(t, fmt.Sprintf("/proc/%d/status", pid)))
 	kib, err := strconv.ParseFloat(found[1], 64)
-	must(t, err)
+	kit.Check(t, err)
 	return kib / 1024
 }

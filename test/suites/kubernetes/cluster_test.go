@@ -27,24 +27,17 @@ const (
 
 const guide = "docs/guides/kubectl.md"
 
-func must(t testing.TB, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
-}
-
 func read(t testing.TB, path string) string {
 	t.Helper()
 
 	content, err := os.ReadFile(path)
-	must(t, err)
+	kit.Check(t, err)
 	return string(content)
 }
 
 func write(t testing.TB, path, content string) {
 	t.Helper()
-	must(t, os.WriteFile(path, []byte(content), 0o600))
+	kit.Check(t, os.WriteFile(path, []byte(content), 0o600))
 }
 
 // cluster has the account of the guide, and the running pod "shell".

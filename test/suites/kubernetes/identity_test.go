@@ -28,7 +28,7 @@ func (l *laptop) whoami(service string) user {
 
 	var review struct{ Status struct{ UserInfo user } }
 	printed := l.succeeds("curfew connect " + service + " -- kubectl auth whoami -o json")
-	must(l.t, json.Unmarshal([]byte(printed), &review))
+	kit.Check(l.t, json.Unmarshal([]byte(printed), &review))
 	return review.Status.UserInfo
 }
 
@@ -140,15 +140,15 @@ func expectRefusal(t testing.TB, name string, config *tls.Config, url string, he
 	t.Helper()
 
 	request, err := http.NewRequestWithContext(t.Context(), http.MethodGet, url, nil)
-	must(t, err)
+	kit.Check(t, err)
 	request.Header = header
 	request.Host = header.Get("Host")
 
 	response, err := (&http.Transport{TLSClientConfig: config, DisableKeepAlives: true}).RoundTrip(request)
-	must(t, err)
+	kit.Check(t, err)
 	defer response.Body.Close()
 	body, err := io.ReadAll(response.Body)
-	must(t, err)
+	kit.Check(t, err)
 
 	var status struct{ Kind, Message string }
 	_ = json.Unmarshal(body, &status) // anything else fails below

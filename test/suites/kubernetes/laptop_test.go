@@ -12,6 +12,7 @@ import (
 	"sync/atomic"
 	"testing"
 
+	"github.com/curfew-proxy/curfew/test/kit"
 	"github.com/curfew-proxy/curfew/test/kit/peers"
 )
 
@@ -41,7 +42,7 @@ func testCommands(t *testing.T, c *cluster) {
 
 func testJavaScriptLibrary(t *testing.T, c *cluster) {
 	dir, err := filepath.Abs("programs")
-	must(t, err)
+	kit.Check(t, err)
 	peers.InstallNPM(t, dir)
 	list := peers.Find(t, "node") + " " + filepath.Join(dir, "pods.mjs")
 
@@ -124,7 +125,7 @@ func testCommandsOfStatus(t *testing.T, c *cluster) {
 	l.up()
 
 	var status struct{ Ways []struct{ Line string } }
-	must(t, json.Unmarshal([]byte(l.succeeds("curfew status kube -o json")), &status))
+	kit.Check(t, json.Unmarshal([]byte(l.succeeds("curfew status kube -o json")), &status))
 	shown := l.succeeds("curfew status kube")
 	if all := l.succeeds("curfew status && curfew status -o json") + shown; strings.Contains(all, "kube.test") {
 		t.Errorf("it names a host that no browser can use:\n%s", all)

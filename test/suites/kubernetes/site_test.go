@@ -50,7 +50,7 @@ func newSiteOf(t testing.TB, program, services, extra string) *harness.Agent {
 	for name, user := range providers {
 		p, err := demoprovider.Listen(demoprovider.Config{ClientID: "curfew", ClientSecret: "demo",
 			RedirectURL: "https://" + gateway + "/callback/" + name, Users: []demoprovider.User{user}})
-		must(t, err)
+		kit.Check(t, err)
 		go func() { _ = p.Run(t.Context()) }() // until the end of the test
 
 		extra += fmt.Sprintf("  - {name: %s, issuer: %q, client_id: curfew, client_secret_file: %q}\n",
@@ -79,7 +79,7 @@ func signIn(t testing.TB, site *harness.Agent, provider string) *laptop {
 	l.Env = []string{"BROWSER=" + harness.Demo(t) + " browser"}
 
 	printed := l.succeeds("curfew login --accept-new -o json --provider " + provider + " " + site.Gateway)
-	must(t, json.Unmarshal([]byte(printed), &l.session))
+	kit.Check(t, json.Unmarshal([]byte(printed), &l.session))
 	return l
 }
 
@@ -133,7 +133,7 @@ type running struct {
 func (l *laptop) start(line string) *running {
 	cmd := l.command(line)
 	keyboard, err := cmd.StdinPipe()
-	must(l.t, err)
+	kit.Check(l.t, err)
 	return &running{l.Background(l.t, cmd), l.t, keyboard}
 }
 

@@ -7,6 +7,7 @@ import (
 	"net"
 	"testing"
 
+	"github.com/curfew-proxy/curfew/test/kit"
 	"github.com/curfew-proxy/curfew/test/kit/peers"
 	"github.com/curfew-proxy/curfew/test/kit/probe"
 )
@@ -47,7 +48,7 @@ func openPortForward(l *laptop, prefix string) *running {
 // dial connects to a port-forward.
 func (r *running) dial() net.Conn {
 	conn, err := net.Dial("tcp", r.await(`Forwarding from (127\S+)`))
-	must(r.t, err)
+	kit.Check(r.t, err)
 	r.t.Cleanup(func() { conn.Close() })
 	return conn
 }

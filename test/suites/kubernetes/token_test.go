@@ -15,16 +15,16 @@ import (
 // project replaces the token in a folder as the kubelet does: it moves a link to a new folder.
 func project(t testing.TB, dir, token string) {
 	next, err := os.MkdirTemp(dir, "..")
-	must(t, err)
+	kit.Check(t, err)
 	write(t, filepath.Join(next, "token"), token)
 
-	must(t, os.Symlink(filepath.Base(next), filepath.Join(dir, "..data_tmp")))
-	must(t, os.Rename(filepath.Join(dir, "..data_tmp"), filepath.Join(dir, "..data")))
+	kit.Check(t, os.Symlink(filepath.Base(next), filepath.Join(dir, "..data_tmp")))
+	kit.Check(t, os.Rename(filepath.Join(dir, "..data_tmp"), filepath.Join(dir, "..data")))
 }
 
 func testToken(t *testing.T, c *cluster) {
 	dir := t.TempDir()
-	must(t, os.Symlink("..data/token", filepath.Join(dir, "token")))
+	kit.Check(t, os.Symlink("..data/token", filepath.Join(dir, "token")))
 	site := newSite(t, c.service(t, "/etc/curfew/kube.token", filepath.Join(dir, "token")), "")
 	l := newLaptop(t, site)
 
@@ -61,7 +61,7 @@ func testToken(t *testing.T, c *cluster) {
 	_, _ = shell.keyboard.Write([]byte("echo still open\n"))
 	shell.await("still open")
 
-	must(t, os.Remove(filepath.Join(dir, "..data")))
+	kit.Check(t, os.Remove(filepath.Join(dir, "..data")))
 	kit.Eventually(t, "the status names the missing file", func() bool {
 		return strings.Contains(site.Curfew(t, "status").Stdout, "stays in use")
 	})

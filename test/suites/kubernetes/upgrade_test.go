@@ -22,7 +22,7 @@ const lastRelease = "324844d4d693ec8e85dbd0ebe1b9ff50205b40ba"
 func testUpgradeInPlace(t *testing.T, c *cluster) {
 	old := filepath.Join(released.Source(t, lastRelease), "curfew")
 	installed := filepath.Join(t.TempDir(), "curfew")
-	must(t, os.Symlink(old, installed))
+	kit.Check(t, os.Symlink(old, installed))
 
 	site := newSiteOf(t, installed, c.service(t), "")
 	l := newLaptop(t, site)
@@ -31,11 +31,11 @@ func testUpgradeInPlace(t *testing.T, c *cluster) {
 	streams := l.openAll(connect)
 	shell := openShell(l, afterEnv)
 
-	must(t, os.Remove(installed))
-	must(t, os.Symlink(harness.Binary(t), installed))
+	kit.Check(t, os.Remove(installed))
+	kit.Check(t, os.Symlink(harness.Binary(t), installed))
 	site.MustCurfew(t, "upgrade")
 	status, err := site.Control.Status(t.Context())
-	must(t, err)
+	kit.Check(t, err)
 	if len(status.OldProcesses) != 1 {
 		t.Fatalf("no old process has the streams: %+v", status)
 	}

@@ -23,6 +23,7 @@ import (
 	"github.com/curfew-proxy/curfew/bpf"
 	"github.com/curfew-proxy/curfew/internal/demo/network"
 	"github.com/curfew-proxy/curfew/internal/session"
+	"github.com/curfew-proxy/curfew/test/kit"
 	"github.com/curfew-proxy/curfew/test/kit/harness"
 )
 
@@ -155,9 +156,7 @@ func (b *batch) sideBySide(rounds []*round, step func(*round) error) {
 			return nil
 		})
 	}
-	if err := steps.Wait(); err != nil {
-		b.t.Fatal(err)
-	}
+	kit.Check(b.t, steps.Wait())
 }
 
 // enter changes the state of the agent.
@@ -332,13 +331,9 @@ func (b *batch) probe(r *round) {
 func (f *fixture) gateStats() bpf.GateStats {
 	f.t.Helper()
 	p, err := bpf.OpenPinned(f.agent.Name)
-	if err != nil {
-		f.t.Fatal(err)
-	}
+	kit.Check(f.t, err)
 	defer p.Close()
 	s, err := p.GateStats()
-	if err != nil {
-		f.t.Fatal(err)
-	}
+	kit.Check(f.t, err)
 	return s
 }

@@ -12,6 +12,7 @@ import (
 	"testing"
 
 	"github.com/curfew-proxy/curfew/internal/demo/network"
+	"github.com/curfew-proxy/curfew/test/kit"
 )
 
 // The three hosts, and the two links between them:
@@ -52,18 +53,14 @@ func threeHosts(t testing.TB) (client, agent, upstream *network.Host) {
 		agent.Address("upstream0", "10.88.2.254", "fd88:2::fe"),
 		upstream.Address("upstream1", upstreamAddr[4], upstreamAddr[6]),
 	)
-	if err != nil {
-		t.Fatal(err)
-	}
+	kit.Check(t, err)
 	return client, agent, upstream
 }
 
 func newHost(t testing.TB) *network.Host {
 	t.Helper()
 	h, err := network.NewHost()
-	if err != nil {
-		t.Fatal(err)
-	}
+	kit.Check(t, err)
 	t.Cleanup(func() { h.Close() })
 	return h
 }
@@ -72,9 +69,7 @@ func newHost(t testing.TB) *network.Host {
 func listen(t testing.TB, h *network.Host, addr string) *net.TCPListener {
 	t.Helper()
 	l, err := h.Listen(addr)
-	if err != nil {
-		t.Fatal(err)
-	}
+	kit.Check(t, err)
 	t.Cleanup(func() { l.Close() })
 	return l
 }

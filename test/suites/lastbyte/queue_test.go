@@ -19,6 +19,7 @@ import (
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/internal/client"
 	"github.com/curfew-proxy/curfew/internal/session"
+	"github.com/curfew-proxy/curfew/test/kit"
 	"github.com/curfew-proxy/curfew/test/kit/netfault"
 )
 
@@ -40,9 +41,7 @@ var bulk = pace{min: maxFrame - 1, max: maxFrame, rest: 1}
 func BenchmarkDeviceQueue(b *testing.B) {
 	f := newFixture(b)
 	for _, dev := range []string{"client1", "upstream0"} {
-		if err := netfault.Shape(f.host, dev, slowLink); err != nil {
-			b.Fatal(err)
-		}
+		kit.Check(b, netfault.Shape(f.host, dev, slowLink))
 	}
 	err := f.host.Do(func() error {
 		routes, err := netlink.RouteList(nil, netlink.FAMILY_V4)
@@ -52,15 +51,11 @@ func BenchmarkDeviceQueue(b *testing.B) {
 		}
 		return err
 	})
-	if err != nil {
-		b.Fatal(err)
-	}
+	kit.Check(b, err)
 	// 9 is the kernel's default and allows packets of up to 64 KB for peers with a short round trip. 0 disables them.
 	for _, rttLog := range []string{"9", "0"} {
 		err := f.host.Do(func() error { return os.WriteFile("/proc/sys/net/ipv4/tcp_tso_rtt_log", []byte(rttLog), 0) })
-		if err != nil {
-			b.Fatal(err)
-		}
+		kit.Check(b, err)
 		for _, connections := range []int{1, 20, 100} {
 			b.Run(fmt.Sprintf("tcp_tso_rtt_log=%s/connections=%d", rttLog, connections), func(b *testing.B) {
 				var after int
@@ -113,23 +108,17 @@ func (f *fixture) killBulk(b *testing.B, connections int) (after int, last time.
 func (f *fixture) bulkSession(b *testing.B, connections int) (rounds []*round) {
 	b.Helper()
 	key, err := client.NewKey()
-	if err != nil {
-		b.Fatal(err)
-	}
+	kit.Check(b, err)
 	from := clientAddr(4, int(f.rounds))
 	made, err := f.agent.Control.CreateSession(b.Context(), api.CreateSessionRequest{
 		Subject: "bulk", Key: key.ID(), TTL: api.Seconds(time.Hour), BindAddrs: []netip.Addr{from},
 	})
-	if err != nil {
-		b.Fatal(err)
-	}
+	kit.Check(b, err)
 	rnd := rand.New(rand.NewPCG(0, 0))
 	for range connections {
 		r := &round{class: class{running, explicit, spliced, 4}, number: f.rounds, from: from, id: made.Session.ID}
 		f.rounds++
-		if err := r.meet(f, rnd); err != nil {
-			b.Fatal(err)
-		}
+		kit.Check(b, r.meet(f, rnd))
 		r.client.pace, r.upstream.pace = bulk, bulk
 		rounds = append(rounds, r)
 	}

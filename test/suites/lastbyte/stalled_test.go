@@ -21,6 +21,7 @@ import (
 
 	"github.com/curfew-proxy/curfew/bpf"
 	"github.com/curfew-proxy/curfew/internal/session"
+	"github.com/curfew-proxy/curfew/test/kit"
 	"github.com/curfew-proxy/curfew/test/kit/harness"
 )
 
@@ -100,9 +101,7 @@ func (f *fixture) open(tr transport, ttl, idleTimeout time.Duration) *round {
 	f.rounds++
 
 	r.rand = rand.New(rand.NewPCG(r.number, 0))
-	if err := r.open(f, ttl, idleTimeout); err != nil {
-		f.t.Fatal(err)
-	}
+	kit.Check(f.t, r.open(f, ttl, idleTimeout))
 	f.t.Cleanup(r.client.stop)
 	f.t.Cleanup(r.upstream.stop)
 	return r
@@ -112,9 +111,7 @@ func (f *fixture) open(tr transport, ttl, idleTimeout time.Duration) *round {
 func (f *fixture) freeze() (thaw func()) {
 	f.t.Helper()
 	cgroup, err := bpf.CgroupOf(f.agent.Name)
-	if err != nil {
-		f.t.Fatal(err)
-	}
+	kit.Check(f.t, err)
 	setFrozen := func(value string) {
 		if err := os.WriteFile(filepath.Join(cgroup, "cgroup.freeze"), []byte(value), 0); err != nil {
 			f.t.Error(err)

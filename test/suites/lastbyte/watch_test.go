@@ -19,6 +19,7 @@ import (
 
 	"github.com/curfew-proxy/curfew/bpf/bpffs"
 	"github.com/curfew-proxy/curfew/internal/session"
+	"github.com/curfew-proxy/curfew/test/kit"
 )
 
 // watch polls the kernel's session map, and keeps the last deadline of each session. It reads the map itself, because
@@ -47,13 +48,9 @@ const watchInterval = 2 * time.Millisecond
 func startWatch(t testing.TB, instance string) *watch {
 	t.Helper()
 	root, err := bpffs.Find()
-	if err != nil {
-		t.Fatal(err)
-	}
+	kit.Check(t, err)
 	sessions, err := ebpf.LoadPinnedMap(filepath.Join(root, "curfew", instance, "sessions"), nil)
-	if err != nil {
-		t.Fatal(err)
-	}
+	kit.Check(t, err)
 
 	w := &watch{
 		sessions:  sessions,

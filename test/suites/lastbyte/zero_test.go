@@ -17,6 +17,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/curfew-proxy/curfew/test/kit"
 	"github.com/curfew-proxy/curfew/test/kit/harness"
 )
 
@@ -73,9 +74,7 @@ func TestNewConnectionFromTheSamePort(t *testing.T) {
 	err := f.client.Do(func() error {
 		return os.WriteFile("/proc/sys/net/ipv4/ip_local_port_range", []byte("40001 40001"), 0)
 	})
-	if err != nil {
-		t.Fatal(err)
-	}
+	kit.Check(t, err)
 
 	results, _ := f.run(stopped, 1, explicit)
 	if want := len(transports) * len(families); len(results) != want {

@@ -20,6 +20,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/curfew-proxy/curfew/test/kit"
 	"github.com/curfew-proxy/curfew/test/kit/harness"
 	"github.com/curfew-proxy/curfew/test/kit/opa"
 	"github.com/curfew-proxy/curfew/test/kit/peers"
@@ -50,14 +51,10 @@ decision := {"allow": false, "reason": "frozen for the night"}
 func (w *world) counted(t *testing.T) string {
 	t.Helper()
 	resp, err := http.Get("http://" + w.metrics + "/metrics")
-	if err != nil {
-		t.Fatal(err)
-	}
+	kit.Check(t, err)
 	defer resp.Body.Close()
 	text, err := io.ReadAll(resp.Body)
-	if err != nil {
-		t.Fatal(err)
-	}
+	kit.Check(t, err)
 	return string(text)
 }
 
@@ -72,9 +69,7 @@ func newWorld(t *testing.T, policy string, every time.Duration) *world {
 	t.Helper()
 	w := &world{engine: opa.Start(t, policy), metrics: fmt.Sprintf("127.0.0.1:%d", peers.FreePort(t))}
 	token := filepath.Join(t.TempDir(), "token")
-	if err := os.WriteFile(token, []byte(opa.Token+"\n"), 0o600); err != nil {
-		t.Fatal(err)
-	}
+	kit.Check(t, os.WriteFile(token, []byte(opa.Token+"\n"), 0o600))
 	service := func(name, cache string) string {
 		return fmt.Sprintf("  - {name: %s, upstream: %q, allow: 'true', opa: {url: %s/curfew/decision, timeout: 5s, cache: %s, token_file: %s, ca_file: %s,\n"+
 			"     revalidate: {every: %s}}}\n", name, peers.StartEcho(t), w.engine.URL, cache, token, w.engine.CA, every)
@@ -87,9 +82,7 @@ func newWorld(t *testing.T, policy string, every time.Duration) *world {
 func (w *world) dial(t *testing.T, who harness.Credentials, service string) (*tls.Conn, error) {
 	t.Helper()
 	tcp, err := net.Dial("tcp", w.agent.Gateway)
-	if err != nil {
-		t.Fatal(err)
-	}
+	kit.Check(t, err)
 	t.Cleanup(func() { _ = tcp.Close() })
 
 	c := tls.Client(tcp, who.TLS(t, service))
@@ -155,9 +148,7 @@ func TestPolicyEngine(t *testing.T) {
 	}
 	w.decision(t, w.line(t, "connection opened", "alice"), `"allow":true`)
 	slow, err := w.dial(t, alice, "slow")
-	if err != nil {
-		t.Fatal(err)
-	}
+	kit.Check(t, err)
 	if _, err := w.dial(t, bob, "db"); !probe.IsEnd(t, err) {
 		t.Fatal("another user is accepted")
 	}

@@ -14,6 +14,7 @@ import (
 	"testing"
 
 	"github.com/curfew-proxy/curfew/agent/api"
+	"github.com/curfew-proxy/curfew/test/kit"
 	"github.com/curfew-proxy/curfew/test/kit/harness"
 	"github.com/curfew-proxy/curfew/test/kit/peers"
 	"github.com/curfew-proxy/curfew/test/kit/simplesaml"
@@ -27,9 +28,7 @@ func startPostOnly(t *testing.T) (p *simplesaml.Provider, gateway, yaml string) 
 		Agents: []simplesaml.Agent{simplesaml.Registration("https://"+gateway, "staff")},
 		Users:  map[string]simplesaml.Attributes{"alice": {"displayName": {"Alice"}, "groups": {"dba", "staff"}}}}, nil)
 	resp, err := http.Get(p.Issuer)
-	if err != nil {
-		t.Fatal(err)
-	}
+	kit.Check(t, err)
 	defer resp.Body.Close()
 	if metadata, err := io.ReadAll(resp.Body); err != nil || strings.Contains(string(metadata), "HTTP-Redirect") {
 		t.Fatalf("%v: %s", err, metadata)
@@ -44,9 +43,7 @@ func TestSAMLProviderWithOnlyPOST(t *testing.T) {
 		Services: fmt.Sprintf("  - {name: echo, upstream: %q, allow: 'true'}\n", peers.StartEcho(t))})
 	alice := sso.NewUser(t, agent, "alice")
 	alice.MustLogin(t)
-	if err := p.SignOut(t.Context(), alice.Browser); err != nil {
-		t.Fatal(err)
-	}
+	kit.Check(t, p.SignOut(t.Context(), alice.Browser))
 	if r := alice.Curfew(t, "status"); r.Code != 4 || !strings.Contains(r.Stderr, "the identity provider ended it") {
 		t.Errorf("status: %+v", r)
 	}

@@ -13,6 +13,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/curfew-proxy/curfew/test/kit"
 	"github.com/curfew-proxy/curfew/test/kit/fakesaml"
 	"github.com/curfew-proxy/curfew/test/kit/harness"
 	"github.com/curfew-proxy/curfew/test/kit/simplesaml"
@@ -24,9 +25,7 @@ func configureFakeSAML(t *testing.T, idp *fakesaml.Provider) string {
 	certificate, key := simplesaml.KeyPair()
 	metadata := strings.ReplaceAll(string(idp.Metadata()), "SingleLogoutService", "OtherService")
 	for name, content := range map[string][]byte{"saml.crt": certificate, "saml.key": key, "idp.xml": []byte(metadata)} {
-		if err := os.WriteFile(filepath.Join(dir, name), content, 0o600); err != nil {
-			t.Fatal(err)
-		}
+		kit.Check(t, os.WriteFile(filepath.Join(dir, name), content, 0o600))
 	}
 	return fmt.Sprintf("providers:\n  - {name: fake, type: saml, issuer: %q, metadata_file: %[2]s/idp.xml, "+
 		"certificate: %[2]s/saml.crt, key: %[2]s/saml.key}\n", fakesaml.Issuer, dir)

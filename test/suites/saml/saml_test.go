@@ -19,6 +19,7 @@ import (
 	"github.com/chromedp/chromedp"
 
 	"github.com/curfew-proxy/curfew/internal/demo/network"
+	"github.com/curfew-proxy/curfew/test/kit"
 	"github.com/curfew-proxy/curfew/test/kit/harness"
 	"github.com/curfew-proxy/curfew/test/kit/peers"
 	"github.com/curfew-proxy/curfew/test/kit/simplesaml"
@@ -53,9 +54,7 @@ func startSAMLWith(t testing.TB, options simplesaml.Options, host *network.Host)
 		files["idp.xml"], metadata = fetchFrom(t, host, p.Issuer), "metadata_file: "+dir+"/idp.xml"
 	}
 	for name, content := range files {
-		if err := os.WriteFile(filepath.Join(dir, name), content, 0o600); err != nil {
-			t.Fatal(err)
-		}
+		kit.Check(t, os.WriteFile(filepath.Join(dir, name), content, 0o600))
 	}
 	return p, fmt.Sprintf("providers:\n  - {name: staff, type: saml, issuer: %q, %s, certificate: %s/saml.crt, key: %s/saml.key}\n", p.Issuer, metadata, dir, dir)
 }
@@ -67,14 +66,10 @@ func fetchFrom(t testing.TB, host *network.Host, url string) []byte {
 		return host.Dial("", to, harness.Timeout)
 	}}}
 	resp, err := client.Get(url)
-	if err != nil {
-		t.Fatal(err)
-	}
+	kit.Check(t, err)
 	defer resp.Body.Close()
 	body, err := io.ReadAll(resp.Body)
-	if err != nil {
-		t.Fatal(err)
-	}
+	kit.Check(t, err)
 	return body
 }
 
@@ -89,9 +84,7 @@ func TestSAMLProvider(t *testing.T) {
 	alice := sso.NewUser(t, agent, "alice")
 	alice.MustLogin(t)
 	hers, began := alice.Psql(t), time.Now()
-	if err := p.SignOut(t.Context(), alice.Browser); err != nil {
-		t.Fatal(err)
-	}
+	kit.Check(t, p.SignOut(t.Context(), alice.Browser))
 	hers.MustEnd(t)
 	t.Logf("psql ended %v after the sign-out", hers.Ended.Sub(began).Round(time.Millisecond))
 	if r := alice.Curfew(t, "status"); r.Code != 4 || !strings.Contains(r.Stderr, "the identity provider ended it") {
@@ -134,9 +127,7 @@ func TestSAMLSingleSignOn(t *testing.T) {
 	for _, r := range running {
 		r.MustRun(t)
 	}
-	if err := p.SignOut(t.Context(), browser); err != nil {
-		t.Fatal(err)
-	}
+	kit.Check(t, p.SignOut(t.Context(), browser))
 	for _, r := range running {
 		r.MustEnd(t)
 	}
@@ -149,9 +140,7 @@ func TestSAMLProviderInACluster(t *testing.T) {
 	second := fmt.Sprintf("%s:%d", network.Addr(1), harness.GatewayPort)
 	p, yaml := startSAML(t, second, network.Hosts[0], nil)
 	var db string
-	if err := network.Hosts[0].Do(func() error { db = peers.PostgresAt(t, network.Addr(0)); return nil }); err != nil {
-		t.Fatal(err)
-	}
+	kit.Check(t, network.Hosts[0].Do(func() error { db = peers.PostgresAt(t, network.Addr(0)); return nil }))
 	c := harness.StartCluster(t, harness.ClusterConfig{Nodes: 3, Net: network, URL: "https://" + second, Extra: yaml,
 		Services: fmt.Sprintf("  - {name: db, protocol: postgres, listen: ['0.0.0.0:5432'], upstream: %q, allow: 'true'}\n", db)})
 	first := c.Nodes[0]
@@ -171,9 +160,7 @@ func TestSAMLProviderInACluster(t *testing.T) {
 		q.MustRun(t)
 	}
 	began := time.Now()
-	if err := p.SignOut(t.Context(), alice.Browser); err != nil {
-		t.Fatal(err)
-	}
+	kit.Check(t, p.SignOut(t.Context(), alice.Browser))
 	for i, q := range queries {
 		q.MustEnd(t)
 		t.Logf("psql through node %d ended %v after the sign-out: %s", i+1, q.Ended.Sub(began).Round(time.Millisecond), q.Result.Stderr)

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/curfew-proxy/curfew/agent/api"
+	"github.com/curfew-proxy/curfew/test/kit"
 	"github.com/curfew-proxy/curfew/test/kit/harness"
 	"github.com/curfew-proxy/curfew/test/kit/peers"
 	"github.com/curfew-proxy/curfew/test/kit/probe"
@@ -83,9 +84,7 @@ func testSAMLKill(t *testing.T, alice *sso.User) {
 	bob := sso.NewUser(t, agent, "bob")
 	bob.MustLogin(t)
 	open, err := bob.DialService(t, "echo", "before")
-	if err != nil {
-		t.Fatal(err)
-	}
+	kit.Check(t, err)
 	if r := bob.Curfew(t, "kill", "--agent", agent.Gateway, "--subject", "alice"); !strings.Contains(r.Stderr, "may not administer") {
 		t.Errorf("kill without a role: %+v", r)
 	}
@@ -111,9 +110,7 @@ func testSAMLReload(t *testing.T, alice *sso.User, cfg harness.Config) {
 		alice.Agent.MustCurfew(t, "reload", "--run", filepath.Join(alice.Agent.Dir, "run"))
 	}
 	open, err := alice.DialService(t, "echo", "before")
-	if err != nil {
-		t.Fatal(err)
-	}
+	kit.Check(t, err)
 	reload("type: saml", "type: saml, signed_assertions: true")
 	if err := probe.Exchange(open, "after"); err != nil {
 		t.Errorf("a changed setting ended a connection: %v", err)

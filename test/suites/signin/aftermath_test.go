@@ -14,6 +14,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/curfew-proxy/curfew/test/kit"
 	"github.com/curfew-proxy/curfew/test/kit/harness"
 	"github.com/curfew-proxy/curfew/test/kit/sso"
 )
@@ -96,8 +97,6 @@ func TestLateRevocationSparesASignInUnderWay(t *testing.T) {
 func restore(t *testing.T, agent *harness.Agent) {
 	t.Helper()
 	agent.Stop(t)
-	if err := os.WriteFile(filepath.Join(agent.State(), "restored"), nil, 0o600); err != nil {
-		t.Fatal(err)
-	}
+	kit.Check(t, os.WriteFile(filepath.Join(agent.State(), "restored"), nil, 0o600))
 	agent.Run(t)
 }

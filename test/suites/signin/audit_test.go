@@ -11,6 +11,7 @@ import (
 	"testing"
 
 	"github.com/curfew-proxy/curfew/agent/api"
+	"github.com/curfew-proxy/curfew/test/kit"
 	"github.com/curfew-proxy/curfew/test/kit/harness"
 	"github.com/curfew-proxy/curfew/test/kit/sso"
 )
@@ -20,9 +21,7 @@ import (
 func TestEveryNodeKnowsWhoEndedASession(t *testing.T) {
 	t.Parallel()
 	c := newClusterSite(t, "true", "", `admins: [{allow: '"security" in identity.groups', roles: [view, kill]}]`+"\n")
-	if _, err := sso.Ask(t, c.Nodes[1], c.creds); err != nil {
-		t.Fatal(err)
-	}
+	kit.Must(sso.Ask(t, c.Nodes[1], c.creds))(t)
 	carol := sso.NewUser(t, c.Nodes[0].Agent, "carol")
 	carol.WithoutRoot(t)
 	carol.MustLogin(t)

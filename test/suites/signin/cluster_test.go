@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/curfew-proxy/curfew/test/kit"
 	"github.com/curfew-proxy/curfew/test/kit/harness"
 	"github.com/curfew-proxy/curfew/test/kit/oidc"
 	"github.com/curfew-proxy/curfew/test/kit/probe"
@@ -47,9 +48,7 @@ func TestLogoutInACluster(t *testing.T) {
 	streams := c.streams(t)
 
 	began := time.Now()
-	if err := c.alice.Browser.SignOut(t.Context(), c.provider); err != nil {
-		t.Fatal(err)
-	}
+	kit.Check(t, c.alice.Browser.SignOut(t.Context(), c.provider))
 	for _, conn := range streams {
 		probe.MustEnd(t, conn)
 	}

@@ -17,6 +17,7 @@ import (
 	"testing"
 
 	"github.com/curfew-proxy/curfew/internal/demo/network"
+	"github.com/curfew-proxy/curfew/test/kit"
 	"github.com/curfew-proxy/curfew/test/kit/harness"
 	"github.com/curfew-proxy/curfew/test/kit/jwt"
 	"github.com/curfew-proxy/curfew/test/kit/oidc"
@@ -63,9 +64,7 @@ func TestRevalidationInACluster(t *testing.T) {
 	streams := s.streams(t)
 	waitRefreshes(t, s.provider, 3)
 	tokens, err := s.provider.Tokens()
-	if err != nil {
-		t.Fatal(err)
-	}
+	kit.Check(t, err)
 	for i, conn := range streams {
 		if err := probe.Echo(conn); err != nil {
 			t.Errorf("%s: %v", s.Nodes[i].Name, err)
@@ -81,9 +80,7 @@ func TestRevalidationInACluster(t *testing.T) {
 		}
 	}
 
-	if err := s.provider.SetClaims("alice", oidc.Claims{"name": "Alice", "groups": []string{"sales"}}); err != nil {
-		t.Fatal(err)
-	}
+	kit.Check(t, s.provider.SetClaims("alice", oidc.Claims{"name": "Alice", "groups": []string{"sales"}}))
 
 	s.mustLoseAccess(t, streams)
 	if r := s.alice.Curfew(t, "status"); r.Code != 0 {
@@ -94,19 +91,15 @@ func TestRevalidationInACluster(t *testing.T) {
 	gateway := s.Nodes[0]
 	harness.Signal(t, gateway.EnforcerPID(), syscall.SIGTERM) // the second signal of Stop could interrupt a refresh
 	gateway.WaitExit(t)
-	must(t, os.RemoveAll(filepath.Join(gateway.Dir, "run")))
+	kit.Check(t, os.RemoveAll(filepath.Join(gateway.Dir, "run")))
 	gateway.Run(t)
 
-	if err := s.provider.SetClaims("alice", oidc.Claims{"name": "Alice", "groups": []string{"dba"}}); err != nil {
-		t.Fatal(err)
-	}
+	kit.Check(t, s.provider.SetClaims("alice", oidc.Claims{"name": "Alice", "groups": []string{"dba"}}))
 	for _, n := range s.Nodes {
 		harness.Eventually(t, n.Name+" to accept the user again", func() error { _, err := sso.Ask(t, n, s.creds); return err })
 	}
 	streams = s.streams(t)
-	if err := s.provider.RevokeGrants("alice"); err != nil {
-		t.Fatal(err)
-	}
+	kit.Check(t, s.provider.RevokeGrants("alice"))
 	s.mustLoseAccess(t, streams)
 	if r := s.alice.Curfew(t, "status"); r.Code != 4 || !strings.Contains(r.Stderr, "the grant is revoked") {
 		t.Errorf("status: %+v", r)
@@ -122,16 +115,12 @@ func TestClaimsEventInACluster(t *testing.T) {
 		fmt.Sprintf("signals: [{name: idp, issuer: 'ISSUER', audience: curfew, jwks_uri: 'http://127.0.0.1:%d/', token_file: %s}]\n", port, sso.SecretFile(t, token)))
 	second := s.Nodes[1]
 	l, err := second.Host.Listen(fmt.Sprintf("127.0.0.1:%d", port))
-	if err != nil {
-		t.Fatal(err)
-	}
+	kit.Check(t, err)
 	keys := &http.Server{Handler: jwt.Serve(key), ReadHeaderTimeout: harness.Timeout}
 	go func() { _ = keys.Serve(l) }()
 	t.Cleanup(func() { _ = keys.Close() })
 	streams := s.streams(t)
-	if err := s.provider.SetClaims("alice", oidc.Claims{"name": "Alice", "groups": []string{"sales"}}); err != nil {
-		t.Fatal(err)
-	}
+	kit.Check(t, s.provider.SetClaims("alice", oidc.Claims{"name": "Alice", "groups": []string{"sales"}}))
 	if _, err := sso.Ask(t, second, s.creds); err != nil {
 		t.Fatalf("a node refuses the user before the event: %v", err)
 	}
@@ -182,7 +171,7 @@ func TestSharedGrantInACluster(t *testing.T) {
 func relay(t *testing.T, hosts *network.Network, issuer string) {
 	address := strings.TrimPrefix(issuer, "http://")
 	l, err := hosts.Hosts[1].Listen(address)
-	must(t, err)
+	kit.Check(t, err)
 	peers.Serve(t, l, func(c net.Conn) {
 		to, err := hosts.Hosts[0].Dial("", address, harness.Timeout)
 		if err != nil {

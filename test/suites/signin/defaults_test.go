@@ -49,15 +49,8 @@ func startOIDCProvider(t *testing.T, redirectURL string) realProvider {
 			"alice": {"email": "alice@example.com", "groups": []string{"dba", "staff"}},
 			"bob":   {"email": "bob@example.com", "groups": []string{"dba"}}}})
 	return realProvider{p.Issuer, "standard", "grant type refresh_token",
-		func(user string) { must(t, p.SetClaims(user, oidc.Claims{"email": user + "@example.com"})) },
-		func(user string) { must(t, p.Disable(user)) }, 0}
-}
-
-func must(t testing.TB, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
+		func(user string) { kit.Check(t, p.SetClaims(user, oidc.Claims{"email": user + "@example.com"})) },
+		func(user string) { kit.Check(t, p.Disable(user)) }, 0}
 }
 
 // setUp starts an agent with the provider that curfew setup writes. Only the interval of revalidation is shorter.
@@ -104,7 +97,7 @@ func trySignIn(t *testing.T, u *sso.User) (checks map[string]api.Check, code int
 	})
 
 	var trial api.Trial
-	must(t, json.NewDecoder(strings.NewReader(r.Stdout)).Decode(&trial))
+	kit.Check(t, json.NewDecoder(strings.NewReader(r.Stdout)).Decode(&trial))
 	checks = map[string]api.Check{}
 	for _, c := range trial.Checks {
 		checks[c.Name] = c

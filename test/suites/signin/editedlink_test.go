@@ -9,6 +9,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/curfew-proxy/curfew/test/kit"
 	"github.com/curfew-proxy/curfew/test/kit/harness"
 	"github.com/curfew-proxy/curfew/test/kit/oidc"
 	"github.com/curfew-proxy/curfew/test/kit/sso"
@@ -29,7 +30,7 @@ func editLinks(u *sso.User, edit func(query url.Values)) {
 			edited := page.URL.String()
 			page, err = browser.Walk(t.Context(), edited, func(to *url.URL) bool { return isRequest(to) && to.String() != edited })
 		}
-		must(t, err)
+		kit.Check(t, err)
 	}
 }
 

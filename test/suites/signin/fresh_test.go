@@ -14,6 +14,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/curfew-proxy/curfew/test/kit"
 	"github.com/curfew-proxy/curfew/test/kit/harness"
 	"github.com/curfew-proxy/curfew/test/kit/jwt"
 	"github.com/curfew-proxy/curfew/test/kit/oidc"
@@ -50,9 +51,7 @@ func TestCredentialChange(t *testing.T) {
 		t.Fatalf("no silent sign-in through single sign-on, %d passwords: %+v", browser.Passwords, r)
 	}
 	stream, err := thief.DialService(t, "echo", "before")
-	if err != nil {
-		t.Fatal(err)
-	}
+	kit.Check(t, err)
 	authenticated := time.Now().Unix()
 	harness.Eventually(t, "the next second", func() error {
 		if time.Now().Unix() > authenticated {

@@ -11,6 +11,8 @@ import (
 	"net/url"
 	"strings"
 	"testing"
+
+	"github.com/curfew-proxy/curfew/test/kit"
 )
 
 // A browser fetches the front-channel logout URL with the sid of a user's ID token (OpenID Connect Front-Channel Logout 1.0). Only this
@@ -22,9 +24,7 @@ func TestFrontChannelLogout(t *testing.T) {
 	fetch := func(sid string) int {
 		q := url.Values{"iss": {s.Provider.Issuer}, "sid": {sid}}
 		page, err := s.alice.Browser.Walk(t.Context(), "https://"+s.Agent.Gateway+"/frontchannel-logout/corp?"+q.Encode(), nil)
-		if err != nil {
-			t.Fatal(err)
-		}
+		kit.Check(t, err)
 		return page.Status
 	}
 	if status := fetch("made-up"); status != http.StatusOK { // the answer does not reveal which sids exist
@@ -46,9 +46,7 @@ func TestFrontChannelLogout(t *testing.T) {
 func (s *site) sidOf(t *testing.T, subject string) string {
 	t.Helper()
 	tokens, err := s.Provider.Tokens()
-	if err != nil {
-		t.Fatal(err)
-	}
+	kit.Check(t, err)
 	for _, token := range tokens {
 		var claims struct{ Sub, Sid string }
 		parts := strings.Split(token, ".")

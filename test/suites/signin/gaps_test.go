@@ -17,6 +17,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/curfew-proxy/curfew/test/kit"
 	"github.com/curfew-proxy/curfew/test/kit/harness"
 	"github.com/curfew-proxy/curfew/test/kit/oidc"
 	"github.com/curfew-proxy/curfew/test/kit/peers"
@@ -118,7 +119,7 @@ func TestRevalidationAfterAReboot(t *testing.T) {
 	bob := keepCookies(t, sso.NewUser(t, d.Agent, "bob"))
 	bob.MustLogin(t)
 	d.Agent.Stop(t)
-	must(t, os.RemoveAll(filepath.Join(d.Agent.Dir, "run")))
+	kit.Check(t, os.RemoveAll(filepath.Join(d.Agent.Dir, "run")))
 	d.Agent.Run(t)
 	sso.WaitForText(t, "`curfew extend` renews it", func() harness.Result { return alice.Curfew(t, "status") })
 	sso.WaitForText(t, "2 sessions are overdue", func() harness.Result { return d.Agent.Curfew(t, "status") })
@@ -154,11 +155,11 @@ func TestUnverifiedAddress(t *testing.T) {
 func TestPrivateKeyJWT(t *testing.T) {
 	t.Parallel()
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
-	must(t, err)
+	kit.Check(t, err)
 	der, err := x509.MarshalPKCS8PrivateKey(key)
-	must(t, err)
+	kit.Check(t, err)
 	point, err := key.PublicKey.Bytes()
-	must(t, err)
+	kit.Check(t, err)
 	text := base64.RawURLEncoding.EncodeToString
 	d, alice := deployWith(t, func(o *oidc.Options) {
 		o.Clients[0]["token_endpoint_auth_method"] = "private_key_jwt"

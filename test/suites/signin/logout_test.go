@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/curfew-proxy/curfew/test/kit"
 	"github.com/curfew-proxy/curfew/test/kit/peers"
 	"github.com/curfew-proxy/curfew/test/kit/sso"
 )
@@ -62,9 +63,7 @@ func BenchmarkLogoutAtTheProvider(b *testing.B) {
 func (s *site) timeSignOut(t testing.TB) time.Duration {
 	t.Helper()
 	hers, began := s.alice.Psql(t), time.Now()
-	if err := s.alice.Browser.SignOut(t.Context(), s.Provider); err != nil {
-		t.Fatal(err)
-	}
+	kit.Check(t, s.alice.Browser.SignOut(t.Context(), s.Provider))
 	hers.MustEnd(t)
 	return hers.Ended.Sub(began)
 }

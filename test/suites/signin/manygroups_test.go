@@ -41,7 +41,7 @@ func TestSessionThatOutgrowsTheClusterEnds(t *testing.T) {
 	s.creds = s.alice.Credentials(t)
 	streams := s.streams(t)
 
-	must(t, s.provider.SetClaims("alice", oidc.Claims{"groups": manyGroups(1500)}))
+	kit.Check(t, s.provider.SetClaims("alice", oidc.Claims{"groups": manyGroups(1500)}))
 	s.mustLoseAccess(t, streams)
 	for _, n := range s.Nodes {
 		if list := n.MustCurfew(t, "sessions", "list", "--all").Stdout; !strings.Contains(list, "too-many-groups") {

@@ -11,6 +11,7 @@ import (
 	"syscall"
 	"testing"
 
+	"github.com/curfew-proxy/curfew/test/kit"
 	"github.com/curfew-proxy/curfew/test/kit/harness"
 	"github.com/curfew-proxy/curfew/test/kit/oidc"
 	"github.com/curfew-proxy/curfew/test/kit/peers"
@@ -25,9 +26,7 @@ func TestProviderIsReloaded(t *testing.T) {
 	secret := sso.SecretFile(t, "wrong")
 	write := func(text string) {
 		t.Helper()
-		if err := os.WriteFile(secret, []byte(text), 0o600); err != nil {
-			t.Fatal(err)
-		}
+		kit.Check(t, os.WriteFile(secret, []byte(text), 0o600))
 	}
 	gateway := fmt.Sprintf("127.0.0.1:%d", peers.FreePort(t))
 	provider := oidc.Start(t, sso.ProviderOptions(gateway))
@@ -49,9 +48,7 @@ func TestProviderIsReloaded(t *testing.T) {
 	logged(t, agent, "configuration reloaded")
 	u.MustLogin(t)
 	open, err := u.DialService(t, "echo", "before")
-	if err != nil {
-		t.Fatal(err)
-	}
+	kit.Check(t, err)
 	write("other")
 	harness.Signal(t, agent.EnforcerPID(), syscall.SIGHUP)
 	harness.Eventually(t, "the reload", func() error {

@@ -22,9 +22,7 @@ func TestRevokedGrant(t *testing.T) {
 	t.Parallel()
 	s := newSite(t, "true", ", revalidate: {every: 1s}")
 	hers, his := s.alice.Psql(t), s.bob.Psql(t)
-	if err := s.Provider.RevokeGrants("alice"); err != nil {
-		t.Fatal(err)
-	}
+	kit.Check(t, s.Provider.RevokeGrants("alice"))
 	hers.MustEnd(t)
 	if r := s.alice.Curfew(t, "status"); r.Code != 4 || !strings.Contains(r.Stderr, "the grant is revoked") {
 		t.Errorf("status: %+v", r)
@@ -38,9 +36,7 @@ func TestRevokedGrant(t *testing.T) {
 	his = s.bob.Psql(t)
 	waitRefreshes(t, s.Provider, 2) // the first one uses a stored token
 	his.MustRun(t)
-	if err := s.Provider.RevokeGrants("bob"); err != nil {
-		t.Fatal(err)
-	}
+	kit.Check(t, s.Provider.RevokeGrants("bob"))
 	his.MustEnd(t)
 }
 
@@ -48,9 +44,7 @@ func TestRevokedGrant(t *testing.T) {
 func waitRefreshes(t *testing.T, p *oidc.Provider, n int) {
 	t.Helper()
 	before, err := p.Tokens()
-	if err != nil {
-		t.Fatal(err)
-	}
+	kit.Check(t, err)
 	harness.Eventually(t, fmt.Sprint(n, " refreshes"), func() error {
 		now, err := p.Tokens()
 		if err == nil && len(now) < len(before)+3*n { // each refresh issues an access, a refresh and an ID token
@@ -94,9 +88,7 @@ func TestClaimsThatChange(t *testing.T) {
 	t.Parallel()
 	s := newSite(t, `"dba" in identity.groups`, ", revalidate: {every: 1s}")
 	hers, his := s.alice.Psql(t), s.bob.Psql(t)
-	if err := s.Provider.SetClaims("alice", oidc.Claims{"name": "Alice", "groups": []string{"sales"}}); err != nil {
-		t.Fatal(err)
-	}
+	kit.Check(t, s.Provider.SetClaims("alice", oidc.Claims{"name": "Alice", "groups": []string{"sales"}}))
 	hers.MustEnd(t)
 	if r := s.alice.Curfew(t, "status"); r.Code != 0 || strings.Contains(r.Stdout, "\ndb ") {
 		t.Errorf("status: %+v", r)

@@ -11,6 +11,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/curfew-proxy/curfew/test/kit"
 	"github.com/curfew-proxy/curfew/test/kit/harness"
 	"github.com/curfew-proxy/curfew/test/kit/oidc"
 	"github.com/curfew-proxy/curfew/test/kit/peers"
@@ -63,22 +64,16 @@ func workUntilKilled(t *testing.T, u *sso.User) {
 	t.Helper()
 	cmd := u.Command(t, "connect", "echo", "-o", "json")
 	stdout, err := cmd.StdoutPipe()
-	if err != nil {
-		t.Fatal(err)
-	}
+	kit.Check(t, err)
 	var errOut bytes.Buffer
 	cmd.Stderr = &errOut
-	if err := cmd.Start(); err != nil {
-		t.Fatal(err)
-	}
+	kit.Check(t, cmd.Start())
 	var at struct{ Listen string }
 	if err := json.NewDecoder(stdout).Decode(&at); err != nil {
 		t.Fatalf("connect: %v\n%s", err, &errOut)
 	}
 	half := sso.Dial(t, at.Listen)
-	if _, err := half.Write([]byte("hello")); err != nil {
-		t.Fatal(err)
-	}
+	kit.Must(half.Write([]byte("hello")))(t)
 	_ = half.CloseWrite()
 	if b, err := probe.ReadToEnd(t, half); err != nil || string(b) != "hello" {
 		t.Errorf("half-close: %q, %v", b, err)

@@ -11,6 +11,7 @@ import (
 	"syscall"
 	"testing"
 
+	"github.com/curfew-proxy/curfew/test/kit"
 	"github.com/curfew-proxy/curfew/test/kit/harness"
 	"github.com/curfew-proxy/curfew/test/kit/peers"
 	"github.com/curfew-proxy/curfew/test/kit/probe"
@@ -38,9 +39,7 @@ func TestStepUp(t *testing.T) {
 	}
 	logged(t, agent, "step-up-required")
 	open, err := u.DialService(t, "echo", "before")
-	if err != nil {
-		t.Fatal(err)
-	}
+	kit.Check(t, err)
 	if r := u.Login(t, "--service", "vault"); r.Code != 0 || !strings.Contains(r.Stderr, "vault asks for another sign-in") {
 		t.Fatalf("login for the service: %+v", r)
 	}

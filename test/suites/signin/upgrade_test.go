@@ -8,6 +8,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/curfew-proxy/curfew/test/kit"
 	"github.com/curfew-proxy/curfew/test/kit/sso"
 )
 
@@ -25,9 +26,7 @@ func TestSignInAndTokensSurviveUpgrades(t *testing.T) {
 	hers.MustRun(t)
 	for name, c := range map[string]*sso.User{"carol": carol, "alice": s.alice} {
 		running := c.Psql(t)
-		if err := s.Provider.RevokeGrants(name); err != nil {
-			t.Fatal(err)
-		}
+		kit.Check(t, s.Provider.RevokeGrants(name))
 		running.MustEnd(t)
 		if r := c.Curfew(t, "status"); !strings.Contains(r.Stderr, "the grant is revoked") {
 			t.Errorf("status: %+v", r)

@@ -85,9 +85,7 @@ func TestTokensAreWiped(t *testing.T) {
 func (s *site) mustBeRevoked(t *testing.T) {
 	t.Helper()
 	tokens, err := s.Provider.Tokens()
-	if err != nil {
-		t.Fatal(err)
-	}
+	kit.Check(t, err)
 	for i, token := range tokens {
 		if active, err := s.Provider.Active(t.Context(), "curfew", "s3cret", token); active || err != nil {
 			t.Errorf("token %d of %d is active: %v, %v", i, len(tokens), active, err)
@@ -99,14 +97,10 @@ func (s *site) mustBeRevoked(t *testing.T) {
 func inMemory(t *testing.T, pid int, texts []string) (n int) {
 	t.Helper()
 	maps, err := os.Open(fmt.Sprintf("/proc/%d/maps", pid))
-	if err != nil {
-		t.Fatal(err)
-	}
+	kit.Check(t, err)
 	defer maps.Close()
 	memory, err := os.Open(fmt.Sprintf("/proc/%d/mem", pid))
-	if err != nil {
-		t.Fatal(err)
-	}
+	kit.Check(t, err)
 	defer memory.Close()
 	zeros := make([]byte, os.Getpagesize())
 	for lines := bufio.NewScanner(maps); lines.Scan(); {
@@ -146,8 +140,6 @@ func inFiles(t *testing.T, dir, text string) (paths []string) {
 		}
 		return err
 	})
-	if err != nil {
-		t.Fatal(err)
-	}
+	kit.Check(t, err)
 	return paths
 }

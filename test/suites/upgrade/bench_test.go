@@ -13,6 +13,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/curfew-proxy/curfew/agent/control"
+	"github.com/curfew-proxy/curfew/test/kit"
 )
 
 // BenchmarkUpgrade measures how long new connections wait during upgrades of a large agent, and without one.
@@ -56,6 +57,6 @@ func (r *rig) manyUsers(b *testing.B, count int) []*user {
 			return err
 		})
 	}
-	must(b, creators.Wait())
+	kit.Check(b, creators.Wait())
 	return users
 }

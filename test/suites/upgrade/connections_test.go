@@ -21,6 +21,7 @@ import (
 	"github.com/jackc/pgx/v5/pgproto3"
 
 	"github.com/curfew-proxy/curfew/agent/api"
+	"github.com/curfew-proxy/curfew/test/kit"
 	"github.com/curfew-proxy/curfew/test/kit/harness"
 	"github.com/curfew-proxy/curfew/test/kit/probe"
 )
@@ -102,12 +103,12 @@ func TestClientCancelsAStatementInAnOldProcess(t *testing.T) {
 	twice(t, n)
 	slept := busy.sleep(t, r.open(t, "transaction", n, alice).(*transaction))
 	c, err := r.dial(n, dbPort)
-	must(t, err)
+	kit.Check(t, err)
 	defer c.Close()
 	request, err := (&pgproto3.CancelRequest{ProcessID: busy.PID(), SecretKey: busy.SecretKey()}).Encode(nil)
-	must(t, err)
+	kit.Check(t, err)
 	_, err = c.Write(request)
-	must(t, err)
+	kit.Check(t, err)
 	if e, ok := errors.AsType[*pgconn.PgError](<-slept); !ok || e.Code != "57014" {
 		t.Errorf("the statement ends with %v", e)
 	}
@@ -129,19 +130,19 @@ func TestPolicyReachesOldProcesses(t *testing.T) {
 	mustUpgrade(t, n)
 	mustEnd(t, his)
 	mustEnd(t, admin)
-	must(t, secret.check())
+	kit.Check(t, secret.check())
 
 	c.Services = r.services("", `request.path == "/live"`)
 	n.Configure(t, c)
 	n.MustCurfew(t, "reload", "--run", filepath.Join(n.Dir, "run"))
 	mustEnd(t, secret)
-	must(t, errors.Join(hers.check(), live.check()))
+	kit.Check(t, errors.Join(hers.check(), live.check()))
 }
 
 func (r *rig) openPath(t *testing.T, n *harness.Node, u *user, path string) client {
 	t.Helper()
 	c, err := r.websocket(n, u, path)
-	must(t, err)
+	kit.Check(t, err)
 	t.Cleanup(func() { c.Close() })
 	return c
 }
@@ -157,7 +158,7 @@ func TestLimitsCountOldConnections(t *testing.T) {
 	began, conn := time.Now(), r.open(t, "TLS 1.3", n, alice)
 	twice(t, n)
 	second, err := r.stream(n, alice, tls.VersionTLS13)
-	must(t, err)
+	kit.Check(t, err)
 	defer second.Close()
 	if !probe.IsEnd(t, second.check()) && time.Since(began) < 20*time.Second {
 		t.Error("max_connections does not count the old connection")
@@ -175,7 +176,7 @@ func TestActivityInAnOldProcessCounts(t *testing.T) {
 	r := start(t, options{})
 	n := r.nodes[0]
 	alice, err := newUser(t.Context(), n, "alice", time.Hour, idle)
-	must(t, err)
+	kit.Check(t, err)
 	l := newLoad(t, r)
 	conn := r.open(t, "TLS 1.3", n, alice)
 	l.repeat("an active connection", 100*time.Millisecond, func(int) error { return conn.check() })
@@ -183,7 +184,7 @@ func TestActivityInAnOldProcessCounts(t *testing.T) {
 	time.Sleep(2 * idle) // the time is the condition
 	l.stop()
 	last := time.Now()
-	must(t, conn.check())
+	kit.Check(t, conn.check())
 	if mustEnd(t, conn); time.Since(last) < idle-100*time.Millisecond {
 		t.Errorf("the connection has ended %v after its last use", time.Since(last))
 	}
@@ -231,8 +232,8 @@ func TestLocalKillEndsOldConnections(t *testing.T) {
 	waitConnections(t, n, 1, 1)
 	mustUpgrade(t, n)
 	c, err := r.stream(n, alice, tls.VersionTLS13)
-	must(t, err)
-	must(t, errors.Join(isOver(c), c.Close(), his.check()))
+	kit.Check(t, err)
+	kit.Check(t, errors.Join(isOver(c), c.Close(), his.check()))
 }
 
 func TestStopWaitsForOldConnections(t *testing.T) {
@@ -250,7 +251,7 @@ func TestStopWaitsForOldConnections(t *testing.T) {
 		}
 		return nil
 	})
-	must(t, errors.Join(conn.check(), r.open(t, "TLS 1.3", n, alice).Close(), conn.Close()))
+	kit.Check(t, errors.Join(conn.check(), r.open(t, "TLS 1.3", n, alice).Close(), conn.Close()))
 	n.WaitExit(t)
 	n.CheckNothingLeft(t, processes...)
 }
@@ -266,13 +267,13 @@ func TestUnfinishedConnectionsGoOn(t *testing.T) {
 	get(t, gateway, "https://"+n.Gateway+api.PathSession)
 	r.open(t, "TLS 1.3", n, mustUser(t, n, "keeper"))
 	early, err := r.dial(n, streamPort)
-	must(t, err)
+	kit.Check(t, err)
 	defer early.Close()
 	twice(t, n)
 
 	bob := mustUser(t, n, "bob")
 	his := &echoing{Conn: tls.Client(early, bob.tls("stream", 0))}
-	must(t, his.check())
+	kit.Check(t, his.check())
 	if status, _, closed := get(t, web, webURL+"/"); status != http.StatusOK || !closed {
 		t.Errorf("the web application: status %d, closed: %t", status, closed)
 	}
@@ -289,11 +290,11 @@ func TestUnfinishedConnectionsGoOn(t *testing.T) {
 func get(t *testing.T, c *http.Client, url string) (status int, body string, closed bool) {
 	t.Helper()
 	req, err := http.NewRequestWithContext(context.WithoutCancel(t.Context()), http.MethodGet, url, nil)
-	must(t, err)
+	kit.Check(t, err)
 	resp, err := c.Do(req)
-	must(t, err)
+	kit.Check(t, err)
 	defer resp.Body.Close()
 	text, err := io.ReadAll(resp.Body)
-	must(t, err)
+	kit.Check(t, err)
 	return resp.StatusCode, string(text), resp.Close
 }

@@ -15,6 +15,7 @@ import (
 
 	"github.com/curfew-proxy/curfew/agent/host/rundir"
 	"github.com/curfew-proxy/curfew/internal/net/tcpstate"
+	"github.com/curfew-proxy/curfew/test/kit"
 	"github.com/curfew-proxy/curfew/test/kit/harness"
 )
 
@@ -25,7 +26,7 @@ func install(t *testing.T, n *harness.Node, content []byte) {
 	syscall.ForkLock.RLock() // a child of another test would keep the file busy
 	err := os.WriteFile(path, content, 0o755)
 	syscall.ForkLock.RUnlock()
-	must(t, errors.Join(err, os.Chmod(path, 0o755)))
+	kit.Check(t, errors.Join(err, os.Chmod(path, 0o755)))
 	link(t, path, n.Program)
 }
 
@@ -39,7 +40,7 @@ func script(t *testing.T, n *harness.Node, condition, command string) []byte {
 		syscall.ForkLock.RLock()
 		err = errors.Join(err, os.WriteFile(good, content, 0o755), os.Chmod(good, 0o755))
 		syscall.ForkLock.RUnlock()
-		must(t, err)
+		kit.Check(t, err)
 	}
 	return fmt.Appendf(nil, "#!/bin/sh\nif %s; then %s; fi\nexec %s \"$@\"\n", condition, command, good)
 }
@@ -65,7 +66,7 @@ func mustFail(t *testing.T, n *harness.Node, outcome, message string) {
 // stillWorks checks that old and new connections work, and that a kill ends both.
 func (r *rig) stillWorks(t *testing.T, n *harness.Node, u *user, old client) {
 	t.Helper()
-	must(t, old.check())
+	kit.Check(t, old.check())
 	fresh := r.open(t, "TLS 1.3", n, u)
 	link(t, harness.Binary(t), n.Program)
 	if res := kill(t, n, u); res.Destroyed != 2 {
@@ -82,7 +83,7 @@ func TestBadProgramsChangeNothing(t *testing.T) {
 	alice := mustUser(t, n, "alice")
 	conn, proxy := r.open(t, "TLS 1.3", n, alice), n.ProxyPID(t)
 	good, err := os.ReadFile(harness.Binary(t))
-	must(t, err)
+	kit.Check(t, err)
 	for _, c := range []struct {
 		program          []byte
 		outcome, message string
@@ -99,7 +100,7 @@ func TestBadProgramsChangeNothing(t *testing.T) {
 	} {
 		install(t, n, c.program)
 		mustFail(t, n, c.outcome, c.message)
-		must(t, conn.check())
+		kit.Check(t, conn.check())
 		if all := n.Children(); len(all) != 1 || all[0] != proxy {
 			t.Fatalf("%s: processes %v, want %d", c.message, all, proxy)
 		}
@@ -118,7 +119,7 @@ func TestBadSettingsChangeNothing(t *testing.T) {
 	alice := mustUser(t, n, "alice")
 	conn := r.open(t, "TLS 1.3", n, alice)
 	taken, err := n.Host.Listen(n.Addr + ":0")
-	must(t, err)
+	kit.Check(t, err)
 	defer taken.Close()
 	for extra, message := range map[string]string{
 		"no_such_key: 1": "no_such_key",
@@ -131,9 +132,9 @@ func TestBadSettingsChangeNothing(t *testing.T) {
 	}
 	n.Configure(t, r.config)
 	note := filepath.Join(n.State(), "restored")
-	must(t, os.WriteFile(note, nil, 0o600))
+	kit.Check(t, os.WriteFile(note, nil, 0o600))
 	mustFail(t, n, rundir.Unchanged, "restart the agent")
-	must(t, os.Remove(note))
+	kit.Check(t, os.Remove(note))
 	r.stillWorks(t, n, alice, conn)
 }
 

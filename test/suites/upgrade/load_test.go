@@ -20,6 +20,7 @@ import (
 
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/agent/control"
+	"github.com/curfew-proxy/curfew/test/kit"
 	"github.com/curfew-proxy/curfew/test/kit/harness"
 	"github.com/curfew-proxy/curfew/test/kit/probe"
 )
@@ -89,7 +90,7 @@ func (l *load) hold(kind string, count int, users []*user, pause time.Duration) 
 			return err
 		})
 	}
-	must(l.t, opening.Wait())
+	kit.Check(l.t, opening.Wait())
 }
 
 // connect opens and closes connections, none of which may be refused.
@@ -204,7 +205,7 @@ func upgradeUnderLoad(t *testing.T, nodes, times int) {
 	var users []*user
 	for i := range 20 { // the kernel has their deadlines, so activity must reach it from the old processes
 		u, err := newUser(t.Context(), l.node(i), fmt.Sprint("user-", i), time.Hour, 15*time.Second)
-		must(t, err)
+		kit.Check(t, err)
 		users = append(users, u)
 	}
 	for kind, count := range map[string]int{"TLS 1.3": 500, "TLS 1.2": 380, "websocket": 100, "transaction": 20} {

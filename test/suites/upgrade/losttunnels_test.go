@@ -15,6 +15,7 @@ import (
 
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/internal/session"
+	"github.com/curfew-proxy/curfew/test/kit"
 	"github.com/curfew-proxy/curfew/test/kit/harness"
 	"github.com/curfew-proxy/curfew/test/kit/probe"
 )
@@ -32,7 +33,7 @@ func TestLostTunnelEndsInAnOldProcessOfAnotherNode(t *testing.T) {
 
 	open := func() *tls.Conn {
 		raw, err := dial(serving)
-		must(t, err)
+		kit.Check(t, err)
 		t.Cleanup(func() { raw.Close() })
 
 		config := alice.tls("stream", tls.VersionTLS13)
@@ -44,14 +45,14 @@ func TestLostTunnelEndsInAnOldProcessOfAnotherNode(t *testing.T) {
 	report := func(by *user, conn *tls.Conn) (status int) {
 		id := session.TunnelIDOf(conn.ConnectionState())
 		body, err := json.Marshal(api.LostTunnels{Tunnels: []session.TunnelID{id}, AllNodes: true})
-		must(t, err)
+		kit.Check(t, err)
 
 		client := http.Client{Transport: &http.Transport{DisableKeepAlives: true,
 			TLSClientConfig: by.tls("", tls.VersionTLS13),
 			DialContext:     func(context.Context, string, string) (net.Conn, error) { return dial(asked) }}}
 		answer, err := client.Post("https://"+asked.Gateway+api.PathLostTunnels, "application/json", bytes.NewReader(body))
-		must(t, err)
-		must(t, answer.Body.Close())
+		kit.Check(t, err)
+		kit.Check(t, answer.Body.Close())
 		return answer.StatusCode
 	}
 

@@ -24,6 +24,7 @@ import (
 	"github.com/curfew-proxy/curfew/agent/host/rundir"
 	"github.com/curfew-proxy/curfew/internal/demo/network"
 	"github.com/curfew-proxy/curfew/internal/session"
+	"github.com/curfew-proxy/curfew/test/kit"
 	"github.com/curfew-proxy/curfew/test/kit/harness"
 	"github.com/curfew-proxy/curfew/test/kit/peers"
 	"github.com/curfew-proxy/curfew/test/kit/selfsigned"
@@ -95,7 +96,7 @@ func (r *rig) startUpstreams(t testing.TB, database bool) {
 	t.Helper()
 	listen := func() net.Listener {
 		l, err := r.net.Switch.Listen(r.net.SwitchAddr() + ":0")
-		must(t, err)
+		kit.Check(t, err)
 		return l
 	}
 	echo, web := listen(), listen()
@@ -107,7 +108,7 @@ func (r *rig) startUpstreams(t testing.TB, database bool) {
 	go func() { _ = server.Serve(web) }() // until the end of the test
 	t.Cleanup(func() { server.Close() })
 	if database {
-		must(t, r.net.Switch.Do(func() error { r.db = peers.PostgresAt(t, r.net.SwitchAddr()); return nil }))
+		kit.Check(t, r.net.Switch.Do(func() error { r.db = peers.PostgresAt(t, r.net.SwitchAddr()); return nil }))
 	}
 }
 
@@ -122,18 +123,11 @@ func serveWeb(w http.ResponseWriter, r *http.Request) {
 	}
 }
 
-func must(t testing.TB, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
-}
-
 // link makes path lead to a program, in one step.
 func link(t testing.TB, program, path string) {
 	t.Helper()
-	must(t, os.Symlink(program, path+".new"))
-	must(t, os.Rename(path+".new", path))
+	kit.Check(t, os.Symlink(program, path+".new"))
+	kit.Check(t, os.Rename(path+".new", path))
 }
 
 // upgrade runs curfew upgrade with the good program, whatever the agent's link leads to.
@@ -161,7 +155,7 @@ func mustUpgrade(t testing.TB, n *harness.Node) rundir.UpgradeResult {
 func status(t testing.TB, n *harness.Node) api.Status {
 	t.Helper()
 	s, err := n.Control.Status(t.Context())
-	must(t, err)
+	kit.Check(t, err)
 	return s
 }
 
@@ -185,7 +179,7 @@ func newUser(ctx context.Context, n *harness.Node, name string, lifetime, idle t
 func mustUser(t testing.TB, n *harness.Node, name string) *user {
 	t.Helper()
 	u, err := newUser(t.Context(), n, name, time.Hour, 0)
-	must(t, err)
+	kit.Check(t, err)
 	return u
 }
 

@@ -19,6 +19,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/curfew-proxy/curfew/agent/api"
+	"github.com/curfew-proxy/curfew/test/kit"
 	"github.com/curfew-proxy/curfew/test/kit/probe"
 )
 
@@ -90,7 +91,7 @@ func TestUpgradeAppliesSettings(t *testing.T) {
 			t.Errorf("metrics: %s", body)
 		}
 	}
-	must(t, conn.check())
+	kit.Check(t, conn.check())
 	mustUser(t, n, "bob")
 	if _, err := newUser(t.Context(), n, "carol", time.Hour, 0); !strings.Contains(fmt.Sprint(err), "too many") {
 		t.Errorf("sessions.max is the old one: %v", err)
@@ -107,7 +108,7 @@ func TestUpgradeWithEnforcementInUserSpace(t *testing.T) {
 	alice := mustUser(t, n, "alice")
 	stream, ws := r.open(t, "TLS 1.2", n, alice), r.open(t, "websocket", n, alice)
 	twice(t, n)
-	must(t, errors.Join(stream.check(), ws.check()))
+	kit.Check(t, errors.Join(stream.check(), ws.check()))
 	if res, _ := n.KillJSON(t, "--subject", "alice"); res.Destroyed != 2 || res.Verified {
 		t.Errorf("%+v", res)
 	}
@@ -123,25 +124,25 @@ func TestUpgradeInAPartition(t *testing.T) {
 	alice := mustUser(t, n, "alice")
 	strict, available := r.open(t, "TLS 1.3", n, alice), r.open(t, "websocket", n, alice)
 
-	must(t, n.Host.Do(func() error { return blockUDP(true) }))
+	kit.Check(t, n.Host.Do(func() error { return blockUDP(true) }))
 	config, err := os.ReadFile(n.ConfigPath())
-	must(t, err)
+	kit.Check(t, err)
 	config = bytes.Replace(config, []byte("strict_after: 1m"), []byte("strict_after: 1s"), 1)
-	must(t, os.WriteFile(n.ConfigPath(), config, 0o600))
+	kit.Check(t, os.WriteFile(n.ConfigPath(), config, 0o600))
 	n.MustCurfew(t, "reload")
 
 	mustEnd(t, strict)
 	mustUpgrade(t, n)
-	must(t, available.check())
+	kit.Check(t, available.check())
 	r.open(t, "websocket", n, alice)
 	refused, err := r.stream(n, alice, tls.VersionTLS13)
-	must(t, err)
-	must(t, errors.Join(isOver(refused), refused.Close()))
+	kit.Check(t, err)
+	kit.Check(t, errors.Join(isOver(refused), refused.Close()))
 
 	if _, run := r.nodes[0].KillJSON(t, "--subject", "alice"); run.Code != 3 {
 		t.Errorf("the kill does not report the silent node: %+v", run)
 	}
-	must(t, n.Host.Do(func() error { return blockUDP(false) }))
+	kit.Check(t, n.Host.Do(func() error { return blockUDP(false) }))
 	mustEnd(t, available)
 }
 

@@ -16,6 +16,7 @@ import (
 
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/agent/host/rundir"
+	"github.com/curfew-proxy/curfew/test/kit"
 	"github.com/curfew-proxy/curfew/test/kit/harness"
 )
 
@@ -25,9 +26,9 @@ func TestUpgradeOnAFullDisk(t *testing.T) {
 	r := start(t, options{})
 	n := r.nodes[0]
 	n.Stop(t)
-	must(t, syscall.Mount("tmpfs", n.State(), "tmpfs", 0, "size=4m,mode=700"))
+	kit.Check(t, syscall.Mount("tmpfs", n.State(), "tmpfs", 0, "size=4m,mode=700"))
 	t.Cleanup(func() { _ = syscall.Unmount(n.State(), syscall.MNT_DETACH) }) // the directory's removal fails, too
-	must(t, os.Remove(n.State()+".mark"))
+	kit.Check(t, os.Remove(n.State()+".mark"))
 	n.Run(t)
 	alice := mustUser(t, n, "alice")
 	conn := r.open(t, "TLS 1.3", n, alice)
@@ -40,7 +41,7 @@ func TestUpgradeOnAFullDisk(t *testing.T) {
 	}
 	for _, u := range others {
 		_, err := n.Control.Kill(t.Context(), api.KillRequest{Session: u.id.String(), Reason: strings.Repeat("x", 200)})
-		must(t, err)
+		kit.Check(t, err)
 	}
 	harness.Eventually(t, "a failed write", func() error {
 		if !strings.Contains(n.Log(), "session file not written") {
@@ -49,11 +50,11 @@ func TestUpgradeOnAFullDisk(t *testing.T) {
 		return nil
 	})
 	twice(t, n)
-	must(t, conn.check())
+	kit.Check(t, conn.check())
 	if s := status(t, n); s.Sessions != 1 {
 		t.Errorf("%d sessions", s.Sessions)
 	}
-	must(t, os.Remove(filepath.Join(n.State(), "filler")))
+	kit.Check(t, os.Remove(filepath.Join(n.State(), "filler")))
 	n.Stop(t)
 	n.Run(t)
 	if out := n.MustCurfew(t, "sessions", "--all", "-o", "json").Stdout; strings.Contains(out, "disk was full") {
@@ -67,9 +68,9 @@ func TestTrailThatCannotBeOpenedChangesNothing(t *testing.T) {
 	n := r.nodes[0]
 	alice, dir := mustUser(t, n, "alice"), filepath.Join(n.Dir, "audit")
 	conn := r.open(t, "TLS 1.3", n, alice)
-	must(t, syscall.Mount(dir, dir, "", syscall.MS_BIND, ""))
-	defer func() { must(t, syscall.Unmount(dir, syscall.MNT_DETACH)) }()
-	must(t, syscall.Mount("", dir, "", syscall.MS_BIND|syscall.MS_REMOUNT|syscall.MS_RDONLY, ""))
+	kit.Check(t, syscall.Mount(dir, dir, "", syscall.MS_BIND, ""))
+	defer func() { kit.Check(t, syscall.Unmount(dir, syscall.MNT_DETACH)) }()
+	kit.Check(t, syscall.Mount("", dir, "", syscall.MS_BIND|syscall.MS_REMOUNT|syscall.MS_RDONLY, ""))
 	mustFail(t, n, rundir.Unchanged, "read-only file system")
 	r.stillWorks(t, n, alice, conn)
 }
@@ -96,16 +97,16 @@ func TestManyLocalKillsPutOffAnUpgrade(t *testing.T) {
 	r := start(t, options{})
 	n := r.nodes[0]
 	conn := r.open(t, "TLS 1.3", n, mustUser(t, n, "alice"))
-	must(t, writeNotes(n, 20_000))
+	kit.Check(t, writeNotes(n, 20_000))
 	mustFail(t, n, rundir.Unchanged, "kill --local: try again later")
-	must(t, os.Truncate(notesOf(n), 0))
+	kit.Check(t, os.Truncate(notesOf(n), 0))
 	harness.Eventually(t, "an upgrade", func() error {
 		if _, run := upgrade(t, n); run.Code != 0 {
 			return fmt.Errorf("%+v", run)
 		}
 		return nil
 	})
-	must(t, conn.check())
+	kit.Check(t, conn.check())
 }
 
 // A note that names a user makes a cutoff for the whole cluster, before the node runs.
@@ -122,7 +123,7 @@ func TestLocalKillsBeforeANodeRuns(t *testing.T) {
 		return writeNotes(n, 1)
 	})
 	twice(t, n)
-	must(t, conn.check())
+	kit.Check(t, conn.check())
 	n.Stop(t)
 	n.Run(t)
 }

@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/curfew-proxy/curfew/test/kit"
 	"github.com/curfew-proxy/curfew/test/kit/harness"
 	"github.com/curfew-proxy/curfew/test/kit/netfault"
 )
@@ -56,7 +57,7 @@ func TestTheAnswerOfThreeNodes(t *testing.T) {
 		return nil
 	})
 
-	check(t, netfault.Cut(s.Net, 1))
+	kit.Check(t, netfault.Cut(s.Net, 1))
 	silent := s.front.Curfew(t, "kill", "--subject", "bob", "--wait", "1s")
 	if silent.Code != 3 || strings.Contains(silent.Stdout+silent.Stderr, "no statement runs") {
 		t.Errorf("a node has not answered: %+v", silent)
@@ -69,7 +70,7 @@ func TestASessionThatWasCreatedForThePersonGoesOn(t *testing.T) {
 	s.signIn(t, "alice")
 
 	own, err := s.front.Control.Sessions(t.Context(), "alice", false)
-	check(t, err)
+	kit.Check(t, err)
 	created, _ := s.front.CreateSession(t, "alice", time.Hour)
 
 	const failed = `error: Access may not be over: a session created by or for the user is still live; .*`
@@ -96,7 +97,7 @@ func TestTheAdvisedRepeat(t *testing.T) {
 	}
 
 	_, err := s.database.ExecContext(t.Context(), "KILL QUERY "+serverID[1])
-	check(t, err)
+	kit.Check(t, err)
 
 	var repeat harness.Result
 	harness.Eventually(t, "the end of the statement", func() error {

@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"github.com/curfew-proxy/curfew/agent/api"
+	"github.com/curfew-proxy/curfew/test/kit"
 	"github.com/curfew-proxy/curfew/test/kit/harness"
 )
 
@@ -20,13 +21,13 @@ func TestARevocationReportsTheStatementsOfARemovedNode(t *testing.T) {
 	s.startDatabase(t)
 
 	config, err := os.ReadFile(s.front.ConfigPath())
-	check(t, err)
-	check(t, os.WriteFile(s.front.ConfigPath(), bytes.Replace(config, []byte(service), nil, 1), 0o600))
+	kit.Check(t, err)
+	kit.Check(t, os.WriteFile(s.front.ConfigPath(), bytes.Replace(config, []byte(service), nil, 1), 0o600))
 	s.front.MustCurfew(t, "reload")
 
 	alice := s.signIn(t, "alice")
 	given, err := s.front.Control.Grant(t.Context(), api.GrantRequest{Who: "alice", Name: "prod", Reason: "INC-42"})
-	check(t, err)
+	kit.Check(t, err)
 	alice.beginStatement(t)
 
 	mustReport := func(when string) {

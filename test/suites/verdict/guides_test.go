@@ -60,7 +60,7 @@ func TestGuidesOnKills(t *testing.T) {
   - {name: archive, protocol: mysql, listen: [%[3]q], upstream: %[1]q, allow: 'true'}
 `, server, shop, archive, peers.Alice.PasswordFile(t)), "", "")
 	agent := d.Agent
-	check(t, d.Provider.SetClaims("alice", alicesClaims))
+	kit.Check(t, d.Provider.SetClaims("alice", alicesClaims))
 
 	work := func(service, label string) {
 		alice := sso.NewUser(t, agent, "alice")

@@ -15,6 +15,7 @@ import (
 
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/internal/statements"
+	"github.com/curfew-proxy/curfew/test/kit"
 	"github.com/curfew-proxy/curfew/test/kit/harness"
 )
 
@@ -36,7 +37,7 @@ func TestASearchForAHostsServiceFindsItsOwnOrders(t *testing.T) {
 		for _, action := range []string{"", api.AuditKill, api.AuditLock} {
 			page, err := s.Nodes[2].Control.AuditRecords(t.Context(),
 				api.AuditSearch{AuditQuery: api.AuditQuery{Service: "echo." + n.Name, Action: action}})
-			check(t, err)
+			kit.Check(t, err)
 
 			found := map[string]int{}
 			for _, r := range page.Records {
@@ -93,8 +94,8 @@ func TestAKillNamesAnSSHHostAfterAChange(t *testing.T) {
 
 	for _, n := range s.Nodes {
 		config, err := os.ReadFile(n.ConfigPath())
-		check(t, err)
-		check(t, os.WriteFile(n.ConfigPath(), bytes.Replace(config, []byte("name: echo"), []byte("name: box"), 1), 0o600))
+		kit.Check(t, err)
+		kit.Check(t, os.WriteFile(n.ConfigPath(), bytes.Replace(config, []byte("name: echo"), []byte("name: box"), 1), 0o600))
 		n.MustCurfew(t, "reload")
 	}
 	mustName(t, s, "bob", "box")
@@ -112,8 +113,8 @@ func TestAKillNamesAnSSHHostThatARestartedGatewayHasLost(t *testing.T) {
 
 	s.back.Stop(t)
 	config, err := os.ReadFile(s.back.ConfigPath())
-	check(t, err)
-	check(t, os.WriteFile(s.back.ConfigPath(), bytes.Replace(config, []byte(", protocol: ssh"), nil, 1), 0o600))
+	kit.Check(t, err)
+	kit.Check(t, os.WriteFile(s.back.ConfigPath(), bytes.Replace(config, []byte(", protocol: ssh"), nil, 1), 0o600))
 	s.back.Args = nil
 	s.back.Run(t)
 	s.WaitJoined(t, s.Nodes...)
@@ -137,10 +138,10 @@ func TestARepeatSaysThatAStatementWasForgotten(t *testing.T) {
 	// An entry takes an hour to expire, so the test writes the note about it.
 	s.back.Stop(t)
 	note, err := json.Marshal([]statements.Forgotten{{Issuer: issuer, Subject: "alice", At: time.Now()}})
-	check(t, err)
+	kit.Check(t, err)
 	dir := filepath.Join(s.back.State(), "statements")
-	check(t, os.MkdirAll(dir, 0o755))
-	check(t, os.WriteFile(filepath.Join(dir, "forgotten"), note, 0o644))
+	kit.Check(t, os.MkdirAll(dir, 0o755))
+	kit.Check(t, os.WriteFile(filepath.Join(dir, "forgotten"), note, 0o644))
 	s.back.Args = nil
 	s.back.Run(t)
 	s.WaitJoined(t, s.Nodes...)

@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/curfew-proxy/curfew/test/kit"
 	"github.com/curfew-proxy/curfew/test/kit/harness"
 	"github.com/curfew-proxy/curfew/test/kit/probe"
 )
@@ -139,13 +140,13 @@ func TestAKillOfOneConnectionLeavesTheOthers(t *testing.T) {
 				t.Errorf("with %s: %+v", other, res)
 			}
 		}
-		check(t, probe.Echo(first))
+		kit.Check(t, probe.Echo(first))
 
 		k, res := s.front.KillJSON(t, "--connection", alice.connection)
 		if res.Code != 0 || !k.Verdict.Over || k.Totals().Destroyed != 1 || len(k.Sessions) != 0 || !probe.IsCut(t, first) {
 			t.Errorf("the kill: %+v", res)
 		}
-		check(t, probe.Echo(second))
+		kit.Check(t, probe.Echo(second))
 	}
 
 	// After a restart, an old ID must not name a new connection.
@@ -156,7 +157,7 @@ func TestAKillOfOneConnectionLeavesTheOthers(t *testing.T) {
 	if res := s.front.Curfew(t, "kill", "--connection", alice.connection); res.Code != 1 {
 		t.Errorf("an old ID: %+v", res)
 	}
-	check(t, probe.Echo(later))
+	kit.Check(t, probe.Echo(later))
 }
 
 func TestAFailedDiskOfTheNodeThatTakesTheOrder(t *testing.T) {

@@ -13,6 +13,7 @@ import (
 	"testing"
 
 	"github.com/curfew-proxy/curfew/agent/api"
+	"github.com/curfew-proxy/curfew/test/kit"
 	"github.com/curfew-proxy/curfew/test/kit/harness"
 	"github.com/curfew-proxy/curfew/test/kit/netfault"
 	"github.com/curfew-proxy/curfew/test/kit/released"
@@ -45,7 +46,7 @@ var members = []member{
 		except: map[string]finding{"explain": missing, "audit": missing, "drill": missing,
 			"sessions": nothing, "connections": nothing},
 	},
-	{name: "cut off", fault: func(t *testing.T, s *site) { check(t, netfault.Cut(s.Net, 1)) }, usually: missing},
+	{name: "cut off", fault: func(t *testing.T, s *site) { kit.Check(t, netfault.Cut(s.Net, 1)) }, usually: missing},
 	{
 		name: "removed", fault: removeBack, usually: shown, // it has reported its statements, and serves nobody
 		except: map[string]finding{"audit": missing, "drill": missing, "kill-connection": missing,
@@ -115,15 +116,15 @@ func (m member) setUpAgain(t *testing.T, s *site) (newIDIsLower bool) {
 
 func emptyDir(t *testing.T, dir string) {
 	files, err := os.ReadDir(dir)
-	check(t, err)
+	kit.Check(t, err)
 	for _, f := range files {
-		check(t, os.RemoveAll(filepath.Join(dir, f.Name())))
+		kit.Check(t, os.RemoveAll(filepath.Join(dir, f.Name())))
 	}
 }
 
 func idOf(t *testing.T, n *harness.Node) string {
 	info, err := n.Control.Nodes(t.Context())
-	check(t, err)
+	kit.Check(t, err)
 	return info.Nodes[slices.IndexFunc(info.Nodes, func(n api.NodeInfo) bool { return n.Self })].ID
 }
 

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/curfew-proxy/curfew/agent/api"
+	"github.com/curfew-proxy/curfew/test/kit"
 	"github.com/curfew-proxy/curfew/test/kit/harness"
 	"github.com/curfew-proxy/curfew/test/kit/netfault"
 	"github.com/curfew-proxy/curfew/test/kit/oidc"
@@ -31,7 +32,7 @@ func TestTheLastLineNamesThePerson(t *testing.T) {
 	t.Parallel()
 	d := sso.Deploy(t, "  - {name: db, upstream: '127.0.0.1:1', allow: 'true'}\n", "", "")
 	agent := d.Agent
-	check(t, d.Provider.SetClaims("alice", alicesClaims))
+	kit.Check(t, d.Provider.SetClaims("alice", alicesClaims))
 	sso.NewUser(t, agent, "alice").MustLogin(t)
 
 	const alice = ` for alice@example\.com`
@@ -63,7 +64,7 @@ func TestNothingSignalsSuccessWhereAccessMayGoOn(t *testing.T) {
 		}
 
 		trail, err := s.front.Control.Audit(t.Context(), api.AuditQuery{Action: api.AuditKill, Node: s.front.Name, Limit: 1})
-		check(t, err)
+		kit.Check(t, err)
 		r := trail.Records[0]
 		if r.Reason != command || r.Kill.Verified != (len(ways) == 0) || r.Verdict.Over != r.Kill.Verified ||
 			!slices.Equal(r.Verdict.MayGoOn, ways) {
@@ -78,11 +79,11 @@ func TestNothingSignalsSuccessWhereAccessMayGoOn(t *testing.T) {
 	want("--subject alice", 0)
 
 	own, err := s.front.Control.Sessions(t.Context(), "bob", false)
-	check(t, err)
+	kit.Check(t, err)
 	s.front.CreateSession(t, "bob", time.Hour)
 	want("--lock "+own[0].ID.String(), 3, api.GoesOnInCreatedSession)
 
-	check(t, netfault.Cut(s.Net, 1))
+	kit.Check(t, netfault.Cut(s.Net, 1))
 	s.front.Curfew(t, "cluster", "remove", s.back.Name, "--wait", "1s")
 	want("--subject carol", 3, api.GoesOnAtRemovedNode)
 	want("--group nobody", 1, api.GoesOnAtRemovedNode)
@@ -114,7 +115,7 @@ func TestTheAdviceOfAFailedLockKeepsThePersonOut(t *testing.T) {
 	t.Parallel()
 	s := startSite(t, harness.ClusterConfig{Nodes: 2})
 	s.signIn(t, "alice").connect(t, s.back)
-	check(t, netfault.Cut(s.Net, 1))
+	kit.Check(t, netfault.Cut(s.Net, 1))
 
 	failed := s.front.Curfew(t, "lock", "--subject", "alice", "--for", "8h", "--reason", "leaked", "--wait", "1s")
 	advice := regexp.MustCompile(`This is about alice\. .* run on that node: curfew ([^;]*); .* hangs, .*: ` +
@@ -136,7 +137,7 @@ func TestTheAdviceOfAFailedLockKeepsThePersonOut(t *testing.T) {
 	}
 
 	// As the guide says, one command lifts both.
-	check(t, netfault.Mend(s.Net, 1))
+	kit.Check(t, netfault.Mend(s.Net, 1))
 	harness.Eventually(t, "both locks", func() error {
 		if locks, err := s.front.Control.Locks(t.Context()); len(locks) != 2 {
 			return fmt.Errorf("%+v, %v", locks, err)

@@ -16,6 +16,7 @@ import (
 
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/agent/control"
+	"github.com/curfew-proxy/curfew/test/kit"
 )
 
 // These are the rows of TestEachQuestionAtEachMember. Each plants something at the node back, and later asks for it.
@@ -156,11 +157,11 @@ func askForRecords(t *testing.T, u *user) (found finding, _ any) {
 func askToDrill(t *testing.T, u *user) (found finding, _ any) {
 	gate, err := link.LoadPinnedLink(filepath.Join("/sys/fs/bpf/curfew", u.back.Name, "gate_egress"), nil)
 	if err == nil { // a stopped node has none
-		check(t, errors.Join(gate.Detach(), gate.Close()))
+		kit.Check(t, errors.Join(gate.Detach(), gate.Close()))
 	}
 
 	res, err := u.front.Control.Drill(t.Context())
-	check(t, api.ExceptVerdict(err))
+	kit.Check(t, api.ExceptVerdict(err))
 
 	for _, n := range res.Nodes {
 		if u.isBack(n.Name) {

@@ -19,6 +19,7 @@ import (
 	"github.com/go-sql-driver/mysql"
 
 	"github.com/curfew-proxy/curfew/agent/control"
+	"github.com/curfew-proxy/curfew/test/kit"
 	"github.com/curfew-proxy/curfew/test/kit/harness"
 	"github.com/curfew-proxy/curfew/test/kit/jwt"
 	"github.com/curfew-proxy/curfew/test/kit/peers"
@@ -53,7 +54,7 @@ type site struct {
 func startSite(t *testing.T, c harness.ClusterConfig) *site {
 	s := &site{key: harness.NewIssuer(t)}
 	dir := t.TempDir()
-	check(t, os.WriteFile(filepath.Join(dir, "secret"), []byte(secret), 0o600))
+	kit.Check(t, os.WriteFile(filepath.Join(dir, "secret"), []byte(secret), 0o600))
 
 	c.Extra += s.key.YAML() + fmt.Sprintf(settings, issuer, dir)
 	s.Cluster = harness.StartCluster(t, c)
@@ -61,7 +62,7 @@ func startSite(t *testing.T, c harness.ClusterConfig) *site {
 	s.back = s.Nodes[1]
 
 	l, err := s.front.Host.Listen(keysAddress)
-	check(t, err)
+	kit.Check(t, err)
 	keys := &httptest.Server{Listener: l, Config: &http.Server{Handler: jwt.Serve(s.key.Key)}}
 	keys.Start()
 	t.Cleanup(keys.Close)
@@ -78,7 +79,7 @@ func (s *site) startDatabase(t *testing.T) {
 	s.database = openDatabase(t, address, func(*mysql.Config) {})
 
 	l, err := s.back.Host.Listen(serverAddress)
-	check(t, err)
+	kit.Check(t, err)
 	peers.Serve(t, l, func(agent net.Conn) {
 		server, err := net.Dial("tcp", address)
 		if err != nil {
@@ -100,7 +101,7 @@ func openDatabase(t *testing.T, address string, change func(*mysql.Config)) *sql
 	change(c)
 
 	connector, err := mysql.NewConnector(c)
-	check(t, err)
+	kit.Check(t, err)
 	db := sql.OpenDB(connector)
 	t.Cleanup(func() { db.Close() })
 	return db
@@ -126,7 +127,7 @@ func (s *site) signIn(t *testing.T, name string) *user {
 func (u *user) connect(t *testing.T, n *harness.Node) (c net.Conn) {
 	harness.Eventually(t, "a connection of "+u.name, func() error {
 		raw, err := n.Host.Dial("", fmt.Sprintf("%s:%d", n.Addr, harness.ServicePort), harness.Timeout)
-		check(t, err)
+		kit.Check(t, err)
 		t.Cleanup(func() { raw.Close() })
 
 		c = tls.Client(raw, u.tls)
@@ -170,11 +171,4 @@ func (u *user) noteConnection(t *testing.T, n *harness.Node) {
 		t.Fatalf("%s has no connection: %v", u.name, err)
 	}
 	u.connection = fmt.Sprint(list[0].ID)
-}
-
-func check(t *testing.T, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
 }

@@ -14,6 +14,7 @@ import (
 	"testing"
 
 	"github.com/curfew-proxy/curfew/agent/api"
+	"github.com/curfew-proxy/curfew/test/kit"
 	"github.com/curfew-proxy/curfew/test/kit/harness"
 	"github.com/curfew-proxy/curfew/test/kit/jwt"
 	"github.com/curfew-proxy/curfew/test/kit/netfault"
@@ -92,7 +93,7 @@ var problems = []problem{
 	},
 	{
 		kind: api.ProblemNodeSilent, text: "no answer from ", forUsers: "has not confirmed",
-		cause: func(t *testing.T, s *site) { check(t, netfault.Cut(s.Net, 1)) },
+		cause: func(t *testing.T, s *site) { kit.Check(t, netfault.Cut(s.Net, 1)) },
 	},
 	{
 		kind: api.ProblemNotStored, text: "not stored on ", forUsers: "not stored",
@@ -110,13 +111,13 @@ var problems = []problem{
 func breakDisk(t *testing.T, n *harness.Node) {
 	pid := fmt.Sprint(n.ProxyPID(t))
 	var owner syscall.Stat_t
-	check(t, syscall.Stat("/proc/"+pid, &owner))
+	kit.Check(t, syscall.Stat("/proc/"+pid, &owner))
 
 	limit := func(bytes string) {
 		cmd := exec.Command(peers.Find(t, "/usr/bin/prlimit", "prlimit"), "--pid", pid, "--fsize="+bytes+":")
 		// Root would need CAP_SYS_RESOURCE.
 		cmd.SysProcAttr = &syscall.SysProcAttr{Credential: &syscall.Credential{Uid: owner.Uid, Gid: owner.Gid}}
-		check(t, cmd.Run())
+		kit.Check(t, cmd.Run())
 	}
 	limit("0")
 	t.Cleanup(func() { limit("unlimited") })

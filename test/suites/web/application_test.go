@@ -19,6 +19,7 @@ import (
 	"github.com/curfew-proxy/curfew/agent/control"
 	"github.com/curfew-proxy/curfew/agent/host/hostclock"
 	"github.com/curfew-proxy/curfew/internal/session"
+	"github.com/curfew-proxy/curfew/test/kit"
 	"github.com/curfew-proxy/curfew/test/kit/harness"
 	"github.com/curfew-proxy/curfew/test/kit/sso"
 )
@@ -78,9 +79,7 @@ func TestWebApplication(t *testing.T) {
 // testKillOfSingleConnections ends each connection of the browser, which then comes back without a sign-in.
 func testKillOfSingleConnections(t *testing.T, b *sso.Tab, agent *harness.Agent) {
 	list, err := agent.Control.Connections(t.Context(), control.ConnectionFilter{})
-	if err != nil {
-		t.Fatal(err)
-	}
+	kit.Check(t, err)
 	for _, c := range list {
 		// The browser can close an idle connection first.
 		if r := agent.Curfew(t, "kill", "--connection", fmt.Sprint(c.ID), "--reason", "runaway"); r.Code > 1 {
@@ -97,9 +96,7 @@ func testKillOfSingleConnections(t *testing.T, b *sso.Tab, agent *harness.Agent)
 func closedAt(t *testing.T, b *sso.Tab) session.Instant {
 	t.Helper()
 	ms, err := sso.Run(b, chromedp.Evaluate[int64]("closedAt"))
-	if err != nil {
-		t.Fatal(err)
-	}
+	kit.Check(t, err)
 	return hostclock.Clock{}.Boot().Add(-time.Since(time.UnixMilli(ms)))
 }
 
@@ -127,9 +124,7 @@ func checkToken(t *testing.T, n *sso.Notes, b *sso.Tab, port string) {
 func sessionOf(t *testing.T, b *sso.Tab, agent *harness.Agent) api.SessionInfo {
 	t.Helper()
 	list, err := agent.Control.Sessions(t.Context(), "alice", false)
-	if err != nil {
-		t.Fatal(err)
-	}
+	kit.Check(t, err)
 	for _, s := range list {
 		if s.Connections > 0 {
 			return s

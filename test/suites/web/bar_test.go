@@ -15,6 +15,7 @@ import (
 	"github.com/chromedp/cdproto/target"
 	"github.com/chromedp/chromedp"
 
+	"github.com/curfew-proxy/curfew/test/kit"
 	"github.com/curfew-proxy/curfew/test/kit/harness"
 	"github.com/curfew-proxy/curfew/test/kit/sso"
 )
@@ -37,9 +38,7 @@ func pressInBar(t *testing.T, b *sso.Tab, label string) *sso.Tab {
 	var x, y float64
 	at := b.Eval(t, "(r => `${r.x + r.width / 2} ${r.y + r.height / 2}`)("+theBar+
 		".querySelector('a').getBoundingClientRect())")
-	if _, err := fmt.Sscan(at, &x, &y); err != nil {
-		t.Fatal(err)
-	}
+	kit.Must(fmt.Sscan(at, &x, &y))(t)
 	b.Do(t, chromedp.MouseClickXY(x, y))
 	var opened target.ID
 	harness.Eventually(t, "a new tab", func() error {

@@ -15,6 +15,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/curfew-proxy/curfew/test/kit"
 	"github.com/curfew-proxy/curfew/test/kit/harness"
 	"github.com/curfew-proxy/curfew/test/kit/oidc"
 	"github.com/curfew-proxy/curfew/test/kit/sso"
@@ -24,9 +25,7 @@ import (
 func serveSessionID(t *testing.T, n *harness.Node, addr string) {
 	t.Helper()
 	l, err := n.Host.Listen(addr)
-	if err != nil {
-		t.Fatal(err)
-	}
+	kit.Check(t, err)
 	server := &http.Server{Handler: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		io.WriteString(w, r.Header.Get("X-Curfew-Session"))
 	})}

@@ -19,6 +19,7 @@ import (
 	"github.com/coder/websocket"
 
 	"github.com/curfew-proxy/curfew/agent/control"
+	"github.com/curfew-proxy/curfew/test/kit"
 	"github.com/curfew-proxy/curfew/test/kit/sso"
 )
 
@@ -83,9 +84,7 @@ func call[P, R any](t *testing.T, b *sso.Tab, command cdp.Command[P, R], paramet
 func lastActivity(t *testing.T, d *sso.Deployment) (last time.Time) {
 	t.Helper()
 	list, err := d.Agent.Control.Connections(t.Context(), control.ConnectionFilter{})
-	if err != nil {
-		t.Fatal(err)
-	}
+	kit.Check(t, err)
 
 	for _, c := range list {
 		if at := c.KnownActivity().Last; at.After(last) {

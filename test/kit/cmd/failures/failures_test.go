@@ -91,9 +91,7 @@ func TestSummaryOfAFailedBuild(t *testing.T) {
 		"go.mod":    "module " + module + "broken",
 		"a_test.go": "package broken\nvar _ = typo",
 	} {
-		if err := os.WriteFile(name, []byte(text), 0o600); err != nil {
-			t.Fatal(err)
-		}
+		kit.Check(t, os.WriteFile(name, []byte(text), 0o600))
 	}
 
 	events, _ := exec.Command("go", "test", "-json").Output() // it must fail
@@ -121,9 +119,7 @@ func summaryOf(t *testing.T, events []byte) string {
 	t.Helper()
 
 	failed, err := readFailures(bytes.NewReader(events))
-	if err != nil {
-		t.Fatal(err)
-	}
+	kit.Check(t, err)
 
 	var summary strings.Builder
 	summarize(&summary, "go test", failed)

@@ -25,9 +25,7 @@ func read(t *testing.T, pattern string) (text string) {
 
 	for _, file := range files {
 		content, err := os.ReadFile(file)
-		if err != nil {
-			t.Fatal(err)
-		}
+		kit.Check(t, err)
 		text += string(content)
 	}
 	return text
@@ -64,9 +62,7 @@ func TestScriptStartsEachPhase(t *testing.T) {
 // marksIn returns the marks of a package with this source.
 func marksIn(t *testing.T, source string) (marks, error) {
 	dir := t.TempDir()
-	if err := os.WriteFile(filepath.Join(dir, "a_test.go"), []byte("package suite\n"+source), 0o600); err != nil {
-		t.Fatal(err)
-	}
+	kit.Check(t, os.WriteFile(filepath.Join(dir, "a_test.go"), []byte("package suite\n"+source), 0o600))
 	return readMarks(dir)
 }
 
@@ -96,9 +92,7 @@ func TestEachSubtestRunsInOnePhase(t *testing.T) {
 		{"proxy", "kit.Long(t)", "[long-tools" + long},
 	} {
 		m, err := marksIn(t, fmt.Sprintf("func TestEach() { kit.Long(t) }; func %s() { %s }", t.Name(), c.body))
-		if err != nil {
-			t.Fatal(err)
-		}
+		kit.Check(t, err)
 
 		got := ""
 		for _, p := range phases {
