@@ -36,3 +36,12 @@ func WriteFile(t testing.TB, path, text string) {
 	t.Helper()
 	Check(t, os.WriteFile(path, []byte(text), 0o600))
 }
+
+// TempFile is WriteFile in a new directory of the test, and returns the path.
+func TempFile(t testing.TB, name, text string) string {
+	t.Helper()
+
+	path := filepath.Join(t.TempDir(), name)
+	WriteFile(t, path, text)
+	return path
+}

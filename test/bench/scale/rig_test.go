@@ -132,7 +132,7 @@ func admit(ctx context.Context, at *harness.Node, subject string, edit func(*api
 
 // dial connects a client through a node and sends one request.
 func dial(n *harness.Node, cert tls.Certificate) (net.Conn, error) {
-	tcp, err := n.Host.Dial("", fmt.Sprintf("%s:%d", n.Addr, harness.ServicePort), harness.Timeout)
+	tcp, err := n.Host.Dial("", n.ServiceAddr(), harness.Timeout)
 	if err != nil {
 		return nil, err
 	}

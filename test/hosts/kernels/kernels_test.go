@@ -7,11 +7,8 @@
 package kernels
 
 import (
-	"crypto/tls"
-	"encoding/json"
 	"errors"
 	"fmt"
-	"net"
 	"os"
 	"strings"
 	"syscall"
@@ -45,7 +42,7 @@ func TestKernel(t *testing.T) {
 	a := harness.Start(t, harness.Config{Program: "/bin/curfew", Extra: harness.SlowHandshakes,
 		Services: fmt.Sprintf(services, peers.StartEcho(t))})
 	_, bob := a.CreateSession(t, "bob", time.Hour)
-	bystander := connect(t, a, bob)
+	bystander := a.Connect(t, bob, "echo")
 
 	t.Run("Programs", func(t *testing.T) { testPrograms(t, a) })
 	t.Run("Kill", func(t *testing.T) { testKill(t, a) })
@@ -56,10 +53,7 @@ func TestKernel(t *testing.T) {
 
 func testPrograms(t *testing.T, a *harness.Agent) {
 	report := a.Curfew(t, "doctor", "-o", "json")
-	var list []api.Check
-	if err := json.Unmarshal([]byte(report.Stdout), &list); err != nil {
-		t.Fatalf("%v: %+v", err, report)
-	}
+	list := harness.Decode[[]api.Check](t, report)
 	rows := map[string]api.Check{}
 	for _, row := range list {
 		rows[row.Name] = row
@@ -96,7 +90,7 @@ func hasSockDestroy(t *testing.T) bool {
 
 func testKill(t *testing.T, a *harness.Agent) {
 	_, alice := a.CreateSession(t, "alice", time.Hour)
-	conn := connect(t, a, alice)
+	conn := a.Connect(t, alice, "echo")
 
 	kill, result := a.KillJSON(t, "--subject", "alice", "--wait", harness.Timeout.String())
 	if result.Code != 0 || !kill.Verified || kill.Destroyed+kill.Gone != 1 {
@@ -109,7 +103,7 @@ func testKill(t *testing.T, a *harness.Agent) {
 func testDeadline(t *testing.T, a *harness.Agent) {
 	proxy := a.ProxyPID(t)
 	created, carol := a.CreateSession(t, "carol", 10*time.Second)
-	conn := connect(t, a, carol)
+	conn := a.Connect(t, carol, "echo")
 
 	time.Sleep(time.Until(created.Deadline) - 5*time.Second)
 	harness.Signal(t, proxy, syscall.SIGSTOP)
@@ -126,14 +120,4 @@ func testDeadline(t *testing.T, a *harness.Agent) {
 	if early := time.Until(created.Deadline); early > 100*time.Millisecond {
 		t.Errorf("the connection has ended %v too early", early)
 	}
-}
-
-func connect(t *testing.T, a *harness.Agent, files harness.Credentials) net.Conn {
-	t.Helper()
-	conn, err := tls.Dial("tcp", a.Gateway, files.TLS(t, "echo"))
-	kit.Check(t, err)
-	t.Cleanup(func() { conn.Close() })
-
-	probe.MustWork(t, conn)
-	return conn
 }

@@ -52,7 +52,7 @@ func TestOneCommandJoinsAfterReboot(t *testing.T) {
 func testConnectorUnit(t *testing.T, socket string) {
 	token, _, _ := strings.Cut(must(t, "curfew", socket, "cluster", "token", "--connector", "*"), "\n")
 	file := "join: " + token + "\nallow: [" + upstreamAddr + "]\n"
-	kit.Check(t, os.WriteFile("/etc/curfew/connector.yaml", []byte(file), 0o600))
+	kit.WriteFile(t, "/etc/curfew/connector.yaml", file)
 	must(t, "systemctl", "enable", "--now", "curfew-connector")
 	startUpstream(t)
 	t.Setenv("CURFEW_SOCKET", strings.TrimPrefix(socket, "--socket="))

@@ -32,7 +32,7 @@ func (u *user) ends(t *testing.T) {
 func (u *user) connectRaw(t *testing.T) (local, service *net.TCPConn) {
 	t.Helper()
 	p := u.start(t, program, "connect", "raw", "--allow-other-users")
-	waitForText(t, "Ctrl-C", p.Output)
+	harness.WaitText(t, "Ctrl-C", p.Output)
 	conn, err := net.Dial("tcp", regexp.MustCompile(`127\.0\.0\.1:\d+`).FindString(p.Output()))
 	kit.Check(t, err)
 	t.Cleanup(func() { conn.Close() })

@@ -10,6 +10,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/curfew-proxy/curfew/test/kit/harness"
 	"github.com/curfew-proxy/curfew/test/kit/peers"
 )
 
@@ -38,7 +39,7 @@ func (u *user) owners(t *testing.T) {
 		t.Fatal("vault has no port")
 	}
 	u.checkPrivate(t, port[1])
-	waitForText(t, "--allow-other-users", u.upLog)
+	harness.WaitText(t, "--allow-other-users", u.upLog)
 	u.down(t)
 	u.upForAll(t)
 
@@ -56,7 +57,7 @@ func (u *user) owners(t *testing.T) {
 // listener waits for the port of `curfew connect`, and returns its address.
 func (p process) listener(t *testing.T) string {
 	t.Helper()
-	waitForText(t, "Ctrl-C", p.Output)
+	harness.WaitText(t, "Ctrl-C", p.Output)
 	return regexp.MustCompile(`is at (\S+);`).FindStringSubmatch(p.Output())[1]
 }
 

@@ -153,7 +153,7 @@ func (u *user) fileInUse(t *testing.T) {
 	cmd := u.command(t.Context(), "wine", "cmd", "/c", "cmd 2>>session.json")
 	cmd.Dir = store
 	holder, input := startWithInput(t, cmd)
-	waitForText(t, ">", holder.Output) // the prompt
+	harness.WaitText(t, ">", holder.Output) // the prompt
 	before, err := os.Stat(store)
 	kit.Check(t, err)
 	status := u.start(t, program, "status")
@@ -180,15 +180,15 @@ func (u *user) kill(t *testing.T) {
 		"-c", `\warn ready`, "-c", "select pg_sleep(600)"))}
 	stdio, input := startWithInput(t, u.command(t.Context(), "wine", program, "connect", "--stdio", "echo"))
 	fmt.Fprintln(input, "ready")
-	waitForText(t, "ready", psql.Output)
-	waitForText(t, "ready", stdio.Output)
+	harness.WaitText(t, "ready", psql.Output)
+	harness.WaitText(t, "ready", stdio.Output)
 
 	u.agent.MustCurfew(t, "kill", "--subject", "alice", "--reason", reason)
 	checkReset(t, conn)
 	psql.expect(t, 2, reason)
 	stdio.expect(t, exitEnded, reason)
 	u.expect(t, exitEnded, reason, program, "status")
-	waitForText(t, reason, u.upLog)
+	harness.WaitText(t, reason, u.upLog)
 	u.checkKeys(t, 0)
 }
 
@@ -201,7 +201,7 @@ func (u *user) upAfterCrash(t *testing.T) {
 	u.dialEcho(t) // the port has outlived the first session
 	u.down(t)
 	p := u.start(t, program, "up", "--foreground")
-	waitForText(t, u.echo, p.Output)
+	harness.WaitText(t, u.echo, p.Output)
 	harness.Signal(t, p.Process.Process.Pid, syscall.SIGKILL)
 	<-p.Exited()
 	u.expect(t, 0, u.echo, program, "up", "--allow-other-users")
@@ -246,14 +246,4 @@ func checkReset(t *testing.T, conn net.Conn) {
 	if err := probe.MustEnd(t, conn); !errors.Is(err, syscall.ECONNRESET) {
 		t.Errorf("read after the end of the session: %v, want a reset", err)
 	}
-}
-
-func waitForText(t *testing.T, text string, output func() string) {
-	t.Helper()
-	harness.Eventually(t, text, func() error {
-		if got := output(); !strings.Contains(got, text) {
-			return fmt.Errorf("the output is %q", got)
-		}
-		return nil
-	})
 }

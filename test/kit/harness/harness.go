@@ -15,6 +15,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"strconv"
 	"strings"
 	"syscall"
 	"testing"
@@ -105,7 +106,7 @@ func (a *Agent) Configure(t testing.TB, c Config) {
 	if c.DefaultState {
 		body = strings.Replace(body, "state: "+a.State()+"\n", "", 1)
 	}
-	kit.Check(t, os.WriteFile(a.ConfigPath(), []byte(body), 0o600))
+	kit.WriteFile(t, a.ConfigPath(), body)
 	a.keepUntracked(t)
 }
 
@@ -158,12 +159,7 @@ func (a *Agent) Log() string { return a.proc.Output() }
 // WaitLog waits until the agent's log contains a text.
 func (a *Agent) WaitLog(t testing.TB, text string) {
 	t.Helper()
-	Eventually(t, "the agent's log", func() error {
-		if !strings.Contains(a.Log(), text) {
-			return fmt.Errorf("it lacks %q", text)
-		}
-		return nil
-	})
+	WaitText(t, text, a.Log)
 }
 
 // Signal is kit.Signal.
@@ -361,4 +357,33 @@ func Eventually(t testing.TB, what string, f func() error) {
 		pause := min(10*time.Millisecond+waited/10, 500*time.Millisecond)
 		time.Sleep(max(pause, kit.RestAfter(time.Since(asked))))
 	}
+}
+
+// WaitText waits until the result of get contains a text. For example, get is the Output of a peers.Process.
+func WaitText(t testing.TB, text string, get func() string) {
+	t.Helper()
+	Eventually(t, strconv.Quote(text), func() error {
+		if got := get(); !strings.Contains(got, text) {
+			return fmt.Errorf("got only: %s", got)
+		}
+		return nil
+	})
+}
+
+// WaitOutput waits until a command prints a text, on either output. It runs the command again and again.
+func (a *Agent) WaitOutput(t testing.TB, text string, args ...string) {
+	t.Helper()
+	WaitText(t, text, func() string {
+		r := a.Curfew(t, args...)
+		return r.Stdout + r.Stderr
+	})
+}
+
+// Decode returns the JSON that a command printed.
+func Decode[T any](t testing.TB, r Result) (value T) {
+	t.Helper()
+	if err := json.Unmarshal([]byte(r.Stdout), &value); err != nil {
+		t.Fatalf("%v: %+v", err, r)
+	}
+	return value
 }

@@ -32,7 +32,7 @@ func (a *Agent) keepUntracked(t testing.TB) {
 	if mayTrack(edited) {
 		t.Fatalf("add processes: never to the SSH services in:\n%s", text)
 	}
-	kit.Check(t, os.WriteFile(a.ConfigPath(), []byte(edited), 0o600))
+	kit.WriteFile(t, a.ConfigPath(), edited)
 }
 
 // mayTrack reports whether a configuration has an SSH service that the default could apply to.
@@ -77,7 +77,7 @@ func tracksByDefault(t testing.TB, program string) bool {
 
 	path := filepath.Join(t.TempDir(), "curfew.yaml")
 	const text = "services: [{name: ssh, upstream: 'localhost:22', allow: 'false', processes: never}]\n"
-	kit.Check(t, os.WriteFile(path, []byte(text), 0o600))
+	kit.WriteFile(t, path, text)
 
 	out, err := exec.Command(program, "config", "check", "--no-files", path).CombinedOutput()
 	return err == nil || !strings.Contains(string(out), "services[0].processes")

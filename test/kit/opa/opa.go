@@ -86,7 +86,7 @@ func Start(t testing.TB, policy string) *Server {
 	s := &Server{dir: t.TempDir(), CA: ca.File("ca.pem")}
 	rego := filepath.Join(s.dir, "rego")
 	kit.Check(t, os.Mkdir(rego, 0o700))
-	kit.Check(t, os.WriteFile(filepath.Join(rego, "guard.rego"), []byte(guard), 0o600))
+	kit.WriteFile(t, filepath.Join(rego, "guard.rego"), guard)
 	s.Policy(t, policy)
 	addr := fmt.Sprintf("127.0.0.1:%d", peers.FreePort(t))
 	s.URL = "https://" + addr + "/v1/data"
@@ -101,7 +101,7 @@ func Start(t testing.TB, policy string) *Server {
 func (s *Server) Policy(t testing.TB, policy string) {
 	t.Helper()
 	next := filepath.Join(s.dir, "next")
-	kit.Check(t, os.WriteFile(next, []byte(policy), 0o600))
+	kit.WriteFile(t, next, policy)
 	kit.Check(t, os.Rename(next, filepath.Join(s.dir, "rego", "policy.rego")))
 }
 

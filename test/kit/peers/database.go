@@ -38,8 +38,7 @@ var (
 // PasswordFile returns a file with the password, which only the test's user can read.
 func (a Account) PasswordFile(t testing.TB) string {
 	t.Helper()
-	path := filepath.Join(t.TempDir(), "password")
-	kit.Check(t, os.WriteFile(path, []byte(a.Password+"\n"), 0o600))
+	path := kit.TempFile(t, "password", a.Password+"\n")
 	return path
 }
 
@@ -69,16 +68,14 @@ func (d serverDir) file(name string) string { return filepath.Join(d.path, name)
 // write returns the path of a new file of the server.
 func (d serverDir) write(t testing.TB, name, content string) string {
 	t.Helper()
-	kit.Check(t, os.WriteFile(d.file(name), []byte(content), 0o600))
+	kit.WriteFile(t, d.file(name), content)
 	d.chown(t, d.file(name))
 	return d.file(name)
 }
 
 func (d serverDir) read(t testing.TB, name string) string {
 	t.Helper()
-	content, err := os.ReadFile(d.file(name))
-	kit.Check(t, err)
-	return string(content)
+	return kit.ReadFile(t, d.file(name))
 }
 
 // certificate returns the files of a new certificate for 127.0.0.1.

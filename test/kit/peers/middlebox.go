@@ -17,7 +17,7 @@ import (
 // StartHAProxy passes the connections to one address on to another, and cuts those without payload for a time.
 func StartHAProxy(t testing.TB, listen, target string, idle time.Duration) {
 	t.Helper()
-	config := writeConfig(t, fmt.Sprintf(`global
+	config := kit.TempFile(t, "config", fmt.Sprintf(`global
   maxconn 500
   nbthread 1
 listen gateway
@@ -36,7 +36,7 @@ listen gateway
 // client's environment.
 func StartSquid(t testing.TB, listen string, idle time.Duration) string {
 	t.Helper()
-	config := writeConfig(t, fmt.Sprintf(`http_port %s
+	config := kit.TempFile(t, "config", fmt.Sprintf(`http_port %s
 http_access allow all
 read_timeout %d seconds
 max_filedescriptors 1024
@@ -61,11 +61,4 @@ visible_hostname proxy.test
 
 	Start(t, exec.Command(Find(t, "squid", "/usr/sbin/squid"), "-N", "-d", "1", "-n", name, "-f", config)).WaitDial(t, listen)
 	return "HTTPS_PROXY=http://" + listen
-}
-
-func writeConfig(t testing.TB, text string) (path string) {
-	t.Helper()
-	path = filepath.Join(t.TempDir(), "config")
-	kit.Check(t, os.WriteFile(path, []byte(text), 0o600))
-	return path
 }

@@ -31,10 +31,13 @@ func Serve(t testing.TB, l net.Listener, handle func(net.Conn)) {
 func Echo(c net.Conn) { _, _ = io.Copy(c, c) }
 
 // StartEcho starts an echo server on loopback and returns its address.
-func StartEcho(t testing.TB) string {
+func StartEcho(t testing.TB) string { return StartServer(t, Echo) }
+
+// StartServer is Serve on a free port of loopback, and returns the address.
+func StartServer(t testing.TB, handle func(net.Conn)) string {
 	t.Helper()
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	kit.Check(t, err)
-	Serve(t, l, Echo)
+	Serve(t, l, handle)
 	return l.Addr().String()
 }

@@ -50,7 +50,7 @@ SetEnv HOME=%s
 Subsystem sftp internal-sftp
 `, port, dir, dir, dir)
 	file := filepath.Join(dir, "sshd_config")
-	kit.Check(t, os.WriteFile(file, []byte(config), 0o600))
+	kit.WriteFile(t, file, config)
 	cmd := exec.Command(Find(t, "/usr/sbin/sshd"), "-D", "-e", "-f", file)
 	// In a PID namespace of its own, all processes of its users end with the server.
 	cmd.SysProcAttr = &syscall.SysProcAttr{Cloneflags: syscall.CLONE_NEWPID}

@@ -149,6 +149,6 @@ func startGroup(t testing.TB, dir, addr string, cmd *exec.Cmd) {
 func writeFile(t testing.TB, dir, name, content string) string {
 	t.Helper()
 	path := filepath.Join(dir, name)
-	kit.Check(t, os.WriteFile(path, []byte(content), 0o600))
+	kit.WriteFile(t, path, content)
 	return path
 }

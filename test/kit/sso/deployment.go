@@ -9,8 +9,6 @@ package sso
 import (
 	"fmt"
 	"net"
-	"os"
-	"path/filepath"
 	"regexp"
 	"strings"
 	"testing"
@@ -77,9 +75,7 @@ func ProviderYAML(t testing.TB, issuer, provider, extra string) string {
 // SecretFile writes a secret to a file and returns its path.
 func SecretFile(t testing.TB, secret string) string {
 	t.Helper()
-	path := filepath.Join(t.TempDir(), "secret")
-	kit.Check(t, os.WriteFile(path, []byte(secret), 0o600))
-	return path
+	return kit.TempFile(t, "secret", secret)
 }
 
 // Reconfigure changes a text in the top-level YAML of the agent, and reloads it.
@@ -87,17 +83,15 @@ func (d *Deployment) Reconfigure(t *testing.T, old, text string) {
 	t.Helper()
 	d.Config.Extra = strings.Replace(d.Config.Extra, old, text, 1)
 	d.Agent.Configure(t, d.Config)
-	d.Agent.MustCurfew(t, "reload", "--run", filepath.Join(d.Agent.Dir, "run"))
+	d.Agent.Reload(t)
 }
 
 // WaitForText waits until the output of a command has a text.
 func WaitForText(t *testing.T, want string, run func() harness.Result) {
 	t.Helper()
-	harness.Eventually(t, want, func() error {
-		if r := run(); !strings.Contains(r.Stdout+r.Stderr, want) {
-			return fmt.Errorf("%+v", r)
-		}
-		return nil
+	harness.WaitText(t, want, func() string {
+		r := run()
+		return r.Stdout + r.Stderr
 	})
 }
 
@@ -121,11 +115,6 @@ func (d *Deployment) Site(name, path string) string {
 func (d *Deployment) Browser(t *testing.T) *Tab {
 	t.Helper()
 	return LaunchChromium(t, chromium.SPKI(t, d.Agent.Gateway, d.Agent.Roots(t)))
-}
-
-func upgrade(t testing.TB, a *harness.Agent) {
-	t.Helper()
-	a.MustCurfew(t, "upgrade", "--run", filepath.Join(a.Dir, "run"))
 }
 
 // WebService returns the YAML of the web application NAME.curfew.test. More has further keys.

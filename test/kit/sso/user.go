@@ -36,6 +36,15 @@ func NewUser(t testing.TB, agent *harness.Agent, name string) *User {
 	return &User{Laptop: agent.NewLaptop(t), Agent: agent, Name: name}
 }
 
+// SignedIn returns a new user who has signed in.
+func SignedIn(t testing.TB, agent *harness.Agent, name string) *User {
+	t.Helper()
+
+	u := NewUser(t, agent, name)
+	u.MustLogin(t)
+	return u
+}
+
 // StartLink matches the link that a sign-in prints.
 var StartLink = regexp.MustCompile(`https://\S+/start/\S+`)
 
@@ -130,7 +139,7 @@ func (u *User) UpgradeAtEachStep(upgrades *int) {
 		u.Browser = oidc.NewBrowser(u.Name, u.roots(t))
 		page, err := u.Browser.Walk(t.Context(), link, func(to *url.URL) bool {
 			if to.Host == u.Agent.Gateway || to.Query().Has("code") {
-				upgrade(t, u.Agent)
+				u.Agent.Upgrade(t)
 				*upgrades++
 			}
 			return false

@@ -5,7 +5,6 @@
 package deadlines
 
 import (
-	"crypto/tls"
 	"fmt"
 	"net"
 	"regexp"
@@ -43,8 +42,7 @@ func TestPsqlAtTheEndOfItsTime(t *testing.T) {
 			server.Addr, server.CA, allow, peers.Alice.PasswordFile(t), more)
 	}
 	d := sso.Deploy(t, service(until(time.Now().Add(9*time.Minute)), ""), "", "sessions: {max_auth_age: 1h}")
-	alice := sso.NewUser(t, d.Agent, "alice")
-	alice.MustLogin(t)
+	alice := sso.SignedIn(t, d.Agent, "alice")
 	if left := time.Until(d.OnlySession(t).Deadline); left > time.Hour {
 		t.Errorf("the session lasts for %v, which is beyond max_auth_age", left)
 	}
@@ -106,9 +104,7 @@ func TestDeadlinesMoveAfterAnUpgrade(t *testing.T) {
 	var streams []*realStream
 	var reading sync.WaitGroup
 	for _, service := range []string{"near", "far.web17"} {
-		conn, err := tls.Dial("tcp", agent.Gateway, alice.TLS(t, service, "curfew"))
-		kit.Check(t, err)
-		defer conn.Close()
+		conn := agent.Dial(t, alice, service, "curfew")
 		kit.Check(t, conn.SetDeadline(time.Now().Add(3*harness.Timeout)))
 
 		s := &realStream{conn: conn}

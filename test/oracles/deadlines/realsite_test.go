@@ -14,7 +14,6 @@ import (
 	"net"
 	"net/http"
 	"os"
-	"path/filepath"
 	"strings"
 	"testing"
 	"time"
@@ -182,7 +181,7 @@ func (s *realSite) reload(next settings) {
 	for i, n := range s.Nodes {
 		n.Configure(s.t, s.config(i, next))
 		if !s.stopped[i] {
-			n.MustCurfew(s.t, "reload", "--run", filepath.Join(n.Dir, "run"))
+			n.Reload(s.t)
 		}
 	}
 }
@@ -214,7 +213,7 @@ func (s *realSite) stop(host int, orderly bool) {
 func (s *realSite) start(host int, rebooted bool) {
 	n := s.Nodes[host]
 	if rebooted {
-		kit.Check(s.t, os.RemoveAll(filepath.Join(n.Dir, "run")))
+		kit.Check(s.t, os.RemoveAll(n.RunDir()))
 	}
 
 	n.Launch(s.t)

@@ -6,8 +6,6 @@ package deadlines
 
 import (
 	"net/netip"
-	"os"
-	"path/filepath"
 	"reflect"
 	"testing"
 	"time"
@@ -22,8 +20,7 @@ const guide = "docs/guides/timeouts.md"
 
 // recipe loads the configuration under a heading of the guide.
 func recipe(t *testing.T, heading, more string) *config.Config {
-	path := filepath.Join(t.TempDir(), "curfew.yaml")
-	kit.Check(t, os.WriteFile(path, []byte(kit.ManualBlocks(t, guide, heading, "yaml")[0]+more), 0o600))
+	path := kit.TempFile(t, "curfew.yaml", kit.ManualBlocks(t, guide, heading, "yaml")[0]+more)
 
 	compile := func(expr string) error {
 		_, err := authz.Compile(expr)

@@ -127,7 +127,7 @@ func TestConnectionsThroughCurfewAreNotDirect(t *testing.T) {
 	}
 
 	connect("db")
-	a.MustCurfew(t, "upgrade", "--run", a.Dir+"/run")
+	a.Upgrade(t)
 	(&harness.Connector{Token: a.ConnectorToken(t, "web1"), Host: host, Allow: []string{"127.0.0.1:7001"}}).Start(t)
 	a.WaitConnector(t, "web1")
 	connect("behind.web1")

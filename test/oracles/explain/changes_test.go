@@ -5,7 +5,6 @@
 package explain
 
 import (
-	"encoding/json"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -30,8 +29,7 @@ func TestTrailHasEachChangeWhenItTakesEffect(t *testing.T) {
 	seen := 0
 	check := func(want ...string) {
 		t.Helper()
-		var trail api.AuditResult
-		kit.Check(t, json.Unmarshal([]byte(a.MustCurfew(t, "audit", "--action", "policy", "-o", "json").Stdout), &trail))
+		trail := harness.Decode[api.AuditResult](t, a.MustCurfew(t, "audit", "--action", "policy", "-o", "json"))
 
 		var got []string
 		for _, r := range trail.Records[seen:] {
@@ -59,7 +57,7 @@ func TestTrailHasEachChangeWhenItTakesEffect(t *testing.T) {
 	check("reload services[db].allow false>true")
 
 	a.Configure(t, config(false, 20))
-	a.MustCurfew(t, "upgrade", "--run", a.Dir+"/run")
+	a.Upgrade(t)
 	check("upgrade sessions.connections 10>20", "upgrade services[db].allow true>false")
 
 	a.Stop(t)

@@ -34,12 +34,7 @@ func startWithConnection(t *testing.T) (_ *harness.Agent, _ link, service string
 
 func waitForRecord(t *testing.T, a *harness.Agent, text string) {
 	t.Helper()
-	harness.Eventually(t, "the audit record", func() error {
-		if out := a.MustCurfew(t, "audit", "-o", "json").Stdout; !strings.Contains(out, text) {
-			return fmt.Errorf("no %q in %s", text, out)
-		}
-		return nil
-	})
+	harness.WaitText(t, text, func() string { return a.MustCurfew(t, "audit", "-o", "json").Stdout })
 }
 
 func TestTypoInARule(t *testing.T) {
@@ -132,7 +127,7 @@ func TestConnectionsOfAnOldProcess(t *testing.T) {
 	kit.Long(t)
 	t.Parallel()
 	a, l, service := startWithConnection(t)
-	a.MustCurfew(t, "upgrade", "--run", a.Dir+"/run")
+	a.Upgrade(t)
 
 	a.Configure(t, harness.Config{Services: strings.Replace(service, "name: db", "name: renamed", 1) + "}"})
 	expect(t, reload(t, a, "--dry-run"), 0, "would cut: 1 connection", "the service has no policy")
@@ -163,8 +158,7 @@ func TestRemovedProvider(t *testing.T) {
 			"admins: [{allow: true, roles: [view]}]", provider.Issuer, sso.SecretFile(t, "s3cret"))}
 	a := harness.Start(t, config)
 
-	u := sso.NewUser(t, a, "alice")
-	u.MustLogin(t)
+	u := sso.SignedIn(t, a, "alice")
 	open, err := u.DialService(t, "echo", "before")
 	kit.Check(t, err)
 	expect(t, u.Curfew(t, "explain", "echo", "--subject", "alice", "--agent", gateway), 0, "alice may connect")

@@ -60,7 +60,7 @@ func explain(t *testing.T, a *harness.Agent, q api.ExplainQuery) api.Explanation
 
 func reload(t *testing.T, a *harness.Agent, args ...string) harness.Result {
 	t.Helper()
-	return a.Curfew(t, append([]string{"reload", "--run", a.Dir + "/run"}, args...)...)
+	return a.Curfew(t, append([]string{"reload", "--run", a.RunDir()}, args...)...)
 }
 
 func reloadCuts(t *testing.T, a *harness.Agent, args ...string) *api.ReloadCuts {

@@ -6,7 +6,6 @@ import (
 	"cmp"
 	"errors"
 	"os"
-	"path/filepath"
 	"slices"
 	"strings"
 
@@ -85,7 +84,7 @@ func (e *episode) rebuildHost(s step) error {
 
 	e.switchOffLast()
 	e.at(step{node: last}, "loses its disk")
-	for _, path := range []string{host.State(), host.State() + ".mark", filepath.Join(host.Dir, "run")} {
+	for _, path := range []string{host.State(), host.State() + ".mark", host.RunDir()} {
 		e.must(os.RemoveAll(path))
 	}
 	for _, l := range e.logins {
@@ -198,6 +197,6 @@ func (e *episode) restart(s step) error {
 
 func (e *episode) upgrade(s step) error {
 	n := e.at(s, "is upgraded")
-	n.MustCurfew(e.t, "upgrade", "--run", filepath.Join(n.Dir, "run"))
+	n.Upgrade(e.t)
 	return nil
 }

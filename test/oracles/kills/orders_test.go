@@ -6,7 +6,6 @@ import (
 	"cmp"
 	"encoding/json"
 	"fmt"
-	"path/filepath"
 	"slices"
 	"strings"
 	"time"
@@ -88,7 +87,7 @@ func (e *episode) killByCommand(s step) error {
 func (e *episode) killLocally(s step) error {
 	t, n := e.choose(s, false), pick(e.Nodes, s.node)
 	e.spreading = true
-	_, err := e.command(s, t.selection, append(t.args(), "--local", "--run", filepath.Join(n.Dir, "run"))...)
+	_, err := e.command(s, t.selection, append(t.args(), "--local", "--run", n.RunDir())...)
 	return err
 }
 

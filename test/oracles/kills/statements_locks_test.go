@@ -4,7 +4,6 @@ package kills
 
 import (
 	"fmt"
-	"path/filepath"
 	"slices"
 	"strings"
 	"time"
@@ -115,7 +114,7 @@ func (r *round) refuseGroupFrom(when time.Time) {
 		r.group(), when.UTC().Format(time.RFC3339Nano))
 	for i, n := range r.Nodes {
 		n.Configure(r.t, r.configWith(i, allow))
-		n.MustCurfew(r.t, "reload", "--run", filepath.Join(n.Dir, "run"))
+		n.Reload(r.t)
 	}
 
 	if when.After(r.ordered) {

@@ -5,7 +5,6 @@ package kills
 import (
 	"errors"
 	"fmt"
-	"path/filepath"
 	"slices"
 	"strconv"
 	"syscall"
@@ -125,7 +124,7 @@ func (r *round) crashServer(j *job) bool {
 func (r *round) cutByPolicy(j *job) bool {
 	n := r.Nodes[j.node]
 	n.Configure(r.t, r.configWith(j.node, fmt.Sprintf("identity.subject != %q", j.laptop.subject)))
-	n.MustCurfew(r.t, "reload", "--run", filepath.Join(n.Dir, "run"))
+	n.Reload(r.t)
 
 	r.noteCut(func(other *job) bool { return other.node == j.node && other.laptop.subject == j.laptop.subject })
 	return true
@@ -162,7 +161,7 @@ func (r *round) crashProxy(j *job) bool {
 
 func (r *round) upgradeNode(j *job) bool {
 	n := r.Nodes[j.node]
-	n.MustCurfew(r.t, "upgrade", "--run", filepath.Join(n.Dir, "run"))
+	n.Upgrade(r.t)
 	return true
 }
 

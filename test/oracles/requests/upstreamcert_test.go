@@ -4,7 +4,6 @@ package requests
 
 import (
 	"bufio"
-	"crypto/tls"
 	"encoding/pem"
 	"fmt"
 	"net/http"
@@ -57,9 +56,7 @@ func TestUpstreamIsCheckedByItsAuthority(t *testing.T) {
 	for _, s := range services {
 		t.Run(s.name, func(t *testing.T) {
 			host := s.name + ".curfew.test"
-			conn, err := tls.Dial("tcp", agent.Gateway, keys.TLS(t, host))
-			kit.Check(t, err)
-			defer conn.Close()
+			conn := agent.Dial(t, keys, host)
 
 			_ = conn.SetDeadline(time.Now().Add(harness.Timeout)) // fails on a closed socket only
 			fmt.Fprintf(conn, "GET / HTTP/1.1\r\nHost: %s\r\n\r\n", host)

@@ -65,7 +65,7 @@ func (w *world) reload(m move) {
 	n.reloads++
 	n.Configure(w.t, w.config(n))
 	w.note("reload at %v", n)
-	n.MustCurfew(w.t, "reload", "--run", n.runDir())
+	n.Reload(w.t)
 	w.count("reloads")
 }
 

@@ -7,9 +7,7 @@ import (
 	"fmt"
 	"io"
 	"net"
-	"os"
 	"os/exec"
-	"path/filepath"
 	"regexp"
 	"testing"
 
@@ -50,8 +48,7 @@ func startBalancer(t *testing.T, program string) *balancer {
 	for i := range nodeCount {
 		config += fmt.Sprintf("  server %s %s\n", nodeName(i), gatewayAddr(i))
 	}
-	file := filepath.Join(t.TempDir(), "haproxy.cfg")
-	kit.Check(t, os.WriteFile(file, []byte(config), 0o600))
+	file := kit.TempFile(t, "haproxy.cfg", config)
 	peers.Start(t, exec.Command(program, "-db", "-f", file)).WaitDial(t, b.stats)
 	return b
 }

@@ -50,8 +50,6 @@ func gatewayAddr(node int) string { return fmt.Sprintf("%s:%d", gatewayIP(node),
 // disk is a small file system with the state and the audit trail.
 func (n *node) disk() string { return filepath.Join(n.files, "disk") }
 
-func (n *node) runDir() string { return filepath.Dir(n.Socket) }
-
 func (n *node) String() string { return nodeName(n.index) }
 
 // startNode starts the next node. All but the first join the cluster.

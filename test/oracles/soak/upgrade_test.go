@@ -60,7 +60,7 @@ func (w *world) beginUpgrade(n *node) (running context.Context, finish func()) {
 	var ended moment
 	w.traffic.clients.Go(func() {
 		defer done()
-		result = n.Curfew(w.t, "upgrade", "--run", n.runDir())
+		result = n.Curfew(w.t, "upgrade", "--run", n.RunDir())
 		ended = now()
 	})
 	return running, func() {

@@ -100,7 +100,7 @@ func (d *day) sleepUntilTheSessionHasExpired() {
 }
 
 func (d *day) setTimeout(from, to string) {
-	reconfigure(d.t, d.site, "absolute_timeout: "+from, "absolute_timeout: "+to)
+	d.site.Reconfigure(d.t, "absolute_timeout: "+from, "absolute_timeout: "+to)
 }
 
 // atSite runs the commands of f in the site's network, because the provider is on its loopback.

@@ -89,7 +89,7 @@ func benchmarkFarSSH(b *testing.B) {
 	kit.Check(b, json.Unmarshal([]byte(r.Stdout), &shown))
 	for _, part := range shown.Parts {
 		if part.Name == "authority" {
-			kit.Check(b, os.WriteFile(dir+"/ca.pub", []byte(part.Content), 0o600))
+			kit.WriteFile(b, dir+"/ca.pub", part.Content)
 		}
 	}
 

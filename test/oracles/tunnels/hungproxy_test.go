@@ -32,21 +32,21 @@ func TestProgramsSeeTheEndWhileTheProxyHangs(t *testing.T) {
 	kit.Check(t, err)
 	command, _ := l.shell("curfew connect echo -- " +
 		"bash -c 'exec 3<>/dev/tcp/{host}/{port}; echo hello >&3; cat <&3; echo the end'")
-	awaitOutput(t, piped, "hello")
-	awaitOutput(t, command, "hello")
+	harness.WaitText(t, "hello", piped.Output)
+	harness.WaitText(t, "hello", command.Output)
 	conn := l.open(ports["echo"])
 	probe.MustWork(t, conn)
 
 	harness.Signal(t, proxy, syscall.SIGSTOP)
-	awaitOutput(t, piped, "the end")
-	awaitOutput(t, command, "the end")
+	harness.WaitText(t, "the end", piped.Output)
+	harness.WaitText(t, "the end", command.Output)
 	if _, err := probe.ReadToEnd(t, conn); !errors.Is(err, syscall.ECONNRESET) {
 		t.Errorf("want a reset, got %v", err)
 	}
 
 	harness.Signal(t, proxy, syscall.SIGCONT)
 	for _, client := range []*peers.Process{up, piped, command} {
-		awaitOutput(t, client, "run `curfew login`")
+		harness.WaitText(t, "run `curfew login`", client.Output)
 	}
 }
 
@@ -64,5 +64,5 @@ func TestAFarUserGetsTheReasonBeforeTheEnd(t *testing.T) {
 	kit.Check(t, err)
 
 	killConnection(t, site, "far away")
-	awaitOutput(t, program, "far away")
+	harness.WaitText(t, "far away", program.Output)
 }

@@ -155,16 +155,13 @@ func (l *laptop) expectLive() {
 
 // startDownload starts a server that sends 80 KiB/s without end.
 func startDownload(t testing.TB) string {
-	listener, err := net.Listen("tcp", "127.0.0.1:0")
-	kit.Check(t, err)
-	peers.Serve(t, listener, func(c net.Conn) {
+	return peers.StartServer(t, func(c net.Conn) {
 		for range time.Tick(200 * time.Millisecond) {
 			if _, err := c.Write(make([]byte, 16<<10)); err != nil {
 				return
 			}
 		}
 	})
-	return listener.Addr().String()
 }
 
 func downloadKeepsSession(l *laptop) {

@@ -3,7 +3,6 @@
 package tunnels
 
 import (
-	"crypto/tls"
 	"fmt"
 	"net/http"
 	"strings"
@@ -16,7 +15,6 @@ import (
 	"github.com/curfew-proxy/curfew/test/kit"
 	"github.com/curfew-proxy/curfew/test/kit/harness"
 	"github.com/curfew-proxy/curfew/test/kit/peers"
-	"github.com/curfew-proxy/curfew/test/kit/probe"
 )
 
 func TestWhichReportsOfInputCount(t *testing.T) {
@@ -72,10 +70,7 @@ func TestWhichMarkedTunnelsAreWatched(t *testing.T) {
 	_, machine := site.CreateSession(t, "backup", time.Hour)
 
 	open := func(with harness.Credentials) {
-		conn, err := tls.Dial("tcp", site.Gateway, with.TLS(t, "echo", "curfew", tunnelhello.Watched(0)))
-		kit.Check(t, err)
-		t.Cleanup(func() { _ = conn.Close() })
-		probe.MustWork(t, conn)
+		site.Connect(t, with, "echo", "curfew", tunnelhello.Watched(0))
 	}
 	expectWatched := func(want int, when string) {
 		list, err := site.Control.Connections(t.Context(), control.ConnectionFilter{})
@@ -93,13 +88,13 @@ func TestWhichMarkedTunnelsAreWatched(t *testing.T) {
 	}
 
 	open(person)
-	reconfigure(t, site, "idle_counts: client", "idle_counts: person")
+	site.Reconfigure(t, "idle_counts: client", "idle_counts: person")
 	expectWatched(0, "after the reload")
 
 	open(machine)
 	expectWatched(0, "with a machine's tunnel")
 
 	open(person)
-	reconfigure(t, site, "idle_counts: person", "idle_counts: client")
+	site.Reconfigure(t, "idle_counts: person", "idle_counts: client")
 	expectWatched(1, "after a new tunnel and the way back")
 }

@@ -5,7 +5,6 @@ package tunnels
 import (
 	"crypto/tls"
 	"fmt"
-	"io"
 	"net"
 	"net/http"
 	"net/http/httptest"
@@ -84,7 +83,7 @@ func startRedisServers(t *testing.T) (services string, master *peers.Process) {
 		ip, port, _ := net.SplitHostPort(address)
 		dir := t.TempDir()
 		config = fmt.Sprintf("bind %s\nport %s\ndir %s\nprotected-mode no\n%s\n", ip, port, dir, config)
-		kit.Check(t, os.WriteFile(dir+"/redis.conf", []byte(config), 0o600))
+		kit.WriteFile(t, dir+"/redis.conf", config)
 		p := peers.Start(t, exec.Command(peers.Find(t, "redis-server"), append([]string{dir + "/redis.conf"}, args...)...))
 		p.WaitDial(t, address)
 
@@ -130,18 +129,7 @@ func startHTTPS(t *testing.T) (address, ca string) {
 // startEcho starts a server on the agent's host that sends all bytes back.
 func startEcho(t *testing.T) string {
 	l := listen(t)
-	go func() {
-		for {
-			conn, err := l.Accept()
-			if err != nil {
-				return
-			}
-			go func() {
-				defer conn.Close()
-				_, _ = io.Copy(conn, conn)
-			}()
-		}
-	}()
+	peers.Serve(t, l, peers.Echo)
 	return l.Addr().String()
 }
 

@@ -138,7 +138,7 @@ func TestKeepAlivesDoNotKeepASession(t *testing.T) {
 	p, conn := l.connectWith(site.Program, env, "echo")
 	probe.MustWork(t, conn)
 
-	reconfigure(t, site, "idle_timeout: 1h", fmt.Sprint("idle_timeout: ", 2*middleboxIdle))
+	site.Reconfigure(t, "idle_timeout: 1h", fmt.Sprint("idle_timeout: ", 2*middleboxIdle))
 	l.MustCurfew(t, "extend") // the session gets the short timeout
 
 	probe.MustEnd(t, conn)

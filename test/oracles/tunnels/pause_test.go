@@ -151,13 +151,10 @@ func expectLoss(t *testing.T, job *peers.Process) {
 
 // startSink starts a server that ends its own stream at once, and goes on reading.
 func startSink(t *testing.T) string {
-	listener, err := net.Listen("tcp", "127.0.0.1:0")
-	kit.Check(t, err)
-	peers.Serve(t, listener, func(c net.Conn) {
+	return peers.StartServer(t, func(c net.Conn) {
 		_ = c.(*net.TCPConn).CloseWrite()
 		_, _ = io.Copy(io.Discard, c)
 	})
-	return listener.Addr().String()
 }
 
 // A NAT or the laptop's own system resets the laptop's end, and the agent hears nothing.

@@ -25,16 +25,6 @@ import (
 	"github.com/curfew-proxy/curfew/test/kit/probe"
 )
 
-func awaitOutput(t *testing.T, p *peers.Process, text string) {
-	t.Helper()
-	harness.Eventually(t, text, func() error {
-		if !strings.Contains(p.Output(), text) {
-			return fmt.Errorf("%v has printed: %s", p.Args, p.Output())
-		}
-		return nil
-	})
-}
-
 // killConnection ends the only connection of a node.
 func killConnection(t *testing.T, node *harness.Agent, reason string) {
 	t.Helper()
@@ -79,14 +69,14 @@ func TestUsersLearnWhyAConnectionHasEnded(t *testing.T) {
 	const killed = "an operator has ended this connection: "
 
 	ssh := l.start(l.ssh(server, "box", "while echo tick; do sleep 1; done"))
-	awaitOutput(t, ssh, "tick")
+	harness.WaitText(t, "tick", ssh.Output)
 	killConnection(t, host, "a shell")
-	awaitOutput(t, ssh, killed+"a shell")
+	harness.WaitText(t, killed+"a shell", ssh.Output)
 
 	// The tunnel of a web application gets only a reset.
 	l.start(l.command("curl", "-s", "--noproxy", "*", "http://"+ports["wiki"]))
 	killConnection(t, host, "a request")
-	awaitOutput(t, up, killed+"a request")
+	harness.WaitText(t, killed+"a request", up.Output)
 
 	// Behind a load balancer, the question can arrive at another node.
 	tunnel, err := tls.Dial("tcp", host.Gateway, l.tlsConfig("echo", "curfew"))
@@ -107,7 +97,7 @@ func TestUsersLearnWhyAConnectionHasEnded(t *testing.T) {
 	probe.MustWork(t, l.open(ports["echo"]))
 	host.MustCurfew(t, "upgrade")
 	killConnection(t, host, "in an old process")
-	awaitOutput(t, up, killed+"in an old process")
+	harness.WaitText(t, killed+"in an old process", up.Output)
 }
 
 func TestAClosedServiceKeepsItsPortAndSaysWhenItOpens(t *testing.T) {
@@ -229,15 +219,15 @@ func TestRefusedCommandGoesOnAfterASignIn(t *testing.T) {
 	keyboard, err := cmd.StdinPipe()
 	kit.Check(t, err)
 	job := l.start(cmd)
-	awaitOutput(t, job, "ready")
+	harness.WaitText(t, "ready", job.Output)
 
 	site.MustCurfew(t, "kill", "--subject", "alice")
 	_, err = io.WriteString(keyboard, "\n")
 	kit.Check(t, err)
-	awaitOutput(t, job, "connection to wiki: your session has ended")
+	harness.WaitText(t, "connection to wiki: your session has ended", job.Output)
 
 	l.login(site)
 	_, err = io.WriteString(keyboard, "\n")
 	kit.Check(t, err)
-	awaitOutput(t, job, "the page")
+	harness.WaitText(t, "the page", job.Output)
 }

@@ -98,19 +98,11 @@ func (r *recorder) record(name, server, line string) {
 	recording := &recording{name: name, began: time.Now()}
 	r.recordings = append(r.recordings, recording)
 
-	address := r.serve(func(client net.Conn) { relay(client, server, recording.addConnection()) })
+	address := peers.StartServer(r, func(client net.Conn) { relay(client, server, recording.addConnection()) })
 	if strings.HasSuffix(name, "-far") {
 		address = peers.SlowLine(r, address, 600*time.Millisecond)
 	}
 	r.run(address, line)
-}
-
-func (r *recorder) serve(handle func(net.Conn)) (address string) {
-	listener, err := net.Listen("tcp", "127.0.0.1:0")
-	kit.Check(r, err)
-
-	peers.Serve(r, listener, handle)
-	return listener.Addr().String()
 }
 
 // relay connects a client with a server, and notes the size of each read. Those from the server are negative.

@@ -158,7 +158,7 @@ func recordDesktops(r *recorder) {
 }
 
 func recordScripts(r *recorder) {
-	server := r.serve(serveSlowly)
+	server := peers.StartServer(r, serveSlowly)
 
 	r.record("used-script-slow-answers", server, "$CLIENT script whole 'next job'")
 	r.record("used-script-pieces", server, "$CLIENT script pieces 'next job'")

@@ -33,7 +33,7 @@ func (r *recorder) tlsConfig(version uint16) *tls.Config {
 // withTLS returns an address at which a server speaks TLS.
 func (r *recorder) withTLS(server string, version uint16) string {
 	config := r.tlsConfig(version)
-	return r.serve(func(client net.Conn) { relay(tls.Server(client, config), server, func(int) {}) })
+	return peers.StartServer(r, func(client net.Conn) { relay(tls.Server(client, config), server, func(int) {}) })
 }
 
 // runServer starts a line of bash that listens on $PORT, and returns its address.

@@ -3,12 +3,10 @@
 package tunnels
 
 import (
-	"bytes"
 	"crypto/tls"
 	"encoding/json"
 	"fmt"
 	"net"
-	"os"
 	"os/exec"
 	"path/filepath"
 	"regexp"
@@ -42,7 +40,7 @@ func newSite(t testing.TB, services, extra string) *harness.Agent {
 func newNamedSite(t testing.TB, host, services, extra string) *harness.Agent {
 	gateway, secret := harness.SiteAddress(t), filepath.Join(t.TempDir(), "secret")
 	url := "https://" + strings.Replace(gateway, harness.SiteIP(t), host, 1)
-	kit.Check(t, os.WriteFile(secret, []byte("demo"), 0o600))
+	kit.WriteFile(t, secret, "demo")
 	p, err := demoprovider.Listen(demoprovider.Config{ClientID: "curfew", ClientSecret: "demo",
 		RedirectURL: url + "/callback/sso", Users: []demoprovider.User{{Name: "alice"}}})
 	kit.Check(t, err)
@@ -50,18 +48,6 @@ func newNamedSite(t testing.TB, host, services, extra string) *harness.Agent {
 	extra += fmt.Sprintf("\nbind_address: {enabled: true}\n"+harness.SlowHandshakes+
 		"providers: [{name: sso, issuer: %q, client_id: curfew, client_secret_file: %q}]", p.Issuer(), secret)
 	return harness.Start(t, harness.Config{Gateway: gateway, URL: url, Services: services, Extra: extra})
-}
-
-// reconfigure replaces a text in the configuration of a site.
-func reconfigure(t testing.TB, site *harness.Agent, from, to string) {
-	t.Helper()
-
-	config, err := os.ReadFile(site.ConfigPath())
-	kit.Check(t, err)
-
-	config = bytes.Replace(config, []byte(from), []byte(to), 1)
-	kit.Check(t, os.WriteFile(site.ConfigPath(), config, 0o600))
-	site.MustCurfew(t, "reload")
 }
 
 // laptop is a computer of alice with a session of its own.

@@ -124,8 +124,8 @@ func newAccountSite(t *testing.T) *accountSite {
 	kit.Check(t, os.Mkdir(s.Home, 0o700))
 	s.login(site)
 	settings := "StrictHostKeyChecking no\nUserKnownHostsFile /dev/null\nBatchMode yes\n"
-	kit.Check(t, os.WriteFile(s.Home+"/plain", []byte(settings), 0o600))
-	kit.Check(t, os.WriteFile(s.Home+"/config", []byte(settings), 0o600))
+	kit.WriteFile(t, s.Home+"/plain", settings)
+	kit.WriteFile(t, s.Home+"/config", settings)
 	s.addSSHConfig()
 	return s
 }
@@ -233,7 +233,7 @@ func TestSSHLosesAnAccount(t *testing.T) {
 	kit.Check(t, err)
 	takeAway := func(account string) {
 		without := strings.Replace(string(config), account+", allow: 'true'", account+", allow: 'false'", 1)
-		kit.Check(t, os.WriteFile(s.site.ConfigPath(), []byte(without), 0o600))
+		kit.WriteFile(t, s.site.ConfigPath(), without)
 		s.site.MustCurfew(t, "reload")
 	}
 

@@ -5,7 +5,6 @@ package tunnels
 import (
 	"encoding/json"
 	"fmt"
-	"os"
 	"os/exec"
 	"regexp"
 	"strings"
@@ -22,7 +21,7 @@ func (s *accountServer) startWithPenalties(t *testing.T, sshd string) {
 	config := fmt.Sprintf("PerSourcePenaltyExemptList 127.0.0.9\nListenAddress %s\nHostKey %[2]s/host\n"+
 		"AuthorizedKeysFile %[2]s/host.pub\nStrictModes no\nPidFile none\nSetEnv HOME=%[2]s\n"+
 		"Match User sync\nBanner none\n", s.addr, s.dir)
-	kit.Check(t, os.WriteFile(s.dir+"/config", []byte(config), 0o600))
+	kit.WriteFile(t, s.dir+"/config", config)
 
 	const withEmptyDir = `mount -t tmpfs tmpfs /var && mkdir /var/empty && exec "$@"` // this build needs it
 	cmd := exec.Command("sh", "-c", withEmptyDir, "sh", sshd, "-Def", s.dir+"/config")
@@ -79,7 +78,7 @@ func TestFailedSSHLoginsLockNobodyOut(t *testing.T) {
 		const ownDirs = "mount -t tmpfs tmpfs /var; mount -t tmpfs tmpfs /run; mkdir /var/empty /run/sshd\n"
 		l.expect(l.command("unshare", "--mount", "sh", "-ec", ownDirs+step+step+test), 0, want)
 	}
-	kit.Check(t, os.WriteFile(server.dir+"/older", []byte("HostKey "+server.dir+"/host\n"), 0o600))
+	kit.WriteFile(t, server.dir+"/older", "HostKey "+server.dir+"/host\n")
 	follow(peers.Find(t, "/usr/sbin/sshd"), server.dir+"/older", "") // 9.2 on Debian 12
 	follow(sshd, server.dir+"/config", "127.0.0.9")
 	kit.Check(t, server.Process.Process.Signal(syscall.SIGHUP))

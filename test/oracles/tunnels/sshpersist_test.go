@@ -4,7 +4,6 @@ package tunnels
 
 import (
 	"fmt"
-	"os"
 	"strings"
 	"testing"
 	"time"
@@ -35,11 +34,8 @@ func TestEachShellOfAControlMasterGetsTheWarningAndTheReason(t *testing.T) {
 	finished := open("true; echo ready; sleep 600") // it has started the master
 	shells := []*peers.Process{open("'echo ready; sleep 600'"), open("'echo ready; sleep 600'")}
 
-	config, err := os.ReadFile(site.ConfigPath())
-	kit.Check(t, err)
 	rule := fmt.Sprintf(`allow: 'now < timestamp(%q)'`, time.Now().Add(8*time.Minute).Format(time.RFC3339))
-	kit.Check(t, os.WriteFile(site.ConfigPath(), []byte(strings.Replace(string(config), "allow: 'true'", rule, 1)), 0o600))
-	site.MustCurfew(t, "reload")
+	site.Reconfigure(t, "allow: 'true'", rule)
 	l.expect(l.curfew("extend"), 0, "") // the tunnel then asks for its ends at once
 	shows("your access to box ends in", shells...)
 

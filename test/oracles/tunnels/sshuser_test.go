@@ -4,7 +4,6 @@ package tunnels
 
 import (
 	"fmt"
-	"os"
 	"testing"
 
 	"github.com/curfew-proxy/curfew/test/kit"
@@ -29,7 +28,7 @@ func TestSSHTakesTheUserFromHerOwnSettings(t *testing.T) {
 	try := func(settings, line string) {
 		t.Helper()
 		const quiet = "StrictHostKeyChecking no\nUserKnownHostsFile /dev/null\nBatchMode yes\n"
-		kit.Check(t, os.WriteFile(s.Home+"/.ssh/config", []byte(quiet+settings), 0o600))
+		kit.WriteFile(t, s.Home+"/.ssh/config", quiet+settings)
 		if r := s.run(s.sh("rm -f curfew/*/ssh/*-cert.pub; " + line)); r.Code != 0 {
 			t.Errorf("%s with %q: %+v", line, settings, r)
 		}
@@ -61,7 +60,7 @@ func TestSSHTakesTheUserFromHerOwnSettings(t *testing.T) {
 	try(s.earlierSettings()+root, asNobody+ssh+isRoot)
 
 	// With one account, Curfew's User comes first.
-	reconfigure(t, s.site, "daemon, allow: 'true'", "daemon, allow: 'false'")
+	s.site.Reconfigure(t, "daemon, allow: 'true'", "daemon, allow: 'false'")
 	try(include+root, "curfew ssh-config --install 2>&1 | grep 'come first'")
 	try(include+"Host *\nUser bin\n", asNobody+ssh+"-G prod | grep -x 'user root'")
 	try(include+root, asNobody+ssh+"-l nobody "+ownKeys)

@@ -57,9 +57,9 @@ func TestSSHStartsWithItsStoredAccounts(t *testing.T) {
 
 	// A new account works at once, and a lost one leaves ssh to the user's own keys at once.
 	const certified = "ssh -GF config bin@prod 2>&1 | grep -e ^certificatefile -e 'may not'"
-	reconfigure(t, s.site, "bin, allow: 'false'", "bin, allow: 'true'")
+	s.site.Reconfigure(t, "bin, allow: 'false'", "bin, allow: 'true'")
 	s.expect(s.sh(certified), 0, "certificatefile")
-	reconfigure(t, s.site, "bin, allow: 'true'", "bin, allow: 'false'")
+	s.site.Reconfigure(t, "bin, allow: 'true'", "bin, allow: 'false'")
 	s.expect(s.sh(certified), 1, "")
 
 	// ssh signs in without stored accounts, and then with them.

@@ -5,7 +5,6 @@ package tunnels
 import (
 	"fmt"
 	"net"
-	"os"
 	"os/exec"
 	"strings"
 	"syscall"
@@ -169,9 +168,7 @@ func (w *workstation) up(t testing.TB, uid int) *peers.Process {
 func (w *workstation) path(name string) string { return fmt.Sprintf("/proc/%d/root%s", w.pid, name) }
 
 func (w *workstation) hosts(t testing.TB) string {
-	content, err := os.ReadFile(w.path("/etc/hosts"))
-	kit.Check(t, err)
-	return string(content)
+	return kit.ReadFile(t, w.path("/etc/hosts"))
 }
 
 // resolve replaces the name in host:port as the hosts file says.

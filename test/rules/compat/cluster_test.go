@@ -17,18 +17,12 @@ import (
 	"github.com/curfew-proxy/curfew/test/kit/probe"
 )
 
-func connectAt(t *testing.T, n *harness.Node, files harness.Credentials) (net.Conn, error) {
-	t.Helper()
-	tcp := kit.Must(n.Host.Dial("", fmt.Sprintf("%s:%d", n.Addr, harness.ServicePort), harness.Timeout))(t)
-	return handshake(t, tcp, files.TLS(t, ""))
-}
-
 // killEverywhere connects through each node, and kills the session at one.
 func killEverywhere(t *testing.T, c *harness.Cluster, at *harness.Node, user string, files harness.Credentials) {
 	t.Helper()
 	var conns []net.Conn
 	for _, n := range c.Nodes {
-		conns = append(conns, kit.Must(connectAt(t, n, files))(t))
+		conns = append(conns, n.Echo(t, files))
 	}
 	kill, result := at.KillJSON(t, "--subject", user, "--wait", harness.Timeout.String())
 	if result.Code != 0 || len(kill.Nodes) != len(c.Nodes) {
@@ -43,7 +37,7 @@ func killEverywhere(t *testing.T, c *harness.Cluster, at *harness.Node, user str
 func refusedEverywhere(t *testing.T, c *harness.Cluster, files harness.Credentials) {
 	t.Helper()
 	for _, n := range c.Nodes {
-		if _, err := connectAt(t, n, files); !probe.IsEnd(t, err) {
+		if _, err := n.TryEcho(t, files); !probe.IsEnd(t, err) {
 			t.Errorf("%s accepts a killed session", n.Program)
 		}
 	}
@@ -79,7 +73,7 @@ func TestClusterOfOldAndNewNodes(t *testing.T) {
 func mustTakeMaintenance(t *testing.T, c *harness.Cluster) {
 	t.Helper()
 	s, files := c.Nodes[1].CreateSession(t, "worker", time.Hour)
-	conn := kit.Must(connectAt(t, c.Nodes[1], files))(t)
+	conn := c.Nodes[1].Echo(t, files)
 
 	harness.Eventually(t, "the records of the upgraded members", func() error {
 		return contains(c.Nodes[0].Curfew(t, "kill", "--all", "--spare-processes", "--dry-run").Stdout, "would end")
@@ -100,7 +94,7 @@ func TestUpgradeOfTheFirstCluster(t *testing.T) {
 	_, killed := c.Nodes[2].CreateSession(t, "batch/7", time.Hour)
 	c.Nodes[0].MustCurfew(t, "kill", "--subject", "batch/7", "--wait", harness.Timeout.String())
 	_, live := c.Nodes[1].CreateSession(t, subject, time.Hour)
-	shared := gatewayKey(kit.Must(connectAt(t, c.Nodes[0], live))(t))
+	shared := gatewayKey(c.Nodes[0].Echo(t, live))
 	for _, i := range []int{2, 1, 0} {
 		c.Nodes[i].Stop(t)
 	}
@@ -128,7 +122,7 @@ func TestUpgradeOfTheFirstCluster(t *testing.T) {
 	_, fresh := c.Nodes[0].CreateSession(t, "for-its-ca", time.Hour)
 	live.CA, killed.CA = fresh.CA, fresh.CA
 	for _, n := range c.Nodes {
-		if bytes.Equal(gatewayKey(kit.Must(connectAt(t, n, live))(t)), shared) {
+		if bytes.Equal(gatewayKey(n.Echo(t, live)), shared) {
 			t.Error("a gateway has the shared key")
 		}
 	}

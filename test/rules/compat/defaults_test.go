@@ -5,8 +5,6 @@ package compat
 import (
 	"errors"
 	"fmt"
-	"os"
-	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
@@ -26,9 +24,8 @@ func TestOmittedProtocolIsNoDifferenceBetweenReleases(t *testing.T) {
 	each(t, live, func(t *testing.T, r release) {
 		c := harness.StartCluster(t, harness.ClusterConfig{Nodes: 2, Programs: []string{r.program(t), harness.Binary(t)}})
 		for _, n := range c.Nodes {
-			text := strings.Replace(readText(t, n.ConfigPath()), "services:\n", "services:\n"+service, 1)
-			kit.Check(t, os.WriteFile(n.ConfigPath(), []byte(text), 0o600))
-			n.MustCurfew(t, "reload", "--run", filepath.Join(n.Dir, "run"))
+			n.Edit(t, "services:\n", "services:\n"+service)
+			n.Reload(t)
 		}
 
 		for _, n := range c.Nodes {
@@ -96,9 +93,9 @@ func TestReplicasWithDifferentDefaultsFailOver(t *testing.T) {
 			omitted, written := d.listen(t, "omitted"), d.listen(t, "written")
 
 			// The session would end a few seconds after the last node with its provider has gone.
-			_, providers, _ := strings.Cut(readText(t, first.ConfigPath()), "\nproviders:")
+			_, providers, _ := strings.Cut(kit.ReadFile(t, first.ConfigPath()), "\nproviders:")
 			providers, _, _ = strings.Cut(providers, "\n")
-			reconfigure(t, second, "\nservices:", "\nproviders:"+providers+"\nservices:")
+			second.Reconfigure(t, "\nservices:", "\nproviders:"+providers+"\nservices:")
 
 			first.Stop(t)
 			hears(t, omitted(), "hello")
@@ -127,7 +124,7 @@ func TestNodesOfThisTreeCompareTheValuesInEffect(t *testing.T) {
 func fileWriter(t *testing.T, c *harness.Cluster) func(top, service string, nodes ...*harness.Node) []string {
 	original := map[*harness.Node]string{}
 	for _, n := range c.Nodes {
-		original[n] = readText(t, n.ConfigPath())
+		original[n] = kit.ReadFile(t, n.ConfigPath())
 	}
 
 	version := 0
@@ -140,8 +137,8 @@ func fileWriter(t *testing.T, c *harness.Cluster) func(top, service string, node
 
 		for _, n := range nodes {
 			text := strings.Replace(original[n], "services:\n", top+services, 1)
-			kit.Check(t, os.WriteFile(n.ConfigPath(), []byte(text), 0o600))
-			n.MustCurfew(t, "reload", "--run", filepath.Join(n.Dir, "run"))
+			kit.WriteFile(t, n.ConfigPath(), text)
+			n.Reload(t)
 		}
 
 		for _, n := range c.Nodes {
@@ -184,7 +181,7 @@ func TestUpgradeInPlaceKeepsTheIdleRuleOfOpenTunnels(t *testing.T) {
 
 		staying := map[string]*peers.Process{"from before the upgrade": startScript(poll("echo"))}
 		replace(harness.Binary(t))
-		s.MustCurfew(t, "upgrade", "--run", filepath.Join(s.Dir, "run"))
+		s.Upgrade(t)
 		staying["with idle_counts: client"] = startScript(poll("batch"))
 		staying["with --keep-active"] = startScript("curfew connect --keep-active echo -- sh -c '" + poll("echo") + "'")
 

@@ -52,13 +52,13 @@ func (r release) startEndorsed(t *testing.T, program string) *endorsedSite {
 	}
 	s.grant = give(subject)
 	s.MustCurfew(t, "revoke", give("revoked").ID, "--reason", "done")
-	s.standing = kit.Must(s.connect(t, s.follower.Credentials(t)))(t)
+	s.standing = s.Connect(t, s.follower.Credentials(t), "echo")
 
 	issued := selfsigned.NewIssuer(t).For(t, "127.0.0.1")
 	kit.Check(t, os.WriteFile(filepath.Join(s.Dir, "cert.pem"), issued.Full(), 0o600))
 	kit.Check(t, os.WriteFile(filepath.Join(s.Dir, "key.pem"), issued.Key, 0o600))
 	kit.Check(t, os.WriteFile(s.revoked.CA, issued.Full(), 0o600))
-	reconfigure(t, s.Agent, "\nservices:", "\ntls: {certificate: cert.pem, key: key.pem}\nservices:")
+	s.Reconfigure(t, "\nservices:", "\ntls: {certificate: cert.pem, key: key.pem}\nservices:")
 	s.follower.run(t, 0, "status")
 	return s
 }
@@ -92,7 +92,7 @@ func TestUpgradeInPlaceWithGrantsAndAnEndorsedCertificate(t *testing.T) {
 		if now := ruleRecords(); recorded == 0 || now != recorded {
 			t.Errorf("the trail has the rule %d times, and had it %d times", now, recorded)
 		}
-		_, err := s.connect(t, s.revoked)
+		_, err := s.TryConnect(t, s.revoked, "echo")
 		kit.Check(t, contains(fmt.Sprint(err), "access denied"))
 
 		s.follower.Program = harness.Binary(t)
@@ -112,7 +112,7 @@ func (r release) recordEndorsed(t *testing.T) string {
 	dir := t.TempDir()
 
 	info := kit.Must(openClient(t, s.follower.home()).Info(t.Context()))(t)
-	kit.Check(t, os.WriteFile(filepath.Join(dir, "endorsement"), []byte(info.Endorsements[0]), 0o600))
+	kit.WriteFile(t, filepath.Join(dir, "endorsement"), info.Endorsements[0])
 	kit.Check(t, os.WriteFile(filepath.Join(dir, "grant.json"), kit.Must(json.Marshal(s.grant))(t), 0o600))
 
 	s.Stop(t)
@@ -137,8 +137,8 @@ func TestStoredGrantsAndEndorsement(t *testing.T) {
 		}
 
 		var grant api.Grant
-		kit.Check(t, json.Unmarshal([]byte(readText(t, filepath.Join(sample, "grant.json"))), &grant))
-		signed := kit.Must(endorsement.Parse(readText(t, filepath.Join(sample, "endorsement")), grant.Created))(t)
+		kit.Check(t, json.Unmarshal([]byte(kit.ReadFile(t, filepath.Join(sample, "grant.json"))), &grant))
+		signed := kit.Must(endorsement.Parse(kit.ReadFile(t, filepath.Join(sample, "endorsement")), grant.Created))(t)
 
 		user := openClient(t, filepath.Join(sample, "client"))
 		keeps(t, "agent", readJSON(t, user.Store.Path("agent.json")),

@@ -58,8 +58,7 @@ func shellYAML(authority string) string {
 // startEstate takes the programs of the agent and of the connector. The connector leads to a Redis with an account.
 func startEstate(t *testing.T, agent, dialing string) *estate {
 	redis := peers.SecureRedis(t).Addr
-	password := filepath.Join(t.TempDir(), "password")
-	kit.Check(t, os.WriteFile(password, []byte(peers.Alice.Password), 0o600))
+	password := kit.TempFile(t, "password", peers.Alice.Password)
 	cache := fmt.Sprintf("  - {name: cache, protocol: redis, upstream: %q, connectors: {env: prod}, allow: 'true', "+
 		"accounts: [{name: default, allow: 'true', password_file: %q}]}\n", redis, password)
 

@@ -85,8 +85,8 @@ func TestStoredStatementAndDrill(t *testing.T) {
 		// A statement expires after an hour, so the copy gets a new end.
 		file := kit.Must(filepath.Glob(filepath.Join(sample, "state", "statements", "*.json")))(t)[0]
 		until := fmt.Sprintf(`"until":%q`, time.Now().Add(time.Hour).Format(time.RFC3339))
-		renewed := regexp.MustCompile(`"until":"[^"]+"`).ReplaceAllString(readText(t, file), until)
-		kit.Check(t, os.WriteFile(file, []byte(renewed), 0o600))
+		renewed := regexp.MustCompile(`"until":"[^"]+"`).ReplaceAllString(kit.ReadFile(t, file), until)
+		kit.WriteFile(t, file, renewed)
 
 		a := harness.Start(t, harness.Config{Services: serviceYAML("other", "127.0.0.1:9")})
 		restartWithState(t, a, sample)
@@ -109,10 +109,10 @@ func TestUpgradeInPlaceWithAStatementADeadlineAndADrill(t *testing.T) {
 
 		// This end is near enough for the release to give it to the kernel.
 		first := time.Now().Add(85 * time.Second).Format(time.RFC3339)
-		reconfigure(t, s.Agent, never, first)
+		s.Reconfigure(t, never, first)
 		_, files := s.CreateSession(t, subject, time.Hour)
 		office := kit.Must(handshake(t, kit.Must(net.Dial("tcp", s.Gateway))(t), files.TLS(t, "office")))(t)
-		other := kit.Must(s.connect(t, files))(t)
+		other := s.Connect(t, files, "echo")
 
 		replace(harness.Binary(t))
 		s.MustCurfew(t, "upgrade")
@@ -123,7 +123,7 @@ func TestUpgradeInPlaceWithAStatementADeadlineAndADrill(t *testing.T) {
 
 		// The new process moves the deadline of the old one's sockets.
 		closing := time.Now().Add(time.Second)
-		reconfigure(t, s.Agent, first, closing.Format(time.RFC3339Nano))
+		s.Reconfigure(t, first, closing.Format(time.RFC3339Nano))
 		err := probe.MustEnd(t, office)
 		kit.Check(t, contains(fmt.Sprint(err), "access denied"))
 		if early := time.Until(closing); early > time.Millisecond {

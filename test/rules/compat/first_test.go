@@ -31,8 +31,8 @@ func TestStateAtTheOldDefaultPlace(t *testing.T) {
 	for range 2 {
 		kit.Check(t, os.Chmod(old, 0o700)) // as the unit of that release does
 		restart(t, s.Agent, harness.Binary(t))
-		kit.Must(s.connect(t, d.Credentials(t)))(t).Close()
-		if _, err := s.connect(t, killed); !probe.IsEnd(t, err) {
+		s.Connect(t, d.Credentials(t), "echo").Close()
+		if _, err := s.TryConnect(t, killed, "echo"); !probe.IsEnd(t, err) {
 			t.Error("a killed session is back")
 		}
 		s.Stop(t)
@@ -50,7 +50,7 @@ func TestFirstCertificateDoesNotComeBack(t *testing.T) {
 	restart(t, s.Agent, releases[1].program(t))
 	_, files := s.CreateSession(t, subject, time.Hour)
 	restart(t, s.Agent, harness.Binary(t))
-	kit.Must(s.connect(t, files))(t)
+	s.Connect(t, files, "echo")
 }
 
 // The stored sample needs no git history.
@@ -65,14 +65,14 @@ func TestFirstCertificateStaysUntilItIsDeleted(t *testing.T) {
 	s.Run(t)
 	_, files := s.CreateSession(t, subject, time.Hour)
 	files.CA = filepath.Join(s.State(), "agent-cert.pem")
-	kit.Must(s.connect(t, files))(t)
+	s.Connect(t, files, "echo")
 	kit.Check(t, contains(fmt.Sprint(kit.Must(s.Control.Status(t.Context()))(t).Problems), "not valid for renamed.localhost"))
 
 	kit.Check(t, os.Remove(filepath.Join(s.State(), "agent-key.pem")))
 	restart(t, s.Agent, s.Program)
-	if _, err := s.connect(t, files); !errors.As(err, new(x509.UnknownAuthorityError)) {
+	if _, err := s.TryConnect(t, files, "echo"); !errors.As(err, new(x509.UnknownAuthorityError)) {
 		t.Errorf("the gateway has the old certificate: %v", err)
 	}
 	_, files = s.CreateSession(t, subject, time.Hour)
-	kit.Must(s.connect(t, files))(t)
+	s.Connect(t, files, "echo")
 }

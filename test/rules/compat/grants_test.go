@@ -32,10 +32,10 @@ func TestUpgradeDoubtsEarlierAddressesFromEntra(t *testing.T) {
 		for _, trusts := range []bool{false, true} {
 			program, replace := installed(t, r.program(t))
 			s := startSite(t, harness.Config{Program: program, Extra: "grants: [{name: prod, max: 1h}]\n"})
-			reconfigure(t, s.Agent, "client_id:", fmt.Sprintf("profile: entra, trust_unverified_email: %t, client_id:", trusts))
+			s.Reconfigure(t, "client_id:", fmt.Sprintf("profile: entra, trust_unverified_email: %t, client_id:", trusts))
 			d := newDesk(t, r.program(t), s)
 			d.login(t)
-			conn := kit.Must(s.connect(t, d.Credentials(t)))(t)
+			conn := s.Connect(t, d.Credentials(t), "echo")
 
 			replace(harness.Binary(t))
 			s.MustCurfew(t, "upgrade")

@@ -24,7 +24,7 @@ func TestUpgradeEndsASessionThatIsTooLarge(t *testing.T) {
 			args = append(args, "--group", fmt.Sprintf("%02048d", i))
 		}
 		s, files := c.Nodes[0].CreateSession(t, subject, time.Hour, args...)
-		conn := kit.Must(connectAt(t, c.Nodes[0], files))(t)
+		conn := c.Nodes[0].Echo(t, files)
 
 		replace(harness.Binary(t))
 		c.Nodes[0].MustCurfew(t, "upgrade")

@@ -34,13 +34,13 @@ func TestUpgradeInPlaceCutsNothing(t *testing.T) {
 		s := startSite(t, harness.Config{Program: program})
 		working, waiting := newDesk(t, r.program(t), s), newDesk(t, r.program(t), s)
 		working.login(t)
-		conns := []net.Conn{kit.Must(s.connect(t, working.Credentials(t)))(t), working.localPort(t, "connect", "echo")}
+		conns := []net.Conn{s.Connect(t, working.Credentials(t), "echo"), working.localPort(t, "connect", "echo")}
 		s.MustCurfew(t, "lock", "--subject", "mallory", "--reason", "has left")
 		finishSignIn := waiting.beginSignIn(t, "login", s.Gateway, "--accept-new")
 		locks := s.MustCurfew(t, "locks", "-o", "json").Stdout
 
 		replace(harness.Binary(t))
-		s.MustCurfew(t, "upgrade", "--run", filepath.Join(s.Dir, "run"))
+		s.Upgrade(t)
 		status := kit.Must(s.Control.Status(t.Context()))(t)
 		if status.Version == r.String() || len(status.OldProcesses) != 1 || status.Connections != len(conns) {
 			t.Fatalf("after the upgrade: %+v", status)
@@ -52,7 +52,7 @@ func TestUpgradeInPlaceCutsNothing(t *testing.T) {
 		create := s.Curfew(t, "sessions", "create", "--subject", "mallory", "--out", t.TempDir())
 		kit.Check(t, contains(create.Stderr, "a lock applies"))
 		finishSignIn()
-		conns = append(conns, kit.Must(s.connect(t, waiting.Credentials(t)))(t))
+		conns = append(conns, s.Connect(t, waiting.Credentials(t), "echo"))
 
 		oldest := kit.Must(s.Control.Connections(t.Context(), control.ConnectionFilter{}))(t)[0]
 		s.Program = harness.Binary(t)
@@ -121,12 +121,12 @@ func TestRollingUpgradeInPlace(t *testing.T) {
 		_, files := c.Nodes[0].CreateSession(t, subject, time.Hour)
 		var conns []net.Conn
 		for _, n := range c.Nodes {
-			conns = append(conns, kit.Must(connectAt(t, n, files))(t))
+			conns = append(conns, n.Echo(t, files))
 		}
 
 		for i, n := range c.Nodes {
 			replace[i](harness.Binary(t))
-			n.MustCurfew(t, "upgrade", "--run", filepath.Join(n.Dir, "run"))
+			n.Upgrade(t)
 			c.WaitJoined(t, c.Nodes...)
 			awaitVersion(t, c, n)
 			if list := complaints(t, c); len(list) > 0 {

@@ -56,7 +56,7 @@ func TestNewerFormatsAreRefusedUntouched(t *testing.T) {
 	s := startSite(t, harness.Config{})
 	d, _ := s.use(t, releases[len(releases)-1])
 	s.Stop(t)
-	agent, run, audit := []string{"agent", "--config", s.ConfigPath()}, s.Dir+"/run", s.Dir+"/audit"
+	agent, run, audit := []string{"agent", "--config", s.ConfigPath()}, s.RunDir(), s.Dir+"/audit"
 	for file, commands := range map[string][][]string{
 		s.State() + "/state.version":           {agent},
 		s.State() + "/cluster/cluster.version": {agent},

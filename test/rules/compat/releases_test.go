@@ -108,3 +108,5 @@ func must[T any](value T, err error) func(*testing.T) T {
 		return value
 	}
 }
+
+func reconfigure(t *testing.T, a *harness.Agent, old, text string) { a.Reconfigure(t, old, text) }

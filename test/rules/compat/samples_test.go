@@ -73,7 +73,7 @@ func (r release) record(t *testing.T) {
 	member.CreateSession(t, "at-the-member", time.Hour)
 	authority.MustCurfew(t, "cluster", "remove", removed.Name)
 	dirs := map[string]string{"single": single.State(), "authority": authority.State(), "member": member.State(),
-		"run": filepath.Join(authority.Dir, "run"), "client": d.home()}
+		"run": authority.RunDir(), "client": d.home()}
 	if r != first {
 		d.localPort(t, "up", "--foreground")
 		d.run(t, 0, "down")

@@ -6,8 +6,6 @@ package compat
 
 import (
 	"fmt"
-	"os"
-	"path/filepath"
 	"testing"
 
 	"github.com/curfew-proxy/curfew/test/kit"
@@ -18,8 +16,7 @@ const scimSecret = "0123456789abcdef0123456789abcdef"
 
 // scimYAML configures the SCIM client "hr", for users who sign in with an issuer's tokens.
 func scimYAML(t *testing.T, issuer *harness.Issuer) string {
-	secret := filepath.Join(t.TempDir(), "secret")
-	kit.Check(t, os.WriteFile(secret, []byte(scimSecret), 0o600))
+	secret := kit.TempFile(t, "secret", scimSecret)
 
 	return issuer.YAML() +
 		fmt.Sprintf("scim: [{name: hr, issuer: %q, token_file: %q, user_name: subject}]", issuer.URL, secret)

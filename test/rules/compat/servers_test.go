@@ -5,7 +5,6 @@ package compat
 import (
 	"fmt"
 	"net"
-	"os"
 	"regexp"
 	"strings"
 	"testing"
@@ -61,7 +60,7 @@ func TestUserOfStagingNeverReachesProduction(t *testing.T) {
 		d := newDesk(t, now, staging)
 		d.login(t)
 		moved := d.listen(t, "moved")
-		reconfigure(t, production, atStaging, atProduction)
+		production.Reconfigure(t, atStaging, atProduction)
 
 		staging.MustCurfew(t, "drain")
 		hears(t, moved(), "staging")
@@ -72,9 +71,9 @@ func TestUserOfStagingNeverReachesProduction(t *testing.T) {
 		}
 
 		// The sessions would end a few seconds after the last node with their provider has gone.
-		_, providers, _ := strings.Cut(readText(t, staging.ConfigPath()), "\nproviders:")
+		_, providers, _ := strings.Cut(kit.ReadFile(t, staging.ConfigPath()), "\nproviders:")
 		providers, _, _ = strings.Cut(providers, "\n")
-		reconfigure(t, production, "\nservices:", "\nproviders:"+providers+"\nservices:")
+		production.Reconfigure(t, "\nservices:", "\nproviders:"+providers+"\nservices:")
 
 		staging.MustCurfew(t, "cluster", "promote", production.Name)
 		staging.Stop(t)
@@ -112,14 +111,6 @@ func TestUpgradeNamesServicesWithDifferentUpstreams(t *testing.T) {
 	})
 }
 
-// reconfigure replaces a text in the configuration of a node.
-func reconfigure(t *testing.T, node *harness.Agent, from, to string) {
-	t.Helper()
-	config := strings.Replace(readText(t, node.ConfigPath()), from, to, 1)
-	kit.Check(t, os.WriteFile(node.ConfigPath(), []byte(config), 0o600))
-	node.MustCurfew(t, "reload")
-}
-
 func TestTunnelStaysWithStagingWhenAReplicaChanges(t *testing.T) {
 	kit.Long(t)
 	t.Parallel()
@@ -139,14 +130,14 @@ func TestTunnelStaysWithStagingWhenAReplicaChanges(t *testing.T) {
 	d := newDesk(t, now, gateway)
 	d.login(t)
 	db := d.listen(t, "db")
-	reconfigure(t, first, atStaging, greeter(t, "production"))
+	first.Reconfigure(t, atStaging, greeter(t, "production"))
 	hears(t, db(), "staging")
 	kit.Check(t, contains(d.run(t, 0, "connect", "--stdio", "db").Stdout, "staging"))
 
 	// A change at the last node of a server costs no connection.
-	reconfigure(t, second, atStaging, greeter(t, "moved"))
+	second.Reconfigure(t, atStaging, greeter(t, "moved"))
 	hears(t, db(), "moved")
-	reconfigure(t, second, "name: db,", "name: db, replica_group: staging,")
+	second.Reconfigure(t, "name: db,", "name: db, replica_group: staging,")
 	hears(t, db(), "moved")
 }
 
@@ -166,7 +157,7 @@ func TestUserChoosesWhenStagingGetsOrLosesItsService(t *testing.T) {
 	db := d.listen(t, "db")
 	hears(t, db(), "production")
 
-	reconfigure(t, staging.Agent, "name: spare,", "name: db,")
+	staging.Reconfigure(t, "name: spare,", "name: db,")
 	refusal := d.run(t, 1, connect...).Stderr
 	for _, want := range []string{"db." + staging.Name, "db." + production.Name, remedy} {
 		kit.Check(t, contains(refusal, want))
@@ -178,7 +169,7 @@ func TestUserChoosesWhenStagingGetsOrLosesItsService(t *testing.T) {
 	kit.Check(t, contains(d.run(t, 0, connect...).Stdout, "staging"))
 
 	up, port := d.start(t, `\bdb is at (127\.0\.0\.1:\d+)\D`, "up", "--foreground")
-	reconfigure(t, staging.Agent, "name: db,", "name: spare,")
+	staging.Reconfigure(t, "name: db,", "name: spare,")
 	hears(t, kit.Must(net.Dial("tcp", port))(t), "")
 	for _, want := range []string{"no longer offered by " + staging.Name, remedy} {
 		harness.Eventually(t, "the reason", func() error { return contains(up.Output(), want) })

@@ -89,12 +89,6 @@ func (s *site) logOutAtProvider(t *testing.T, user string) {
 	}
 }
 
-// connect opens a connection as psql would, with the files of a session.
-func (s *site) connect(t *testing.T, files harness.Credentials) (net.Conn, error) {
-	t.Helper()
-	return handshake(t, kit.Must(net.Dial("tcp", s.Gateway))(t), files.TLS(t, "echo"))
-}
-
 func handshake(t *testing.T, tcp net.Conn, config *tls.Config) (net.Conn, error) {
 	t.Cleanup(func() { tcp.Close() })
 	conn := tls.Client(tcp, config)

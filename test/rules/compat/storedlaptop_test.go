@@ -4,7 +4,6 @@ package compat
 
 import (
 	"fmt"
-	"os"
 	"os/exec"
 	"path/filepath"
 	"slices"
@@ -20,7 +19,7 @@ import (
 func useKubernetesAndSSH(t *testing.T, program string) string {
 	dir := t.TempDir()
 	token := filepath.Join(dir, "kube.token")
-	kit.Check(t, os.WriteFile(token, []byte("sample"), 0o600))
+	kit.WriteFile(t, token, "sample")
 	authority := filepath.Join(dir, "shell.authority")
 	kit.Check(t, exec.Command(program, "authority", "create", authority).Run())
 
@@ -53,7 +52,7 @@ func TestStoredKubeconfigKeepsItsPlace(t *testing.T) {
 	each(t, sinceSeventh, func(t *testing.T, r release) {
 		kubeconfigIn := func(home string) any {
 			user := openClient(t, home)
-			text := readText(t, user.Store.Path("kubeconfig-kube"))
+			text := kit.ReadFile(t, user.Store.Path("kubeconfig-kube"))
 			return decode(t, []byte(strings.ReplaceAll(text, user.Named().Label(), "AGENT")))
 		}
 		stored := kubeconfigIn(filepath.Join(r.sample(t), "laptop"))

@@ -25,7 +25,7 @@ func (s *site) use(t *testing.T, r release) (*desk, harness.Credentials) {
 	d.login(t)
 	d.signIn(t, append(r.extend(), "--bind-address")...)
 	_, killed := s.CreateSession(t, "batch/7", time.Hour)
-	kit.Must(s.connect(t, killed))(t)
+	s.Connect(t, killed, "echo")
 	s.MustCurfew(t, "kill", "--subject", "batch/7", "--reason", `laptop "stolen"`)
 	s.logOutAtProvider(t, "left-the-company")
 	return d, killed
@@ -54,10 +54,10 @@ func TestUpgradeOfASingleAgent(t *testing.T) {
 			restart(t, s.Agent, harness.Binary(t))
 		}
 		keeps(t, "sessions", decode(t, []byte(before)), decode(t, []byte(s.MustCurfew(t, list...).Stdout)), moving...)
-		if _, err := s.connect(t, killed); !probe.IsEnd(t, err) {
+		if _, err := s.TryConnect(t, killed, "echo"); !probe.IsEnd(t, err) {
 			t.Error("a killed session is back")
 		}
-		conn := kit.Must(s.connect(t, d.Credentials(t)))(t)
+		conn := s.Connect(t, d.Credentials(t), "echo")
 		d.run(t, 0, "status") // the old client still trusts the gateway
 		d.Program = harness.Binary(t)
 		tunnel := d.localPort(t, "connect", "echo")
@@ -98,7 +98,7 @@ func workingDay(t *testing.T, r release, client, agent string) {
 	d.run(t, 1, "connect", "echo")
 	d.run(t, 2, "kill")
 	d.login(t)
-	conns := []net.Conn{d.localPort(t, "connect", "echo"), kit.Must(s.connect(t, d.Credentials(t)))(t)}
+	conns := []net.Conn{d.localPort(t, "connect", "echo"), s.Connect(t, d.Credentials(t), "echo")}
 	conns = append(conns, d.localPort(t, "up", "--foreground"))
 	d.signIn(t, r.extend()...)
 	for _, conn := range conns {
@@ -115,7 +115,7 @@ func workingDay(t *testing.T, r release, client, agent string) {
 
 	d = newDesk(t, client, s)
 	d.login(t)
-	conn := kit.Must(s.connect(t, d.Credentials(t)))(t)
+	conn := s.Connect(t, d.Credentials(t), "echo")
 	d.run(t, 0, "logout")
 	probe.MustBeCut(t, conn)
 }
@@ -127,12 +127,12 @@ func TestCommandsOnTheHostOfAnOldAgent(t *testing.T) {
 		s := startSite(t, harness.Config{Program: r.program(t)})
 		s.Program = harness.Binary(t)
 		_, files := s.CreateSession(t, subject, time.Hour)
-		conn := kit.Must(s.connect(t, files))(t)
-		run := filepath.Join(s.Dir, "run")
+		conn := s.Connect(t, files, "echo")
+		run := s.RunDir()
 		s.MustCurfew(t, "reload", "--run", run)
 		s.MustCurfew(t, "kill", "--local", "--run", run, "--subject", subject)
 		probe.MustBeCut(t, conn)
-		if _, err := s.connect(t, files); !probe.IsEnd(t, err) {
+		if _, err := s.TryConnect(t, files, "echo"); !probe.IsEnd(t, err) {
 			t.Error("the killed session can connect")
 		}
 	})

@@ -28,8 +28,8 @@ func TestDrainAndUndo(t *testing.T) {
 	if out := a.MustCurfew(t, "drain").Stdout; !strings.Contains(out, "1 connection left") || !strings.Contains(out, "alice") {
 		t.Errorf("drain prints:\n%s", out)
 	}
-	await(t, "503 draining", readiness(t, a.Gateway))
-	await(t, "503 draining", readiness(t, metrics))
+	harness.WaitText(t, "503 draining", readiness(t, a.Gateway))
+	harness.WaitText(t, "503 draining", readiness(t, metrics))
 	if r := a.Curfew(t, "status"); r.Code != 1 || !strings.Contains(r.Stdout, "DRAINING") {
 		t.Errorf("status: %+v", r)
 	}
@@ -47,8 +47,8 @@ func TestDrainAndUndo(t *testing.T) {
 		t.Errorf("%+v, %v", r, err)
 	}
 	a.MustCurfew(t, "drain", "--undo")
-	await(t, "200 ready", readiness(t, a.Gateway))
-	await(t, "no longer drains", trail(t, a))
+	harness.WaitText(t, "200 ready", readiness(t, a.Gateway))
+	harness.WaitText(t, "no longer drains", trail(t, a))
 	if n := strings.Count(trail(t, a)(), a.Name+" drains"); n != 1 {
 		t.Errorf("%d records of one drain", n)
 	}
@@ -61,9 +61,9 @@ func TestDrainWaits(t *testing.T) {
 	c := mustConnect(t, officeIP, addr, creds)
 	wait := func(event func(), want string, code int) {
 		p := peers.Start(t, a.Operator().Command(t, "drain", "--wait"))
-		await(t, "waiting for 1 connection", p.Output)
+		harness.WaitText(t, "waiting for 1 connection", p.Output)
 		event()
-		await(t, want, p.Output)
+		harness.WaitText(t, want, p.Output)
 		if <-p.Exited(); p.ProcessState.ExitCode() != code {
 			t.Errorf("%v:\n%s", p.ProcessState, p.Output())
 		}
@@ -78,7 +78,7 @@ func TestStoppingAgentServesUntilTheLastConnection(t *testing.T) {
 	_, creds := a.CreateSession(t, "alice", time.Hour)
 	old := mustConnect(t, officeIP, addr, creds)
 	harness.Signal(t, a.EnforcerPID(), syscall.SIGTERM)
-	await(t, "503 draining", readiness(t, a.Gateway))
+	harness.WaitText(t, "503 draining", readiness(t, a.Gateway))
 	late := mustConnect(t, officeIP, addr, creds)
 	if r := a.Curfew(t, "drain", "--undo"); r.Code != 1 || !strings.Contains(r.Stderr, "stopping") {
 		t.Errorf("undo: %+v", r)

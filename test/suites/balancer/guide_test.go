@@ -25,21 +25,21 @@ func TestFileOfTheGuide(t *testing.T) {
 	config, _, _ = strings.Cut(config, "```")
 	file := filepath.Join(t.TempDir(), "haproxy.cfg")
 	config = "global\n maxconn 200\n" + strings.ReplaceAll(config, "10.0.0.", "127.0.1.")
-	kit.Check(t, os.WriteFile(file, []byte(config), 0o600))
+	kit.WriteFile(t, file, config)
 	a := harness.Start(t, harness.Config{Gateway: "127.0.1.11:8443", Extra: "trusted_proxies: [127.0.0.1]",
 		Services: service("echo", "127.0.1.11:5432", peers.StartEcho(t), office)})
 	_, creds := a.CreateSession(t, "alice", time.Hour)
 	lb := peers.Start(t, exec.Command(peers.Find(t, "haproxy", "/usr/sbin/haproxy"), "-db", "-f", file))
-	await(t, "db/node2 is DOWN", lb.Output)
-	await(t, "db/node3 is DOWN", lb.Output)
+	harness.WaitText(t, "db/node2 is DOWN", lb.Output)
+	harness.WaitText(t, "db/node3 is DOWN", lb.Output)
 	mustConnect(t, officeIP, "127.0.1.5:8443", creds)
 	c := mustConnect(t, officeIP, "127.0.1.5:5432", creds)
 
 	a.MustCurfew(t, "drain")
-	await(t, "db/node1 is DOWN", lb.Output)
+	harness.WaitText(t, "db/node1 is DOWN", lb.Output)
 	if err := probe.Echo(c); err != nil {
 		t.Error(err)
 	}
 	a.MustCurfew(t, "drain", "--undo")
-	await(t, "db/node1 is UP", lb.Output)
+	harness.WaitText(t, "db/node1 is UP", lb.Output)
 }

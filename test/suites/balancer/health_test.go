@@ -62,8 +62,8 @@ func TestChecksPassAndLeaveNoTrace(t *testing.T) {
 		Services: service("echo", echo, up, "plain_listen: ['"+plain+"'], "+office) +
 			service("pg", pg, up, "protocol: postgres, "+office) + service("my", my, peers.MariaDB(t), "protocol: mysql, "+office) +
 			service("wiki", web, up, "protocol: http, host: wiki.test, "+office)})
-	await(t, "serving", a.Log)
-	await(t, "proxy is ready", a.Log)
+	harness.WaitText(t, "serving", a.Log)
+	harness.WaitText(t, "proxy is ready", a.Log)
 	log, records := a.Log(), trail(t, a)()
 	sections, n := checkSections([]string{a.Gateway, echo, plain, pg, my, web, metrics}, []string{a.Gateway, echo, pg, web},
 		a.Gateway, metrics)
@@ -73,12 +73,12 @@ func TestChecksPassAndLeaveNoTrace(t *testing.T) {
 	}
 	for range 6 {
 		stats := haproxy(t, sections)
-		await(t, fmt.Sprint(n, " pass"), func() string {
+		harness.WaitText(t, fmt.Sprint(n, " pass"), func() string {
 			csv := get(t, "127.0.0.1", strings.Split(stats, "/")[2], stats, nil)
 			return fmt.Sprint(len(regexp.MustCompile(`,node,.*L[467]OK,`).FindAllString(csv, -1)), " pass\n", csv)
 		})
 	}
-	await(t, "true", func() string { return fmt.Sprint(checksSeen(t, a) > 3*n) })
+	harness.WaitText(t, "true", func() string { return fmt.Sprint(checksSeen(t, a) > 3*n) })
 	if more := strings.TrimPrefix(a.Log(), log); more != "" {
 		t.Errorf("the log has:\n%s", more)
 	}
@@ -91,8 +91,8 @@ func TestChecksPassAndLeaveNoTrace(t *testing.T) {
 	if _, err := connect(t, outsideIP, echo, creds); !probe.IsEnd(t, err) {
 		t.Error("a client outside of the office gets in")
 	}
-	await(t, "connection refused", a.Log)
-	await(t, outsideIP, trail(t, a))
+	harness.WaitText(t, "connection refused", a.Log)
+	harness.WaitText(t, outsideIP, trail(t, a))
 }
 
 func TestProbesWithAnyHostAndVersion(t *testing.T) {
@@ -121,16 +121,16 @@ func TestNodesThatAreBehindOrRemovedAreNotReady(t *testing.T) {
 		}
 	}
 	first, behind, removed := c.Nodes[0], c.Nodes[1], c.Nodes[2]
-	await(t, "200 ready", answer(removed, "/readyz"))
+	harness.WaitText(t, "200 ready", answer(removed, "/readyz"))
 	first.MustCurfew(t, "cluster", "remove", removed.Name)
-	await(t, "503 removed", answer(removed, "/readyz"))
+	harness.WaitText(t, "503 removed", answer(removed, "/readyz"))
 
 	behind.Stop(t)
 	first.Stop(t)
 	behind.Launch(t)
-	await(t, "msg=serving", behind.Log)
-	await(t, "503 catching up", answer(behind, "/readyz"))
-	await(t, "200 ok", answer(behind, "/healthz"))
+	harness.WaitText(t, "msg=serving", behind.Log)
+	harness.WaitText(t, "503 catching up", answer(behind, "/readyz"))
+	harness.WaitText(t, "200 ok", answer(behind, "/healthz"))
 	first.Launch(t)
-	await(t, "200 ready", answer(behind, "/readyz"))
+	harness.WaitText(t, "200 ready", answer(behind, "/readyz"))
 }

@@ -10,7 +10,6 @@ import (
 	"io"
 	"net"
 	"net/http"
-	"os"
 	"os/exec"
 	"path/filepath"
 	"strings"
@@ -55,7 +54,7 @@ func haproxy(t *testing.T, sections string) (statsURL string) {
 	config := "global\n maxconn 200\n nbthread 1\n max-spread-checks 500ms\ndefaults\n mode tcp\n source " + balancerIP +
 		"\n timeout connect 30s\n timeout check 30s\n timeout client 1h\n timeout server 1h\n" + sections +
 		"listen stats\n mode http\n bind " + stats + "\n stats uri /\n"
-	kit.Check(t, os.WriteFile(file, []byte(config), 0o600))
+	kit.WriteFile(t, file, config)
 	peers.Start(t, exec.Command(peers.Find(t, "haproxy", "/usr/sbin/haproxy"), "-db", "-f", file)).WaitDial(t, stats)
 	return "http://" + stats + "/;csv"
 }
@@ -126,17 +125,6 @@ func get(t *testing.T, from, to, url string, config *tls.Config) string {
 	defer resp.Body.Close()
 	body, _ := io.ReadAll(resp.Body) // a part fails the comparison
 	return strings.TrimSpace(fmt.Sprint(resp.StatusCode, " ", string(body)))
-}
-
-// await waits until a text contains want.
-func await(t *testing.T, want string, text func() string) {
-	t.Helper()
-	harness.Eventually(t, want, func() error {
-		if have := text(); !strings.Contains(have, want) {
-			return fmt.Errorf("have: %s", have)
-		}
-		return nil
-	})
 }
 
 func trail(t *testing.T, a *harness.Agent) func() string {

@@ -37,7 +37,7 @@ func TestPolicyAndListsSeeTheClient(t *testing.T) {
 				list[0].Client.Tuple.Remote.Addr().String() != balancerIP {
 				t.Errorf("%s from %s: %+v, %v", options, client, list, err)
 			}
-			await(t, client, trail(t, a))
+			harness.WaitText(t, client, trail(t, a))
 			if _, err := connect(t, outsideIP, lb, creds); !probe.IsEnd(t, err) {
 				t.Errorf("%s: a client outside of the office gets in", options)
 			}
@@ -55,7 +55,7 @@ func TestEndsReachTheSocketOfTheBalancer(t *testing.T) {
 		},
 		"local kill with a stopped proxy": func(t *testing.T, a *harness.Agent, addr string) {
 			harness.Signal(t, a.ProxyPID(t), syscall.SIGSTOP)
-			a.MustCurfew(t, "kill", "--local", "--run", a.Dir+"/run", "--subject", "alice")
+			a.MustCurfew(t, "kill", "--local", "--run", a.RunDir(), "--subject", "alice")
 
 			// Do not wait: the replacement of the stopped process would end the connection, too.
 			left, err := exec.Command("ss", "-Htn", "state", "established", "src", addr).Output()
@@ -96,11 +96,11 @@ func TestHeadersOfOthersAreRefusedUntilAReload(t *testing.T) {
 	if got, _ := probe.ReadToEnd(t, refused); strings.Contains(string(got), "200 OK") {
 		t.Errorf("metrics: %s", got)
 	}
-	await(t, "5 lines", func() string { return fmt.Sprint(strings.Count(a.Log(), "not in trusted_proxies"), " lines") })
+	harness.WaitText(t, "5 lines", func() string { return fmt.Sprint(strings.Count(a.Log(), "not in trusted_proxies"), " lines") })
 
 	c.Extra += trust
 	a.Configure(t, c)
-	a.MustCurfew(t, "reload", "--run", a.Dir+"/run")
+	a.Reload(t)
 	for _, lb := range lbs {
 		mustConnect(t, officeIP, lb, creds)
 	}
@@ -142,7 +142,7 @@ func TestWebAndAPISeeTheClient(t *testing.T) {
 			}
 		}
 	}
-	await(t, "reason=no-proxy-header", a.Log)
+	harness.WaitText(t, "reason=no-proxy-header", a.Log)
 }
 
 // The upstream speaks first, so the client sends nothing behind the header.
@@ -167,7 +167,7 @@ func TestBoundAddressAndOutgoingHeader(t *testing.T) {
 	if got, _ := probe.ReadToEnd(t, dial(t, outsideIP, lb)); len(got) > 0 {
 		t.Errorf("another client of the balancer reads %q", got)
 	}
-	await(t, "reason=address-not-bound", a.Log)
+	harness.WaitText(t, "reason=address-not-bound", a.Log)
 }
 
 func TestDatabasesStartTheirOwnTLS(t *testing.T) {

@@ -9,7 +9,6 @@ import (
 	"crypto/tls"
 	"fmt"
 	"net"
-	"path/filepath"
 	"strings"
 	"testing"
 
@@ -64,7 +63,7 @@ func (m *member) change(t *testing.T, old, text string) {
 	m.config.Extra = strings.Replace(m.config.Extra, old, text, 1)
 	m.config.Services = strings.Replace(m.config.Services, old, text, 1)
 	m.Configure(t, m.config)
-	m.MustCurfew(t, "reload", "--run", filepath.Join(m.Dir, "run"))
+	m.Reload(t)
 }
 
 // shows waits until the output of a command has a text.

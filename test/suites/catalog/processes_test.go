@@ -37,7 +37,7 @@ func TestKillNamesTheSSHServicesWhoseProcessesGoOn(t *testing.T) {
 	names(b, "--dry-run", "processes started through box;")
 	names(a, wait, "processes started through box;")
 	names(a, wait, "processes started through box;") // she has no session now
-	names(b, "--local --run "+b.Dir+"/run", "untracked SSH hosts")
+	names(b, "--local --run "+b.RunDir(), "untracked SSH hosts")
 
 	// After a restart, b cannot know what her first session has used.
 	b.Stop(t)

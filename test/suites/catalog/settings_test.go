@@ -49,19 +49,12 @@ func TestDifferentSettingsAreReported(t *testing.T) {
 	})
 }
 
-func signIn(t *testing.T, d *sso.Deployment) harness.Credentials {
-	t.Helper()
-	alice := sso.NewUser(t, d.Agent, "alice")
-	alice.MustLogin(t)
-	return alice.Credentials(t)
-}
-
 func TestOnlyTheNodeOfASignInSetsItsLimits(t *testing.T) {
 	t.Parallel()
 	d := sso.Deploy(t, echo(t), "", clusterYAML(t))
 	provider := sso.ProviderYAML(t, d.Provider.Issuer, ", revalidate: {every: 1s, grace: 1s}", "")
 	host := join(t, d.Agent, echo(t), provider)
-	conn := mustTunnel(t, host.Agent, signIn(t, d), "echo")
+	conn := mustTunnel(t, host.Agent, sso.SignedIn(t, d.Agent, "alice").Credentials(t), "echo")
 
 	clock, _ := host.CreateSession(t, "clock", 5*time.Second) // it outlasts the host's limit
 	harness.Eventually(t, "the end of the short session", func() error {
@@ -86,7 +79,7 @@ func TestHostEndsTheSessionsOfALostGateway(t *testing.T) {
 	t.Run("by the gateway's revalidate", func(t *testing.T) {
 		d := sso.Deploy(t, echo(t), ", revalidate: {every: 1s, grace: 5s}", clusterYAML(t))
 		host := join(t, d.Agent, echo(t), "")
-		conn := mustTunnel(t, host.Agent, signIn(t, d), "echo")
+		conn := mustTunnel(t, host.Agent, sso.SignedIn(t, d.Agent, "alice").Credentials(t), "echo")
 		d.Agent.Stop(t)
 		shows(t, host.Agent, "no node has asked the provider", "sessions", "list", "--all", "-o", "json")
 		probe.MustEnd(t, conn)
@@ -94,7 +87,7 @@ func TestHostEndsTheSessionsOfALostGateway(t *testing.T) {
 	t.Run("when no member has the provider", func(t *testing.T) {
 		d := sso.Deploy(t, echo(t), "", clusterYAML(t))
 		host := join(t, d.Agent, echo(t), "")
-		conn := mustTunnel(t, host.Agent, signIn(t, d), "echo")
+		conn := mustTunnel(t, host.Agent, sso.SignedIn(t, d.Agent, "alice").Credentials(t), "echo")
 		d.Agent.MustCurfew(t, "cluster", "promote", host.Name)
 		d.Agent.Stop(t)
 		host.MustCurfew(t, "cluster", "remove", d.Agent.Name)

@@ -39,7 +39,7 @@ func startPebble(t *testing.T) *pebble {
 	management := free()
 	config := fmt.Sprintf(`{"pebble": {"listenAddress": %q, "managementListenAddress": %q, "httpPort": 80,
 		"certificate": "tls.crt", "privateKey": "tls.key"}}`, p.address, management)
-	kit.Check(t, os.WriteFile(filepath.Join(p.dir, "pebble.json"), []byte(config), 0o600))
+	kit.WriteFile(t, filepath.Join(p.dir, "pebble.json"), config)
 	cmd := exec.Command(peers.Find(t, "pebble"), "-config", "pebble.json", "-dnsserver", dns)
 	cmd.Dir = p.dir
 	cmd.Env = []string{"PEBBLE_VA_NOSLEEP=1", "PEBBLE_WFE_NONCEREJECT=0", "PEBBLE_AUTHZREUSE=0"}
@@ -88,7 +88,7 @@ func TestCertbotRecipe(t *testing.T) {
 	config.Extra = tls
 	agent.Configure(t, config)
 
-	dryRun := agent.MustCurfew(t, "reload", "--dry-run", "--run", agent.Dir+"/run")
+	dryRun := agent.MustCurfew(t, "reload", "--dry-run", "--run", agent.RunDir())
 	_, shown, _ := strings.Cut(block("console"), "\n")
 	if got := dryRun.Stderr + dryRun.Stdout; !kit.IsShown(shown, got, regexp.MustCompile(`^$`)) {
 		t.Errorf("the guide shows another dry run than:\n%s", got)

@@ -11,7 +11,6 @@ import (
 	"net/http/httptest"
 	"net/http/httputil"
 	"net/url"
-	"os"
 	"os/exec"
 	"path/filepath"
 	"regexp"
@@ -69,7 +68,7 @@ func startRegistry(t *testing.T) string {
 	addr := fmt.Sprintf("127.0.0.1:%d", peers.FreePort(t))
 	file := filepath.Join(t.TempDir(), "registry.yml")
 	config := fmt.Sprintf("{version: 0.1, storage: {inmemory: {}}, http: {addr: %q}}", addr)
-	kit.Check(t, os.WriteFile(file, []byte(config), 0o600))
+	kit.WriteFile(t, file, config)
 
 	peers.Start(t, exec.Command(peers.Find(t, "docker-registry"), "serve", file)).WaitDial(t, addr)
 	return addr

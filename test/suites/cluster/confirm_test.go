@@ -8,7 +8,6 @@ import (
 	"fmt"
 	"net"
 	"net/http"
-	"os"
 	"path/filepath"
 	"strings"
 	"testing"
@@ -36,7 +35,7 @@ func newOffice(t *testing.T, c harness.ClusterConfig) *office {
 	t.Helper()
 	key := harness.NewIssuer(t)
 	dir := t.TempDir()
-	kit.Check(t, os.WriteFile(filepath.Join(dir, "secret"), []byte(secret), 0o600))
+	kit.WriteFile(t, filepath.Join(dir, "secret"), secret)
 	c.Extra = key.YAML() + fmt.Sprintf(`admins: [{allow: 'true', roles: [view, kill, cluster]}]
 webhooks: [{name: siem, token_file: %[2]s/secret}]
 scim: [{name: hr, issuer: '%[1]s', token_file: %[2]s/secret}]`, issuer, dir)
@@ -137,7 +136,7 @@ func TestKillAtTheLimitOfDescriptors(t *testing.T) {
 		}
 		var strangers []net.Conn
 		for range limit {
-			c, err := n.Host.Dial("", fmt.Sprintf("%s:%d", n.Addr, harness.ServicePort), harness.Timeout)
+			c, err := n.Host.Dial("", n.ServiceAddr(), harness.Timeout)
 			kit.Check(t, err)
 			strangers = append(strangers, c)
 		}

@@ -6,7 +6,6 @@ package cluster
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"path/filepath"
@@ -29,10 +28,7 @@ func (n *node) drill(t *testing.T) (api.DrillResult, harness.Result) {
 	t.Helper()
 	out := n.Curfew(t, "drill", "-o", "json")
 
-	var res api.DrillResult
-	if err := json.Unmarshal([]byte(out.Stdout), &res); err != nil {
-		t.Fatalf("%v: %+v", err, out)
-	}
+	res := harness.Decode[api.DrillResult](t, out)
 	return res, out
 }
 

@@ -6,7 +6,6 @@ package cluster
 
 import (
 	"crypto/tls"
-	"fmt"
 	"strings"
 	"testing"
 	"time"
@@ -31,7 +30,7 @@ func TestKillUnderFIPSOnly(t *testing.T) {
 	unapproved := creds.TLS(t, "")
 	unapproved.CurvePreferences = []tls.CurveID{tls.X25519}
 	for _, n := range r.nodes {
-		tcp, err := n.Host.Dial("", fmt.Sprintf("%s:%d", n.Addr, harness.ServicePort), harness.Timeout)
+		tcp, err := n.Host.Dial("", n.ServiceAddr(), harness.Timeout)
 		kit.Check(t, err)
 		defer tcp.Close()
 		if tls.Client(tcp, unapproved).HandshakeContext(t.Context()) == nil {

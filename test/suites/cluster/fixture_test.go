@@ -76,7 +76,7 @@ type stream struct {
 // open connects to a node's service and sends a request every interval. With interval 0 it sends only one.
 func (n *node) open(t *testing.T, creds harness.Credentials, interval time.Duration) (*stream, error) {
 	t.Helper()
-	tcp, err := n.Host.Dial("", fmt.Sprintf("%s:%d", n.Addr, harness.ServicePort), harness.Timeout)
+	tcp, err := n.Host.Dial("", n.ServiceAddr(), harness.Timeout)
 	if err != nil {
 		return nil, err
 	}

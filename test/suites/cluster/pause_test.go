@@ -5,7 +5,6 @@
 package cluster
 
 import (
-	"os"
 	"path/filepath"
 	"strings"
 	"syscall"
@@ -39,7 +38,7 @@ func TestClockStepOutlivesRestartsAndUpgrades(t *testing.T) {
 	t.Parallel()
 	offset := filepath.Join(t.TempDir(), "offset")
 	setClock := func(d time.Duration) {
-		kit.Check(t, os.WriteFile(offset, []byte(d.String()), 0o600))
+		kit.WriteFile(t, offset, d.String())
 	}
 	setClock(0)
 	r := newRig(t, harness.ClusterConfig{Nodes: 1, Wrapper: func(int) []string {
@@ -54,7 +53,7 @@ func TestClockStepOutlivesRestartsAndUpgrades(t *testing.T) {
 	r.refused(t, old)
 	_, fresh := n.CreateSession(t, "alice", 10*time.Minute)
 
-	n.MustCurfew(t, "upgrade", "--run", filepath.Join(n.Dir, "run"))
+	n.Upgrade(t)
 	r.refused(t, old)
 	_ = n.mustOpen(t, fresh, 0).conn.Close()
 	if status := n.Curfew(t, "status").Stdout; !strings.Contains(status, "clock-step") {

@@ -43,7 +43,7 @@ func newSecretRig(t *testing.T, service string) secretRig {
 
 func putFile(t *testing.T, path, text string) {
 	t.Helper()
-	kit.Check(t, os.WriteFile(path, []byte(text), 0o600))
+	kit.WriteFile(t, path, text)
 }
 
 func (r secretRig) newSecret(t *testing.T) { putFile(t, r.file, rand.Text()+rand.Text()) }

@@ -5,10 +5,7 @@
 package cluster
 
 import (
-	"bytes"
 	"fmt"
-	"os"
-	"path/filepath"
 	"regexp"
 	"slices"
 	"strings"
@@ -160,11 +157,7 @@ func TestOrdersPassOverAStoppedNode(t *testing.T) {
 
 	first.Stop(t)
 	second.Stop(t)
-	config, err := os.ReadFile(off.ConfigPath())
-	if err == nil {
-		err = os.WriteFile(off.ConfigPath(), bytes.Replace(config, []byte("alone: false"), []byte("alone: true"), 1), 0o600)
-	}
-	kit.Check(t, err)
+	off.Edit(t, "alone: false", "alone: true")
 	off.Run(t)
 	if _, err := off.open(t, creds, 0); !probe.IsEnd(t, err) || !strings.Contains(off.Log(), "may lack locks") {
 		t.Errorf("want a refusal of the killed session, and a warning: %v\n%s", err, off.Log())
@@ -187,7 +180,7 @@ func TestKillPassesOverASilentStrictNode(t *testing.T) {
 	_, creds := first.CreateSession(t, "alice", time.Hour)
 	othersSee("the lease", func(n api.NodeInfo) bool { return n.Leased })
 	held, upgraded := silent.mustOpen(t, creds, 0), first.mustOpen(t, creds, 0)
-	first.MustCurfew(t, "upgrade", "--run", filepath.Join(first.Dir, "run"))
+	first.Upgrade(t)
 	kit.Eventually(t, "the new process to see the node", func() bool { // it then forgets an earlier lease
 		_, log, _ := strings.Cut(first.Log(), "sessions taken over")
 		return regexp.MustCompile("name=" + silent.Name + " .* state=alive").MatchString(log)

@@ -86,7 +86,7 @@ func BenchmarkFleet(b *testing.B) {
 	for i := range *connectors {
 		names = append(names, fmt.Sprint("web", i))
 		last = (&harness.Connector{Token: token, Name: names[i], Allow: []string{up}}).Start(b)
-		prints(b, last.Process, "connected")
+		harness.WaitText(b, "connected", last.Process.Output)
 	}
 	for _, m := range members {
 		m.WaitConnector(b, names...)

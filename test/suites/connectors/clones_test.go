@@ -64,21 +64,21 @@ func TestACloneGetsNoConnectionOfItsOriginal(t *testing.T) {
 
 	t.Log("the member refuses a clone that has kept all IDs")
 	twin := cloneOf(t, original, "web1", "one").Start(t)
-	prints(t, twin.Process, "another running connector has the key of this one")
-	m.says("two hosts had the key of connector web1", "status")
-	m.says("two hosts had the key of connector web1", "audit", "--action", "cluster")
+	harness.WaitText(t, "another running connector has the key of this one", twin.Process.Output)
+	m.WaitOutput(t, "two hosts had the key of connector web1", "status")
+	m.WaitOutput(t, "two hosts had the key of connector web1", "audit", "--action", "cluster")
 	reachesOriginal()
 
 	t.Log("that clone does not take over when the original stops")
 	stop(t, original)
-	m.says("away, seen", "connectors", "web1")
+	m.WaitOutput(t, "away, seen", "connectors", "web1")
 	if strings.Contains(twin.Output(), "msg=connected") {
 		t.Errorf("the clone says: %s", twin.Output())
 	}
 
 	t.Log("a clone with only a new name boots first, and gives way to the original")
 	early := cloneOf(t, original, "web3", "one").Start(t)
-	prints(t, early.Process, "msg=connected")
+	harness.WaitText(t, "msg=connected", early.Process.Output)
 	original.Start(t)
 	m.WaitConnector(t, "web1", "web3")
 	reachesOriginal()
@@ -91,7 +91,7 @@ func TestAConnectorCanMoveOrBeRenamed(t *testing.T) {
 	c := m.connect("a", harness.Connector{Allow: []string{up}, Hostname: "old", MachineID: "one"})
 	restart := func() {
 		t.Helper()
-		prints(t, c.Start(t).Process, "msg=connected")
+		harness.WaitText(t, "msg=connected", c.Start(t).Process.Output)
 		kit.Check(t, m.try("echo.a"))
 		stop(t, c)
 	}
@@ -129,20 +129,20 @@ func TestARebuiltHostGetsItsNameBack(t *testing.T) {
 	second.WaitConnector(t, "web1")
 
 	rebuilt := host(replacing)
-	prints(t, rebuilt.Process, "belongs to a host that is still connected")
+	harness.WaitText(t, "belongs to a host that is still connected", rebuilt.Process.Output)
 	stop(t, rebuilt)
 	kit.Check(t, second.try("echo.web1"))
 
 	stop(t, old)
-	first.says("away, seen", "connectors")
+	first.WaitOutput(t, "away, seen", "connectors")
 	failsWith(t, host(first.ConnectorToken(t, "web*", "--label", "env=prod")), "belongs to another host")
 	failsWith(t, host(first.ConnectorToken(t, "web*", "--label", "env=dev", "--replace")), "has other labels")
 
-	prints(t, rebuilt.Start(t).Process, "msg=connected")
+	harness.WaitText(t, "msg=connected", rebuilt.Start(t).Process.Output)
 	for _, m := range []*member{first, second} {
 		harness.Eventually(t, "the rebuilt host", func() error { return m.try("echo.web1") })
 	}
-	first.says("gives its name to another host", "audit")
+	first.WaitOutput(t, "gives its name to another host", "audit")
 	failsWith(t, old.Start(t), "was removed")
 }
 

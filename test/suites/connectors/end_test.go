@@ -69,7 +69,7 @@ func (h *closedHost) startClients(user harness.Credentials) []*peers.Process {
 	ssh.Env = h.NewLaptop(h.t).Environ()
 	clients := []*peers.Process{peers.Start(h.t, psql), peers.Start(h.t, ssh)}
 	for _, p := range clients {
-		prints(h.t, p, "tick")
+		harness.WaitText(h.t, "tick", p.Output)
 	}
 	return clients
 }

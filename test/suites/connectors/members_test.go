@@ -27,7 +27,7 @@ func TestAnUpgradeCutsNothingAndARestartLosesNoConnector(t *testing.T) {
 	var conns []*tls.Conn
 	for range 2 {
 		conns = append(conns, m.open("echo.a"), m.open("echo.small"))
-		m.order("upgrade")
+		m.Upgrade(t)
 	}
 	for _, conn := range conns {
 		probe.MustWork(t, conn)
@@ -52,8 +52,8 @@ func TestConnectorsOutliveTheirFirstMember(t *testing.T) {
 	token := first.ConnectorToken(t, "b")
 	first.config.Services = direct(up) // as a thief would, so that the list of members does not change at the removal
 	first.Configure(t, first.config)
-	first.order("reload")
-	prints(t, early.Process, "has no service with connectors")
+	first.Reload(t)
+	harness.WaitText(t, "has no service with connectors", early.Process.Output)
 	second.MustCurfew(t, "cluster", "remove", first.Name, "--wait", harness.Timeout.String())
 	kit.Eventually(t, "the connector distrusts the removed member", func() bool {
 		state, _ := os.ReadFile(filepath.Join(early.Dir, "connector.json"))
@@ -61,7 +61,7 @@ func TestConnectorsOutliveTheirFirstMember(t *testing.T) {
 	})
 	first.Stop(t)
 	stop(t, early)
-	prints(t, early.Start(t).Process, "member="+second.Name)
+	harness.WaitText(t, "member="+second.Name, early.Start(t).Process.Output)
 	(&harness.Connector{Token: token, Allow: []string{up}}).Start(t)
 	second.WaitConnector(t, "a", "b")
 	kit.Check(t, second.try("echo.a"))

@@ -92,7 +92,7 @@ func TestConnectorsReturnAfterAPowerCutThatAMiddleboxHides(t *testing.T) {
 	_, s.alice = s.CreateSession(t, "alice", time.Hour)
 	s.awaitUse()
 	for _, c := range s.connectors {
-		prints(t, c.Process, "fallen silent")
+		harness.WaitText(t, "fallen silent", c.Process.Output)
 	}
 }
 

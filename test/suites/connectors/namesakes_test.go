@@ -76,7 +76,7 @@ func TestNamesakesShareNoSettings(t *testing.T) {
 		}
 		for name, conn := range brief {
 			probe.MustEnd(t, conn)
-			m.says("alice", "audit", "--action", "close", "--service", name)
+			m.WaitOutput(t, "alice", "audit", "--action", "close", "--service", name)
 		}
 
 		for _, conn := range lasting {
@@ -105,9 +105,9 @@ func TestOrdersAndReloadsTellNamesakesApart(t *testing.T) {
 	probe.MustWork(t, bobs)
 	far := m.open("ssh.a")
 
-	m.says("ssh.a", "audit", "--service", "ssh", "--node", m.Name)
+	m.WaitOutput(t, "ssh.a", "audit", "--service", "ssh", "--node", m.Name)
 	for _, command := range []string{"connections", "audit"} {
-		m.says("bob", command, "--service", own)
+		m.WaitOutput(t, "bob", command, "--service", own)
 		if out := m.MustCurfew(t, command, "--service", own).Stdout; strings.Contains(out, "alice") {
 			t.Errorf("%s of %s has a connector's:\n%s", command, own, out)
 		}
@@ -121,7 +121,7 @@ func TestOrdersAndReloadsTellNamesakesApart(t *testing.T) {
 	reload := func(services string) {
 		m.config.Services = services
 		m.Configure(t, m.config)
-		m.order("reload")
+		m.Reload(t)
 	}
 	near := m.open(own)
 	reload(service("ssh", up))
@@ -141,13 +141,10 @@ func TestOrdersAndReloadsTellNamesakesApart(t *testing.T) {
 func TestServerNamesChooseAmongNamesakes(t *testing.T) {
 	t.Parallel()
 	greeter := func(text string) string {
-		l, err := net.Listen("tcp", "127.0.0.1:0")
-		kit.Check(t, err)
-		peers.Serve(t, l, func(c net.Conn) {
+		return peers.StartServer(t, func(c net.Conn) {
 			fmt.Fprint(c, text)
 			_, _ = io.Copy(io.Discard, c) // until the client closes
 		})
-		return l.Addr().String()
 	}
 	far := greeter("far")
 	m := newSite(t, ownService("db", greeter("own"))+service("db", far))

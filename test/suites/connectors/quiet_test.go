@@ -139,7 +139,7 @@ func TestAnOldProcessKeepsQuietConnectionsOpen(t *testing.T) {
 
 	open := m.open("echo.a")
 	kit.Eventually(t, "both requests", func() bool { return quiet.waiting.Load() == 2 })
-	m.order("upgrade")
+	m.Upgrade(t)
 
 	control, err := net.Dial("tcp", squid)
 	kit.Check(t, err)

@@ -79,16 +79,16 @@ func TestLabelsAndPolicyChooseTheHosts(t *testing.T) {
 	}
 
 	a, b := m.open("prod.a"), m.open("prod.b")
-	m.says("prod.b", "connections", "--service", "prod")
-	m.says("prod.b", "audit", "--service", "prod.b")
-	m.says("no node or connector", "connections", "--service", "prod.d")
-	m.says("no node", "audit", "--service", "prod", "--node", "d")
+	m.WaitOutput(t, "prod.b", "connections", "--service", "prod")
+	m.WaitOutput(t, "prod.b", "audit", "--service", "prod.b")
+	m.WaitOutput(t, "no node or connector", "connections", "--service", "prod.d")
+	m.WaitOutput(t, "no node", "audit", "--service", "prod", "--node", "d")
 	if out := m.MustCurfew(t, "connections", "--service", "prod.a").Stdout; strings.Contains(out, "prod.b") {
 		t.Error(out)
 	}
 	m.config.Services = service("prod", up, "connectors: {owner: alice}")
 	m.Configure(t, m.config)
-	m.order("reload")
+	m.Reload(t)
 	probe.MustEnd(t, b)
 	probe.MustWork(t, a)
 }
@@ -114,14 +114,14 @@ func TestAConnectorReachesOnlyWhatItAllows(t *testing.T) {
 	if !m.refuses("other.a") {
 		t.Error("the member has reached an address that the connector does not list")
 	}
-	m.says("the connector does not allow", "audit", "--service", "other")
+	m.WaitOutput(t, "the connector does not allow", "audit", "--service", "other")
 	checks, err := m.Control.Checks(t.Context())
 	if text := fmt.Sprint(checks); !strings.Contains(text, "socket.a true") || !strings.Contains(text, "other.a false") {
 		t.Errorf("doctor: %s, %v", text, err)
 	}
 	_, err = m.dial(m.alice, "brief.a")
 	kit.Check(t, err)
-	m.says("service-idle", "audit", "--service", "brief.a")
+	m.WaitOutput(t, "service-idle", "audit", "--service", "brief.a")
 }
 
 func TestUsersReadThatAConnectorIsAway(t *testing.T) {
@@ -138,7 +138,7 @@ func TestUsersReadThatAConnectorIsAway(t *testing.T) {
 	}
 	stop(t, c)
 	m.lists("cache.a(away) wiki.a(away)")
-	m.says("away, seen", "connectors")
+	m.WaitOutput(t, "away, seen", "connectors")
 	conn, err := m.dial(m.alice, "cache.a")
 	kit.Check(t, err)
 	fmt.Fprint(conn, "PING\r\n")
@@ -157,7 +157,7 @@ func TestConnectorsWithOneNameStandIn(t *testing.T) {
 	m := newSite(t, service("echo", up))
 	hung, useless, good := m.connect("a", allowing(up)), m.connect("a", allowing("127.0.0.1:1")), m.connect("a", allowing(up))
 	for _, c := range []*harness.Connector{hung, useless, good} {
-		prints(t, c.Process, "connected")
+		harness.WaitText(t, "connected", c.Process.Output)
 	}
 	harness.Signal(t, hung.PID(), syscall.SIGSTOP)
 	for range 20 {
@@ -175,7 +175,7 @@ func TestAConnectorIsForgottenAndCanReturn(t *testing.T) {
 	m := &member{Agent: harness.Start(t, c), t: t}
 	connector := m.connect("a", allowing(up))
 	stop(t, connector)
-	m.says("away", "connectors")
+	m.WaitOutput(t, "away", "connectors")
 	m.Stop(t)
 	setClock(0)
 	m.Run(t)

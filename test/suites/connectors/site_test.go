@@ -9,7 +9,6 @@ import (
 	"fmt"
 	"net"
 	"os/exec"
-	"path/filepath"
 	"strings"
 	"testing"
 	"time"
@@ -70,11 +69,6 @@ func (m *member) connect(name string, c harness.Connector, tokenArgs ...string) 
 
 func allowing(upstreams ...string) harness.Connector { return harness.Connector{Allow: upstreams} }
 
-// order runs reload or upgrade.
-func (m *member) order(command string) {
-	m.MustCurfew(m.t, command, "--run", filepath.Join(m.Dir, "run"))
-}
-
 // dial opens a tunnel that lasts until the end of the test.
 func (m *member) dial(user harness.Credentials, service string) (*tls.Conn, error) {
 	conn, err := tls.Dial("tcp", m.Gateway, user.TLS(m.t, service, "curfew"))
@@ -118,7 +112,7 @@ func (m *member) signInToExpire(subject string) (keys harness.Credentials, expir
 	issuer := harness.NewIssuer(m.t)
 	m.config.Extra += issuer.YAML()
 	m.Configure(m.t, m.config)
-	m.order("reload")
+	m.Reload(m.t)
 
 	laptop := m.NewLaptop(m.t)
 	laptop.SignInWithToken(m.t, m.Gateway, issuer.Token(m.t, subject, nil))
@@ -137,22 +131,6 @@ func (m *member) psql(user harness.Credentials, service, login, script string) *
 			service, host, port, user.Cert, user.Key, login))
 	cmd.Stdin = strings.NewReader(script)
 	return cmd
-}
-
-// says waits until a command prints a text.
-func (m *member) says(text string, args ...string) {
-	m.t.Helper()
-	harness.Eventually(m.t, text, func() error {
-		if r := m.Curfew(m.t, args...); !strings.Contains(r.Stdout+r.Stderr, text) {
-			return fmt.Errorf("%+v", r)
-		}
-		return nil
-	})
-}
-
-func prints(t testing.TB, p *peers.Process, text string) {
-	t.Helper()
-	kit.Eventually(t, text, func() bool { return strings.Contains(p.Output(), text) })
 }
 
 func exits(t testing.TB, p *peers.Process) {

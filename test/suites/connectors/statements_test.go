@@ -82,7 +82,7 @@ func TestStatementsOfACrashedConnector(t *testing.T) {
 	var busy []*peers.Process
 	for _, name := range []string{"plain.near", "tls.near", "plain.far", "tls.far"} {
 		busy = append(busy, db.start(m, m.alice, name), db.start(m, bob, name))
-		prints(t, peers.Start(t, m.psql(carol, name, aliceLogin, `SELECT 'idle' \watch 600`)), "idle")
+		harness.WaitText(t, "idle", peers.Start(t, m.psql(carol, name, aliceLogin, `SELECT 'idle' \watch 600`)).Output)
 	}
 	db.want(8)
 
@@ -94,9 +94,9 @@ func TestStatementsOfACrashedConnector(t *testing.T) {
 	}
 	m.logs("statements may still run", 8)
 	m.killLeaves("carol", 0)
-	m.order("upgrade")
+	m.Upgrade(t)
 	m.killLeaves("bob", 4)
-	m.says("may-run", "audit", "--action", "statement")
+	m.WaitOutput(t, "may-run", "audit", "--action", "statement")
 
 	for _, c := range connectors {
 		c.Start(t)
@@ -115,7 +115,7 @@ func TestALostStatementTakesNoPlaceAndOutlastsARemoval(t *testing.T) {
 	db.want(1)
 	stop(t, lost)
 	m.logs("statements may still run", 1)
-	prints(t, m.connect("a", allowing(db.Addr)).Process, "connected")
+	harness.WaitText(t, "connected", m.connect("a", allowing(db.Addr)).Process.Output)
 	db.start(m, m.alice, "db.a")
 	db.want(2)
 
@@ -151,8 +151,8 @@ func TestACancelWaitsUntilItsConnectorReachesTheServer(t *testing.T) {
 	db.want(1)
 	stop(t, c)
 	c.Allow = []string{"127.0.0.1:1"}
-	prints(t, c.Start(t).Process, "upstream not reached")
-	m.says("may-run", "audit", "--action", "statement")
+	harness.WaitText(t, "upstream not reached", c.Start(t).Process.Output)
+	m.WaitOutput(t, "may-run", "audit", "--action", "statement")
 	stop(t, c)
 	c.Allow = []string{db.Addr}
 	c.Start(t)
@@ -212,7 +212,7 @@ func TestAScriptWhoseClientHasGone(t *testing.T) {
 
 	abandon(m.alice, "cache.a", 2)
 	stop(t, connector)
-	m.says("away", "connectors")
+	m.WaitOutput(t, "away", "connectors")
 	m.killLeaves("alice", 1)
 }
 

@@ -5,11 +5,10 @@
 package connectors
 
 import (
-	"encoding/json"
 	"reflect"
 	"testing"
 
-	"github.com/curfew-proxy/curfew/test/kit"
+	"github.com/curfew-proxy/curfew/test/kit/harness"
 )
 
 func TestStatusSaysWhetherAConnectorNeedsAToken(t *testing.T) {
@@ -22,11 +21,10 @@ func TestStatusSaysWhetherAConnectorNeedsAToken(t *testing.T) {
 		t.TempDir(): {"joined": false},
 		running.Dir: {"joined": true, "name": "web17", "labels": map[string]any{"env": "prod"}},
 	} {
-		var got map[string]any
-		kit.Check(t, json.Unmarshal([]byte(m.MustCurfew(t, "connector", "status", "--state", dir, "-o", "json").Stdout), &got))
+		got := harness.Decode[map[string]any](t, m.MustCurfew(t, "connector", "status", "--state", dir, "-o", "json"))
 		if !reflect.DeepEqual(got, want) {
 			t.Errorf("got %v, want %v", got, want)
 		}
 	}
-	m.says("joined as web17 env=prod", "connector", "status", "--state", running.Dir)
+	m.WaitOutput(t, "joined as web17 env=prod", "connector", "status", "--state", running.Dir)
 }

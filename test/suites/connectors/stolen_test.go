@@ -120,7 +120,7 @@ func TestATokenGivesOnlyItsNamesAndLabels(t *testing.T) {
 	forged.Grant.Labels["env"] = "prod"
 	failsWith(t, join(forged.Text(), "web4"), "damaged")
 
-	m.says("nor the ID of one", "cluster", "withdraw", strings.Repeat("0", 32))
+	m.WaitOutput(t, "nor the ID of one", "cluster", "withdraw", strings.Repeat("0", 32))
 	m.MustCurfew(t, "cluster", "withdraw", forged.Grant.ID)
 	failsWith(t, join(fleet, "web5"), "withdrawn")
 	conn := m.open("echo.web1")
@@ -131,7 +131,7 @@ func TestATokenGivesOnlyItsNamesAndLabels(t *testing.T) {
 		t.Errorf("the connectors of the token go on: %+v", w)
 	}
 	failsWith(t, web2, "was removed")
-	m.says("No connector wbe1 is listed", "cluster", "remove", "--connector", "wbe1")
+	m.WaitOutput(t, "No connector wbe1 is listed", "cluster", "remove", "--connector", "wbe1")
 }
 
 func TestRemovalEndsAConnectorEverywhere(t *testing.T) {
@@ -163,7 +163,7 @@ func TestRemovalEndsAConnectorEverywhere(t *testing.T) {
 			}
 		}
 	}
-	first.says("connector-removed", "audit", "--service", "echo.a")
+	first.WaitOutput(t, "connector-removed", "audit", "--service", "echo.a")
 
 	second.Kill(t)
 	if r := first.Curfew(t, "cluster", "remove", "b"); r.Code != 3 || !strings.Contains(r.Stderr, second.Name) {

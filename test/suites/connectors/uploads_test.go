@@ -215,7 +215,7 @@ func TestAnEndDropsWhatAConnectorHolds(t *testing.T) {
 
 	_, bob := s.CreateSession(t, "bob", time.Hour)
 	servers = s.leaveAll(bob)
-	s.order("upgrade")
+	s.Upgrade(t)
 	for _, c := range s.connections() {
 		s.MustCurfew(t, "kill", "--connection", fmt.Sprint(c.ID))
 	}
@@ -249,7 +249,7 @@ func TestAConnectorDeliversAnUploadWhoseClientHasGone(t *testing.T) {
 	t.Parallel()
 	s := newUploadSite(t, "")
 	servers := s.leaveAll(s.alice)
-	s.order("upgrade")
+	s.Upgrade(t)
 
 	for _, server := range servers {
 		kit.Check(t, server.socket.SetDeadline(time.Now().Add(kit.Patience)))

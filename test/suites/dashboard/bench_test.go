@@ -6,7 +6,6 @@ package dashboard
 
 import (
 	"crypto/rand"
-	"crypto/tls"
 	"fmt"
 	"slices"
 	"strings"
@@ -19,7 +18,6 @@ import (
 
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/agent/control"
-	"github.com/curfew-proxy/curfew/test/kit"
 	"github.com/curfew-proxy/curfew/test/kit/harness"
 	"github.com/curfew-proxy/curfew/test/kit/peers"
 	"github.com/curfew-proxy/curfew/test/kit/sso"
@@ -41,9 +39,7 @@ func BenchmarkDashboard(b *testing.B) {
 	createSessions(b, agent, manySessions)
 	_, credentials := agent.CreateSession(b, "alice", time.Hour)
 	for range someConnections {
-		c, err := tls.Dial("tcp", agent.Gateway, credentials.TLS(b, "orders-db"))
-		kit.Check(b, err)
-		defer c.Close()
+		agent.Dial(b, credentials, "orders-db")
 	}
 	page := openDashboard(b, agent)
 	for b.Loop() {
@@ -107,8 +103,7 @@ func cpuShare(t testing.TB, agent *harness.Agent, busy bool) float64 {
 	for time.Since(began) < measuredFor { // the measurement needs a fixed time
 		if busy {
 			_, credentials := agent.CreateSession(t, "mallory", time.Hour)
-			c, err := tls.Dial("tcp", agent.Gateway, credentials.TLS(t, "orders-db"))
-			kit.Check(t, err)
+			c := agent.Dial(t, credentials, "orders-db")
 			agent.KillJSON(t, "--subject", "mallory")
 			_ = c.Close() // the kill may have closed it
 		}

@@ -5,7 +5,6 @@
 package dashboard
 
 import (
-	"crypto/tls"
 	"errors"
 	"fmt"
 	"io"
@@ -39,9 +38,7 @@ func TestAdministrators(t *testing.T) {
 
 func testRemoteCommands(t *testing.T, agent *harness.Agent) {
 	victim, credentials := agent.CreateSession(t, "mallory", time.Hour)
-	c, err := tls.Dial("tcp", agent.Gateway, credentials.TLS(t, "orders-db"))
-	kit.Check(t, err)
-	defer c.Close()
+	c := agent.Dial(t, credentials, "orders-db")
 
 	for _, who := range []struct {
 		name, refused string // what the answer to a kill says; empty: it is carried out
@@ -220,9 +217,7 @@ func populate(t testing.TB, agent *harness.Agent) (conns []net.Conn) {
 	} {
 		_, credentials := agent.CreateSession(t, p.name, p.left, "--group", p.group)
 		for range p.connections {
-			c, err := tls.Dial("tcp", agent.Gateway, credentials.TLS(t, "orders-db"))
-			kit.Check(t, err)
-			t.Cleanup(func() { c.Close() })
+			c := agent.Dial(t, credentials, "orders-db")
 			conns = append(conns, c)
 			go func() { _, _ = c.Write(make([]byte, p.bytes)) }() // the kill may cut it
 			kit.Must(io.ReadFull(c, make([]byte, p.bytes)))(t)

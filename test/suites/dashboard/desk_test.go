@@ -13,11 +13,9 @@ import (
 
 	"github.com/chromedp/chromedp"
 
-	"github.com/curfew-proxy/curfew/test/kit"
 	"github.com/curfew-proxy/curfew/test/kit/harness"
 	"github.com/curfew-proxy/curfew/test/kit/oidc"
 	"github.com/curfew-proxy/curfew/test/kit/peers"
-	"github.com/curfew-proxy/curfew/test/kit/probe"
 	"github.com/curfew-proxy/curfew/test/kit/sso"
 )
 
@@ -49,29 +47,19 @@ func startDesk(t *testing.T) *desk {
 	d.deployment = &sso.Deployment{Provider: provider, Agent: d.agent}
 
 	for _, subject := range []string{"00u1", "00u2"} {
-		u := sso.NewUser(t, d.agent, subject)
-		u.MustLogin(t)
-		dial(t, d.agent, u.Credentials(t), "orders-db")
-		dial(t, d.other, u.Credentials(t), "cache")
+		u := sso.SignedIn(t, d.agent, subject)
+		d.agent.Connect(t, u.Credentials(t), "orders-db")
+		d.other.Connect(t, u.Credentials(t), "cache")
 	}
 	d.Tab = openDashboard(t, d.agent)
 	return d
-}
-
-func dial(t *testing.T, node *harness.Agent, credentials harness.Credentials, service string) *tls.Conn {
-	t.Helper()
-	c, err := tls.Dial("tcp", node.Gateway, credentials.TLS(t, service))
-	kit.Check(t, err)
-	t.Cleanup(func() { c.Close() })
-	probe.MustWork(t, c)
-	return c
 }
 
 // connect gives a user a new session with one connection.
 func (d *desk) connect(t *testing.T, name, service string) *tls.Conn {
 	t.Helper()
 	_, credentials := d.agent.CreateSession(t, name, time.Hour)
-	return dial(t, d.agent, credentials, service)
+	return d.agent.Connect(t, credentials, service)
 }
 
 func click(selector string) chromedp.Action[chromedp.Void] {

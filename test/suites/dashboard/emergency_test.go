@@ -5,7 +5,6 @@
 package dashboard
 
 import (
-	"crypto/tls"
 	"fmt"
 	"regexp"
 	"strings"
@@ -15,7 +14,6 @@ import (
 	"github.com/chromedp/chromedp"
 	"github.com/chromedp/chromedp/kb"
 
-	"github.com/curfew-proxy/curfew/test/kit"
 	"github.com/curfew-proxy/curfew/test/kit/harness"
 	"github.com/curfew-proxy/curfew/test/kit/peers"
 	"github.com/curfew-proxy/curfew/test/kit/sso"
@@ -35,9 +33,7 @@ func TestDashboardInAnEmergency(t *testing.T) {
 	}
 	for _, name := range []string{"bob", "bob", "mallory" + override + "x", strings.Repeat("long", 30) + "@example.com"} {
 		_, credentials := agent.CreateSession(t, name, time.Hour, append(groups, "--group", "a"+override)...)
-		c, err := tls.Dial("tcp", agent.Gateway, credentials.TLS(t, "orders-db"))
-		kit.Check(t, err)
-		t.Cleanup(func() { c.Close() })
+		agent.Dial(t, credentials, "orders-db")
 	}
 	agent.MustCurfew(t, "lock", "--group", "guests"+override, "--reason", "שלום "+override+"gone")
 	b := openDashboard(t, agent)

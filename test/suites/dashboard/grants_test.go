@@ -5,11 +5,7 @@
 package dashboard
 
 import (
-	"bytes"
-	"crypto/tls"
-	"errors"
 	"fmt"
-	"os"
 	"testing"
 	"time"
 
@@ -46,17 +42,10 @@ admins: [{allow: 'identity.subject == "nobody"', roles: [view]}]
 	o.Shows(t, "#grants", holder, "INC-42", "carol@example.com", "in 1 h 5")
 	o.look(t, "giver")
 
-	c, err := tls.Dial("tcp", agent.Gateway, credentials.TLS(t, "orders-db"))
-	kit.Check(t, err)
-	defer c.Close()
-
-	probe.MustWork(t, c)
+	c := agent.Connect(t, credentials, "orders-db")
 
 	// She gets the role view.
-	text, err := os.ReadFile(agent.ConfigPath())
-	text = bytes.Replace(text, []byte(`== "nobody"`), []byte(`== "carol"`), 1)
-	kit.Check(t, errors.Join(err, os.WriteFile(agent.ConfigPath(), text, 0o600)))
-	agent.MustCurfew(t, "reload")
+	agent.Reconfigure(t, `== "nobody"`, `== "carol"`)
 	o.Do(t, chromedp.Reload(), chromedp.WaitVisible(chromedp.CSS("#sessions tr")))
 	o.open(t, "accesses")
 	o.Shows(t, "#accesses", "by the grant prod")

@@ -5,7 +5,6 @@
 package dashboard
 
 import (
-	"crypto/tls"
 	"flag"
 	"fmt"
 	"strings"
@@ -18,7 +17,6 @@ import (
 	"github.com/curfew-proxy/curfew/test/kit"
 	"github.com/curfew-proxy/curfew/test/kit/harness"
 	"github.com/curfew-proxy/curfew/test/kit/peers"
-	"github.com/curfew-proxy/curfew/test/kit/probe"
 	"github.com/curfew-proxy/curfew/test/kit/sso"
 )
 
@@ -90,11 +88,7 @@ func TestDashboardForASecurityOfficer(t *testing.T) {
 func (o *office) connect(t *testing.T, node *harness.Agent, user, group string) {
 	t.Helper()
 	_, credentials := node.CreateSession(t, user, time.Hour, "--group", group)
-	c, err := tls.Dial("tcp", node.Gateway, credentials.TLS(t, "orders-db"))
-	kit.Check(t, err)
-	t.Cleanup(func() { c.Close() })
-
-	probe.MustWork(t, c)
+	node.Connect(t, credentials, "orders-db")
 }
 
 // open goes to a view.

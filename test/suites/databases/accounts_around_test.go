@@ -42,7 +42,7 @@ func (f *accountFixture) wantNoWayAround(t *testing.T, account peers.Account, ke
 	for name, from := range map[string]string{
 		"cert.pem": filepath.Join(keys, "cert.pem"), "key.pem": filepath.Join(keys, "key.pem"), "ca.pem": f.db.CA,
 	} {
-		writeFile(t, withKeys.keyFile(name), readFile(t, from))
+		writeFile(t, withKeys.keyFile(name), kit.ReadFile(t, from))
 	}
 	statement := whoAmI[f.protocol]
 	noTLS := f.command(t, plain, statement)
@@ -117,7 +117,7 @@ func copyOfHome(t *testing.T, home string) string {
 		case entry.IsDir():
 			err = os.MkdirAll(filepath.Join(dir, path), 0o700)
 		case entry.Type().IsRegular() && !strings.HasPrefix(entry.Name(), ".new-"):
-			writeFile(t, filepath.Join(dir, path), readFile(t, filepath.Join(home, path)))
+			writeFile(t, filepath.Join(dir, path), kit.ReadFile(t, filepath.Join(home, path)))
 		}
 		return err
 	})
@@ -147,7 +147,7 @@ func wantNoCertificateFor(t *testing.T, dir, account string) {
 		if err != nil || !entry.Type().IsRegular() {
 			return err
 		}
-		for block, rest := pem.Decode([]byte(readFile(t, path))); block != nil; block, rest = pem.Decode(rest) {
+		for block, rest := pem.Decode([]byte(kit.ReadFile(t, path))); block != nil; block, rest = pem.Decode(rest) {
 			if cert, err := x509.ParseCertificate(block.Bytes); err == nil && cert.Subject.CommonName == account {
 				t.Errorf("%s has a certificate for %s", path, account)
 			}

@@ -10,6 +10,7 @@ import (
 	"sync"
 	"testing"
 
+	"github.com/curfew-proxy/curfew/test/kit"
 	"github.com/curfew-proxy/curfew/test/kit/harness"
 	"github.com/curfew-proxy/curfew/test/kit/peers"
 	"github.com/curfew-proxy/curfew/test/kit/probe"
@@ -24,7 +25,7 @@ func testRotationCutsNothing(t *testing.T, f *accountFixture) {
 // testUpgradeCutsNothing has a rotation, too. So the old process needs a certificate from the new one.
 func testUpgradeCutsNothing(t *testing.T, f *accountFixture) {
 	f.wantNothingCut(t, func(c *client) {
-		c.agent.MustCurfew(t, "upgrade", "--run", filepath.Join(c.agent.Dir, "run"))
+		c.agent.Upgrade(t)
 		c.wantAccount(t, owner)
 		f.rotate(t, c)
 	})
@@ -36,7 +37,7 @@ func (f *accountFixture) wantNothingCut(t *testing.T, event func(*client)) {
 	t.Helper()
 	s := f.trusted
 	s.authority = filepath.Join(t.TempDir(), "db.authority") // a copy, which the event may replace
-	writeFile(t, s.authority, readFile(t, f.trusted.authority))
+	writeFile(t, s.authority, kit.ReadFile(t, f.trusted.authority))
 	c := f.startAgent(t, harness.Config{}, s).newStaff(t, cell{ownPort, s}, dba).asking(owner)
 	idle := c.stay(t)
 	wantKillCancels(t, c, func() {
@@ -53,7 +54,7 @@ func (f *accountFixture) rotate(t *testing.T, c *client) {
 	t.Cleanup(f.trusting.Edit(t, peers.AuthorityFile, func(text string) string { return text + public(next) }))
 	c.wantAccount(t, owner)
 
-	writeFile(t, c.service.authority, readFile(t, next))
+	writeFile(t, c.service.authority, kit.ReadFile(t, next))
 	c.agent.reload(t, c.service)
 	c.wantAccount(t, owner)
 

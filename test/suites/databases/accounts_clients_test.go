@@ -6,7 +6,6 @@ import (
 	"context"
 	"database/sql"
 	"encoding/json"
-	"errors"
 	"fmt"
 	"net"
 	"path/filepath"
@@ -188,12 +187,7 @@ func testPersonIsNamed(t *testing.T, f *accountFixture) {
 	}
 	if f.protocol == "mysql" { // only the trail leads from the server's log to the person, so it must not sum up
 		id := c.mustRun(t, "SELECT connection_id()")
-		harness.Eventually(t, "a record of the second connection", func() error {
-			if out := c.agent.MustCurfew(t, "audit", "--session", c.session).Stdout; !strings.Contains(out, " "+id+" at") {
-				return errors.New(out)
-			}
-			return nil
-		})
+		harness.WaitText(t, " "+id+" at", func() string { return c.agent.MustCurfew(t, "audit", "--session", c.session).Stdout })
 	}
 	if statement := personAtServer[f.name]; statement != "" {
 		for _, c := range f.interns {

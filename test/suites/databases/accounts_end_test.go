@@ -3,7 +3,6 @@
 package databases
 
 import (
-	"errors"
 	"flag"
 	"fmt"
 	"path/filepath"
@@ -102,12 +101,7 @@ decision := {"allow": false} if input.account == %q
 	reading, release := c.asking(reader).stay(t), f.blockWrites(t)
 	write := c.beginWrite(t)
 	engine.Policy(t, fmt.Sprintf(policy, owner))
-	harness.Eventually(t, "the new policy", func() error {
-		if got := c.whoAmI(t); !strings.Contains(got, `you may not use db as "owner"`) {
-			return errors.New(got)
-		}
-		return nil
-	})
+	harness.WaitText(t, `you may not use db as "owner"`, func() string { return c.whoAmI(t) })
 	c.agent.reload(t, s) // asks about live connections again
 	wantEndedByCurfew(t, write)
 	f.waitNoWriter(t)

@@ -108,7 +108,7 @@ func checkStoredPasswords(t *testing.T, f *fixture) {
 		}
 
 		kit.Check(t, os.Remove(lateFile))
-		a.MustCurfew(t, "reload", "--run", filepath.Join(a.Dir, "run"))
+		a.Reload(t)
 		wantDisabled()
 	})
 
@@ -196,12 +196,7 @@ func testCancelAsFollowsItsFile(t *testing.T, f *accountFixture) {
 	s.noCancelAs = false // the kill must now cancel
 	wantKillCancels(t, a.newClient(t, cell{ownPort, s}), func() {
 		writeFile(t, file, peers.Canceller.Password)
-		harness.Eventually(t, "the password to be in use", func() error {
-			if !strings.Contains(a.Log(), "passwords renewed") {
-				return errors.New("not in the log")
-			}
-			return nil
-		})
+		harness.WaitText(t, "passwords renewed", a.Log)
 	})
 }
 

@@ -6,7 +6,6 @@ import (
 	"database/sql"
 	"errors"
 	"fmt"
-	"path/filepath"
 	"strings"
 	"syscall"
 	"testing"
@@ -183,7 +182,7 @@ func testFailedCancelIsTriedAgain(t *testing.T, f *accountFixture) {
 	c := a.newOwner(t, s)
 	release := f.blockWrites(t)
 	f.beginProcedure(t, c)
-	a.MustCurfew(t, "upgrade", "--run", filepath.Join(a.Dir, "run"))
+	a.Upgrade(t)
 	s.accounts = readerAccount + ", {name: owner, allow: false}"
 	a.reload(t, s)
 	c.waitStatementRecord(t, "may-run")

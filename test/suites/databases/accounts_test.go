@@ -230,13 +230,6 @@ func writeFile(t *testing.T, path, content string) {
 	kit.Check(t, errors.Join(os.WriteFile(path+".new", []byte(content), 0o600), os.Rename(path+".new", path)))
 }
 
-func readFile(t *testing.T, path string) string {
-	t.Helper()
-	content, err := os.ReadFile(path)
-	kit.Check(t, err)
-	return string(content)
-}
-
 // newStaffOnEachWay returns the clients of one session. The first uses the service's own port, the second a local one.
 func (f *accountFixture) newStaffOnEachWay(t *testing.T, role string) []*client {
 	t.Helper()

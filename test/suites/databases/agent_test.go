@@ -53,7 +53,7 @@ func (a *agent) configWith(t *testing.T, services []service) harness.Config {
 func (a *agent) reload(t *testing.T, services ...service) {
 	t.Helper()
 	a.Configure(t, a.configWith(t, services))
-	a.MustCurfew(t, "reload", "--run", filepath.Join(a.Dir, "run"))
+	a.Reload(t)
 }
 
 func (f *fixture) serviceYAML(t *testing.T, s service, listen string) string {

@@ -3,7 +3,6 @@
 package databases
 
 import (
-	"os"
 	"os/exec"
 	"path/filepath"
 	"strings"
@@ -58,7 +57,7 @@ func (f *fixture) javaCommand(t *testing.T, args ...string) *exec.Cmd {
 	for _, s := range f.services {
 		hosts += " " + s.name + ".curfew.test"
 	}
-	kit.Check(t, os.WriteFile(hostsFile, []byte(hosts+"\n"), 0o600))
+	kit.WriteFile(t, hostsFile, hosts+"\n")
 	return command(t, peers.Find(t, "java"), append([]string{"-XX:TieredStopAtLevel=1", "-Djdk.net.hosts.file=" + hostsFile,
 		"-cp", strings.Join(append(drivers, f.java.compiled(t)), ":")}, args...))
 }

@@ -4,7 +4,6 @@ package databases
 
 import (
 	"net"
-	"path/filepath"
 	"slices"
 	"strings"
 	"syscall"
@@ -53,7 +52,7 @@ func testThroughAConnector(t *testing.T, f *fixture) {
 	testInterrupt(t, c)
 	testKill(t, c)
 	wantKillCancels(t, a.newClient(t, cell{localPort, last.at("far")}), func() {
-		a.MustCurfew(t, "upgrade", "--run", filepath.Join(a.Dir, "run"))
+		a.Upgrade(t)
 	})
 
 	if f.name != "pgbouncer" { // it ignores the cancel for a client that has gone

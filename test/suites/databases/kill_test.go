@@ -143,12 +143,7 @@ func testKillAfterACrash(t *testing.T, f *fixture) {
 			release(0)
 			continue
 		}
-		harness.Eventually(t, "the cancel to fail", func() error {
-			if !strings.Contains(a.Log(), "add cancel_as") {
-				return errors.New("not in the log")
-			}
-			return nil
-		})
+		harness.WaitText(t, "add cancel_as", a.Log)
 		if kill, res := a.KillJSON(t, c.session); res.Code != exitLeft || kill.StatementsMayRun != 1 {
 			t.Errorf("kill: %+v", res)
 		}

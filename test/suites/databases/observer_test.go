@@ -7,8 +7,6 @@ import (
 	"context"
 	"database/sql"
 	"errors"
-	"fmt"
-	"strings"
 	"testing"
 
 	_ "github.com/go-sql-driver/mysql"
@@ -64,10 +62,5 @@ func (f *fixture) ask(t *testing.T, statement string) string {
 func (f *fixture) waitAnswer(t *testing.T, statement, text string) {
 	t.Helper()
 
-	harness.Eventually(t, text, func() error {
-		if answer := f.ask(t, statement); !strings.Contains(answer, text) {
-			return fmt.Errorf("%s: %s", statement, answer)
-		}
-		return nil
-	})
+	harness.WaitText(t, text, func() string { return f.ask(t, statement) })
 }

@@ -50,7 +50,7 @@ func testUpgradeDuringASlowCancel(t *testing.T, f *fixture) {
 	operator := a.Operator()
 	kill := operator.Background(t, operator.Command(t, "kill", c.session, "--wait", "1m"))
 	write.finish(t)
-	a.MustCurfew(t, "upgrade", "--run", a.Dir+"/run")
+	a.Upgrade(t)
 
 	<-kill.Exited()
 	if !strings.Contains(kill.Output(), "1 statement may still run") {

@@ -5,7 +5,6 @@ package databases
 import (
 	"fmt"
 	"os"
-	"path/filepath"
 	"strings"
 	"testing"
 
@@ -22,7 +21,7 @@ func testKillAfterAnUpgrade(t *testing.T, f *fixture) {
 			s := service{name: "db", noCancelAs: true,
 				extra: fmt.Sprintf(", cancel_as: {user: %s, password_file: %q}", peers.Canceller.User, file)}
 			a := f.startAgent(t, harness.Config{}, s)
-			run := filepath.Join(a.Dir, "run")
+			run := a.RunDir()
 			c, release := a.newClient(t, cell{ownPort, s}), f.blockWrites(t)
 			p := c.beginWrite(t)
 			a.MustCurfew(t, "upgrade", "--run", run)
@@ -31,7 +30,7 @@ func testKillAfterAnUpgrade(t *testing.T, f *fixture) {
 			config, err := os.ReadFile(a.ConfigPath())
 			kit.Check(t, err)
 			changed := strings.ReplaceAll(string(config), file, peers.Canceller.PasswordFile(t))
-			kit.Check(t, os.WriteFile(a.ConfigPath(), []byte(changed), 0o600))
+			kit.WriteFile(t, a.ConfigPath(), changed)
 
 			a.MustCurfew(t, reader, "--run", run)
 			if kill, res := a.KillJSON(t, c.session); res.Code != 0 || kill.StatementsCancelled != 1 {

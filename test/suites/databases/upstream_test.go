@@ -11,32 +11,15 @@ import (
 	"testing"
 	"time"
 
-	"github.com/curfew-proxy/curfew/test/kit"
 	"github.com/curfew-proxy/curfew/test/kit/harness"
 	"github.com/curfew-proxy/curfew/test/kit/peers"
 )
-
-// listen serves connections until the test ends, and returns the address.
-func listen(t *testing.T, serve func(net.Conn)) string {
-	l, err := net.Listen("tcp", "127.0.0.1:0")
-	kit.Check(t, err)
-	t.Cleanup(func() { l.Close() })
-	go func() {
-		for c, err := l.Accept(); err == nil; c, err = l.Accept() {
-			go func() {
-				defer c.Close()
-				serve(c)
-			}()
-		}
-	}()
-	return l.Addr().String()
-}
 
 // testKillOnTheSameServer has a balancer that takes turns between two servers. On the other one, KILL would miss.
 func testKillOnTheSameServer(t *testing.T, f *fixture) {
 	servers := []string{peers.SecureMariaDB(t).Addr, f.db.Addr}
 	var turn atomic.Int32
-	s := service{name: "balanced", upstream: listen(t, func(c net.Conn) {
+	s := service{name: "balanced", upstream: peers.StartServer(t, func(c net.Conn) {
 		if server, err := net.Dial("tcp", servers[turn.Add(1)%2]); err == nil {
 			go func() {
 				defer server.Close()
@@ -99,7 +82,7 @@ var fullAnswers = map[string]struct{ bytes, text string }{
 func testDownOrFull(t *testing.T, f *fixture) {
 	answer := fullAnswers[f.protocol]
 	down := service{name: "down", upstream: freeAddr(t)}
-	full := service{name: "full", upstream: listen(t, func(c net.Conn) {
+	full := service{name: "full", upstream: peers.StartServer(t, func(c net.Conn) {
 		for b := make([]byte, 1024); f.protocol == "postgres"; _, _ = io.WriteString(c, "N") {
 			if n, _ := c.Read(b); n != 8 { // not an SSLRequest
 				break

@@ -233,7 +233,7 @@ func TestVerifyShowsProgressOnlyAtATerminal(t *testing.T) {
 func TestVerifyChecksTheTrailOfTheDefaultAgent(t *testing.T) {
 	t.Parallel()
 	r := newRig(t, "")
-	r.MustCurfew(t, "reload", "--run", r.Dir+"/run") // makes a record
+	r.Reload(t) // makes a record
 	const script = `mount -t tmpfs none /run && mkdir /run/curfew && echo "$1" >/run/curfew/agent.json && "$0" audit verify`
 	info := fmt.Sprintf(`{"socket": "/run/curfew/control.sock", "audit": %q}`, r.auditDir())
 	harness.Eventually(t, "the record to be verified", func() error {

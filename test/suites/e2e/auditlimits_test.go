@@ -32,7 +32,7 @@ func TestFullTrailAndReload(t *testing.T) {
 			r.prints(t, "connections have used up", "status"))
 	})
 	r.Configure(t, harness.Config{Services: service("echo", r.addr, r.echo.addr, ""), Extra: "audit: {max_size_mb: 64}\n"})
-	reload := r.MustCurfew(t, "reload", "--run", filepath.Join(r.Dir, "run"))
+	reload := r.Reload(t)
 	if strings.Contains(reload.Stdout+reload.Stderr, "restart") {
 		t.Errorf("reload: %+v", reload)
 	}
@@ -65,7 +65,7 @@ func TestLocalKillIsRecordedOnce(t *testing.T) {
 	r := newRig(t, "")
 	first, creds := r.CreateSession(t, "alice", time.Hour)
 	mustConnect(t, r.addr, creds)
-	r.MustCurfew(t, "kill", "--local", "--subject", "alice", "--reason", "laptop stolen", "--run", filepath.Join(r.Dir, "run"))
+	r.MustCurfew(t, "kill", "--local", "--subject", "alice", "--reason", "laptop stolen", "--run", r.RunDir())
 	harness.Eventually(t, "the record", func() error { return r.prints(t, "laptop stolen", "audit", "--action", api.AuditKill) })
 	_, later := r.CreateSession(t, "alice", time.Hour)
 	r.Stop(t)

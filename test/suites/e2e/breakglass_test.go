@@ -28,7 +28,7 @@ func TestBreakGlassKeepsTheReason(t *testing.T) {
 	r := newRig(t, "")
 	made, creds := r.CreateSession(t, "alice", time.Hour)
 	conn := mustConnect(t, r.addr, creds)
-	res := r.MustCurfew(t, "kill", "--local", "--subject", "alice", "--reason", "laptop stolen", "--run", filepath.Join(r.Dir, "run"))
+	res := r.MustCurfew(t, "kill", "--local", "--subject", "alice", "--reason", "laptop stolen", "--run", r.RunDir())
 	if strings.Contains(res.Stdout, "invalid") || !strings.Contains(res.Stdout, "ended on this host for alice,") {
 		t.Errorf("the report:\n%s", res.Stdout)
 	}
@@ -103,7 +103,7 @@ func TestBreakGlassWithAFrozenDisk(t *testing.T) {
 	conn := mustConnect(t, r.addr, creds)
 	thaw := freeze()
 	began := time.Now()
-	res := r.Curfew(t, "kill", "--local", "--all", "--run", filepath.Join(r.Dir, "run"))
+	res := r.Curfew(t, "kill", "--local", "--all", "--run", r.RunDir())
 	if res.Code == 0 || !strings.Contains(res.Stderr, "the agent has no note of it") {
 		t.Errorf("kill --local after %v: %+v", time.Since(began), res)
 	}

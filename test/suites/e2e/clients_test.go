@@ -109,8 +109,7 @@ func newDesk(t *testing.T, more string, wrapper ...string) *desk {
 	for _, name := range []string{"db", "cache"} {
 		d.ports[name] = fmt.Sprintf("127.0.0.1:%d", peers.FreePort(t))
 	}
-	secret := filepath.Join(t.TempDir(), "secret")
-	kit.Check(t, os.WriteFile(secret, []byte("a-secret-of-the-test"), 0o600))
+	secret := kit.TempFile(t, "secret", "a-secret-of-the-test")
 	// The provider and the agent need each other's address.
 	gateway := fmt.Sprintf("127.0.0.1:%d", peers.FreePort(t))
 	provider := oidc.Start(t, oidc.Options{
@@ -329,7 +328,7 @@ func (d *desk) limitSessions(t *testing.T, timeout string) {
 	kit.Check(t, err)
 	changed := regexp.MustCompile(`absolute_timeout: \w+`).ReplaceAll(old, []byte("absolute_timeout: "+timeout))
 	kit.Check(t, os.WriteFile(d.ConfigPath(), changed, 0o600))
-	d.MustCurfew(t, "reload", "--run", filepath.Join(d.Dir, "run"))
+	d.Reload(t)
 }
 
 // A kill by an operator and a sign-out end the connections of all clients.

@@ -26,16 +26,6 @@ func signedInMachine(t *testing.T, services, more string) *harness.Laptop {
 
 func unusedAddress(t *testing.T) string { return fmt.Sprintf("127.0.0.1:%d", peers.FreePort(t)) }
 
-func waitForOutput(t *testing.T, p *peers.Process, want string) {
-	t.Helper()
-	harness.Eventually(t, want, func() error {
-		if !strings.Contains(p.Output(), want) {
-			return fmt.Errorf("the output is %q", p.Output())
-		}
-		return nil
-	})
-}
-
 // After Ctrl-C, psql opens a second connection to cancel its statement.
 func TestInterruptLeavesThePortOpen(t *testing.T) {
 	t.Parallel()
@@ -46,9 +36,9 @@ func TestInterruptLeavesThePortOpen(t *testing.T) {
 		cmd := m.Command(t, "connect", "echo", "--", "bash", "-c", script)
 		cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true}
 		p := peers.Start(t, cmd)
-		waitForOutput(t, p, "ready")
+		harness.WaitText(t, "ready", p.Output)
 		harness.Signal(t, sign*p.Process.Pid, syscall.SIGINT)
-		waitForOutput(t, p, "cancelled")
+		harness.WaitText(t, "cancelled", p.Output)
 	}
 }
 
@@ -59,7 +49,7 @@ func TestUserReadsThatAServiceIsDownOrFull(t *testing.T) {
 		service("small", small, echo, ", max_connections: 1")+service("large", large, echo, ""),
 		"sessions: {connections: 2}")
 	up := m.Background(t, m.Command(t, "up", "--foreground"))
-	waitForOutput(t, up, "ADDRESS")
+	harness.WaitText(t, "ADDRESS", up.Output)
 	check := func(name, want string) {
 		t.Helper()
 		for _, way := range [][]string{{"--stdio"}, {"--", "bash", "-c", "cat </dev/tcp/{host}/{port}"}} {
@@ -71,7 +61,7 @@ func TestUserReadsThatAServiceIsDownOrFull(t *testing.T) {
 		}
 		_, rest, _ := strings.Cut(up.Output(), name+" is at ")
 		sendText("x")(t, strings.Fields(rest)[0])
-		waitForOutput(t, up, want)
+		harness.WaitText(t, want, up.Output)
 	}
 	check("down", "the upstream of down cannot be reached")
 	mustConnect(t, small, m.Credentials(t))

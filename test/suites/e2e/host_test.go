@@ -51,12 +51,7 @@ try:
     print("orderly end", flush=True)
 except OSError as e:
     print("cut:", e.errno, flush=True)'`))
-	harness.Eventually(t, "the upstream to listen", func() error {
-		if !strings.Contains(upstream.Output(), "listens") {
-			return errors.New(upstream.Output())
-		}
-		return nil
-	})
+	harness.WaitText(t, "listens", upstream.Output)
 	_, creds := a.CreateSession(t, "alice", time.Hour)
 	openssl := a.NewLaptop(t).Exec(t, "ip", "netns", "exec", ns, peers.Find(t, "openssl"),
 		"s_client", "-quiet", "-connect", "127.0.0.1:7000",
@@ -75,15 +70,10 @@ except OSError as e:
 	// The kill must find the sockets itself. The enforcer's sweep could destroy them before they are counted.
 	harness.Signal(t, a.EnforcerPID(), syscall.SIGSTOP)
 	defer harness.Signal(t, a.EnforcerPID(), syscall.SIGCONT)
-	if k, res := a.KillJSON(t, "--local", "--all", "--run", filepath.Join(a.Dir, "run")); res.Code != 0 || !k.Verified || k.Destroyed+k.Gone != 1 {
+	if k, res := a.KillJSON(t, "--local", "--all", "--run", a.RunDir()); res.Code != 0 || !k.Verified || k.Destroyed+k.Gone != 1 {
 		t.Fatalf("kill --local from another namespace: %+v %+v", k, res)
 	}
-	harness.Eventually(t, "the upstream to be cut", func() error {
-		if !strings.Contains(upstream.Output(), fmt.Sprintf("cut: %d", syscall.ECONNRESET)) {
-			return fmt.Errorf("upstream: %s", upstream.Output())
-		}
-		return nil
-	})
+	harness.WaitText(t, fmt.Sprintf("cut: %d", syscall.ECONNRESET), upstream.Output)
 }
 
 // On a full disk sign-ins fail, but kills work. A restart does not bring killed sessions back.

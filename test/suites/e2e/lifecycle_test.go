@@ -51,12 +51,7 @@ func TestServiceLimit(t *testing.T) {
 
 	kit.Must(dialTLS(t, addr, creds))(t)
 	kit.Eventually(t, "the second connection", func() bool { return strings.Count(a.Log(), "connection opened") == 2 })
-	harness.Eventually(t, "the reason to be logged", func() error {
-		if !strings.Contains(a.Log(), "reason=service-limit") {
-			return errors.New("the log has no reason=service-limit")
-		}
-		return nil
-	})
+	harness.WaitText(t, "reason=service-limit", a.Log)
 }
 
 func TestKillEndsBothSides(t *testing.T) {
@@ -80,12 +75,7 @@ func TestKillEndsBothSides(t *testing.T) {
 		t.Errorf("another session's connection was harmed: %v", err)
 	}
 	mustRefuse(t, r.addr, alice)
-	harness.Eventually(t, "the refusal to be logged", func() error {
-		if !strings.Contains(r.Log(), "laptop stolen") {
-			return fmt.Errorf("the log has no reason")
-		}
-		return nil
-	})
+	harness.WaitText(t, "laptop stolen", r.Log)
 }
 
 func TestAbsoluteDeadline(t *testing.T) {
@@ -229,7 +219,7 @@ func TestProxyStopped(t *testing.T) {
 	expiring := mustConnect(t, r.addr, short)
 	harness.Signal(t, proxy, syscall.SIGSTOP)
 	mustAbort(t, expiring)
-	if res := r.Curfew(t, "kill", "--local", "--all", "--run", filepath.Join(r.Dir, "run")); res.Code != 0 {
+	if res := r.Curfew(t, "kill", "--local", "--all", "--run", r.RunDir()); res.Code != 0 {
 		t.Fatalf("kill --local: %+v", res)
 	}
 
@@ -264,7 +254,7 @@ func TestLocalKillWhileTheProxyIsDown(t *testing.T) {
 	r := newRig(t, "")
 	_, creds := r.CreateSession(t, "alice", time.Hour)
 	harness.Signal(t, r.ProxyPID(t), syscall.SIGSTOP)
-	if res := r.Curfew(t, "kill", "--local", "--subject", "alice", "--run", filepath.Join(r.Dir, "run")); res.Code != 0 {
+	if res := r.Curfew(t, "kill", "--local", "--subject", "alice", "--run", r.RunDir()); res.Code != 0 {
 		t.Fatalf("kill --local: %+v", res)
 	}
 	r.Kill(t) // neither process can read the record of the kill
@@ -335,7 +325,7 @@ func TestKillAllSparesTheRest(t *testing.T) {
 	if _, err := unauthenticated.Write([]byte("GET / HTTP/1.0\r\n\r\n")); err != nil {
 		t.Errorf("an untagged connection of the proxy was harmed: %v", err)
 	}
-	if res := r.Curfew(t, "kill", "--local", "--all", "--run", filepath.Join(r.Dir, "run")); res.Code == 3 {
+	if res := r.Curfew(t, "kill", "--local", "--all", "--run", r.RunDir()); res.Code == 3 {
 		t.Fatalf("kill --local: %+v", res)
 	}
 	if err := probe.Echo(other); err != nil {
@@ -371,7 +361,7 @@ func TestDrain(t *testing.T) {
 	r := newRig(t, "limits: {drain_timeout: 1s}")
 	r.Configure(t, harness.Config{Services: service("echo", r.addr, r.echo.addr, ""),
 		Extra: "limits: {drain_timeout: 10m}"})
-	if out := r.MustCurfew(t, "reload", "--run", r.Dir+"/run"); strings.Contains(out.Stdout+out.Stderr, "restart") {
+	if out := r.Reload(t); strings.Contains(out.Stdout+out.Stderr, "restart") {
 		t.Errorf("reload: %+v", out)
 	}
 	_, creds := r.CreateSession(t, "alice", time.Hour)

@@ -38,7 +38,7 @@ func TestReaderOfTheLogFails(t *testing.T) {
 
 	reader.Close()
 	r.Configure(t, harness.Config{Services: "  - nonsense\n"})
-	if res := r.Curfew(t, "reload", "--run", filepath.Join(r.Dir, "run")); res.Code == 0 { // the privileged process logs this
+	if res := r.Curfew(t, "reload", "--run", r.RunDir()); res.Code == 0 { // the privileged process logs this
 		t.Errorf("reload: %+v", res)
 	}
 	harness.Eventually(t, "the problem in the status", func() error {

@@ -70,7 +70,7 @@ func (m *machine) file() string { return filepath.Join(m.Home, "token") }
 // put replaces the token file atomically.
 func (m *machine) put(t *testing.T, token string) {
 	t.Helper()
-	kit.Check(t, os.WriteFile(m.file()+".new", []byte(token), 0o600))
+	kit.WriteFile(t, m.file()+".new", token)
 	kit.Check(t, os.Rename(m.file()+".new", m.file()))
 }
 

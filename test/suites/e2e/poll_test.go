@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"net/http"
 	"net/http/httptest"
-	"os"
 	"path/filepath"
 	"testing"
 	"time"
@@ -46,7 +45,7 @@ func TestSignalsArePolled(t *testing.T) {
 	})
 	tr := httptest.NewServer(mux)
 	t.Cleanup(tr.Close)
-	kit.Check(t, os.WriteFile(filepath.Join(dir, "access"), []byte("access"), 0o600))
+	kit.WriteFile(t, filepath.Join(dir, "access"), "access")
 	r := newRig(t, issuer.YAML()+fmt.Sprintf(`
 signals: [{name: idp, issuer: '%[3]s', audience: curfew, jwks_uri: '%[2]s/keys',
   poll: '%[2]s/poll', access_token_file: %[1]s/access}]

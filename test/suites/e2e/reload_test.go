@@ -10,7 +10,6 @@ import (
 	"net"
 	"net/http"
 	"net/http/httptest"
-	"os"
 	"path/filepath"
 	"regexp"
 	"strings"
@@ -35,7 +34,7 @@ func TestReloadTakesAllOrNothing(t *testing.T) {
 	old, fresh := strings.Repeat("o1d-", 10), strings.Repeat("n3w-", 10)
 	write := func(text string) {
 		t.Helper()
-		kit.Check(t, os.WriteFile(token, []byte(text), 0o600))
+		kit.WriteFile(t, token, text)
 	}
 	extra := func(certificate string) string {
 		ca.Issue(t, certificate)
@@ -53,12 +52,7 @@ func TestReloadTakesAllOrNothing(t *testing.T) {
 	r.Configure(t, harness.Config{Services: denied + service("more", taken.Addr().String(), r.echo.addr, ""), Extra: extra("after.example")})
 	write(fresh)
 	harness.Signal(t, r.EnforcerPID(), syscall.SIGHUP)
-	harness.Eventually(t, "the reload to be refused", func() error {
-		if !strings.Contains(r.Log(), "configuration not reloaded") {
-			return fmt.Errorf("not in the log")
-		}
-		return nil
-	})
+	harness.WaitText(t, "configuration not reloaded", r.Log)
 	if name := certificateName(t, r); name != "before.example" {
 		t.Errorf("certificate of %s after a refused reload", name)
 	}
@@ -91,7 +85,7 @@ func TestReloadSaysThatLiveSessionsKeepTheirLimits(t *testing.T) {
 	r := newRig(t, "sessions: {absolute_timeout: 12h}")
 	s, _ := r.CreateSession(t, "alice", time.Hour)
 	r.Configure(t, harness.Config{Services: service("echo", r.addr, r.echo.addr, ""), Extra: "sessions: {absolute_timeout: 1s}"})
-	said := r.MustCurfew(t, "reload", "--run", filepath.Join(r.Dir, "run")).Stdout
+	said := r.Reload(t).Stdout
 	advice := regexp.MustCompile(`live sessions keep their old time limits.*curfew kill --where '([^']+)'`).FindStringSubmatch(said)
 	if advice == nil {
 		t.Fatalf("no advice from curfew reload:\n%s", said)
@@ -143,12 +137,7 @@ func TestReload(t *testing.T) {
 	// An invalid configuration changes nothing. The log names the mistake.
 	r.Configure(t, harness.Config{Services: service("echo", r.addr, r.echo.addr, ", protokol: tcp")})
 	harness.Signal(t, r.EnforcerPID(), syscall.SIGHUP)
-	harness.Eventually(t, "the mistake to be logged", func() error {
-		if !strings.Contains(r.Log(), "protokol") {
-			return fmt.Errorf("the log does not name the mistake")
-		}
-		return nil
-	})
+	harness.WaitText(t, "protokol", r.Log)
 	mustConnect(t, second, creds)
 }
 
@@ -157,14 +146,14 @@ func TestReloadCommandReportsTheOutcome(t *testing.T) {
 	t.Parallel()
 	r := newRig(t, "")
 	run := func(args ...string) harness.Result {
-		return r.Curfew(t, append([]string{"reload", "--run", r.Dir + "/run"}, args...)...)
+		return r.Curfew(t, append([]string{"reload", "--run", r.RunDir()}, args...)...)
 	}
 	old, second := service("echo", r.addr, r.echo.addr, ""), fmt.Sprintf("127.0.0.1:%d", peers.FreePort(t))
 	r.Configure(t, harness.Config{Services: old + service("more", second, r.echo.addr, ""), Extra: fmt.Sprintf("metrics: 127.0.0.1:%d", peers.FreePort(t))})
 	if got := run(); got.Code != 0 || !strings.HasSuffix(got.Stdout, " is in use\nchanged: services\nneeds a restart: metrics\n") {
 		t.Errorf("accepted: %+v", got)
 	}
-	inPod := r.NewLaptop(t).Command(t, "reload", "--run", r.Dir+"/run")
+	inPod := r.NewLaptop(t).Command(t, "reload", "--run", r.RunDir())
 	inPod.Env = append(inPod.Env, "KUBERNETES_SERVICE_HOST=127.0.0.1")
 	if out, err := inPod.CombinedOutput(); err != nil || !strings.Contains(string(out), "hint: restart the pods") {
 		t.Errorf("in a pod: %v: %s", err, out)
@@ -238,22 +227,12 @@ func TestReloadDuringConnect(t *testing.T) {
 	withoutEngine := service("echo", addr, e.addr, "") // with one, a second check would also refuse the connection
 	agent.Configure(t, harness.Config{Services: strings.Replace(withoutEngine, "'true'", "'false'", 1)})
 	harness.Signal(t, agent.EnforcerPID(), syscall.SIGHUP)
-	harness.Eventually(t, "the reload", func() error {
-		if !strings.Contains(agent.Log(), "configuration reloaded") {
-			return fmt.Errorf("not yet")
-		}
-		return nil
-	})
+	harness.WaitText(t, "configuration reloaded", agent.Log)
 	release()
 	if !probe.IsEnd(t, <-result) {
 		t.Error("the old policy let the connection in")
 	}
-	harness.Eventually(t, "the refusal to be logged", func() error {
-		if !strings.Contains(agent.Log(), "connection refused") {
-			return fmt.Errorf("not yet")
-		}
-		return nil
-	})
+	harness.WaitText(t, "connection refused", agent.Log)
 }
 
 func TestReloadWarnsOfALostCharacter(t *testing.T) {
@@ -261,11 +240,11 @@ func TestReloadWarnsOfALostCharacter(t *testing.T) {
 	r := newRig(t, "")
 	r.Configure(t, harness.Config{Services: service("echo", r.addr, r.echo.addr, ", alpn: [b\xfcro]")})
 	const want = "this character is lost"
-	if got := r.MustCurfew(t, "reload", "--run", r.Dir+"/run"); !strings.Contains(got.Stderr, want) {
+	if got := r.Reload(t); !strings.Contains(got.Stderr, want) {
 		t.Errorf("%+v", got)
 	}
 	r.Configure(t, harness.Config{Services: service("echo", r.addr, r.echo.addr, "")})
-	if got := r.MustCurfew(t, "reload", "--run", r.Dir+"/run"); got.Stderr != "" {
+	if got := r.Reload(t); got.Stderr != "" {
 		t.Errorf("after the correction: %+v", got)
 	}
 }

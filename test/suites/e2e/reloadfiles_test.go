@@ -98,7 +98,7 @@ func TestReloadRenewsTheFilesOfAuditReceivers(t *testing.T) {
 
 	trust(renewed)
 	write(token, []byte("second-token"))
-	r.MustCurfew(t, "reload", "--run", r.Dir+"/run")
+	r.Reload(t)
 	webhook.await(t, "Bearer second-token")
 	syslog.await(t, "alice")
 }

@@ -5,7 +5,6 @@
 package e2e
 
 import (
-	"encoding/json"
 	"errors"
 	"fmt"
 	"net"
@@ -31,10 +30,7 @@ func publicDir(t *testing.T) string {
 // mustFind checks whether rows of curfew doctor are there, and whether they work.
 func mustFind(t *testing.T, res harness.Result, want map[string]bool) {
 	t.Helper()
-	var rows []api.Check
-	if err := json.Unmarshal([]byte(res.Stdout), &rows); err != nil {
-		t.Fatalf("%v: %+v", err, res)
-	}
+	rows := harness.Decode[[]api.Check](t, res)
 	for _, row := range rows {
 		if want[row.Name] == row.OK {
 			delete(want, row.Name)

@@ -12,7 +12,6 @@ import (
 	"io"
 	"net"
 	"os"
-	"path/filepath"
 	"strings"
 	"testing"
 	"time"
@@ -108,8 +107,7 @@ func TestBoundAddress(t *testing.T) {
 		Clients: []oidc.Client{oidc.WebClient("curfew", "secret-of-the-test", "https://"+gateway+"/callback/idp")},
 		Users:   map[string]oidc.Claims{"alice": {"sub": "alice"}},
 	})
-	secret := filepath.Join(t.TempDir(), "secret")
-	kit.Check(t, os.WriteFile(secret, []byte("secret-of-the-test"), 0o600))
+	secret := kit.TempFile(t, "secret", "secret-of-the-test")
 	config := harness.Config{
 		Gateway:  gateway,
 		Services: fmt.Sprintf("  - {name: echo, plain_listen: [%q], upstream: %q, allow: 'true'}\n", plain, e.addr),

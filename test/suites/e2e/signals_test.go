@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"net/http"
 	"net/http/httptest"
-	"os"
 	"path/filepath"
 	"strings"
 	"testing"
@@ -24,7 +23,7 @@ func TestSignals(t *testing.T) {
 	dir := t.TempDir()
 	issuer := harness.NewIssuer(t)
 	token := strings.Repeat("t0ken-", 8)
-	kit.Check(t, os.WriteFile(filepath.Join(dir, "token"), []byte(token), 0o600))
+	kit.WriteFile(t, filepath.Join(dir, "token"), token)
 	keys := httptest.NewServer(jwt.Serve(issuer.Key))
 	t.Cleanup(keys.Close)
 	issuer.Keys = fmt.Sprintf("jwks_uri: %q", keys.URL)

@@ -34,7 +34,7 @@ func killDuringDrain(t *testing.T, local bool) {
 
 	command := []string{"kill", "--subject", "alice"}
 	if local {
-		command = append(command, "--local", "--run", r.Dir+"/run")
+		command = append(command, "--local", "--run", r.RunDir())
 	}
 	r.MustCurfew(t, command...)
 	r.WaitExit(t)

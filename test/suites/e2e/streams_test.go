@@ -8,7 +8,6 @@ import (
 	"fmt"
 	"net/http"
 	"net/http/httptest"
-	"os"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -154,7 +153,7 @@ func TestStreams(t *testing.T) {
 	t.Parallel()
 	tr, dir := newTransmitter(t), t.TempDir()
 	for name, text := range map[string]string{"token": strings.Repeat("t0ken-", 8), "access": "access"} {
-		kit.Check(t, os.WriteFile(filepath.Join(dir, name), []byte(text), 0o600))
+		kit.WriteFile(t, filepath.Join(dir, name), text)
 	}
 	e := startEcho(t)
 	agent := harness.Start(t, harness.Config{

@@ -41,7 +41,7 @@ func TestLocalKillWithAStrictUmaskLocksNobodyElseOut(t *testing.T) {
 	conn := mustConnect(t, r.addr, alice)
 
 	operator := r.Operator()
-	kill := operator.Exec(t, "sh", "-c", `umask 077 && curfew kill --local --run "$0" --subject alice`, r.Dir+"/run")
+	kill := operator.Exec(t, "sh", "-c", `umask 077 && curfew kill --local --run "$0" --subject alice`, r.RunDir())
 	if res := operator.Run(t, kill); res.Code != 0 {
 		t.Fatalf("kill --local: %+v", res)
 	}

@@ -20,6 +20,7 @@ import (
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/internal/net/tcpstate"
 	"github.com/curfew-proxy/curfew/test/kit"
+	"github.com/curfew-proxy/curfew/test/kit/peers"
 )
 
 var (
@@ -34,7 +35,7 @@ func BenchmarkFleet(b *testing.B) {
 	f := newFleet(b, *agents)
 	addHost := func() {
 		f.add(b, "", func() (services string) {
-			upstream := serve(b, func(c net.Conn) {
+			upstream := peers.StartServer(b, func(c net.Conn) {
 				for _, err := c.Write([]byte("x")); err == nil; _, err = c.Write([]byte("x")) {
 					time.Sleep(*gap)
 				}

@@ -36,7 +36,7 @@ func TestCutOffHostSignsNobodyOut(t *testing.T) {
 	f := newFleet(t, 2)
 	f.provider = ", revalidate: {every: 1s, grace: 12s}"
 	job := func() string {
-		return local("job", "tcp", serve(t, func(c net.Conn) {
+		return local("job", "tcp", peers.StartServer(t, func(c net.Conn) {
 			fmt.Fprint(c, "started")
 			_, _ = io.Copy(io.Discard, c) // until the cut
 		}))

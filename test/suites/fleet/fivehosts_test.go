@@ -10,8 +10,6 @@ import (
 	"fmt"
 	"net/http"
 	"net/http/httptest"
-	"os"
-	"path/filepath"
 	"regexp"
 	"slices"
 	"strings"
@@ -47,8 +45,7 @@ func TestOnePasswordAndOneKillForFiveHosts(t *testing.T) {
 		return sso.WebService("wiki", wiki.Listener.Addr().String(), "")
 	})
 	f.signIn(t, gateway, nil)
-	config := filepath.Join(t.TempDir(), "config")
-	kit.Check(t, os.WriteFile(config, []byte(f.says(t, "Host ssh.*", "ssh-config").Stdout), 0o600))
+	config := kit.TempFile(t, "config", f.says(t, "Host ssh.*", "ssh-config").Stdout)
 	for _, other := range []string{"ssh.example.test", "ssh.a'b"} {
 		r := f.alice.Run(t, f.alice.Exec(t, "ssh", "-F", config, "-G", other))
 		if strings.Contains(r.Stdout, "curfew connect") {

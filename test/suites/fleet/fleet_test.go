@@ -158,10 +158,3 @@ func (f *fleet) says(t testing.TB, want string, args ...string) harness.Result {
 func local(name, protocol, upstream string) string {
 	return fmt.Sprintf("  - {name: %s, protocol: %s, upstream: %q, local: true, allow: 'true'}\n", name, protocol, upstream)
 }
-
-func serve(t testing.TB, handle func(net.Conn)) string {
-	l, err := net.Listen("tcp", "127.0.0.1:0")
-	kit.Check(t, err)
-	peers.Serve(t, l, handle)
-	return l.Addr().String()
-}

@@ -5,12 +5,9 @@
 package fleet
 
 import (
-	"bytes"
 	"fmt"
-	"os"
 	"os/exec"
 	"path/filepath"
-	"strings"
 	"syscall"
 	"testing"
 	"time"
@@ -47,7 +44,7 @@ func TestKeepActive(t *testing.T) {
 	refused("ignored", "ignore_activity")
 	f.says(t, "write that after --", "connect", "--keep-active", jobs)
 	sso.MustAudit(t, host.Agent, api.AuditKeepActive, "cat")
-	host.MustCurfew(t, "upgrade", "--run", filepath.Join(host.Dir, "run"))
+	host.Upgrade(t)
 	<-wouldHaveEnded
 	for _, n := range f.Nodes {
 		if live, err := n.Control.Sessions(t.Context(), "", false); err != nil || len(live) != 1 {
@@ -55,19 +52,11 @@ func TestKeepActive(t *testing.T) {
 		}
 	}
 
-	config, err := os.ReadFile(gateway.ConfigPath())
-	kit.Check(t, err)
-	config = bytes.Replace(config, []byte("keep_active: false"), []byte("keep_active: true"), 1)
-	kit.Check(t, os.WriteFile(gateway.ConfigPath(), config, 0o600))
+	gateway.Edit(t, "keep_active: false", "keep_active: true")
 	harness.Signal(t, gateway.EnforcerPID(), syscall.SIGHUP)
 	prints(t, job, "no longer kept active, and can end as idle: the operator forbids")
 	sso.MustAudit(t, host.Agent, api.AuditRefusal, "keep-active-forbidden")
-	harness.Eventually(t, "the idle timeout", func() error {
-		if !strings.Contains(gateway.Log(), "idle-timeout") {
-			return fmt.Errorf("no end at %s", gateway.Name)
-		}
-		return nil
-	})
+	harness.WaitText(t, "idle-timeout", gateway.Log)
 
 	f.alice.MustLogin(t)
 	refused("any", "sessions.forbid_keep_active")

@@ -22,6 +22,7 @@ import (
 	"github.com/curfew-proxy/curfew/internal/client"
 	"github.com/curfew-proxy/curfew/test/kit"
 	"github.com/curfew-proxy/curfew/test/kit/harness"
+	"github.com/curfew-proxy/curfew/test/kit/peers"
 	"github.com/curfew-proxy/curfew/test/kit/probe"
 	"github.com/curfew-proxy/curfew/test/kit/selfsigned"
 	"github.com/curfew-proxy/curfew/test/kit/sso"
@@ -31,7 +32,7 @@ import (
 func (f *fleet) addNamed(t *testing.T, extra string) *harness.Node {
 	number := len(f.Nodes)
 	return f.add(t, extra, func() string {
-		upstream := serve(t, func(c net.Conn) { fmt.Fprint(c, "host ", number) })
+		upstream := peers.StartServer(t, func(c net.Conn) { fmt.Fprint(c, "host ", number) })
 		replica := strings.Replace(local("any", "tcp", upstream), "local: true", "replica_group: all", 1)
 		return local("own", "tcp", upstream) + replica
 	})

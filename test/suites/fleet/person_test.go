@@ -6,7 +6,6 @@ package fleet
 
 import (
 	"fmt"
-	"path/filepath"
 	"strings"
 	"testing"
 	"time"
@@ -24,7 +23,7 @@ func TestInputAtOneNodeCountsAtAll(t *testing.T) {
 	const idleTimeout = 20 * time.Second
 
 	f := newFleet(t, 3)
-	echo := func() string { return local("echo", "tcp", serve(t, peers.Echo)) }
+	echo := func() string { return local("echo", "tcp", peers.StartServer(t, peers.Echo)) }
 	gateway := f.add(t, fmt.Sprintf("sessions: {idle_timeout: %v, idle_counts: client}", idleTimeout), echo)
 	watching := f.add(t, "", echo)
 	third := f.add(t, "sessions: {idle_counts: client}", echo)
@@ -44,7 +43,7 @@ func TestInputAtOneNodeCountsAtAll(t *testing.T) {
 		connect(gateway, silent),
 		connect(third, silent),
 	}
-	watching.MustCurfew(t, "upgrade", "--run", filepath.Join(watching.Dir, "run"))
+	watching.Upgrade(t)
 
 	// The silent connections wait for no answer, so their own activity lasts for one timeout.
 	for start := time.Now(); time.Since(start) < idleTimeout+15*time.Second; time.Sleep(2 * time.Second) {

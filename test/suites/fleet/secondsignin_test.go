@@ -8,7 +8,6 @@ import (
 	"io"
 	"net"
 	"os"
-	"path/filepath"
 	"strings"
 	"testing"
 
@@ -42,7 +41,7 @@ func TestGuideOnASecondNodeForSignIns(t *testing.T) {
 	f := newFleet(t, 3)
 	f.redirects = []string{"https://" + f.Net.Addr(1) + ":8443/callback/corp"}
 	job := func() string {
-		return local("job", "tcp", serve(t, func(c net.Conn) { _, _ = io.WriteString(c, "done") }))
+		return local("job", "tcp", peers.StartServer(t, func(c net.Conn) { _, _ = io.WriteString(c, "done") }))
 	}
 	gw := f.add(t, "", job)
 	db1 := f.add(t, "", job)
@@ -56,7 +55,7 @@ func TestGuideOnASecondNodeForSignIns(t *testing.T) {
 	config, err := os.ReadFile(db1.ConfigPath())
 	kit.Check(t, err)
 	kit.Check(t, os.WriteFile(db1.ConfigPath(), append([]byte(section), config...), 0o600))
-	r := db1.MustCurfew(t, "upgrade", "--run", filepath.Join(db1.Dir, "run"))
+	r := db1.Upgrade(t)
 	if strings.Contains(r.Stdout+r.Stderr, "restart") {
 		t.Errorf("the upgrade is not enough: %+v", r)
 	}

@@ -17,6 +17,7 @@ import (
 
 	"github.com/curfew-proxy/curfew/test/kit"
 	"github.com/curfew-proxy/curfew/test/kit/harness"
+	"github.com/curfew-proxy/curfew/test/kit/peers"
 )
 
 // Each host has an account with its own name, so a certificate shows which host has signed it.
@@ -33,8 +34,7 @@ func TestSSHCertificateComesFromItsHost(t *testing.T) {
 	}
 	gateway := add("first")
 	f.signIn(t, gateway, nil)
-	config := filepath.Join(t.TempDir(), "config")
-	kit.Check(t, os.WriteFile(config, []byte(f.says(t, `Match host "ssh.*,`, "ssh-config").Stdout), 0o600))
+	config := kit.TempFile(t, "config", f.says(t, `Match host "ssh.*,`, "ssh-config").Stdout)
 	later := add("second")
 	f.settle(t)
 	expect := func(n *harness.Node, account string) {
@@ -68,7 +68,7 @@ func TestSSHCertificateCountsAtEachReplica(t *testing.T) {
 	authority := filepath.Join(t.TempDir(), "authority")
 	harness.NewLaptop(t).MustCurfew(t, "authority", "create", authority)
 	replica := func() string {
-		sshd := serve(t, func(c net.Conn) {
+		sshd := peers.StartServer(t, func(c net.Conn) {
 			fmt.Fprint(c, "SSH-2.0-test\r\n")
 			_, _ = io.Copy(io.Discard, c)
 		})
@@ -89,7 +89,7 @@ func TestSSHCertificateCountsAtEachReplica(t *testing.T) {
 	kit.Check(t, err)
 	for account, cuts := range map[string]string{"unused": "nothing", "before": "1 conn", "after": "1 conn"} {
 		without := strings.Replace(string(config), account+", allow: 'true'", account+", allow: 'false'", 1)
-		kit.Check(t, os.WriteFile(relay.ConfigPath(), []byte(without), 0o600))
+		kit.WriteFile(t, relay.ConfigPath(), without)
 		if r := relay.MustCurfew(t, "reload", "--dry-run"); !strings.Contains(r.Stdout, "would cut: "+cuts) {
 			t.Errorf("the end of the account %q should cut: %s\n%s", account, cuts, r.Stdout)
 		}

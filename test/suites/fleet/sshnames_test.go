@@ -17,6 +17,7 @@ import (
 
 	"github.com/curfew-proxy/curfew/test/kit"
 	"github.com/curfew-proxy/curfew/test/kit/harness"
+	"github.com/curfew-proxy/curfew/test/kit/peers"
 )
 
 // The catalog has ssh.NODE instead of ssh as soon as two hosts have an sshd on loopback.
@@ -36,7 +37,7 @@ func testPlainSSHName(t *testing.T, f *fleet) {
 		authority := filepath.Join(t.TempDir(), "authority")
 		harness.NewLaptop(t).MustCurfew(t, "authority", "create", authority)
 		return f.add(t, "", func() string {
-			sshd := serve(t, func(c net.Conn) {
+			sshd := peers.StartServer(t, func(c net.Conn) {
 				fmt.Fprintf(c, "SSH-2.0-%s\r\n", account)
 				_, _ = io.Copy(io.Discard, c)
 			})

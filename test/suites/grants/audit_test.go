@@ -5,33 +5,25 @@
 package grants
 
 import (
-	"bytes"
-	"crypto/tls"
-	"os"
 	"strings"
 	"testing"
 	"time"
 
 	"github.com/curfew-proxy/curfew/agent/api"
-	"github.com/curfew-proxy/curfew/test/kit"
 	"github.com/curfew-proxy/curfew/test/kit/harness"
-	"github.com/curfew-proxy/curfew/test/kit/probe"
 )
 
 // The gateway takes the commands and has their records, but the connection is at the host.
 func (o *office) testSearchByService(t *testing.T) {
 	_, files := o.gateway.CreateSession(t, "mallory", time.Hour)
 	give(t, o.gateway, "mallory", time.Hour, o.host)
-	c, err := tls.Dial("tcp", o.host.Gateway, files.TLS(t, "echo"))
-	kit.Check(t, err)
-	defer c.Close()
-	probe.MustWork(t, c)
+	o.host.Connect(t, files, "echo")
 
 	o.gateway.MustCurfew(t, "lock", "--subject", "mallory", "--reason", "stolen", "--wait", harness.Timeout.String())
 	o.gateway.MustCurfew(t, "revoke", "mallory", "prod", "--wait", harness.Timeout.String())
 
 	search := func(action, service string) []api.AuditRecord {
-		return decode[api.AuditResult](t, o.gateway.MustCurfew(t, "audit", "--subject", "mallory",
+		return harness.Decode[api.AuditResult](t, o.gateway.MustCurfew(t, "audit", "--subject", "mallory",
 			"--action", action, "--service", service, "-o", "json")).Records
 	}
 	for _, action := range []string{api.AuditKill, api.AuditLock, api.AuditRevoke} {
@@ -46,17 +38,12 @@ func (o *office) testSearchByService(t *testing.T) {
 // It leaves the gateway without the section "grants".
 func (o *office) testReloadNamesHolders(t *testing.T) {
 	id := o.give(t)
-	edit := func(old, text string) {
-		config, err := os.ReadFile(o.gateway.ConfigPath())
-		kit.Check(t, err)
-		kit.Check(t, os.WriteFile(o.gateway.ConfigPath(), bytes.Replace(config, []byte(old), []byte(text), 1), 0o600))
-	}
 
-	edit(declared, strings.Replace(declared, "4h", "5m", 1))
+	o.gateway.Edit(t, declared, strings.Replace(declared, "4h", "5m", 1))
 	mustContain(t, o.gateway.MustCurfew(t, "reload", "--dry-run").Stdout,
 		`prod is shortened, but its holder "alice" keeps it`, "curfew revoke "+id)
 
-	edit(strings.Replace(declared, "4h", "5m", 1), "")
+	o.gateway.Edit(t, strings.Replace(declared, "4h", "5m", 1), "")
 	note := o.gateway.MustCurfew(t, "reload").Stdout
 	mustContain(t, note, `prod is removed, but its holder "alice" keeps it`)
 

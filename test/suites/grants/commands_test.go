@@ -18,8 +18,8 @@ import (
 
 func (o *office) testCommandInARefusal(t *testing.T) {
 	prints(t, o.start(t, "", "curfew", "up", "--foreground"), "ADDRESS")
-	port := decode[struct{ Services map[string]string }](t, o.alice.Curfew(t, "up", "-o", "json")).Services["echo"]
-	if !probe.IsCut(t, sso.Dial(t, port)) {
+	port := harness.Decode[struct{ Services map[string]string }](t, o.alice.Curfew(t, "up", "-o", "json")).Services["echo"]
+	if !probe.IsCut(t, harness.Dial(t, port)) {
 		t.Fatal("the port works without a grant")
 	}
 
@@ -32,9 +32,9 @@ func (o *office) testCommandInARefusal(t *testing.T) {
 		t.Fatalf("curfew %s: %+v", printed, given)
 	}
 
-	id := decode[[]api.Grant](t, o.gateway.MustCurfew(t, "grants", "-o", "json"))[0].ID
+	id := harness.Decode[[]api.Grant](t, o.gateway.MustCurfew(t, "grants", "-o", "json"))[0].ID
 	awaitGrant(t, o.host, id)
-	c := sso.Dial(t, port)
+	c := harness.Dial(t, port)
 	kit.Check(t, probe.Echo(c))
 	mustContain(t, o.alice.Curfew(t, "status").Stdout, "your grant prod ("+id+")")
 	sso.WaitForText(t, id, func() harness.Result { return o.host.Curfew(t, "audit", "accesses") })
@@ -49,7 +49,7 @@ func (o *office) testRevokeAfterAnExtension(t *testing.T) {
 	first := o.give(t)
 	tunnel := prints(t, o.start(t, "ping", "curfew", "connect", "--stdio", "echo"), "ping")
 	records := func() []api.AuditRecord {
-		return decode[api.AuditResult](t,
+		return harness.Decode[api.AuditResult](t,
 			o.gateway.MustCurfew(t, "audit", "--action", "revoke", "--limit", "2", "-o", "json")).Records
 	}
 
@@ -111,7 +111,7 @@ func (o *office) testTunnelSaysWhy(t *testing.T) {
 
 func (o *office) testKillListsGrants(t *testing.T) {
 	given := o.carol.Curfew(t, "grant", "alice", "prod", "--reason", "x", "--agent", o.gateway.Gateway, "-o", "json")
-	id := decode[api.GrantResult](t, given).Grant.ID
+	id := harness.Decode[api.GrantResult](t, given).Grant.ID
 
 	r := o.gateway.MustCurfew(t, "kill", "--subject", "carol", "--wait", harness.Timeout.String())
 	mustContain(t, r.Stderr, "alice keeps the grant prod", "curfew revoke "+id)

@@ -7,7 +7,6 @@ package grants
 
 import (
 	"crypto/tls"
-	"encoding/json"
 	"errors"
 	"net"
 	"strings"
@@ -105,12 +104,4 @@ func mustContain(t *testing.T, text string, parts ...string) {
 			t.Errorf("%q is missing in:\n%s", part, text)
 		}
 	}
-}
-
-func decode[T any](t *testing.T, r harness.Result) (value T) {
-	t.Helper()
-	if err := json.Unmarshal([]byte(r.Stdout), &value); err != nil {
-		t.Fatalf("%v: %+v", err, r)
-	}
-	return value
 }

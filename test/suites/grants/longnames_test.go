@@ -41,8 +41,7 @@ func TestProgramsShowAWholeCommand(t *testing.T) {
 		{"bob", strings.Repeat("b", 64) + "@" + strings.Repeat(strings.Repeat("d", 60)+".", 3) + "test", false},
 	} {
 		kit.Check(t, d.Provider.SetClaims(c.name, oidc.Claims{"email": c.address, "email_verified": true}))
-		u := sso.NewUser(t, d.Agent, c.name)
-		u.MustLogin(t)
+		u := sso.SignedIn(t, d.Agent, c.name)
 
 		want := fmt.Sprintf(": curfew grant %s %s --reason TEXT --agent %s", c.address, grant, d.Agent.Gateway)
 		if !c.fits {
@@ -51,7 +50,7 @@ func TestProgramsShowAWholeCommand(t *testing.T) {
 		}
 
 		prints(t, peers.Start(t, u.Command(t, "up", "--foreground")), "ADDRESS")
-		ports := decode[struct{ Services map[string]string }](t, u.Curfew(t, "up", "-o", "json")).Services
+		ports := harness.Decode[struct{ Services map[string]string }](t, u.Curfew(t, "up", "-o", "json")).Services
 		for _, protocol := range protocols {
 			mustContain(t, refusalAtPort(t, u, protocol, ports[longest(protocol)]), want+"\n")
 		}

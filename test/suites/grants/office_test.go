@@ -77,15 +77,9 @@ func startOffice(t *testing.T) *office {
 		Args: []string{"--join", token}})
 	sso.WaitForText(t, "wiki", func() harness.Result { return o.gateway.Curfew(t, "services") })
 
-	o.alice = o.signIn(t, "alice")
-	o.carol = o.signIn(t, "carol")
+	o.alice = sso.SignedIn(t, o.gateway, "alice")
+	o.carol = sso.SignedIn(t, o.gateway, "carol")
 	return o
-}
-
-func (o *office) signIn(t *testing.T, name string) *sso.User {
-	u := sso.NewUser(t, o.gateway, name)
-	u.MustLogin(t)
-	return u
 }
 
 func (o *office) give(t *testing.T) (id string) {

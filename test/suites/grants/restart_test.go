@@ -61,7 +61,7 @@ func TestSingleAgentLosesNoGrantAndNoRevocation(t *testing.T) {
 	// The old process keeps these connections.
 	spared := valid.connect(t, n)
 	cut := after.connect(t, n)
-	n.MustCurfew(t, "upgrade", "--run", filepath.Join(n.Dir, "run"))
+	n.Upgrade(t)
 	mustContain(t, revoke(t, n.Agent, after.grant), "1 connection ended")
 	probe.MustBeCut(t, cut)
 	kit.Check(t, probe.Echo(spared))

@@ -5,18 +5,16 @@
 package grants
 
 import (
-	"os"
-	"path/filepath"
 	"testing"
 
 	"github.com/curfew-proxy/curfew/test/kit"
+	"github.com/curfew-proxy/curfew/test/kit/harness"
 	"github.com/curfew-proxy/curfew/test/kit/peers"
 )
 
 func (o *office) testSSHAccount(t *testing.T) {
 	o.trustAuthority(t)
-	config := filepath.Join(t.TempDir(), "config")
-	kit.Check(t, os.WriteFile(config, []byte(o.alice.Curfew(t, "ssh-config").Stdout), 0o600))
+	config := kit.TempFile(t, "config", o.alice.Curfew(t, "ssh-config").Stdout)
 	loginAsRoot := func() *peers.Process {
 		return o.start(t, "inside", "ssh", "-F", config, "-oStrictHostKeyChecking=no", "-oUserKnownHostsFile=/dev/null",
 			"-oBatchMode=yes", "root@box", "cat")
@@ -43,9 +41,9 @@ func (o *office) trustAuthority(t *testing.T) {
 	type part struct{ Name, Content string }
 	shown := o.host.MustCurfew(t, "authority", "show", "box", "--config", o.host.ConfigPath(), "-o", "json")
 
-	for _, p := range decode[struct{ Parts []part }](t, shown).Parts {
+	for _, p := range harness.Decode[struct{ Parts []part }](t, shown).Parts {
 		if p.Name == "authority" {
-			kit.Check(t, os.WriteFile(o.sshd.Key+".pub", []byte("cert-authority "+p.Content), 0o600))
+			kit.WriteFile(t, o.sshd.Key+".pub", "cert-authority "+p.Content)
 		}
 	}
 }

@@ -187,7 +187,7 @@ func compromiseNewest(t *testing.T, services string) *compromised {
 
 func (c *compromised) run(t *testing.T, command string) {
 	t.Helper()
-	c.MustCurfew(t, command, "--run", filepath.Join(c.Dir, "run"))
+	c.MustCurfew(t, command, "--run", c.RunDir())
 }
 
 func (c *compromised) connect(t *testing.T, user string) net.Conn {

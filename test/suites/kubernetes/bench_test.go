@@ -78,7 +78,7 @@ func (c *cluster) addObjects(t testing.TB) {
 			`"data": {"text": "%s"}}`+"\n", n, strings.Repeat(fmt.Sprintf("%04d ", n), 200))
 	}
 
-	write(t, c.file("objects.json"), objects.String())
+	kit.WriteFile(t, c.file("objects.json"), objects.String())
 	c.administer(t, "kubectl create --validate=false -f objects.json")
 }
 
@@ -89,7 +89,7 @@ func median(times []time.Duration) float64 {
 
 // peakMemory returns the most memory that a process has had, in MiB.
 func peakMemory(t testing.TB, pid int) float64 {
-	found := regexp.MustCompile(`VmHWM:\s*(\d+)`).FindStringSubmatch(read(t, fmt.Sprintf("/proc/%d/status", pid)))
+	found := regexp.MustCompile(`VmHWM:\s*(\d+)`).FindStringSubmatch(kit.ReadFile(t, fmt.Sprintf("/proc/%d/status", pid)))
 	kib, err := strconv.ParseFloat(found[1], 64)
 	kit.Check(t, err)
 	return kib / 1024

@@ -6,7 +6,6 @@ package kubernetes
 
 import (
 	"fmt"
-	"os"
 	"os/exec"
 	"path/filepath"
 	"strings"
@@ -27,19 +26,6 @@ const (
 
 const guide = "docs/guides/kubectl.md"
 
-func read(t testing.TB, path string) string {
-	t.Helper()
-
-	content, err := os.ReadFile(path)
-	kit.Check(t, err)
-	return string(content)
-}
-
-func write(t testing.TB, path, content string) {
-	t.Helper()
-	kit.Check(t, os.WriteFile(path, []byte(content), 0o600))
-}
-
 // cluster has the account of the guide, and the running pod "shell".
 type cluster struct {
 	address string
@@ -56,7 +42,7 @@ func startCluster(t testing.TB) *cluster {
 		kubectl config set-credentials own --client-certificate cert.pem --client-key key.pem --embed-certs
 		kubectl config set-context own --cluster own --user own
 		kubectl config use-context own`)
-	write(t, c.file("audit.yaml"), `{"apiVersion": "audit.k8s.io/v1", "kind": "Policy", "omitStages": ["RequestReceived"],
+	kit.WriteFile(t, c.file("audit.yaml"), `{"apiVersion": "audit.k8s.io/v1", "kind": "Policy", "omitStages": ["RequestReceived"],
 		"rules": [{"level": "Metadata", "users": ["system:serviceaccount:curfew:curfew"]}]}`)
 
 	etcd := fmt.Sprint("127.0.0.1:", peers.FreePort(t))
@@ -78,7 +64,7 @@ func startCluster(t testing.TB) *cluster {
 		"serviceaccount-token-controller,clusterrole-aggregation-controller")
 	c.await(t, "kubectl get serviceaccount default && kubectl get clusterrole edit -o yaml | grep pods/exec")
 
-	write(t, c.file("rights.yaml"), kit.ManualBlocks(t, guide, "Set it up", "yaml rights")[0])
+	kit.WriteFile(t, c.file("rights.yaml"), kit.ManualBlocks(t, guide, "Set it up", "yaml rights")[0])
 	printed := c.administer(t, kit.ManualBlocks(t, guide, "Set it up", "sh")[0])
 	if !strings.HasSuffix(printed, "https://"+c.address) {
 		t.Fatalf("the guide's commands do not end with the server's address:\n%s", printed)

@@ -8,6 +8,8 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"github.com/curfew-proxy/curfew/test/kit"
 )
 
 const survivors = "pods and tokens made through kube"
@@ -67,7 +69,7 @@ func testKillUnderHelm(t *testing.T, c *cluster) {
 	site := newSite(t, c.service(t), "")
 	l := newLaptop(t, site)
 	l.succeeds("helm create chart && rm -r chart/templates/*")
-	write(t, filepath.Join(l.Home, "chart/templates/never-ready.yaml"), `apiVersion: apps/v1
+	kit.WriteFile(t, filepath.Join(l.Home, "chart/templates/never-ready.yaml"), `apiVersion: apps/v1
 kind: Deployment
 metadata: {name: never-ready}
 spec:
@@ -113,8 +115,7 @@ func testEndOfRule(t *testing.T, c *cluster) {
 	streams := l.openAll(connect)
 	port := l.up() // last, because its next poll after the reload closes the port
 
-	write(t, site.ConfigPath(), strings.Replace(read(t, site.ConfigPath()), `"ops" in`, `"nobody" in`, 1))
-	site.MustCurfew(t, "reload")
+	site.Reconfigure(t, `"ops" in`, `"nobody" in`)
 	expectEnds(streams, "policy")
 	l.fails("kubectl -s http://"+port+" get pods", "policy does not allow you to use kube")
 }

@@ -72,7 +72,7 @@ func testGuide(t *testing.T, c *cluster) {
 }
 
 func testNames(t *testing.T, c *cluster) {
-	write(t, c.file("names.token"), c.newAccount(t, "names", anybody...))
+	kit.WriteFile(t, c.file("names.token"), c.newAccount(t, "names", anybody...))
 	issuer := harness.NewIssuer(t)
 	site := newSite(t, c.service(t, "kube.token", "names.token", "pass_groups", "#"), issuer.YAML())
 
@@ -113,7 +113,7 @@ func testRefusals(t *testing.T, c *cluster) {
 	l.kubectl("get configmap kept")
 
 	kit.Eventually(t, "the cluster's audit log has the person and the session", func() bool {
-		return slices.ContainsFunc(strings.Split(read(t, c.file("audit.log")), "\n"), func(line string) bool {
+		return slices.ContainsFunc(strings.Split(kit.ReadFile(t, c.file("audit.log")), "\n"), func(line string) bool {
 			var event struct{ ImpersonatedUser user }
 			_ = json.Unmarshal([]byte(line), &event) // the last line can be incomplete
 			who := event.ImpersonatedUser

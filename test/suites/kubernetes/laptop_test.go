@@ -66,7 +66,7 @@ func testOwnKubeconfig(t *testing.T, c *cluster) {
 		"kubectl config set-credentials own --token hers && " +
 		"kubectl config set-context own --cluster own --user own && kubectl config use-context own")
 	path := filepath.Join(l.Home, ".kube/config")
-	before := read(t, path)
+	before := kit.ReadFile(t, path)
 	l.Env = append(l.Env, "KUBECONFIG="+path, "KUBERNETES_MASTER="+other.URL, "HELM_KUBEAPISERVER="+other.URL,
 		"HELM_KUBECONTEXT=own")
 
@@ -83,14 +83,14 @@ func testOwnKubeconfig(t *testing.T, c *cluster) {
 	l.succeeds("curfew logout")
 	l.fails(afterEnv+"kubectl get pods", "curfew login")
 
-	if after := read(t, path); after != before || strays.Load() > 0 {
+	if after := kit.ReadFile(t, path); after != before || strays.Load() > 0 {
 		t.Errorf("her own cluster got %d requests; her kubeconfig is:\n%s", strays.Load(), after)
 	}
 }
 
 // testMovedPort gives the port of an open shell's cluster to another service, whose token the cluster rejects.
 func testMovedPort(t *testing.T, c *cluster) {
-	write(t, c.file("other.token"), "of-another-cluster")
+	kit.WriteFile(t, c.file("other.token"), "of-another-cluster")
 	l := newLaptop(t, newSite(t, c.service(t)+c.service(t, "name: kube", "name: other", "kube.token", "other.token"), ""))
 	l.up()
 
@@ -111,8 +111,7 @@ func testClosedPort(t *testing.T, c *cluster) {
 	up := l.startUp()
 	variables := l.succeeds("curfew env kube")
 
-	write(t, site.ConfigPath(), strings.Replace(read(t, site.ConfigPath()), "name: kube", "name: renamed", 1))
-	site.MustCurfew(t, "reload")
+	site.Reconfigure(t, "name: kube", "name: renamed")
 	l.succeeds("curfew up")
 	up.await("its port is closed")
 
@@ -142,7 +141,7 @@ func testCommandsOfStatus(t *testing.T, c *cluster) {
 	if !strings.Contains(last, alice) || !strings.Contains(shown, "--context") {
 		t.Errorf("the saved context gives:\n%s", last)
 	}
-	if own := read(t, filepath.Join(l.Home, ".kube/config")); strings.Contains(own, "insecure") {
+	if own := kit.ReadFile(t, filepath.Join(l.Home, ".kube/config")); strings.Contains(own, "insecure") {
 		t.Errorf("the file with her credentials turns off a check:\n%s", own)
 	}
 	if current := l.succeeds("kubectl config current-context"); current != "own\n" {

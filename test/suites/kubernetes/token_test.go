@@ -16,7 +16,7 @@ import (
 func project(t testing.TB, dir, token string) {
 	next, err := os.MkdirTemp(dir, "..")
 	kit.Check(t, err)
-	write(t, filepath.Join(next, "token"), token)
+	kit.WriteFile(t, filepath.Join(next, "token"), token)
 
 	kit.Check(t, os.Symlink(filepath.Base(next), filepath.Join(dir, "..data_tmp")))
 	kit.Check(t, os.Rename(filepath.Join(dir, "..data_tmp"), filepath.Join(dir, "..data")))
@@ -74,8 +74,8 @@ func testToken(t *testing.T, c *cluster) {
 }
 
 func testDoctor(t *testing.T, c *cluster) {
-	write(t, c.file("wrong.token"), "not-a-token")
-	write(t, c.file("partial.token"), c.newAccount(t, "partial", "users", "groups"))
+	kit.WriteFile(t, c.file("wrong.token"), "not-a-token")
+	kit.WriteFile(t, c.file("partial.token"), c.newAccount(t, "partial", "users", "groups"))
 	service := func(name string, replacements ...string) string {
 		return c.service(t, append(replacements, "name: kube", "name: "+name)...)
 	}

@@ -234,7 +234,7 @@ func (b *batch) kill(r *round) {
 	} else {
 		r.since = now()
 		var res harness.Result
-		k, res = b.agent.KillJSON(b.t, "--local", "--run", filepath.Join(b.agent.Dir, "run"), r.id.String())
+		k, res = b.agent.KillJSON(b.t, "--local", "--run", b.agent.RunDir(), r.id.String())
 		if res.Code != 0 && b.state != killed { // a dead proxy's sessions are no longer in the kernel
 			b.t.Fatalf("kill round %d (%v): %+v", r.number, r.class, res)
 		}

@@ -64,7 +64,7 @@ func TestStalledPeersAreResetWhileTheAgentIsFrozen(t *testing.T) {
 		}
 	}
 	connect(time.Hour)
-	f.agent.MustCurfew(t, "upgrade", "--run", filepath.Join(f.agent.Dir, "run"))
+	f.agent.Upgrade(t)
 	connect(10 * time.Second) // their gate is shut when the fuse blows
 	for _, r := range rounds {
 		eventually(t, "full windows", func() error { return errors.Join(r.client.stalled(), r.upstream.stalled()) })

@@ -10,10 +10,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"net"
 	"net/http"
-	"os"
-	"path/filepath"
 	"regexp"
 	"strings"
 	"syscall"
@@ -68,25 +65,13 @@ type world struct {
 func newWorld(t *testing.T, policy string, every time.Duration) *world {
 	t.Helper()
 	w := &world{engine: opa.Start(t, policy), metrics: fmt.Sprintf("127.0.0.1:%d", peers.FreePort(t))}
-	token := filepath.Join(t.TempDir(), "token")
-	kit.Check(t, os.WriteFile(token, []byte(opa.Token+"\n"), 0o600))
+	token := kit.TempFile(t, "token", opa.Token+"\n")
 	service := func(name, cache string) string {
 		return fmt.Sprintf("  - {name: %s, upstream: %q, allow: 'true', opa: {url: %s/curfew/decision, timeout: 5s, cache: %s, token_file: %s, ca_file: %s,\n"+
 			"     revalidate: {every: %s}}}\n", name, peers.StartEcho(t), w.engine.URL, cache, token, w.engine.CA, every)
 	}
 	w.agent = harness.Start(t, harness.Config{Extra: "metrics: " + w.metrics, Services: service("db", "1s") + service("slow", "1h")})
 	return w
-}
-
-// dial connects to a service and sends a request.
-func (w *world) dial(t *testing.T, who harness.Credentials, service string) (*tls.Conn, error) {
-	t.Helper()
-	tcp, err := net.Dial("tcp", w.agent.Gateway)
-	kit.Check(t, err)
-	t.Cleanup(func() { _ = tcp.Close() })
-
-	c := tls.Client(tcp, who.TLS(t, service))
-	return c, probe.Echo(c)
 }
 
 // line waits for a line of the agent's log that contains all texts. It returns the last one.
@@ -142,14 +127,14 @@ func TestPolicyEngine(t *testing.T) {
 	_, alice := w.agent.CreateSession(t, "alice", time.Hour, "--group", "dba")
 	_, bob := w.agent.CreateSession(t, "bob", time.Hour)
 
-	db, err := w.dial(t, alice, "db")
+	db, err := w.agent.TryConnect(t, alice, "db")
 	if err != nil {
 		t.Fatalf("a database administrator is refused: %v\n%s", err, w.agent.Log())
 	}
 	w.decision(t, w.line(t, "connection opened", "alice"), `"allow":true`)
-	slow, err := w.dial(t, alice, "slow")
+	slow, err := w.agent.TryConnect(t, alice, "slow")
 	kit.Check(t, err)
-	if _, err := w.dial(t, bob, "db"); !probe.IsEnd(t, err) {
+	if _, err := w.agent.TryConnect(t, bob, "db"); !probe.IsEnd(t, err) {
 		t.Fatal("another user is accepted")
 	}
 	id := w.decision(t, w.line(t, "connection refused", "bob", "the policy engine does not allow it: not a database administrator"), `"allow":false`)
@@ -159,13 +144,13 @@ func TestPolicyEngine(t *testing.T) {
 
 	w.engine.Policy(t, nobody)
 	harness.Eventually(t, "the new policy to count", func() error {
-		if _, err := w.dial(t, alice, "db"); !probe.IsEnd(t, err) {
+		if _, err := w.agent.TryConnect(t, alice, "db"); !probe.IsEnd(t, err) {
 			return errors.New("alice is accepted")
 		}
 		return nil
 	})
 	w.decision(t, w.line(t, "connection refused", "alice", "frozen for the night"), "frozen")
-	if _, err := w.dial(t, alice, "slow"); err != nil {
+	if _, err := w.agent.TryConnect(t, alice, "slow"); err != nil {
 		t.Errorf("a cached answer is not used: %v", err)
 	}
 	for name, c := range map[string]*tls.Conn{"db": db, "slow": slow} {
@@ -180,12 +165,12 @@ func TestPolicyEngine(t *testing.T) {
 
 	w.engine.Policy(t, dbaOnly)
 	harness.Eventually(t, "the old policy to count again", func() error {
-		_, err := w.dial(t, alice, "db")
+		_, err := w.agent.TryConnect(t, alice, "db")
 		return err
 	})
 	w.engine.Stop()
 	harness.Eventually(t, "refusals without an engine", func() error {
-		if _, err := w.dial(t, alice, "db"); !probe.IsEnd(t, err) {
+		if _, err := w.agent.TryConnect(t, alice, "db"); !probe.IsEnd(t, err) {
 			return errors.New("alice is accepted")
 		}
 		return nil

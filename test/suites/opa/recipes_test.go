@@ -12,23 +12,13 @@ import (
 	"time"
 
 	"github.com/curfew-proxy/curfew/test/kit"
-	"github.com/curfew-proxy/curfew/test/kit/harness"
 	"github.com/curfew-proxy/curfew/test/kit/probe"
 )
 
 func (w *world) open(t *testing.T, name string) *tls.Conn {
 	t.Helper()
 	_, user := w.agent.CreateSession(t, name, time.Hour)
-	return w.connect(t, name, user)
-}
-
-func (w *world) connect(t *testing.T, name string, user harness.Credentials) *tls.Conn {
-	t.Helper()
-	c, err := w.dial(t, user, "slow")
-	if err != nil {
-		t.Fatalf("%s is refused: %v", name, err)
-	}
-	return c
+	return w.agent.Connect(t, user, "slow")
 }
 
 // awaitEnd uses a connection until it ends. It returns when it sent the last request that got an answer.
@@ -58,12 +48,12 @@ func TestAccessForATime(t *testing.T) {
 	// Each ticket begins just before its connection. His first one ends before hers.
 	const length = 10 * time.Second
 	approve("bob", time.Now().Add(length))
-	bob := w.connect(t, "bob", his)
+	bob := w.agent.Connect(t, his, "slow")
 	approve("bob", time.Now().Add(time.Hour))
 
 	end := time.Now().Add(length)
 	approve("alice", end)
-	alice := w.connect(t, "alice", hers)
+	alice := w.agent.Connect(t, hers, "slow")
 
 	if last := awaitEnd(t, alice); last.Sub(end) > 50*time.Millisecond || time.Now().Before(end) {
 		t.Errorf("from the ticket's end: the last answer at %v, the end at %v", last.Sub(end), time.Since(end))

@@ -41,8 +41,7 @@ func TestSAMLProviderWithOnlyPOST(t *testing.T) {
 	p, gateway, yaml := startPostOnly(t)
 	agent := harness.Start(t, harness.Config{Gateway: gateway, Extra: yaml,
 		Services: fmt.Sprintf("  - {name: echo, upstream: %q, allow: 'true'}\n", peers.StartEcho(t))})
-	alice := sso.NewUser(t, agent, "alice")
-	alice.MustLogin(t)
+	alice := sso.SignedIn(t, agent, "alice")
 	kit.Check(t, p.SignOut(t.Context(), alice.Browser))
 	if r := alice.Curfew(t, "status"); r.Code != 4 || !strings.Contains(r.Stderr, "the identity provider ended it") {
 		t.Errorf("status: %+v", r)
@@ -80,10 +79,10 @@ func TestOddGroupsInACluster(t *testing.T) {
 	if r := alice.Login(t, "-o", "json"); json.Unmarshal([]byte(r.Stdout), &s) != nil {
 		t.Fatalf("login: %+v", r)
 	}
-	if _, err := sso.Ask(t, second, alice.Credentials(t)); err != nil {
+	if _, err := second.TryEcho(t, alice.Credentials(t)); err != nil {
 		t.Fatalf("the rule does not match on another node: %v", err)
 	}
-	restartAll(t, c)
+	c.RestartAll(t)
 	got, err := first.Control.Session(t.Context(), s.ID.String())
 	if err != nil || !slices.Equal(got.Identity.Groups, odd) {
 		t.Errorf("after a restart: %q, %v", got.Identity.Groups, err)

@@ -31,20 +31,6 @@ func configureFakeSAML(t *testing.T, idp *fakesaml.Provider) string {
 		"certificate: %[2]s/saml.crt, key: %[2]s/saml.key}\n", fakesaml.Issuer, dir)
 }
 
-// restartAll stops all nodes before it starts any, so that they know only what is on their disks.
-func restartAll(t *testing.T, c *harness.Cluster) {
-	for _, n := range c.Nodes {
-		n.Stop(t)
-	}
-	for _, n := range c.Nodes {
-		n.Args = nil // the token to join is used up
-		n.Launch(t)
-	}
-	for _, n := range c.Nodes {
-		n.WaitReady(t)
-	}
-}
-
 // A logout that one node has carried out is refused at the others, and after a restart.
 func TestUsedLogoutIsRefusedEverywhere(t *testing.T) {
 	t.Parallel()
@@ -65,6 +51,6 @@ func TestUsedLogoutIsRefusedEverywhere(t *testing.T) {
 	first.MustCurfew(t, "kill", "--subject", "bob", "--wait", harness.Timeout.String())
 	send(second, "_1", http.StatusBadRequest)
 	send(second, "_2", http.StatusOK)
-	restartAll(t, c)
+	c.RestartAll(t)
 	send(first, "_1", http.StatusBadRequest)
 }

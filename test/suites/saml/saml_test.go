@@ -81,8 +81,7 @@ func TestSAMLProvider(t *testing.T) {
 	p, yaml := startSAML(t, gateway, nil, func(a *simplesaml.Agent) { a.Encrypt, a.PostLogout = true, true })
 	agent := harness.Start(t, harness.Config{Gateway: gateway, Extra: yaml,
 		Services: fmt.Sprintf("  - {name: db, protocol: postgres, upstream: %q, allow: '\"staff\" in identity.groups'}\n", peers.Postgres(t))})
-	alice := sso.NewUser(t, agent, "alice")
-	alice.MustLogin(t)
+	alice := sso.SignedIn(t, agent, "alice")
 	hers, began := alice.Psql(t), time.Now()
 	kit.Check(t, p.SignOut(t.Context(), alice.Browser))
 	hers.MustEnd(t)
@@ -144,8 +143,7 @@ func TestSAMLProviderInACluster(t *testing.T) {
 	c := harness.StartCluster(t, harness.ClusterConfig{Nodes: 3, Net: network, URL: "https://" + second, Extra: yaml,
 		Services: fmt.Sprintf("  - {name: db, protocol: postgres, listen: ['0.0.0.0:5432'], upstream: %q, allow: 'true'}\n", db)})
 	first := c.Nodes[0]
-	alice := sso.NewUser(t, first.Agent, "alice")
-	alice.MustLogin(t)
+	alice := sso.SignedIn(t, first.Agent, "alice")
 	if alice.Browser.Visited(second) == 0 || alice.Browser.Visited(first.Gateway) != 0 {
 		t.Errorf("the browser visited the second node %d times, the first %d times", alice.Browser.Visited(second), alice.Browser.Visited(first.Gateway))
 	}

@@ -5,9 +5,7 @@
 package saml
 
 import (
-	"encoding/json"
 	"fmt"
-	"path/filepath"
 	"strings"
 	"testing"
 	"time"
@@ -49,10 +47,7 @@ func TestSAMLSession(t *testing.T) {
 func testSAMLDeadline(t *testing.T, alice *sso.User) {
 	check := func(r harness.Result) {
 		t.Helper()
-		var s api.Session
-		if err := json.Unmarshal([]byte(r.Stdout), &s); err != nil {
-			t.Fatalf("%v: %+v", err, r)
-		}
+		s := harness.Decode[api.Session](t, r)
 		if lasts := s.Deadline.Sub(s.Identity.AuthTime); lasts.Round(time.Minute) != simplesaml.SessionDuration {
 			t.Errorf("the session ends %v after the authentication, want %v", lasts, simplesaml.SessionDuration)
 		}
@@ -81,8 +76,7 @@ func testSAMLRequire(t *testing.T, alice *sso.User) {
 // Groups give roles. A kill cuts the connection, and the audit trail names both users.
 func testSAMLKill(t *testing.T, alice *sso.User) {
 	agent := alice.Agent
-	bob := sso.NewUser(t, agent, "bob")
-	bob.MustLogin(t)
+	bob := sso.SignedIn(t, agent, "bob")
 	open, err := bob.DialService(t, "echo", "before")
 	kit.Check(t, err)
 	if r := bob.Curfew(t, "kill", "--agent", agent.Gateway, "--subject", "alice"); !strings.Contains(r.Stderr, "may not administer") {
@@ -107,7 +101,7 @@ func testSAMLReload(t *testing.T, alice *sso.User, cfg harness.Config) {
 	reload := func(replacements ...string) {
 		cfg.Extra = strings.NewReplacer(replacements...).Replace(cfg.Extra)
 		alice.Agent.Configure(t, cfg)
-		alice.Agent.MustCurfew(t, "reload", "--run", filepath.Join(alice.Agent.Dir, "run"))
+		alice.Agent.Reload(t)
 	}
 	open, err := alice.DialService(t, "echo", "before")
 	kit.Check(t, err)

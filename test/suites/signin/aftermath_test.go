@@ -24,8 +24,7 @@ func TestKillNamesCreatedSessions(t *testing.T) {
 	t.Parallel()
 	agent := sso.Deploy(t, "  - {name: db, upstream: '127.0.0.1:9', allow: 'true'}\n", "",
 		"admins: [{allow: 'true', roles: [sessions]}]\n").Agent
-	carol := sso.NewUser(t, agent, "carol")
-	carol.MustLogin(t)
+	carol := sso.SignedIn(t, agent, "carol")
 	if r := carol.Curfew(t, "sessions", "create", "--agent", agent.Gateway, "--subject", "backup",
 		"--out", filepath.Join(carol.Home, "backup")); r.Code != 0 {
 		t.Fatalf("%+v", r)
@@ -52,8 +51,7 @@ func TestKillNamesCreatedSessions(t *testing.T) {
 func TestARestoreAsksForThePassword(t *testing.T) {
 	t.Parallel()
 	agent := sso.Deploy(t, "  - {name: db, upstream: '127.0.0.1:9', allow: 'true'}\n", "", "").Agent
-	alice := sso.NewUser(t, agent, "alice")
-	alice.MustLogin(t)
+	alice := sso.SignedIn(t, agent, "alice")
 	alice.KeepBrowser()
 	restore(t, agent)
 	alice.MustLogin(t)
@@ -67,8 +65,7 @@ func TestARestoreAsksForThePassword(t *testing.T) {
 func TestLateRevocationSparesASignInUnderWay(t *testing.T) {
 	t.Parallel()
 	agent := sso.Deploy(t, "  - {name: db, upstream: '127.0.0.1:9', allow: 'true'}\n", "", "").Agent
-	alice := sso.NewUser(t, agent, "alice")
-	alice.MustLogin(t)
+	alice := sso.SignedIn(t, agent, "alice")
 	restore(t, agent)
 	steps := 0 // send the password, get the consent page, send the consent
 	alice.Visit = func(t testing.TB, link string) {

@@ -11,7 +11,6 @@ import (
 	"testing"
 
 	"github.com/curfew-proxy/curfew/agent/api"
-	"github.com/curfew-proxy/curfew/test/kit"
 	"github.com/curfew-proxy/curfew/test/kit/harness"
 	"github.com/curfew-proxy/curfew/test/kit/sso"
 )
@@ -21,7 +20,7 @@ import (
 func TestEveryNodeKnowsWhoEndedASession(t *testing.T) {
 	t.Parallel()
 	c := newClusterSite(t, "true", "", `admins: [{allow: '"security" in identity.groups', roles: [view, kill]}]`+"\n")
-	kit.Must(sso.Ask(t, c.Nodes[1], c.creds))(t)
+	c.Nodes[1].Echo(t, c.creds)
 	carol := sso.NewUser(t, c.Nodes[0].Agent, "carol")
 	carol.WithoutRoot(t)
 	carol.MustLogin(t)

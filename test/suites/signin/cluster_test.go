@@ -34,8 +34,7 @@ func newClusterSite(t *testing.T, allow, more, extra string) *clusterSite {
 	provider := oidc.Start(t, options)
 	s := &clusterSite{provider: provider, Cluster: harness.StartCluster(t, harness.ClusterConfig{
 		Nodes: 3, Net: net, Allow: allow, Extra: sso.ProviderYAML(t, provider.Issuer, more, extra)})}
-	s.alice = sso.NewUser(t, s.Nodes[0].Agent, "alice")
-	s.alice.MustLogin(t)
+	s.alice = sso.SignedIn(t, s.Nodes[0].Agent, "alice")
 	s.creds = s.alice.Credentials(t)
 	return s
 }
@@ -67,8 +66,7 @@ func TestSignInThroughAnotherNode(t *testing.T) {
 	c := harness.StartCluster(t, harness.ClusterConfig{
 		Nodes: 2, Net: net, URL: "https://" + second, Extra: sso.ProviderYAML(t, oidc.Start(t, options).Issuer, "", "")})
 	first := c.Nodes[0]
-	alice := sso.NewUser(t, first.Agent, "alice")
-	alice.MustLogin(t)
+	alice := sso.SignedIn(t, first.Agent, "alice")
 	if alice.Browser.Visited(second) == 0 || alice.Browser.Visited(first.Gateway) != 0 {
 		t.Errorf("the browser visited the second node %d times, the first %d times", alice.Browser.Visited(second), alice.Browser.Visited(first.Gateway))
 	}

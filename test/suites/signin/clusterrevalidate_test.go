@@ -11,7 +11,6 @@ import (
 	"net"
 	"net/http"
 	"os"
-	"path/filepath"
 	"strings"
 	"syscall"
 	"testing"
@@ -30,7 +29,7 @@ import (
 func (s *clusterSite) streams(t *testing.T) (list []*tls.Conn) {
 	t.Helper()
 	for _, n := range s.Nodes {
-		conn, err := sso.Ask(t, n, s.creds)
+		conn, err := n.TryEcho(t, s.creds)
 		if err != nil {
 			t.Fatalf("%s: %v", n.Name, err)
 		}
@@ -51,7 +50,7 @@ func (s *clusterSite) mustLoseAccess(t *testing.T, streams []*tls.Conn) {
 func (s *clusterSite) mustBeRefused(t *testing.T) {
 	t.Helper()
 	for _, n := range s.Nodes {
-		if _, err := sso.Ask(t, n, s.creds); !probe.IsEnd(t, err) {
+		if _, err := n.TryEcho(t, s.creds); !probe.IsEnd(t, err) {
 			t.Errorf("%s accepts the user again", n.Name)
 		}
 	}
@@ -91,12 +90,12 @@ func TestRevalidationInACluster(t *testing.T) {
 	gateway := s.Nodes[0]
 	harness.Signal(t, gateway.EnforcerPID(), syscall.SIGTERM) // the second signal of Stop could interrupt a refresh
 	gateway.WaitExit(t)
-	kit.Check(t, os.RemoveAll(filepath.Join(gateway.Dir, "run")))
+	kit.Check(t, os.RemoveAll(gateway.RunDir()))
 	gateway.Run(t)
 
 	kit.Check(t, s.provider.SetClaims("alice", oidc.Claims{"name": "Alice", "groups": []string{"dba"}}))
 	for _, n := range s.Nodes {
-		harness.Eventually(t, n.Name+" to accept the user again", func() error { _, err := sso.Ask(t, n, s.creds); return err })
+		harness.Eventually(t, n.Name+" to accept the user again", func() error { _, err := n.TryEcho(t, s.creds); return err })
 	}
 	streams = s.streams(t)
 	kit.Check(t, s.provider.RevokeGrants("alice"))
@@ -121,7 +120,7 @@ func TestClaimsEventInACluster(t *testing.T) {
 	t.Cleanup(func() { _ = keys.Close() })
 	streams := s.streams(t)
 	kit.Check(t, s.provider.SetClaims("alice", oidc.Claims{"name": "Alice", "groups": []string{"sales"}}))
-	if _, err := sso.Ask(t, second, s.creds); err != nil {
+	if _, err := second.TryEcho(t, s.creds); err != nil {
 		t.Fatalf("a node refuses the user before the event: %v", err)
 	}
 

@@ -59,8 +59,7 @@ func TestASessionWithoutItsRefreshTokenEnds(t *testing.T) {
 	alice := optOut("alice")
 	sso.WaitForText(t, "1 session is not revalidated", func() harness.Result { return d.Agent.Curfew(t, "status") })
 
-	bob := sso.NewUser(t, d.Agent, "bob")
-	bob.MustLogin(t)
+	bob := sso.SignedIn(t, d.Agent, "bob")
 	mustEnd(alice)
 
 	// The agent remembers that without any session that has a token.

@@ -34,8 +34,7 @@ func TestCredentialChange(t *testing.T) {
 		"signals: [{name: idp, issuer: 'ISSUER', audience: curfew, jwks_uri: '%s', token_file: %s, credential_change: fresh}]\n", keys.URL, sso.SecretFile(t, token)))
 	agent := d.Agent
 
-	alice := sso.NewUser(t, agent, "alice")
-	alice.MustLogin(t)
+	alice := sso.SignedIn(t, agent, "alice")
 	browser := alice.Browser // keeps its cookies at the provider
 	walk := func(t testing.TB, link string, stop func(*url.URL) bool) oidc.Page {
 		t.Helper()

@@ -13,7 +13,6 @@ import (
 	"encoding/pem"
 	"fmt"
 	"os"
-	"path/filepath"
 	"strings"
 	"testing"
 
@@ -119,7 +118,7 @@ func TestRevalidationAfterAReboot(t *testing.T) {
 	bob := keepCookies(t, sso.NewUser(t, d.Agent, "bob"))
 	bob.MustLogin(t)
 	d.Agent.Stop(t)
-	kit.Check(t, os.RemoveAll(filepath.Join(d.Agent.Dir, "run")))
+	kit.Check(t, os.RemoveAll(d.Agent.RunDir()))
 	d.Agent.Run(t)
 	sso.WaitForText(t, "`curfew extend` renews it", func() harness.Result { return alice.Curfew(t, "status") })
 	sso.WaitForText(t, "2 sessions are overdue", func() harness.Result { return d.Agent.Curfew(t, "status") })

@@ -6,7 +6,6 @@ package signin
 
 import (
 	"errors"
-	"path/filepath"
 	"strings"
 	"syscall"
 	"testing"
@@ -19,13 +18,12 @@ import (
 func TestLocalKillByAddress(t *testing.T) {
 	t.Parallel()
 	s := newSite(t, "true", "")
-	u := sso.NewUser(t, s.Agent, "carol")
-	u.MustLogin(t)
+	u := sso.SignedIn(t, s.Agent, "carol")
 	carol, bob := u.Psql(t), s.bob.Psql(t)
 	proxy := s.Agent.ProxyPID(t)
 	harness.Signal(t, proxy, syscall.SIGSTOP)
 	defer func() { _ = syscall.Kill(proxy, syscall.SIGCONT) }() // after a failure
-	k, res := s.Agent.KillJSON(t, "--local", "--run", filepath.Join(s.Agent.Dir, "run"), "--subject", "CAROL@example.com")
+	k, res := s.Agent.KillJSON(t, "--local", "--run", s.Agent.RunDir(), "--subject", "CAROL@example.com")
 	if res.Code != 0 || len(k.Sessions) != 1 || k.Destroyed+k.Gone != 1 || !k.Verified {
 		t.Fatalf("%+v, %+v", k, res)
 	}

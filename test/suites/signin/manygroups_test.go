@@ -36,8 +36,7 @@ func TestSessionThatOutgrowsTheClusterEnds(t *testing.T) {
 	s.Cluster = harness.StartCluster(t, harness.ClusterConfig{Nodes: 2, Net: net, Allow: `"dba" in identity.groups`,
 		Extra: sso.ProviderYAML(t, s.provider.Issuer, ", revalidate: {every: 1s}", "")})
 
-	s.alice = sso.NewUser(t, s.Nodes[0].Agent, "alice")
-	s.alice.MustLogin(t)
+	s.alice = sso.SignedIn(t, s.Nodes[0].Agent, "alice")
 	s.creds = s.alice.Credentials(t)
 	streams := s.streams(t)
 

@@ -6,7 +6,6 @@ package signin
 
 import (
 	"fmt"
-	"os"
 	"strings"
 	"syscall"
 	"testing"
@@ -26,7 +25,7 @@ func TestProviderIsReloaded(t *testing.T) {
 	secret := sso.SecretFile(t, "wrong")
 	write := func(text string) {
 		t.Helper()
-		kit.Check(t, os.WriteFile(secret, []byte(text), 0o600))
+		kit.WriteFile(t, secret, text)
 	}
 	gateway := fmt.Sprintf("127.0.0.1:%d", peers.FreePort(t))
 	provider := oidc.Start(t, sso.ProviderOptions(gateway))
@@ -45,7 +44,7 @@ func TestProviderIsReloaded(t *testing.T) {
 	})
 	write("s3cret")
 	harness.Signal(t, agent.EnforcerPID(), syscall.SIGHUP)
-	logged(t, agent, "configuration reloaded")
+	agent.WaitLog(t, "configuration reloaded")
 	u.MustLogin(t)
 	open, err := u.DialService(t, "echo", "before")
 	kit.Check(t, err)

@@ -72,13 +72,13 @@ func workUntilKilled(t *testing.T, u *sso.User) {
 	if err := json.NewDecoder(stdout).Decode(&at); err != nil {
 		t.Fatalf("connect: %v\n%s", err, &errOut)
 	}
-	half := sso.Dial(t, at.Listen)
+	half := harness.Dial(t, at.Listen)
 	kit.Must(half.Write([]byte("hello")))(t)
 	_ = half.CloseWrite()
 	if b, err := probe.ReadToEnd(t, half); err != nil || string(b) != "hello" {
 		t.Errorf("half-close: %q, %v", b, err)
 	}
-	open := sso.Dial(t, at.Listen)
+	open := harness.Dial(t, at.Listen)
 	probe.MustWork(t, open)
 	if k, r := u.Agent.KillJSON(t, "--subject", "alice", "--reason", "laptop stolen"); !k.Verified || k.Destroyed+k.Gone != 1 {
 		t.Errorf("kill: %+v %+v", k, r)

@@ -5,7 +5,6 @@
 package signin
 
 import (
-	"errors"
 	"fmt"
 	"strings"
 	"syscall"
@@ -25,8 +24,7 @@ func TestStepUp(t *testing.T) {
 	d := sso.Deploy(t, fmt.Sprintf("  - {name: echo, upstream: %q, allow: 'true'}\n  - {name: vault, upstream: %[1]q, allow: 'true', require: {max_age: 15m}}\n", peers.StartEcho(t)),
 		", device: true", "sessions: {reauthenticate: []}\n") // the provider is then not asked for auth_time
 	cfg, agent := d.Config, d.Agent
-	u := sso.NewUser(t, agent, "alice")
-	u.MustLogin(t)
+	u := sso.SignedIn(t, agent, "alice")
 	if r := u.Curfew(t, "status"); r.Code != 0 || !strings.Contains(r.Stdout, "curfew login --service vault") {
 		t.Errorf("status: %+v", r)
 	}
@@ -37,7 +35,7 @@ func TestStepUp(t *testing.T) {
 	if _, err := u.DialService(t, "vault", "ping"); !probe.IsEnd(t, err) {
 		t.Error("the service accepts a connection without a recent authentication")
 	}
-	logged(t, agent, "step-up-required")
+	agent.WaitLog(t, "step-up-required")
 	open, err := u.DialService(t, "echo", "before")
 	kit.Check(t, err)
 	if r := u.Login(t, "--service", "vault"); r.Code != 0 || !strings.Contains(r.Stderr, "vault asks for another sign-in") {
@@ -61,17 +59,6 @@ func TestStepUp(t *testing.T) {
 	if err := probe.Exchange(open, "still"); err != nil {
 		t.Errorf("a service without requirements: %v", err)
 	}
-	logged(t, agent, "policy no longer allows a connection")
-	logged(t, agent, "not one of mfa")
-}
-
-// logged waits until the agent's log contains text.
-func logged(t *testing.T, agent *harness.Agent, text string) {
-	t.Helper()
-	harness.Eventually(t, "the log to say "+text, func() error {
-		if !strings.Contains(agent.Log(), text) {
-			return errors.New("not in the log")
-		}
-		return nil
-	})
+	agent.WaitLog(t, "policy no longer allows a connection")
+	agent.WaitLog(t, "not one of mfa")
 }

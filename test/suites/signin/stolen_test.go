@@ -82,16 +82,7 @@ func (o *office) cutOff(t *testing.T, node int) (heal func()) {
 
 func (o *office) restartAll(t *testing.T) {
 	t.Helper()
-	for _, n := range o.Nodes {
-		n.Stop(t)
-	}
-	for _, n := range o.Nodes {
-		n.Args = nil
-		n.Launch(t)
-	}
-	for _, n := range o.Nodes {
-		n.WaitReady(t)
-	}
+	o.RestartAll(t)
 	o.WaitJoined(t, o.Nodes...)
 }
 
@@ -254,12 +245,7 @@ func TestStolenLaptop(t *testing.T) {
 		t.Fatalf("lock during the partition: %+v", r)
 	}
 	heal()
-	harness.Eventually(t, "the lock to arrive", func() error {
-		if list := last.MustCurfew(t, "locks").Stdout; !strings.Contains(list, frankSubject) {
-			return errors.New(list)
-		}
-		return nil
-	})
+	harness.WaitText(t, frankSubject, func() string { return last.MustCurfew(t, "locks").Stdout })
 	if err := o.provider.SetClaims(frankSubject,
 		oidc.Claims{"preferred_username": "other", "email": "other@example.com"}); err != nil {
 		t.Fatal(err)

@@ -11,7 +11,6 @@ import (
 	"fmt"
 	"io"
 	"net/http"
-	"path/filepath"
 	"strings"
 	"syscall"
 	"testing"
@@ -134,7 +133,7 @@ func TestPolicyReachesOldProcesses(t *testing.T) {
 
 	c.Services = r.services("", `request.path == "/live"`)
 	n.Configure(t, c)
-	n.MustCurfew(t, "reload", "--run", filepath.Join(n.Dir, "run"))
+	n.Reload(t)
 	mustEnd(t, secret)
 	kit.Check(t, errors.Join(hers.check(), live.check()))
 }
@@ -211,7 +210,7 @@ func TestAgeOfOldProcessesIsLimited(t *testing.T) {
 	})
 	for _, r.config.Extra = range []string{"limits: {old_process_age: 1s}", ""} { // a script sets it back at once
 		n.Configure(t, r.config)
-		if out := n.MustCurfew(t, "reload", "--run", filepath.Join(n.Dir, "run")); strings.Contains(out.Stdout, "restart") {
+		if out := n.Reload(t); strings.Contains(out.Stdout, "restart") {
 			t.Errorf("reload: %+v", out)
 		}
 	}
@@ -227,7 +226,7 @@ func TestLocalKillEndsOldConnections(t *testing.T) {
 	alice, bob := mustUser(t, n, "alice"), mustUser(t, n, "bob")
 	hers, his := r.open(t, "TLS 1.3", n, alice), r.open(t, "TLS 1.3", n, bob)
 	twice(t, n)
-	n.MustCurfew(t, "kill", "--local", "--run", filepath.Join(n.Dir, "run"), "--subject", "alice")
+	n.MustCurfew(t, "kill", "--local", "--run", n.RunDir(), "--subject", "alice")
 	mustEnd(t, hers)
 	waitConnections(t, n, 1, 1)
 	mustUpgrade(t, n)

@@ -8,7 +8,6 @@ package upgrade
 import (
 	"context"
 	"crypto/tls"
-	"encoding/json"
 	"fmt"
 	"io"
 	"net"
@@ -135,11 +134,8 @@ func upgrade(t testing.TB, n *harness.Node) (rundir.UpgradeResult, harness.Resul
 	t.Helper()
 	command := *n.Agent
 	command.Program = harness.Binary(t)
-	run := command.Curfew(t, "upgrade", "--run", filepath.Join(n.Dir, "run"), "-o", "json")
-	var result rundir.UpgradeResult
-	if err := json.Unmarshal([]byte(run.Stdout), &result); err != nil {
-		t.Fatalf("upgrade: %+v", run)
-	}
+	run := command.Curfew(t, "upgrade", "--run", n.RunDir(), "-o", "json")
+	result := harness.Decode[rundir.UpgradeResult](t, run)
 	return result, run
 }
 

@@ -5,7 +5,6 @@
 package upgrade
 
 import (
-	"bytes"
 	"crypto/tls"
 	"errors"
 	"fmt"
@@ -125,11 +124,7 @@ func TestUpgradeInAPartition(t *testing.T) {
 	strict, available := r.open(t, "TLS 1.3", n, alice), r.open(t, "websocket", n, alice)
 
 	kit.Check(t, n.Host.Do(func() error { return blockUDP(true) }))
-	config, err := os.ReadFile(n.ConfigPath())
-	kit.Check(t, err)
-	config = bytes.Replace(config, []byte("strict_after: 1m"), []byte("strict_after: 1s"), 1)
-	kit.Check(t, os.WriteFile(n.ConfigPath(), config, 0o600))
-	n.MustCurfew(t, "reload")
+	n.Reconfigure(t, "strict_after: 1m", "strict_after: 1s")
 
 	mustEnd(t, strict)
 	mustUpgrade(t, n)

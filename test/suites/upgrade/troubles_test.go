@@ -43,12 +43,7 @@ func TestUpgradeOnAFullDisk(t *testing.T) {
 		_, err := n.Control.Kill(t.Context(), api.KillRequest{Session: u.id.String(), Reason: strings.Repeat("x", 200)})
 		kit.Check(t, err)
 	}
-	harness.Eventually(t, "a failed write", func() error {
-		if !strings.Contains(n.Log(), "session file not written") {
-			return errors.New("the file still has room")
-		}
-		return nil
-	})
+	harness.WaitText(t, "session file not written", n.Log)
 	twice(t, n)
 	kit.Check(t, conn.check())
 	if s := status(t, n); s.Sessions != 1 {

@@ -24,8 +24,8 @@ func TestAKeyThatIsNotInUseIsAProblem(t *testing.T) {
 		c.Extra = metrics + extra
 		n.Configure(t, c)
 
-		dryRun := n.MustCurfew(t, "reload", "--dry-run", "--run", n.Dir+"/run").Stderr
-		stderr = n.MustCurfew(t, "reload", "--run", n.Dir+"/run").Stderr
+		dryRun := n.MustCurfew(t, "reload", "--dry-run", "--run", n.RunDir()).Stderr
+		stderr = n.Reload(t).Stderr
 		for _, hint := range []string{"curfew upgrade", api.HintRestart} {
 			if strings.Contains(dryRun, hint) != strings.Contains(stderr, hint) {
 				t.Errorf("the hint of the dry run: %s\nthe hint of the reload: %s", dryRun, stderr)
@@ -97,7 +97,7 @@ func TestAnOverlappingAddressNeedsARestart(t *testing.T) {
 		n.Configure(t, c)
 
 		for _, flag := range []string{"--dry-run=true", "--dry-run=false"} {
-			got := n.Curfew(t, "reload", flag, "--run", n.Dir+"/run")
+			got := n.Curfew(t, "reload", flag, "--run", n.RunDir())
 			if got.Code != code || !strings.Contains(got.Stderr, hint) || strings.Contains(got.Stderr, "curfew upgrade") {
 				t.Errorf("metrics at %s, service at %s, %s: %+v", metricsAt, serviceAt, flag, got)
 			}

@@ -3,8 +3,6 @@
 package verdict
 
 import (
-	"bytes"
-	"os"
 	"strings"
 	"testing"
 
@@ -20,10 +18,7 @@ func TestARevocationReportsTheStatementsOfARemovedNode(t *testing.T) {
 	s := startSite(t, harness.ClusterConfig{Nodes: 2, Services: service, Extra: "grants: [{name: prod, max: 1h}]\n"})
 	s.startDatabase(t)
 
-	config, err := os.ReadFile(s.front.ConfigPath())
-	kit.Check(t, err)
-	kit.Check(t, os.WriteFile(s.front.ConfigPath(), bytes.Replace(config, []byte(service), nil, 1), 0o600))
-	s.front.MustCurfew(t, "reload")
+	s.front.Reconfigure(t, service, "")
 
 	alice := s.signIn(t, "alice")
 	given, err := s.front.Control.Grant(t.Context(), api.GrantRequest{Who: "alice", Name: "prod", Reason: "INC-42"})

@@ -63,8 +63,7 @@ func TestGuidesOnKills(t *testing.T) {
 	kit.Check(t, d.Provider.SetClaims("alice", alicesClaims))
 
 	work := func(service, label string) {
-		alice := sso.NewUser(t, agent, "alice")
-		alice.MustLogin(t)
+		alice := sso.SignedIn(t, agent, "alice")
 		db := openDatabase(t, service, func(c *mysql.Config) { c.TLS = alice.Credentials(t).TLS(t, "127.0.0.1") })
 		sleepAt(t, db, direct, label)
 	}

@@ -3,7 +3,6 @@
 package verdict
 
 import (
-	"bytes"
 	"encoding/json"
 	"fmt"
 	"os"
@@ -93,10 +92,7 @@ func TestAKillNamesAnSSHHostAfterAChange(t *testing.T) {
 	mustName(t, s, "alice", "echo")
 
 	for _, n := range s.Nodes {
-		config, err := os.ReadFile(n.ConfigPath())
-		kit.Check(t, err)
-		kit.Check(t, os.WriteFile(n.ConfigPath(), bytes.Replace(config, []byte("name: echo"), []byte("name: box"), 1), 0o600))
-		n.MustCurfew(t, "reload")
+		n.Reconfigure(t, "name: echo", "name: box")
 	}
 	mustName(t, s, "bob", "box")
 	mustName(t, s, "carol")
@@ -112,9 +108,7 @@ func TestAKillNamesAnSSHHostThatARestartedGatewayHasLost(t *testing.T) {
 	s.signIn(t, "alice").connect(t, s.back)
 
 	s.back.Stop(t)
-	config, err := os.ReadFile(s.back.ConfigPath())
-	kit.Check(t, err)
-	kit.Check(t, os.WriteFile(s.back.ConfigPath(), bytes.Replace(config, []byte(", protocol: ssh"), nil, 1), 0o600))
+	s.back.Edit(t, ", protocol: ssh", "")
 	s.back.Args = nil
 	s.back.Run(t)
 	s.WaitJoined(t, s.Nodes...)

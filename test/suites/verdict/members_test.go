@@ -107,7 +107,7 @@ func (m member) setUpAgain(t *testing.T, s *site) (newIDIsLower bool) {
 	m.rebuild(t, s)
 
 	emptyDir(t, s.back.State())
-	emptyDir(t, filepath.Join(s.back.Dir, "run"))
+	emptyDir(t, s.back.RunDir())
 
 	s.back.Args = []string{"--join", s.Token(t)}
 	s.back.Run(t)
@@ -211,12 +211,7 @@ func TestTextsTellARebuiltHostFromItsPredecessor(t *testing.T) {
 	label := fmt.Sprintf("%s (%.8s)", s.back.Name, old)
 	says := func(n *harness.Node, command, want string) {
 		t.Helper()
-		harness.Eventually(t, command+" to say "+want, func() error {
-			if res := n.Curfew(t, strings.Fields(command)...); !strings.Contains(res.Stdout+res.Stderr, want) {
-				return fmt.Errorf("%+v", res)
-			}
-			return nil
-		})
+		n.WaitOutput(t, want, strings.Fields(command)...)
 	}
 
 	s.signIn(t, "alice")

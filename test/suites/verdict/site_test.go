@@ -12,7 +12,6 @@ import (
 	"net"
 	"net/http"
 	"net/http/httptest"
-	"os"
 	"path/filepath"
 	"testing"
 
@@ -54,7 +53,7 @@ type site struct {
 func startSite(t *testing.T, c harness.ClusterConfig) *site {
 	s := &site{key: harness.NewIssuer(t)}
 	dir := t.TempDir()
-	kit.Check(t, os.WriteFile(filepath.Join(dir, "secret"), []byte(secret), 0o600))
+	kit.WriteFile(t, filepath.Join(dir, "secret"), secret)
 
 	c.Extra += s.key.YAML() + fmt.Sprintf(settings, issuer, dir)
 	s.Cluster = harness.StartCluster(t, c)
@@ -126,7 +125,7 @@ func (s *site) signIn(t *testing.T, name string) *user {
 // connect opens a connection to the service echo.
 func (u *user) connect(t *testing.T, n *harness.Node) (c net.Conn) {
 	harness.Eventually(t, "a connection of "+u.name, func() error {
-		raw, err := n.Host.Dial("", fmt.Sprintf("%s:%d", n.Addr, harness.ServicePort), harness.Timeout)
+		raw, err := n.Host.Dial("", n.ServiceAddr(), harness.Timeout)
 		kit.Check(t, err)
 		t.Cleanup(func() { raw.Close() })
 

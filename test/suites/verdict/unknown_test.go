@@ -61,7 +61,7 @@ func TestAKillWarnsAfterAPowerCut(t *testing.T) {
 	harness.Signal(t, s.back.EnforcerPID(), syscall.SIGSTOP)
 	harness.Signal(t, s.back.ProxyPID(t), syscall.SIGKILL)
 	s.back.Kill(t)
-	emptyDir(t, filepath.Join(s.back.Dir, "run"))
+	emptyDir(t, s.back.RunDir())
 	s.back.Args = nil
 	s.back.Run(t)
 	s.WaitJoined(t, s.Nodes...)

@@ -44,7 +44,7 @@ func TestSignInsAtANodeWithAFullDisk(t *testing.T) {
 	if r := alice.SignIn(t, "extend", "--no-browser"); r.Code != 0 || !strings.Contains(r.Stderr, "--device") {
 		t.Errorf("an extension on a remote shell: %+v", r)
 	}
-	if _, err := sso.Ask(t, full, alice.Credentials(t)); err != nil {
+	if _, err := full.TryEcho(t, alice.Credentials(t)); err != nil {
 		t.Errorf("the full node refuses the new session: %v", err)
 	}
 

@@ -91,7 +91,7 @@ func TestSummaryOfAFailedBuild(t *testing.T) {
 		"go.mod":    "module " + module + "broken",
 		"a_test.go": "package broken\nvar _ = typo",
 	} {
-		kit.Check(t, os.WriteFile(name, []byte(text), 0o600))
+		kit.WriteFile(t, name, text)
 	}
 
 	events, _ := exec.Command("go", "test", "-json").Output() // it must fail

@@ -62,7 +62,7 @@ func TestScriptStartsEachPhase(t *testing.T) {
 // marksIn returns the marks of a package with this source.
 func marksIn(t *testing.T, source string) (marks, error) {
 	dir := t.TempDir()
-	kit.Check(t, os.WriteFile(filepath.Join(dir, "a_test.go"), []byte("package suite\n"+source), 0o600))
+	kit.WriteFile(t, filepath.Join(dir, "a_test.go"), "package suite\n"+source)
 	return readMarks(dir)
 }
 
