@@ -38,8 +38,7 @@ func (r *rig) measureActivity() {
 	r.out.step("%d connections are open", *streams**nodes)
 	r.measureRest(fmt.Sprintf("%d connections a node, idle timeout %v", *streams, activeIdle), activeIdle)
 	for i, n := range r.Nodes {
-		info, err := n.Control.Status(r.ctx)
-		kit.Check(r.b, err)
+		info := kit.Must(n.Control.Status(r.ctx))(r.b)
 		if info.Connections != *streams {
 			r.b.Errorf("node %d has %d connections of %d", i+1, info.Connections, *streams)
 		}

@@ -27,16 +27,14 @@ type memory struct{ rss, pss, anonymous int64 }
 // memoryOf reads smaps_rollup, where Rss equals VmRSS in status.
 func memoryOf(b *testing.B, pid int) (m memory) {
 	b.Helper()
-	text, err := os.ReadFile(fmt.Sprintf("/proc/%d/smaps_rollup", pid))
-	kit.Check(b, err)
+	text := kit.Must(os.ReadFile(fmt.Sprintf("/proc/%d/smaps_rollup", pid)))(b)
 	for line := range strings.Lines(string(text)) {
 		f := strings.Fields(line)
 		into := map[string]*int64{"Rss:": &m.rss, "Pss:": &m.pss, "Anonymous:": &m.anonymous}[f[0]]
 		if into == nil {
 			continue
 		}
-		kib, err := strconv.ParseInt(f[1], 10, 64)
-		kit.Check(b, err)
+		kib := kit.Must(strconv.ParseInt(f[1], 10, 64))(b)
 		*into = kib << 10
 	}
 	if m.rss == 0 {
@@ -67,8 +65,7 @@ func wireOf(b *testing.B, h *network.Host) (w wire) {
 		}
 		f := strings.Fields(rest)
 		for i, into := range map[int]*int64{0: &w.inBytes, 1: &w.inPackets, 8: &w.outBytes, 9: &w.outPackets} {
-			n, err := strconv.ParseInt(f[i], 10, 64)
-			kit.Check(b, err)
+			n := kit.Must(strconv.ParseInt(f[i], 10, 64))(b)
 			*into += n
 		}
 	}

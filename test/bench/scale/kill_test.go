@@ -26,8 +26,7 @@ func (r *rig) measureKills() {
 		id, cert, err := admit(r.ctx, at, fmt.Sprint("doomed-", i), nil)
 		kit.Check(r.b, err)
 		for _, n := range r.Nodes {
-			c, err := dial(n, cert)
-			kit.Check(r.b, err)
+			c := kit.Must(dial(n, cert))(r.b)
 			defer c.Close()
 		}
 		began := time.Now()
@@ -64,8 +63,7 @@ func (r *rig) killGroup(name string, sessions, connections int) {
 func (r *rig) kill(at int, req api.KillRequest, sessions, connections int) (last time.Duration) {
 	r.b.Helper()
 	req.Timeout = api.Seconds(killTimeout)
-	res, err := r.Nodes[at%len(r.Nodes)].Control.Kill(r.ctx, req)
-	kit.Check(r.b, err)
+	res := kit.Must(r.Nodes[at%len(r.Nodes)].Control.Kill(r.ctx, req))(r.b)
 	destroyed, gone := 0, 0
 	for _, n := range res.Nodes {
 		destroyed, gone = destroyed+n.Destroyed, gone+n.Gone

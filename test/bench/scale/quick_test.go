@@ -132,8 +132,7 @@ func serveProvider(b *testing.B, hosts *network.Network) (yaml string) {
 
 func listen(b *testing.B, host *network.Host, addr string) net.Listener {
 	b.Helper()
-	l, err := host.Listen(addr)
-	kit.Check(b, err)
+	l := kit.Must(host.Listen(addr))(b)
 	return l
 }
 
@@ -144,8 +143,7 @@ func (r *rig) openIdle(each int, groups ...string) {
 		_, cert, err := admit(r.ctx, n, "idle", func(req *api.CreateSessionRequest) { req.Groups = groups })
 		kit.Check(r.b, err)
 		for range each {
-			c, err := dial(n, cert)
-			kit.Check(r.b, err)
+			c := kit.Must(dial(n, cert))(r.b)
 			r.b.Cleanup(func() { _ = c.Close() })
 		}
 	}

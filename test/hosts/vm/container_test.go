@@ -69,8 +69,7 @@ func (p httpProbe) run() error {
 // readPod returns the pod of the DaemonSet in a file with several manifests.
 func readPod(t *testing.T, path string) pod {
 	t.Helper()
-	content, err := os.ReadFile(path)
-	kit.Check(t, err)
+	content := kit.Must(os.ReadFile(path))(t)
 	for manifest := range strings.SplitSeq(string(content), "\n---\n") {
 		var m struct {
 			Kind string

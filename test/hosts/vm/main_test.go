@@ -86,8 +86,7 @@ func mainPID(t testing.TB) int {
 // proxyPID returns the ID of the unprivileged process.
 func proxyPID(t testing.TB) int {
 	t.Helper()
-	pid, err := strconv.Atoi(must(t, "pgrep", "-P", strconv.Itoa(mainPID(t))))
-	kit.Check(t, err)
+	pid := kit.Must(strconv.Atoi(must(t, "pgrep", "-P", strconv.Itoa(mainPID(t)))))(t)
 	return pid
 }
 
@@ -106,8 +105,7 @@ func credentialsIn(dir string) harness.Credentials {
 // startUpstream starts an echo server that runs until the test ends.
 func startUpstream(t testing.TB) {
 	t.Helper()
-	l, err := net.Listen("tcp", upstreamAddr)
-	kit.Check(t, err)
+	l := kit.Must(net.Listen("tcp", upstreamAddr))(t)
 	peers.Serve(t, l, peers.Echo)
 }
 

@@ -84,8 +84,7 @@ func TestSignerWorksInTheUnit(t *testing.T) {
 		must(t, "rm", authority)
 	})
 	must(t, "systemctl", "reload", "curfew")
-	conn, err := tls.Dial("tcp", "127.0.0.1:7002", signIn(t, "alice", time.Hour).TLS(t, "cache"))
-	kit.Check(t, err)
+	conn := kit.Must(tls.Dial("tcp", "127.0.0.1:7002", signIn(t, "alice", time.Hour).TLS(t, "cache")))(t)
 	defer conn.Close()
 	_ = conn.SetDeadline(time.Now().Add(2 * time.Minute)) // fails on a closed connection only
 	_, _ = io.WriteString(conn, "PING\r\n")               // the read fails, too

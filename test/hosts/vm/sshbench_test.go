@@ -54,8 +54,7 @@ func timeSteps(l login, child string) time.Duration {
 	l.t.Helper()
 	out := l.run(fmt.Sprintf(stepsScript, unix.SYS_CLOCK_GETTIME, unix.CLOCK_MONOTONIC, child))
 
-	median, err := strconv.ParseInt(out, 10, 64)
-	kit.Check(l.t, err)
+	median := kit.Must(strconv.ParseInt(out, 10, 64))(l.t)
 	return time.Duration(median)
 }
 
@@ -113,12 +112,10 @@ func (h *host) timeEnd(subject string, end func(pids []string)) time.Duration {
 
 	var exits []unix.PollFd
 	for _, text := range pids {
-		pid, err := strconv.Atoi(text)
-		kit.Check(h.t, err)
+		pid := kit.Must(strconv.Atoi(text))(h.t)
 		eventually(h.t, "a sleeping process", func() error { return isAsleep(pid) })
 
-		fd, err := unix.PidfdOpen(pid, 0)
-		kit.Check(h.t, err)
+		fd := kit.Must(unix.PidfdOpen(pid, 0))(h.t)
 		defer unix.Close(fd)
 		exits = append(exits, unix.PollFd{Fd: int32(fd), Events: unix.POLLIN})
 	}

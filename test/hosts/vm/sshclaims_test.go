@@ -25,13 +25,11 @@ import (
 // takes the place of the proxy process.
 func startKeeper(t *testing.T) (*reaper.Client, *procmark.Marks) {
 	t.Helper()
-	marks, err := procmark.Try()
-	kit.Check(t, err)
+	marks := kit.Must(procmark.Try())(t)
 	t.Cleanup(func() { marks.Close() })
 
 	dir := t.TempDir()
-	l, err := net.ListenUnix("unix", &net.UnixAddr{Name: reaper.SocketPath(dir)})
-	kit.Check(t, err)
+	l := kit.Must(net.ListenUnix("unix", &net.UnixAddr{Name: reaper.SocketPath(dir)}))(t)
 
 	keeper := reaper.NewKeeper(marks, bpf.Now, slog.New(slog.NewTextHandler(t.Output(), nil)))
 	keeper.Use(map[string]reaper.Service{systemSSH.name: {Upstream: loopback(systemSSH.sshdPort)}})
@@ -50,10 +48,8 @@ func startKeeper(t *testing.T) (*reaper.Client, *procmark.Marks) {
 // socketOf returns a copy of the first IPv4 socket of one of the guest's sshd processes, and its cookie.
 func socketOf(t *testing.T, sshd string) (*os.File, uint64) {
 	t.Helper()
-	pid, err := strconv.Atoi(sshd)
-	kit.Check(t, err)
-	process, err := unix.PidfdOpen(pid, 0)
-	kit.Check(t, err)
+	pid := kit.Must(strconv.Atoi(sshd))(t)
+	process := kit.Must(unix.PidfdOpen(pid, 0))(t)
 	defer unix.Close(process)
 
 	for number := range 64 {
@@ -68,8 +64,7 @@ func socketOf(t *testing.T, sshd string) (*os.File, uint64) {
 
 		socket := os.NewFile(uintptr(fd), fmt.Sprint("socket of process ", pid))
 		t.Cleanup(func() { socket.Close() })
-		cookie, err := unix.GetsockoptUint64(fd, unix.SOL_SOCKET, unix.SO_COOKIE)
-		kit.Check(t, err)
+		cookie := kit.Must(unix.GetsockoptUint64(fd, unix.SOL_SOCKET, unix.SO_COOKIE))(t)
 		return socket, cookie
 	}
 

@@ -189,8 +189,7 @@ func TestProcessesInDoctor(t *testing.T) {
 // serveGreeting greets each client as an SSH server does, until the test ends.
 func serveGreeting(t *testing.T, port int) {
 	t.Helper()
-	l, err := net.Listen("tcp", loopback(port))
-	kit.Check(t, err)
+	l := kit.Must(net.Listen("tcp", loopback(port)))(t)
 
 	peers.Serve(t, l, func(conn net.Conn) {
 		_, _ = io.WriteString(conn, "SSH-2.0-other\r\n") // doctor reports a missing greeting

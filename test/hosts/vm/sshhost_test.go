@@ -75,8 +75,7 @@ func newHost(t testing.TB) *host {
 
 	_, private, err := ed25519.GenerateKey(nil)
 	kit.Check(t, err)
-	key, err := ssh.NewSignerFromKey(private)
-	kit.Check(t, err)
+	key := kit.Must(ssh.NewSignerFromKey(private))(t)
 	for _, home := range []string{"/root", "/home/" + account} { // vm.sh has its key in authorized_keys
 		writeFile(t, home+"/.ssh/authorized_keys2", string(ssh.MarshalAuthorizedKey(key.PublicKey())), 0o644)
 	}
@@ -279,16 +278,14 @@ func (l login) try(script string) (string, error) {
 // start starts a script, and does not wait for it.
 func (l login) start(script string) {
 	l.t.Helper()
-	s, err := l.NewSession()
-	kit.Check(l.t, err)
+	s := kit.Must(l.NewSession())(l.t)
 	kit.Check(l.t, s.Start(script))
 }
 
 // startAtTerminal is start with a pseudo-terminal.
 func (l login) startAtTerminal(script string) {
 	l.t.Helper()
-	s, err := l.NewSession()
-	kit.Check(l.t, err)
+	s := kit.Must(l.NewSession())(l.t)
 	kit.Check(l.t, s.RequestPty("xterm", 24, 80, nil))
 	kit.Check(l.t, s.Start(script))
 }

@@ -210,8 +210,7 @@ away flock %[1]s/%[2]s.lock prlimit --nproc=100 perl -MPOSIX -e '
 // isLocked reports whether any process of a loop is left.
 func isLocked(t *testing.T, loop string) bool {
 	t.Helper()
-	file, err := os.Open(jobDir + "/" + loop + ".lock")
-	kit.Check(t, err)
+	file := kit.Must(os.Open(jobDir + "/" + loop + ".lock"))(t)
 	defer file.Close()
 
 	return errors.Is(syscall.Flock(int(file.Fd()), syscall.LOCK_EX|syscall.LOCK_NB), syscall.EWOULDBLOCK)

@@ -24,12 +24,10 @@ const (
 // pinnedProgram returns the ID of the program behind a pinned link.
 func pinnedProgram(t testing.TB, name string) ebpf.ProgramID {
 	t.Helper()
-	pinned, err := link.LoadPinnedLink(pinDir+name, nil)
-	kit.Check(t, err)
+	pinned := kit.Must(link.LoadPinnedLink(pinDir+name, nil))(t)
 	defer pinned.Close()
 
-	info, err := pinned.Info()
-	kit.Check(t, err)
+	info := kit.Must(pinned.Info())(t)
 	return info.Program
 }
 
@@ -37,8 +35,7 @@ func pinnedProgram(t testing.TB, name string) ebpf.ProgramID {
 func awaitNoRecords(t *testing.T) {
 	t.Helper()
 	for _, name := range []string{"claims", "owners", "counts", "ended", "accounts"} {
-		records, err := ebpf.LoadPinnedMap(pinDir+name, nil)
-		kit.Check(t, err)
+		records := kit.Must(ebpf.LoadPinnedMap(pinDir+name, nil))(t)
 		defer records.Close()
 
 		eventuallyWithin(t, 3*time.Minute, "an empty map "+name, func() error {

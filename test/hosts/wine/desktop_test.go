@@ -113,8 +113,7 @@ func (d *desktop) start(t *testing.T, args ...string) process {
 
 func startWithInput(t *testing.T, cmd *exec.Cmd) (process, io.WriteCloser) {
 	t.Helper()
-	input, err := cmd.StdinPipe()
-	kit.Check(t, err)
+	input := kit.Must(cmd.StdinPipe())(t)
 	return process{peers.Start(t, cmd)}, input
 }
 

@@ -83,8 +83,7 @@ func (u *user) abortedUpload(t *testing.T) {
 func (u *user) upload(t *testing.T, linger int) (sent, got int64, err error) {
 	local, service := u.connectRaw(t)
 	for !staysUnread(t, local) {
-		n, err := local.Write(make([]byte, 32<<10))
-		kit.Check(t, err)
+		n := kit.Must(local.Write(make([]byte, 32<<10)))(t)
 		sent += int64(n)
 	}
 	_ = local.SetLinger(linger)

@@ -41,8 +41,7 @@ type user struct {
 }
 
 func TestWindowsClient(t *testing.T) {
-	raw, err := net.ListenTCP("tcp", &net.TCPAddr{IP: net.IPv4(127, 0, 0, 1)})
-	kit.Check(t, err)
+	raw := kit.Must(net.ListenTCP("tcp", &net.TCPAddr{IP: net.IPv4(127, 0, 0, 1)}))(t)
 	defer raw.Close()
 
 	u := &user{desktop: newDesktop(t), agent: startAgent(t, raw.Addr()), raw: raw}
@@ -154,8 +153,7 @@ func (u *user) fileInUse(t *testing.T) {
 	cmd.Dir = store
 	holder, input := startWithInput(t, cmd)
 	harness.WaitText(t, ">", holder.Output) // the prompt
-	before, err := os.Stat(store)
-	kit.Check(t, err)
+	before := kit.Must(os.Stat(store))(t)
 	status := u.start(t, program, "status")
 	harness.Eventually(t, "an attempt to replace the file", func() error {
 		if now, err := os.Stat(store); err != nil || !now.ModTime().Equal(before.ModTime()) {
@@ -233,8 +231,7 @@ func (u *user) checkKeys(t *testing.T, want int) {
 // dialEcho returns a connection through curfew up that has carried data.
 func (u *user) dialEcho(t *testing.T) net.Conn {
 	t.Helper()
-	conn, err := net.Dial("tcp", u.echo)
-	kit.Check(t, err)
+	conn := kit.Must(net.Dial("tcp", u.echo))(t)
 	t.Cleanup(func() { conn.Close() })
 
 	probe.MustWork(t, conn)

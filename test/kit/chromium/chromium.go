@@ -62,8 +62,7 @@ func Launch(t testing.TB, spki string) context.Context {
 // SPKI returns the hash of a TLS server's public key, in Chromium's format. It verifies the server's certificate with roots.
 func SPKI(t testing.TB, addr string, roots *x509.CertPool) string {
 	t.Helper()
-	c, err := tls.Dial("tcp", addr, &tls.Config{RootCAs: roots})
-	kit.Check(t, err)
+	c := kit.Must(tls.Dial("tcp", addr, &tls.Config{RootCAs: roots}))(t)
 	defer c.Close()
 	sum := sha256.Sum256(c.ConnectionState().PeerCertificates[0].RawSubjectPublicKeyInfo)
 	return base64.StdEncoding.EncodeToString(sum[:])

@@ -41,8 +41,7 @@ func newClient(roots *x509.CertPool) *http.Client {
 func (b *Browser) Visit(t testing.TB, link string) {
 	t.Helper()
 	for range 5 {
-		resp, err := b.client.Get(link)
-		kit.Check(t, err)
+		resp := kit.Must(b.client.Get(link))(t)
 		kit.Check(t, resp.Body.Close())
 		if resp.Request.URL.Path != "/"+loginPage {
 			return

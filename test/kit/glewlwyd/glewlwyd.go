@@ -65,10 +65,8 @@ func Start(t testing.TB, clientID, secret, redirectURL string) *Provider {
 	kit.Check(t, os.WriteFile(file, fmt.Appendf(nil, settings, port, p.url, loginPage, database), 0o600))
 	peers.Start(t, exec.Command("glewlwyd", "-c", file)).WaitDial(t, address)
 
-	key, err := rsa.GenerateKey(rand.Reader, 2048)
-	kit.Check(t, err)
-	public, err := x509.MarshalPKIXPublicKey(&key.PublicKey)
-	kit.Check(t, err)
+	key := kit.Must(rsa.GenerateKey(rand.Reader, 2048))(t)
+	public := kit.Must(x509.MarshalPKIXPublicKey(&key.PublicKey))(t)
 
 	p.call(t, p.admin, http.MethodPost, "auth/", object{"username": "admin", "password": "password"}) // as in the schema
 	p.call(t, p.admin, http.MethodPost, "mod/plugin/", object{"module": "oidc", "name": "oidc", "parameters": object{
@@ -95,14 +93,12 @@ func (p *Provider) AddUser(t testing.TB, name string) {
 
 func (p *Provider) call(t testing.TB, as *http.Client, method, path string, body object) {
 	t.Helper()
-	data, err := json.Marshal(body)
-	kit.Check(t, err)
+	data := kit.Must(json.Marshal(body))(t)
 	req, err := http.NewRequestWithContext(t.Context(), method, p.url+"/api/"+path, bytes.NewReader(data))
 	kit.Check(t, err)
 	req.Header.Set("Content-Type", "application/json")
 
-	resp, err := as.Do(req)
-	kit.Check(t, err)
+	resp := kit.Must(as.Do(req))(t)
 	defer resp.Body.Close()
 	if resp.StatusCode != http.StatusOK {
 		t.Fatalf("%s %s: %s", method, path, resp.Status)

@@ -48,8 +48,7 @@ func program(t testing.TB, name string) string {
 	t.Helper()
 	kit.WatchProduct(t)
 
-	dir, err := build()
-	kit.Check(t, err)
+	dir := kit.Must(build())(t)
 	return filepath.Join(dir, name)
 }
 

@@ -28,8 +28,7 @@ func TestCacheKnowsTheSourcesOfThePrograms(t *testing.T) {
 	if out, err := suite.CombinedOutput(); err != nil {
 		t.Fatalf("%v: %s", err, out)
 	}
-	log, err := os.ReadFile(path)
-	kit.Check(t, err)
+	log := kit.Must(os.ReadFile(path))(t)
 
 	dirs, err := goCommand("list", "-deps", "-f", "{{if and .Module .Module.Main}}{{.Dir}}{{end}}")
 	if err != nil || len(dirs) == 0 {

@@ -75,8 +75,7 @@ func StartCluster(t testing.TB, c ClusterConfig) *Cluster {
 func NewNetwork(t testing.TB, hosts int) *network.Network {
 	t.Helper()
 	kit.Need(t, kit.Kernel) // its hosts are for agents
-	n, err := network.NewNetwork(hosts)
-	kit.Check(t, err)
+	n := kit.Must(network.NewNetwork(hosts))(t)
 	t.Cleanup(n.Close)
 
 	if RoundTrip() > 0 {
@@ -88,8 +87,7 @@ func NewNetwork(t testing.TB, hosts int) *network.Network {
 func (r *Cluster) start(t testing.TB, i int, c ClusterConfig, args []string) *Node {
 	t.Helper()
 	host, addr := r.Net.Hosts[i], r.Net.Addr(i)
-	upstream, err := host.Listen(fmt.Sprintf("%s:%d", addr, upstreamPort))
-	kit.Check(t, err)
+	upstream := kit.Must(host.Listen(fmt.Sprintf("%s:%d", addr, upstreamPort)))(t)
 	peers.Serve(t, upstream, peers.Echo)
 
 	gossipAddr := addr

@@ -113,8 +113,7 @@ func (a *Agent) WaitConnector(t testing.TB, names ...string) {
 // HTTPSProxy starts a proxy that allows only one address, and connects to the result of target in its place. It returns
 // an element of Connector.Env. As Squid does, it ends a tunnel at the first FIN, and turns a reset into a FIN.
 func HTTPSProxy(t testing.TB, allowed string, target func() string) string {
-	l, err := net.Listen("tcp", "127.0.0.1:0")
-	kit.Check(t, err)
+	l := kit.Must(net.Listen("tcp", "127.0.0.1:0"))(t)
 	peers.Serve(t, l, func(client net.Conn) {
 		if r, err := http.ReadRequest(bufio.NewReader(client)); err != nil || r.RequestURI != allowed {
 			return

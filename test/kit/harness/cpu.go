@@ -19,8 +19,7 @@ const tick = 10 * time.Millisecond
 // CPUTime returns the CPU time that a process has used.
 func CPUTime(t testing.TB, pid int) time.Duration {
 	t.Helper()
-	text, err := os.ReadFile(fmt.Sprintf("/proc/%d/stat", pid))
-	kit.Check(t, err)
+	text := kit.Must(os.ReadFile(fmt.Sprintf("/proc/%d/stat", pid)))(t)
 	f := bytes.Fields(text[bytes.LastIndexByte(text, ')')+1:]) // fields from the third on; see proc_pid_stat(5)
 	user, err1 := strconv.Atoi(string(f[11]))
 	system, err2 := strconv.Atoi(string(f[12]))

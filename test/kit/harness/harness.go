@@ -76,8 +76,7 @@ func Start(t testing.TB, c Config) *Agent {
 	t.Helper()
 	kit.SkipIfShort(t, "needs the kernel's enforcement")
 	kit.Need(t, kit.Kernel)
-	dir, err := os.MkdirTemp("", "curfew-test-")
-	kit.Check(t, err)
+	dir := kit.Must(os.MkdirTemp("", "curfew-test-"))(t)
 	t.Cleanup(func() { os.RemoveAll(dir) })
 	kit.Check(t, os.Chmod(dir, 0o755)) // the proxy's user needs to reach its state
 	a := &Agent{
@@ -303,10 +302,8 @@ func (a *Agent) CreateSession(t testing.TB, subject string, ttl time.Duration, m
 // TLS returns a client configuration with these credentials.
 func (c Credentials) TLS(t testing.TB, serverName string, alpn ...string) *tls.Config {
 	t.Helper()
-	pair, err := tls.LoadX509KeyPair(c.Cert, c.Key)
-	kit.Check(t, err)
-	ca, err := os.ReadFile(c.CA)
-	kit.Check(t, err)
+	pair := kit.Must(tls.LoadX509KeyPair(c.Cert, c.Key))(t)
+	ca := kit.Must(os.ReadFile(c.CA))(t)
 	roots := x509.NewCertPool()
 	roots.AppendCertsFromPEM(ca)
 	return &tls.Config{

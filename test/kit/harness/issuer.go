@@ -56,7 +56,6 @@ func (i *Issuer) Token(t testing.TB, subject string, more map[string]any) string
 	}
 	maps.Copy(claims, more)
 
-	payload, err := json.Marshal(claims)
-	kit.Check(t, err)
+	payload := kit.Must(json.Marshal(claims))(t)
 	return i.Key.Sign(t, i.Key.Header(), string(payload))
 }

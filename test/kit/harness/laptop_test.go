@@ -29,8 +29,7 @@ func TestLaptopInheritsOnlyPath(t *testing.T) {
 func TestWatchSeesALineWhileTheCommandWaits(t *testing.T) {
 	l := &Laptop{Program: "/opt/curfew"}
 	cmd := l.Exec(t, "sh", "-c", `echo '  link' >&2; read -r answer; echo "$answer"; printf last >&2; exit 4`)
-	input, err := cmd.StdinPipe()
-	kit.Check(t, err)
+	input := kit.Must(cmd.StdinPipe())(t)
 
 	got := l.Watch(t, cmd, func(line string) { fmt.Fprintln(input, "opened", line) })
 	if want := (Result{Stdout: "opened link\n", Stderr: "  link\nlast", Code: 4}); got != want {

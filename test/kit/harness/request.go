@@ -30,11 +30,9 @@ func (a *Agent) Do(t testing.TB, r Request) (status int, body string) {
 	if a.host != nil {
 		transport.DialContext = func(_ context.Context, _, to string) (net.Conn, error) { return a.host.Dial("", to, Timeout) }
 	}
-	resp, err := (&http.Client{Transport: transport}).Do(req)
-	kit.Check(t, err)
+	resp := kit.Must((&http.Client{Transport: transport}).Do(req))(t)
 	defer resp.Body.Close()
-	b, err := io.ReadAll(resp.Body)
-	kit.Check(t, err)
+	b := kit.Must(io.ReadAll(resp.Body))(t)
 	return resp.StatusCode, string(b)
 }
 
@@ -45,8 +43,7 @@ func (a *Agent) Metrics(t testing.TB) string {
 		return (&net.Dialer{}).DialContext(ctx, "unix", a.Socket)
 	}}}
 	defer c.CloseIdleConnections()
-	resp, err := c.Get("http://curfew/metrics")
-	kit.Check(t, err)
+	resp := kit.Must(c.Get("http://curfew/metrics"))(t)
 	defer resp.Body.Close()
 	body, err := io.ReadAll(resp.Body)
 	if err != nil || resp.StatusCode != http.StatusOK {

@@ -32,8 +32,7 @@ type Key struct {
 // NewKey returns a new key for ES256.
 func NewKey(t testing.TB, id string) *Key {
 	t.Helper()
-	private, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
-	kit.Check(t, err)
+	private := kit.Must(ecdsa.GenerateKey(elliptic.P256(), rand.Reader))(t)
 	point, err := private.PublicKey.Bytes() // the byte 4 and two coordinates of 32 bytes
 	kit.Check(t, err)
 	return &Key{id, "ES256", private, map[string]any{"kty": "EC", "crv": "P-256", "x": Encode(point[1:33]), "y": Encode(point[33:])}}
@@ -42,8 +41,7 @@ func NewKey(t testing.TB, id string) *Key {
 // NewRSAKey returns a new key for RS256. This takes a tenth of a second.
 func NewRSAKey(t testing.TB, id string) *Key {
 	t.Helper()
-	private, err := rsa.GenerateKey(rand.Reader, 2048)
-	kit.Check(t, err)
+	private := kit.Must(rsa.GenerateKey(rand.Reader, 2048))(t)
 	return &Key{id, "RS256", private, map[string]any{"kty": "RSA", "n": Encode(private.N.Bytes()), "e": Encode(big.NewInt(int64(private.E)).Bytes())}}
 }
 
@@ -60,8 +58,7 @@ func (k *Key) Sign(t testing.TB, header map[string]any, payload string) string {
 		kit.Check(t, err)
 		return input + "." + Encode(append(r.FillBytes(make([]byte, 32)), s.FillBytes(make([]byte, 32))...))
 	}
-	sig, err := k.private.Sign(nil, sum[:], crypto.SHA256)
-	kit.Check(t, err)
+	sig := kit.Must(k.private.Sign(nil, sum[:], crypto.SHA256))(t)
 	return input + "." + Encode(sig)
 }
 
@@ -76,8 +73,7 @@ func SignHMAC(t testing.TB, secret []byte, header map[string]any, payload string
 
 func unsigned(t testing.TB, header map[string]any, payload string) string {
 	t.Helper()
-	head, err := json.Marshal(header)
-	kit.Check(t, err)
+	head := kit.Must(json.Marshal(header))(t)
 	return Encode(head) + "." + Encode([]byte(payload))
 }
 

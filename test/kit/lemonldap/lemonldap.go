@@ -77,11 +77,9 @@ languages = en
 func (p *Provider) configuration(t testing.TB, c Client) []byte {
 	t.Helper()
 	var conf object
-	data, err := os.ReadFile(installed)
-	kit.Check(t, err)
+	data := kit.Must(os.ReadFile(installed))(t)
 	kit.Check(t, json.Unmarshal(data, &conf))
-	key, err := rsa.GenerateKey(rand.Reader, 2048)
-	kit.Check(t, err)
+	key := kit.Must(rsa.GenerateKey(rand.Reader, 2048))(t)
 	public, err := x509.MarshalPKIXPublicKey(&key.PublicKey)
 	kit.Check(t, err)
 	options := object{"ClientID": c.ID, "ClientSecret": c.Secret, "RedirectUris": c.RedirectURL,

@@ -27,8 +27,7 @@ func with(t *testing.T, cfg Config, f func(t *testing.T, n *Network, nodes map[s
 		n := New(cfg)
 		nodes := map[string]*Node{}
 		for _, name := range []string{"a", "b", "c"} {
-			node, err := n.Node(name, "at-"+name)
-			kit.Check(t, err)
+			node := kit.Must(n.Node(name, "at-"+name))(t)
 			nodes[name] = node
 			defer node.Close()
 		}
@@ -58,8 +57,7 @@ func drain(n *Node) (got []string) {
 
 func dial(t *testing.T, from, to *Node) (near, far net.Conn) {
 	t.Helper()
-	near, err := from.Dial(t.Context(), peer(to.name), mesh.KindApplication)
-	kit.Check(t, err)
+	near = kit.Must(from.Dial(t.Context(), peer(to.name), mesh.KindApplication))(t)
 	return near, (<-to.Streams()).Conn
 }
 
@@ -294,8 +292,7 @@ func TestCrash(t *testing.T) {
 				}
 				began := time.Now()
 				if back {
-					again, err := n.Node("b", "at-b")
-					kit.Check(t, err)
+					again := kit.Must(n.Node("b", "at-b"))(t)
 					defer again.Close()
 				}
 				_, err := near.Read(make([]byte, 1))
@@ -338,8 +335,7 @@ func TestClose(t *testing.T) {
 		if _, err := near.Write([]byte("x")); !errors.Is(err, ErrLost) {
 			t.Errorf("to a closed node: %v", err)
 		}
-		again, err := n.Node("b", "at-b2")
-		kit.Check(t, err)
+		again := kit.Must(n.Node("b", "at-b2"))(t)
 		defer again.Close()
 		if a.Up("b") {
 			t.Error("up before it was met")

@@ -21,8 +21,7 @@ const timeout = 10 * time.Second
 // reach reports whether host 0 can connect to host 1.
 func reach(t *testing.T, n *network.Network, within time.Duration) bool {
 	t.Helper()
-	l, err := n.Hosts[1].Listen(net.JoinHostPort(n.Addr(1), "0"))
-	kit.Check(t, err)
+	l := kit.Must(n.Hosts[1].Listen(net.JoinHostPort(n.Addr(1), "0")))(t)
 	defer l.Close()
 	c, err := n.Hosts[0].Dial("", l.Addr().String(), within)
 	if err != nil {
@@ -34,8 +33,7 @@ func reach(t *testing.T, n *network.Network, within time.Duration) bool {
 func newNetwork(t *testing.T, hosts int) *network.Network {
 	t.Helper()
 	kit.Need(t, kit.Namespaces)
-	n, err := network.NewNetwork(hosts)
-	kit.Check(t, err)
+	n := kit.Must(network.NewNetwork(hosts))(t)
 	t.Cleanup(n.Close)
 	return n
 }
@@ -58,8 +56,7 @@ func TestCutAndMend(t *testing.T) {
 // If a function on a host fails the test, the test must end and not hang.
 func TestFailureOnAHostEndsTheTest(t *testing.T) {
 	kit.Need(t, kit.Namespaces)
-	h, err := network.NewHost()
-	kit.Check(t, err)
+	h := kit.Must(network.NewHost())(t)
 	defer h.Close()
 	ended, returned := make(chan struct{}), false
 	go func() {

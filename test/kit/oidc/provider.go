@@ -101,10 +101,8 @@ func Start(t testing.TB, o Options) *Provider {
 	cmd.Env = append(cmd.Env, "NODE_EXTRA_CA_CERTS=")                                      // so it need not load any authority
 	log := &tail{}
 	cmd.Stderr = log
-	stdin, err := cmd.StdinPipe()
-	kit.Check(t, err)
-	stdout, err := cmd.StdoutPipe()
-	kit.Check(t, err)
+	stdin := kit.Must(cmd.StdinPipe())(t)
+	stdout := kit.Must(cmd.StdoutPipe())(t)
 	start := cmd.Start
 	if o.On != nil {
 		start = func() error { return o.On(cmd.Start) }

@@ -70,8 +70,7 @@ func signIn(ctx context.Context, t *testing.T, p *Provider, b *Browser, redirect
 	kit.Check(t, err)
 	req.Header.Set("Content-Type", "application/x-www-form-urlencoded")
 	req.SetBasicAuth("us", "s")
-	resp, err := http.DefaultClient.Do(req)
-	kit.Check(t, err)
+	resp := kit.Must(http.DefaultClient.Do(req))(t)
 	defer resp.Body.Close()
 	var tokens struct {
 		Refresh string `json:"refresh_token"`

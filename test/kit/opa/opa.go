@@ -46,8 +46,7 @@ func Binary(t testing.TB) string {
 	sum := sha256.New()
 	fmt.Fprintln(sum, runtime.Version(), runtime.GOARCH)
 	for _, name := range []string{"go.mod", "go.sum"} {
-		content, err := os.ReadFile(filepath.Join(module, name))
-		kit.Check(t, err)
+		content := kit.Must(os.ReadFile(filepath.Join(module, name)))(t)
 		sum.Write(content)
 	}
 	cache, err := os.UserCacheDir()
@@ -117,13 +116,11 @@ func (s *Server) Stop() {
 // Put replaces a document of the server's data, such as "tickets".
 func (s *Server) Put(t testing.TB, path, document string) {
 	t.Helper()
-	request, err := http.NewRequest(http.MethodPut, s.URL+"/"+path, strings.NewReader(document))
-	kit.Check(t, err)
+	request := kit.Must(http.NewRequest(http.MethodPut, s.URL+"/"+path, strings.NewReader(document)))(t)
 	request.Header.Set("Authorization", "Bearer "+Token)
 
 	transport := &http.Transport{TLSClientConfig: &tls.Config{InsecureSkipVerify: true}, DisableKeepAlives: true}
-	answer, err := transport.RoundTrip(request)
-	kit.Check(t, err)
+	answer := kit.Must(transport.RoundTrip(request))(t)
 	defer answer.Body.Close()
 	if answer.StatusCode != http.StatusNoContent {
 		t.Fatalf("the engine answers %s", answer.Status)

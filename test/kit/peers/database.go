@@ -50,8 +50,7 @@ type serverDir struct {
 
 func newServerDir(t testing.TB, user string) serverDir {
 	t.Helper()
-	path, err := os.MkdirTemp("", "curfew-"+user+"-")
-	kit.Check(t, err)
+	path := kit.Must(os.MkdirTemp("", "curfew-"+user+"-"))(t)
 	t.Cleanup(func() { os.RemoveAll(path) })
 	d := serverDir{path, credential(t, user)}
 	d.chown(t, path)

@@ -81,8 +81,7 @@ func (g *Gitea) call(t testing.TB, method, path, body string) []byte {
 	req.SetBasicAuth("boss", "any")
 	req.Header.Set("Content-Type", "application/json")
 
-	resp, err := http.DefaultClient.Do(req)
-	kit.Check(t, err)
+	resp := kit.Must(http.DefaultClient.Do(req))(t)
 	defer resp.Body.Close()
 
 	answer, err := io.ReadAll(resp.Body)

@@ -50,8 +50,7 @@ func StartBus(t testing.TB) *Bus {
 // Connect returns a connection that closes with the test.
 func (b *Bus) Connect(t testing.TB) *dbus.Conn {
 	t.Helper()
-	conn, err := dbus.Connect(b.Address)
-	kit.Check(t, err)
+	conn := kit.Must(dbus.Connect(b.Address))(t)
 	t.Cleanup(func() { conn.Close() })
 	return conn
 }

@@ -36,8 +36,7 @@ func Balancer(t testing.TB, target string) string {
 }
 
 func startForwarder(t testing.TB, target string, forward func(client, server *net.TCPConn)) string {
-	l, err := net.Listen("tcp", loopback(FreePort(t)))
-	kit.Check(t, err)
+	l := kit.Must(net.Listen("tcp", loopback(FreePort(t))))(t)
 
 	Serve(t, l, func(client net.Conn) {
 		defer client.Close()

@@ -41,8 +41,7 @@ func InstallNPM(t testing.TB, dir string) {
 	}
 	var want []byte
 	for _, name := range []string{"package.json", "package-lock.json"} {
-		text, err := os.ReadFile(filepath.Join(dir, name))
-		kit.Check(t, err)
+		text := kit.Must(os.ReadFile(filepath.Join(dir, name)))(t)
 		want = append(want, text...)
 	}
 	stamp := filepath.Join(dir, "node_modules", ".installed")

@@ -27,8 +27,7 @@ func (d serverDir) otherAuthority(t testing.TB) otherAuthority {
 	a := selfsigned.NewAuthority(t)
 	a.Issue(t, "app")
 
-	ca, err := os.ReadFile(a.File("ca.pem"))
-	kit.Check(t, err)
+	ca := kit.Must(os.ReadFile(a.File("ca.pem")))(t)
 	file := d.write(t, "other authority.pem", strings.TrimSpace(string(ca)))
 	return otherAuthority{file, a.File("app.pem"), a.File("app.key")}
 }
@@ -79,8 +78,7 @@ func (a application) connect(t testing.TB) *appConnection {
 	cmd := exec.Command(a.command[0], a.command[1:]...)
 	cmd.Env = []string{"HOME=/nonexistent", "SSL_CERT_FILE=" + os.DevNull, "MYSQL_PWD=" + Alice.Password,
 		"PATH=" + os.Getenv("PATH"), "LC_ALL=C.UTF-8"}
-	input, err := cmd.StdinPipe()
-	kit.Check(t, err)
+	input := kit.Must(cmd.StdinPipe())(t)
 
 	c := &appConnection{Process: Start(t, cmd), input: input, identify: a.identify}
 	c.id = c.ask(t)

@@ -36,8 +36,7 @@ func StartEcho(t testing.TB) string { return StartServer(t, Echo) }
 // StartServer is Serve on a free port of loopback, and returns the address.
 func StartServer(t testing.TB, handle func(net.Conn)) string {
 	t.Helper()
-	l, err := net.Listen("tcp", "127.0.0.1:0")
-	kit.Check(t, err)
+	l := kit.Must(net.Listen("tcp", "127.0.0.1:0"))(t)
 	Serve(t, l, handle)
 	return l.Addr().String()
 }

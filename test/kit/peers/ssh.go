@@ -56,8 +56,7 @@ Subsystem sftp internal-sftp
 	cmd.SysProcAttr = &syscall.SysProcAttr{Cloneflags: syscall.CLONE_NEWPID}
 	p := Start(t, cmd)
 	p.WaitDial(t, loopback(port))
-	me, err := user.Current()
-	kit.Check(t, err)
+	me := kit.Must(user.Current())(t)
 	return &SSH{Addr: loopback(port), user: me.Username, Key: filepath.Join(dir, "client")}
 }
 

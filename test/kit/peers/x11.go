@@ -117,8 +117,7 @@ func (p *Process) terminate() {
 // publicDir returns a temporary directory that all users can read. Its path is short enough for sockets.
 func publicDir(t testing.TB) string {
 	t.Helper()
-	dir, err := os.MkdirTemp("", "desktop")
-	kit.Check(t, err)
+	dir := kit.Must(os.MkdirTemp("", "desktop"))(t)
 	t.Cleanup(func() { os.RemoveAll(dir) })
 
 	kit.Check(t, os.Chmod(dir, 0o755))

@@ -96,14 +96,11 @@ func TestEachCheckWithEachPeer(t *testing.T) {
 }
 
 func connect(t *testing.T, serve func(*net.TCPConn)) net.Conn {
-	l, err := net.Listen("tcp", "127.0.0.1:0")
-	kit.Check(t, err)
+	l := kit.Must(net.Listen("tcp", "127.0.0.1:0"))(t)
 	defer l.Close()
 
-	client, err := net.Dial("tcp", l.Addr().String())
-	kit.Check(t, err)
-	server, err := l.Accept()
-	kit.Check(t, err)
+	client := kit.Must(net.Dial("tcp", l.Addr().String()))(t)
+	server := kit.Must(l.Accept())(t)
 
 	var serving sync.WaitGroup
 	serving.Go(func() { serve(server.(*net.TCPConn)) })

@@ -43,23 +43,19 @@ func encode(c *x509.Certificate) []byte {
 
 func encodeKey(t testing.TB, key *ecdsa.PrivateKey) []byte {
 	t.Helper()
-	der, err := x509.MarshalPKCS8PrivateKey(key)
-	kit.Check(t, err)
+	der := kit.Must(x509.MarshalPKCS8PrivateKey(key))(t)
 	return pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: der})
 }
 
 // issue returns a certificate that is valid for an hour. The issuer's key signs it. Without an issuer it is self-signed.
 func issue(t testing.TB, template, issuer *x509.Certificate, issuerKey *ecdsa.PrivateKey) (*x509.Certificate, *ecdsa.PrivateKey) {
 	t.Helper()
-	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
-	kit.Check(t, err)
+	key := kit.Must(ecdsa.GenerateKey(elliptic.P256(), rand.Reader))(t)
 	if issuerKey == nil {
 		issuerKey = key
 	}
 	template.SerialNumber, template.NotBefore, template.NotAfter = big.NewInt(time.Now().UnixNano()), time.Now().Add(-time.Hour), time.Now().Add(time.Hour)
-	der, err := x509.CreateCertificate(rand.Reader, template, issuer, key.Public(), issuerKey)
-	kit.Check(t, err)
-	cert, err := x509.ParseCertificate(der)
-	kit.Check(t, err)
+	der := kit.Must(x509.CreateCertificate(rand.Reader, template, issuer, key.Public(), issuerKey))(t)
+	cert := kit.Must(x509.ParseCertificate(der))(t)
 	return cert, key
 }

@@ -73,10 +73,8 @@ func (i *Issuer) Issue(t testing.TB, o Order) Issued {
 		key, err = rsa.GenerateKey(rand.Reader, 2048)
 	}
 	kit.Check(t, err)
-	der, err := x509.CreateCertificate(rand.Reader, template, i.own, key.Public(), i.key)
-	kit.Check(t, err)
-	private, err := x509.MarshalPKCS8PrivateKey(key)
-	kit.Check(t, err)
+	der := kit.Must(x509.CreateCertificate(rand.Reader, template, i.own, key.Public(), i.key))(t)
+	private := kit.Must(x509.MarshalPKCS8PrivateKey(key))(t)
 	return Issued{encode(&x509.Certificate{Raw: der}), encode(i.own), encode(i.root),
 		pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: private})}
 }
@@ -88,8 +86,7 @@ func (i Issued) Full() []byte { return Chain(i.Leaf, i.Intermediate, i.Root) }
 func Parse(t testing.TB, chain []byte) (list []*x509.Certificate) {
 	t.Helper()
 	for block, rest := pem.Decode(chain); block != nil; block, rest = pem.Decode(rest) {
-		c, err := x509.ParseCertificate(block.Bytes)
-		kit.Check(t, err)
+		c := kit.Must(x509.ParseCertificate(block.Bytes))(t)
 		list = append(list, c)
 	}
 	return list

@@ -17,8 +17,7 @@ import (
 func (u *User) DialService(t *testing.T, service, text string) (*tls.Conn, error) {
 	t.Helper()
 	files := u.Credentials(t)
-	cert, err := tls.LoadX509KeyPair(files.Cert, files.Key)
-	kit.Check(t, err)
+	cert := kit.Must(tls.LoadX509KeyPair(files.Cert, files.Key))(t)
 	c := tls.Client(harness.Dial(t, u.Agent.Gateway), &tls.Config{ServerName: service, Certificates: []tls.Certificate{cert}, InsecureSkipVerify: true})
 	return c, probe.Exchange(c, text)
 }

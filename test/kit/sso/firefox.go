@@ -86,8 +86,7 @@ func (d *Deployment) Firefox(t *testing.T) *FirefoxTab {
 func (f *firefox) trust(t *testing.T, agent *harness.Agent) {
 	t.Helper()
 
-	conn, err := tls.Dial("tcp", agent.Gateway, &tls.Config{RootCAs: agent.Roots(t)})
-	kit.Check(t, err)
+	conn := kit.Must(tls.Dial("tcp", agent.Gateway, &tls.Config{RootCAs: agent.Roots(t)}))(t)
 	defer conn.Close()
 
 	chain := conn.ConnectionState().PeerCertificates

@@ -42,8 +42,7 @@ socket.onclose = e => {
 func StartNotes(t *testing.T) *Notes {
 	t.Helper()
 	n := &Notes{}
-	l, err := net.Listen("tcp", "127.0.0.1:0")
-	kit.Check(t, err)
+	l := kit.Must(net.Listen("tcp", "127.0.0.1:0"))(t)
 	n.Addr = l.Addr().String()
 	server := &http.Server{Handler: http.HandlerFunc(n.serve)}
 	go func() { _ = server.Serve(l) }() // until Close

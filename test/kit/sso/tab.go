@@ -138,8 +138,7 @@ func (b *Tab) Screenshot(t testing.TB, name, scheme string) image.Image {
 			Features: []*emulation.MediaFeature{{Name: "prefers-color-scheme", Value: scheme}}})
 		return err
 	}))
-	shot, err := Run(b, chromedp.CaptureScreenshot())
-	kit.Check(t, err)
+	shot := kit.Must(Run(b, chromedp.CaptureScreenshot()))(t)
 	path := filepath.Join(cmp.Or(*pictures, t.ArtifactDir()), name+"-"+scheme+".png")
 	kit.Check(t, os.WriteFile(path, shot, 0o600))
 	img, err := png.Decode(bytes.NewReader(shot))
@@ -200,8 +199,7 @@ func (b *Tab) tryEval(expression string) (string, error) {
 // Targets lists the tabs and workers of the browser.
 func (b *Tab) Targets(t *testing.T) []*target.Info {
 	t.Helper()
-	list, err := chromedp.Targets(b.ctx)
-	kit.Check(t, err)
+	list := kit.Must(chromedp.Targets(b.ctx))(t)
 	return list
 }
 

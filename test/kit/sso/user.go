@@ -126,8 +126,7 @@ func (u *User) open(t testing.TB, link string) bool {
 // roots returns the agent's certificate, which the user accepted at the first contact.
 func (u *User) roots(t testing.TB) *x509.CertPool {
 	t.Helper()
-	pem, err := os.ReadFile(u.Credentials(t).CA)
-	kit.Check(t, err)
+	pem := kit.Must(os.ReadFile(u.Credentials(t).CA))(t)
 	pool := x509.NewCertPool()
 	pool.AppendCertsFromPEM(pem)
 	return pool

@@ -51,8 +51,7 @@ type crowd struct {
 
 // newCrowd starts an agent with 9,000 open connections of 1,000 people. Extra is further configuration.
 func newCrowd(b *testing.B, extra string) *crowd {
-	l, err := net.Listen("tcp", "127.0.0.1:0")
-	kit.Check(b, err)
+	l := kit.Must(net.Listen("tcp", "127.0.0.1:0"))(b)
 	peers.Serve(b, l, func(c net.Conn) { // peers.Echo would need two more descriptors for each connection
 		_, _ = io.CopyN(struct{ io.Writer }{c}, c, 2)
 	})
@@ -92,8 +91,7 @@ func (c *crowd) config(allow, more string) harness.Config {
 }
 
 func (c *crowd) signIn(name string) {
-	key, err := selfsigned.Client()
-	kit.Check(c.b, err)
+	key := kit.Must(selfsigned.Client())(c.b)
 	leaf, err := x509.ParseCertificate(key.Certificate[0])
 	kit.Check(c.b, err)
 

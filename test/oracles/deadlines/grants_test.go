@@ -88,8 +88,7 @@ func (s *simulation) give(user string, host int, length time.Duration) string {
 	g := session.TimedGrant{ID: fmt.Sprint("grant", s.lastID), Name: "prod", Until: time.Now().Add(length),
 		User: session.Identity{Issuer: simulatedIssuer, Subject: user}, Given: session.End{Reason: "granted", At: time.Now()}}
 
-	_, err := p.engine.Raise(g.Cutoff(p.table.Origin(), p.host.Boot(), nil))
-	kit.Check(s.t, err)
+	kit.Must(p.engine.Raise(g.Cutoff(p.table.Origin(), p.host.Boot(), nil)))(s.t)
 	return g.ID
 }
 
@@ -98,8 +97,7 @@ func (s *simulation) revoke(id string, host int) {
 	for _, g := range p.table.Grants() {
 		if g.ID == id {
 			end := session.End{Reason: session.ReasonGrantRevoked, At: time.Now()}
-			_, err := p.engine.Raise(g.Revocation(p.table.Origin(), p.host.Boot(), end))
-			kit.Check(s.t, err)
+			kit.Must(p.engine.Raise(g.Revocation(p.table.Origin(), p.host.Boot(), end)))(s.t)
 		}
 	}
 }

@@ -86,8 +86,7 @@ func TestPsqlAtTheEndOfItsTime(t *testing.T) {
 // without the process that has set them.
 func TestDeadlinesMoveAfterAnUpgrade(t *testing.T) {
 	t.Parallel()
-	l, err := net.Listen("tcp", "127.0.0.1:0")
-	kit.Check(t, err)
+	l := kit.Must(net.Listen("tcp", "127.0.0.1:0"))(t)
 	peers.Serve(t, l, sendTheTime)
 
 	c := harness.Config{Gateway: harness.SiteAddress(t), Extra: harness.OwnCluster(t)}

@@ -105,13 +105,11 @@ sessions: {absolute_timeout: %s, idle_timeout: %s}
 
 func (s *realSite) dial(user string, host int, service string) net.Conn {
 	if _, known := s.keys[user]; !known {
-		key, err := selfsigned.Client()
-		kit.Check(s.t, err)
+		key := kit.Must(selfsigned.Client())(s.t)
 		s.keys[user] = key
 	}
 
-	tcp, err := s.Net.Hosts[host].Dial("", gateway, harness.Timeout)
-	kit.Check(s.t, err)
+	tcp := kit.Must(s.Net.Hosts[host].Dial("", gateway, harness.Timeout))(s.t)
 	return tls.Client(tcp, &tls.Config{ServerName: service, InsecureSkipVerify: true,
 		Certificates: []tls.Certificate{s.keys[user]}})
 }

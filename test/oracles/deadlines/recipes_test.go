@@ -33,8 +33,7 @@ func recipe(t *testing.T, heading, more string) *config.Config {
 }
 
 func TestRulesOfTheGuideEndWhenItSays(t *testing.T) {
-	berlin, err := time.LoadLocation("Europe/Berlin")
-	kit.Check(t, err)
+	berlin := kit.Must(time.LoadLocation("Europe/Berlin"))(t)
 	staff := session.Identity{Groups: []string{"staff", "dba"}}
 
 	for _, c := range []struct {

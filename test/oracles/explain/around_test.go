@@ -24,10 +24,8 @@ import (
 // serveEcho starts a server on a host, and returns its listener as a file.
 func serveEcho(t *testing.T, host *network.Host, address string) *os.File {
 	t.Helper()
-	l, err := host.Listen(address)
-	kit.Check(t, err)
-	file, err := l.File()
-	kit.Check(t, err)
+	l := kit.Must(host.Listen(address))(t)
+	file := kit.Must(l.File())(t)
 	t.Cleanup(func() { file.Close() })
 
 	peers.Serve(t, l, peers.Echo)

@@ -133,8 +133,7 @@ func TestAddressFromAnotherNode(t *testing.T) {
 	c := harness.StartCluster(t, harness.ClusterConfig{Nodes: 2, Allow: `!ip(source).isLoopback()`})
 	here, there := c.Nodes[0], c.Nodes[1]
 	_, alice := there.CreateSession(t, "alice", time.Hour)
-	tcp, err := there.Host.Dial("", there.Gateway, harness.Timeout)
-	kit.Check(t, err)
+	tcp := kit.Must(there.Host.Dial("", there.Gateway, harness.Timeout))(t)
 	if !secure(t, tcp, alice, "echo").works(t) {
 		t.Fatal("no connection")
 	}

@@ -159,8 +159,7 @@ func TestRemovedProvider(t *testing.T) {
 	a := harness.Start(t, config)
 
 	u := sso.SignedIn(t, a, "alice")
-	open, err := u.DialService(t, "echo", "before")
-	kit.Check(t, err)
+	open := kit.Must(u.DialService(t, "echo", "before"))(t)
 	expect(t, u.Curfew(t, "explain", "echo", "--subject", "alice", "--agent", gateway), 0, "alice may connect")
 	expect(t, reload(t, a, "--dry-run"), 0, "would cut: nothing")
 

@@ -30,8 +30,7 @@ type link struct{ net.Conn }
 func dial(t *testing.T, a *harness.Agent, creds harness.Credentials, service, source string) link {
 	t.Helper()
 	dialer := net.Dialer{LocalAddr: &net.TCPAddr{IP: net.ParseIP(source)}}
-	tcp, err := dialer.Dial("tcp", a.Gateway)
-	kit.Check(t, err)
+	tcp := kit.Must(dialer.Dial("tcp", a.Gateway))(t)
 	return secure(t, tcp, creds, service)
 }
 
@@ -53,8 +52,7 @@ func (l link) works(t *testing.T) bool {
 
 func explain(t *testing.T, a *harness.Agent, q api.ExplainQuery) api.Explanation {
 	t.Helper()
-	e, err := a.Control.Explain(t.Context(), q)
-	kit.Check(t, err)
+	e := kit.Must(a.Control.Explain(t.Context(), q))(t)
 	return e
 }
 

@@ -32,8 +32,7 @@ const crowdService = "echo"
 
 // startSmallEcho is peers.StartEcho without the two descriptors of a pipe for each connection.
 func startSmallEcho(t *testing.T) string {
-	l, err := net.Listen("tcp", "127.0.0.1:0")
-	kit.Check(t, err)
+	l := kit.Must(net.Listen("tcp", "127.0.0.1:0"))(t)
 
 	peers.Serve(t, l, func(c net.Conn) {
 		defer c.Close()

@@ -114,8 +114,7 @@ var (
 func (r run) verify(t *testing.T) {
 	t.Parallel()
 	dir, source := t.TempDir(), cmp.Or(r.model, "sessions.pml")
-	model, err := os.ReadFile(source)
-	kit.Check(t, err)
+	model := kit.Must(os.ReadFile(source))(t)
 	kit.Check(t, os.WriteFile(filepath.Join(dir, source), model, 0o600))
 	var defines []string
 	for _, d := range append(append([]string{}, r.size...), r.more...) {

@@ -52,8 +52,7 @@ type application struct {
 }
 
 func startApplication(t *testing.T) *application {
-	l, err := net.Listen("tcp", "127.0.0.1:0")
-	kit.Check(t, err)
+	l := kit.Must(net.Listen("tcp", "127.0.0.1:0"))(t)
 	a := &application{addr: l.Addr().String()}
 	var work sync.WaitGroup
 	t.Cleanup(work.Wait)

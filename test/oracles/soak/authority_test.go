@@ -40,17 +40,14 @@ func newAuthority(t *testing.T) *authority {
 
 // issue returns a certificate with a new key. The first one is self-signed.
 func (a *authority) issue(t *testing.T, template *x509.Certificate) (*x509.Certificate, *ecdsa.PrivateKey) {
-	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
-	kit.Check(t, err)
+	key := kit.Must(ecdsa.GenerateKey(elliptic.P256(), rand.Reader))(t)
 	issuer, issuerKey := a.root, a.key
 	if issuer == nil {
 		issuer, issuerKey = template, key
 	}
 	template.NotBefore, template.NotAfter = time.Now().Add(-time.Hour), time.Now().AddDate(0, 3, 0)
-	der, err := x509.CreateCertificate(rand.Reader, template, issuer, key.Public(), issuerKey)
-	kit.Check(t, err)
-	certificate, err := x509.ParseCertificate(der)
-	kit.Check(t, err)
+	der := kit.Must(x509.CreateCertificate(rand.Reader, template, issuer, key.Public(), issuerKey))(t)
+	certificate := kit.Must(x509.ParseCertificate(der))(t)
 	return certificate, key
 }
 
@@ -59,8 +56,7 @@ func (a *authority) renew(t *testing.T, dir string) *x509.Certificate {
 	leaf, key := a.issue(t, &x509.Certificate{Subject: pkix.Name{CommonName: "gateway"},
 		DNSNames: []string{"*" + domain}, IPAddresses: []net.IP{net.IPv4(127, 0, 0, 1)},
 		KeyUsage: x509.KeyUsageDigitalSignature, ExtKeyUsage: []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth}})
-	der, err := x509.MarshalPKCS8PrivateKey(key)
-	kit.Check(t, err)
+	der := kit.Must(x509.MarshalPKCS8PrivateKey(key))(t)
 	replacePEM(t, filepath.Join(dir, "tls.key"), "PRIVATE KEY", der)
 	replacePEM(t, filepath.Join(dir, "tls.pem"), "CERTIFICATE", leaf.Raw, a.root.Raw)
 	return leaf

@@ -45,8 +45,7 @@ func postgresURL(addr string) string {
 }
 
 func createLedger(t *testing.T, addr string) {
-	conn, err := pgconn.Connect(t.Context(), postgresURL(addr))
-	kit.Check(t, err)
+	conn := kit.Must(pgconn.Connect(t.Context(), postgresURL(addr)))(t)
 	defer conn.Close(t.Context())
 	kit.Check(t, conn.Exec(t.Context(), "CREATE UNLOGGED TABLE ledger (sum text)").Close())
 }

@@ -49,8 +49,7 @@ func (w *world) lock(m move) {
 		}
 		w.note("unlock %s at %v", u.subject, n)
 		n.MustCurfew(w.t, "unlock", "--subject", u.subject, "--wait", harness.Timeout.String())
-		again, err := w.login(u.subject, "")
-		kit.Check(w.t, err)
+		again := kit.Must(w.login(u.subject, ""))(w.t)
 		w.users = append(w.users, again)
 	})
 }

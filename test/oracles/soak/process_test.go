@@ -71,16 +71,13 @@ func findNumber(t *testing.T, pattern *regexp.Regexp, text string) int {
 	if match == nil {
 		t.Fatalf("%v is not in:\n%s", pattern, text)
 	}
-	n, err := strconv.Atoi(match[1])
-	kit.Check(t, err)
+	n := kit.Must(strconv.Atoi(match[1]))(t)
 	return n
 }
 
 func usageOf(t *testing.T, pid int) usage {
-	descriptors, err := os.ReadDir(fmt.Sprintf("/proc/%d/fd", pid))
-	kit.Check(t, err)
-	status, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", pid))
-	kit.Check(t, err)
+	descriptors := kit.Must(os.ReadDir(fmt.Sprintf("/proc/%d/fd", pid)))(t)
+	status := kit.Must(os.ReadFile(fmt.Sprintf("/proc/%d/status", pid)))(t)
 	return usage{descriptors: len(descriptors), memoryKiB: findNumber(t, anonymousMemory, string(status))}
 }
 

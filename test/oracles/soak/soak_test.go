@@ -123,8 +123,7 @@ func (w *world) prepareUsers() {
 // readClockError asks how well the nodes know each other's clocks. On a busy host, that takes some seconds to settle.
 func (w *world) readClockError() (largest time.Duration) {
 	for _, n := range w.nodes {
-		info, err := n.Control.Nodes(w.t.Context())
-		kit.Check(w.t, err)
+		info := kit.Must(n.Control.Nodes(w.t.Context()))(w.t)
 		for _, other := range info.Nodes {
 			largest = max(largest, other.ClockError.Duration())
 		}

@@ -46,8 +46,7 @@ func startUpstreams(t *testing.T, rec *recorder) *upstreams {
 		}
 	}))
 	t.Cleanup(web.Close)
-	l, err := net.Listen("tcp", "127.0.0.1:0")
-	kit.Check(t, err)
+	l := kit.Must(net.Listen("tcp", "127.0.0.1:0"))(t)
 	peers.Serve(t, l, func(c net.Conn) {
 		in := bufio.NewReader(c)
 		if line, err := in.ReadString('\n'); err == nil { // $SSH_CONNECTION
@@ -138,8 +137,7 @@ func (u *upstreams) addTaps(t *testing.T, host *network.Host, node int) {
 }
 
 func listenOn(t *testing.T, host *network.Host, addr string, handle func(net.Conn)) {
-	l, err := host.Listen(addr)
-	kit.Check(t, err)
+	l := kit.Must(host.Listen(addr))(t)
 	peers.Serve(t, l, handle)
 }
 

@@ -65,8 +65,7 @@ func (w *world) loginWithin(patience time.Duration, subject, token string) (*use
 	var out, said bytes.Buffer
 	cmd.Env = append(cmd.Env, "TOKEN="+token)
 	cmd.Stdout = &out
-	stderr, err := cmd.StderrPipe()
-	kit.Check(w.t, err)
+	stderr := kit.Must(cmd.StderrPipe())(w.t)
 	kit.Check(w.t, cmd.Start())
 
 	kill := func() { _ = cmd.Process.Kill() } // it may have exited
@@ -100,8 +99,7 @@ func (w *world) browse(ctx context.Context, page, subject string) error {
 			}
 			return err
 		}}
-	request, err := http.NewRequestWithContext(ctx, http.MethodGet, page, nil)
-	kit.Check(w.t, err)
+	request := kit.Must(http.NewRequestWithContext(ctx, http.MethodGet, page, nil))(w.t)
 	answer, err := browser.Do(request)
 	if err != nil {
 		return err

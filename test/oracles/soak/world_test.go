@@ -65,8 +65,7 @@ func newWorld(t *testing.T, seed uint64) *world {
 }
 
 func (w *world) startNodes() {
-	own, err := os.Open("/proc/thread-self/ns/net")
-	kit.Check(w.t, err)
+	own := kit.Must(os.Open("/proc/thread-self/ns/net"))(w.t)
 	defer own.Close()
 	for range nodeCount {
 		w.startNode(&network.Host{File: own})

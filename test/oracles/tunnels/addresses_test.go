@@ -281,8 +281,7 @@ func (e *estate) shareSourcePort(t *testing.T) {
 
 	for _, address := range []string{e.resolve(t, echoName), fmt.Sprint("127.0.0.1:", e.portOf(t, "echo")), echoIP,
 		strings.Replace(e.besideAgent, agentName, harness.SiteIP(t), 1)} {
-		conn, err := e.dial(aliceID, dialer, address)
-		kit.Check(t, err)
+		conn := kit.Must(e.dial(aliceID, dialer, address))(t)
 		defer conn.Close()
 		if err := probe.Echo(conn); err != nil {
 			t.Errorf("%s: %v", address, err)
@@ -437,8 +436,7 @@ func (e *estate) kill(t *testing.T) {
 		conn := e.open(t, aliceID, member)
 		conns = append(conns, conn)
 		if !strings.HasPrefix(member, "mongo") {
-			_, err := io.WriteString(conn, "PING\r\n")
-			kit.Check(t, err)
+			kit.Must(io.WriteString(conn, "PING\r\n"))(t)
 		}
 	}
 	harness.Eventually(t, "a connection to each member", e.hasConnections(t, len(members)))
@@ -466,8 +464,7 @@ func (e *estate) runLocalServer(t *testing.T) {
 	e.signIn(t, aliceID)
 	var servers []*net.TCPListener
 	for _, address := range []string{"0.0.0.0:7", "0.0.0.0:8"} {
-		server, err := e.line.Far.Listen(address)
-		kit.Check(t, err)
+		server := kit.Must(e.line.Far.Listen(address))(t)
 		defer server.Close()
 		servers = append(servers, server)
 	}
@@ -485,8 +482,7 @@ func (e *estate) runLocalServer(t *testing.T) {
 
 	for i, server := range servers {
 		own := e.open(t, aliceID, fmt.Sprint("127.0.0.1:", 7+i))
-		first, err := server.Accept()
-		kit.Check(t, err)
+		first := kit.Must(server.Accept())(t)
 		defer first.Close()
 		if first.RemoteAddr().String() != own.LocalAddr().String() {
 			t.Errorf("the local server has got a connection from %s", first.RemoteAddr())

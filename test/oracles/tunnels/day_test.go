@@ -137,16 +137,14 @@ func (d *day) openPrompt(program *exec.Cmd) *prompt {
 	line := "stty -echo cols 200 rows 50; exec " + strings.Join(program.Args, " ")
 	cmd := d.command("script", "--quiet", "--command", line, os.DevNull)
 	cmd.Env = append(cmd.Env, "TERM=dumb", "PAGER=cat")
-	keys, err := cmd.StdinPipe()
-	kit.Check(d.t, err)
+	keys := kit.Must(cmd.StdinPipe())(d.t)
 	return &prompt{d.t, d.start(cmd), keys}
 }
 
 // enter types a line, and returns a function that returns the output since then.
 func (p *prompt) enter(line string) (output func() string) {
 	before := len(p.Output())
-	_, err := fmt.Fprintln(p.keys, line)
-	kit.Check(p.t, err)
+	kit.Must(fmt.Fprintln(p.keys, line))(p.t)
 	return func() string { return p.Output()[before:] }
 }
 

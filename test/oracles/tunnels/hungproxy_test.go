@@ -28,8 +28,7 @@ func TestProgramsSeeTheEndWhileTheProxyHangs(t *testing.T) {
 	up, ports := l.startUp()
 
 	piped, keyboard := l.shell("curfew connect --stdio echo | { cat; echo the end; }")
-	_, err := io.WriteString(keyboard, "hello\n")
-	kit.Check(t, err)
+	kit.Must(io.WriteString(keyboard, "hello\n"))(t)
 	command, _ := l.shell("curfew connect echo -- " +
 		"bash -c 'exec 3<>/dev/tcp/{host}/{port}; echo hello >&3; cat <&3; echo the end'")
 	harness.WaitText(t, "hello", piped.Output)
@@ -60,8 +59,7 @@ func TestAFarUserGetsTheReasonBeforeTheEnd(t *testing.T) {
 	l := newLaptop(t, site, netfault.NewLine(t, 800*time.Millisecond))
 
 	program, keyboard := l.shell("curfew connect --stdio wiki 2>~/reason | cat - ~/reason")
-	_, err := io.WriteString(keyboard, "GET / HTTP/1.1\r\nHost: wiki.test\r\n\r\n")
-	kit.Check(t, err)
+	kit.Must(io.WriteString(keyboard, "GET / HTTP/1.1\r\nHost: wiki.test\r\n\r\n"))(t)
 
 	killConnection(t, site, "far away")
 	harness.WaitText(t, "far away", program.Output)

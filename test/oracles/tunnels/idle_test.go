@@ -112,8 +112,7 @@ func working(command, line, answer string) scenario {
 	return func(l *laptop) {
 		p, keyboard := l.shell(command)
 		work(workTime, func() bool {
-			_, err := fmt.Fprintln(keyboard, line)
-			kit.Check(l.t, err)
+			kit.Must(fmt.Fprintln(keyboard, line))(l.t)
 			return true
 		})
 		l.expectLive()
@@ -134,8 +133,7 @@ func (l *laptop) shell(command string) (*peers.Process, io.Writer) {
 	cmd := l.command("sh", "-c", command)
 	cmd.Env = append(cmd.Env, "LC_ALL=C", "PATH="+filepath.Dir(l.site.Program)+":"+condaPrograms+":/usr/bin:/bin")
 	cmd.SysProcAttr = &syscall.SysProcAttr{Cloneflags: syscall.CLONE_NEWPID}
-	keyboard, err := cmd.StdinPipe()
-	kit.Check(l.t, err)
+	keyboard := kit.Must(cmd.StdinPipe())(l.t)
 	return l.start(cmd), keyboard
 }
 

@@ -28,8 +28,7 @@ func TestWhichReportsOfInputCount(t *testing.T) {
 	client := &http.Client{Transport: &http.Transport{TLSClientConfig: l.tlsConfig(harness.SiteIP(t))}}
 	defer client.CloseIdleConnections()
 	idleLeft := func() api.Seconds {
-		shown, err := site.Control.Session(t.Context(), l.session.ID.String())
-		kit.Check(t, err)
+		shown := kit.Must(site.Control.Session(t.Context(), l.session.ID.String()))(t)
 		return shown.IdleLeft
 	}
 
@@ -73,8 +72,7 @@ func TestWhichMarkedTunnelsAreWatched(t *testing.T) {
 		site.Connect(t, with, "echo", "curfew", tunnelhello.Watched(0))
 	}
 	expectWatched := func(want int, when string) {
-		list, err := site.Control.Connections(t.Context(), control.ConnectionFilter{})
-		kit.Check(t, err)
+		list := kit.Must(site.Control.Connections(t.Context(), control.ConnectionFilter{}))(t)
 
 		watched := 0
 		for _, c := range list {

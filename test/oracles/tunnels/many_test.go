@@ -80,8 +80,7 @@ func BenchmarkManyServicesConnection(b *testing.B) {
 		return func() (microseconds float64) {
 			before := harness.CPUTime(b, process.Process.Pid)
 			for range connections {
-				c, err := l.dial(ports["service-0"])
-				kit.Check(b, err)
+				c := kit.Must(l.dial(ports["service-0"]))(b)
 				probe.MustWork(b, c)
 				kit.Check(b, c.Close())
 			}

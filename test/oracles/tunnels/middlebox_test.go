@@ -202,8 +202,7 @@ func TestATunnelOutlivesALostKeepAlive(t *testing.T) {
 
 // anySocketTo reports whether a condition holds for one of the site's sockets to the far end of a line.
 func anySocketTo(t *testing.T, line *netfault.Line, is func(*netlink.TCPInfo) bool) bool {
-	sockets, err := netlink.SocketDiagTCPInfo(unix.AF_INET)
-	kit.Check(t, err)
+	sockets := kit.Must(netlink.SocketDiagTCPInfo(unix.AF_INET))(t)
 
 	for _, s := range sockets {
 		if s.TCPInfo != nil && s.InetDiagMsg.ID.Destination.Equal(line.FarIP) && is(s.TCPInfo) {

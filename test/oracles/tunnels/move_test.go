@@ -31,8 +31,7 @@ func TestChangeOfNetworkLeavesNothingAndHidesNoLoss(t *testing.T) {
 
 	page := l.open(ports["wiki"])
 	fmt.Fprint(page, "GET / HTTP/1.1\r\nHost: localhost\r\n\r\n")
-	_, err := page.Read(make([]byte, 1))
-	kit.Check(t, err)
+	kit.Must(page.Read(make([]byte, 1)))(t)
 
 	impatient := l.open(ports["app"])
 	probe.MustWork(t, impatient)

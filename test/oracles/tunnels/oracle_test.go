@@ -92,8 +92,7 @@ func (l *lane) connectTo(t *testing.T, site *harness.Agent) {
 func listen(t testing.TB) *net.TCPListener {
 	var config net.ListenConfig
 	config.SetMultipathTCP(false)
-	l, err := config.Listen(t.Context(), "tcp", harness.SiteIP(t)+":0")
-	kit.Check(t, err)
+	l := kit.Must(config.Listen(t.Context(), "tcp", harness.SiteIP(t)+":0"))(t)
 	t.Cleanup(func() { l.Close() })
 	return l.(*net.TCPListener)
 }
@@ -193,8 +192,7 @@ func TestSameAsADirectConnection(t *testing.T) {
 func (l *lane) checkDown() {
 	held := l.open(l.local)
 	_ = l.upstream.SetDeadline(time.Now().Add(kit.Patience))
-	tcp, err := l.upstream.AcceptTCP()
-	kit.Check(l.t, err)
+	tcp := kit.Must(l.upstream.AcceptTCP())(l.t)
 	accepted, err := secured(tcp, tls.Server, l.serverTLS)
 	kit.Check(l.t, errors.Join(err, accepted.finish(), held.SetDeadline(time.Now().Add(kit.Patience))))
 	_, err = io.ReadAll(held)

@@ -61,8 +61,7 @@ func TestConnectionsOutliveAPause(t *testing.T) {
 	resume := line.Pause()
 	line.LeaveNetwork(t) // the same address comes back
 	for i := 0; i < len(open); i += 2 {
-		_, err := open[i].Write([]byte("in flight"))
-		kit.Check(t, err)
+		kit.Must(open[i].Write([]byte("in flight")))(t)
 	}
 	kit.Check(t, input.Close())
 	time.Sleep(*pause)
@@ -128,8 +127,7 @@ func TestSilentTunnelEndsBehindANewNAT(t *testing.T) {
 func (l *laptop) startJobAtSink() (job *peers.Process, input io.Closer) {
 	script := `exec 3<>/dev/tcp/$CURFEW_HOST/$CURFEW_PORT; cat <&3; echo listening; read; echo last >&3`
 	cmd := l.curfew("connect", "sink", "--", "bash", "-c", script)
-	input, err := cmd.StdinPipe()
-	kit.Check(l.t, err)
+	input = kit.Must(cmd.StdinPipe())(l.t)
 
 	job = l.start(cmd)
 	kit.Eventually(l.t, "the sink has no more to say", func() bool { return strings.Contains(job.Output(), "listening") })

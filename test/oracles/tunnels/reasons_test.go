@@ -79,8 +79,7 @@ func TestUsersLearnWhyAConnectionHasEnded(t *testing.T) {
 	harness.WaitText(t, killed+"a request", up.Output)
 
 	// Behind a load balancer, the question can arrive at another node.
-	tunnel, err := tls.Dial("tcp", host.Gateway, l.tlsConfig("echo", "curfew"))
-	kit.Check(t, err)
+	tunnel := kit.Must(tls.Dial("tcp", host.Gateway, l.tlsConfig("echo", "curfew")))(t)
 	defer tunnel.Close()
 	killConnection(t, host, "elsewhere")
 	asker := http.Client{Transport: &http.Transport{TLSClientConfig: l.tlsConfig(""), DisableKeepAlives: true}}
@@ -136,8 +135,7 @@ func TestAClosedServiceKeepsItsPortAndSaysWhenItOpens(t *testing.T) {
 		t.Errorf("the status is %+v, and the ports are %v", status, ports)
 	}
 
-	config, err := os.ReadFile(host.ConfigPath())
-	kit.Check(t, err)
+	config := kit.Must(os.ReadFile(host.ConfigPath()))(t)
 	kit.Check(t, os.WriteFile(host.ConfigPath(), bytes.ReplaceAll(config, []byte("2999-06"), []byte("1999-06")), 0o600))
 	host.MustCurfew(t, "reload")
 	l.expect(l.ssh(server, "ssh://"+ports["box"], "echo good morning"), 0, "good morning")
@@ -180,10 +178,8 @@ func TestRefusedCommandExitsWithFour(t *testing.T) {
 		{"cache", `echo ready; read line; echo PING | curl -s telnet://{host}:{port}; true`},
 	} {
 		cmd := l.curfew("connect", row[0], "--", "sh", "-c", row[1])
-		keyboard, err := cmd.StdinPipe()
-		kit.Check(t, err)
-		output, err := cmd.StdoutPipe()
-		kit.Check(t, err)
+		keyboard := kit.Must(cmd.StdinPipe())(t)
+		output := kit.Must(cmd.StdoutPipe())(t)
 		kit.Check(t, cmd.Start())
 		t.Cleanup(func() { _ = cmd.Process.Kill() })
 

@@ -27,8 +27,7 @@ const condaPrograms = "/opt/curfew-test-tunnels/bin"
 // fromGuide returns the first line of the guide that begins with prefix.
 func fromGuide(t testing.TB, prefix string) string {
 	t.Helper()
-	guide, err := os.ReadFile("../../../docs/guides/clients.md")
-	kit.Check(t, err)
+	guide := kit.Must(os.ReadFile("../../../docs/guides/clients.md"))(t)
 	for line := range strings.SplitSeq(string(guide), "\n") {
 		if strings.HasPrefix(line, prefix) {
 			return line
@@ -134,8 +133,7 @@ func startKubernetes(t testing.TB) (service, kubeconfig string) {
 	}))
 	ca := selfsigned.NewAuthority(t)
 	ca.Issue(t, "kubernetes")
-	pair, err := tls.LoadX509KeyPair(ca.File("kubernetes.pem"), ca.File("kubernetes.key"))
-	kit.Check(t, err)
+	pair := kit.Must(tls.LoadX509KeyPair(ca.File("kubernetes.pem"), ca.File("kubernetes.key")))(t)
 	server.TLS, server.EnableHTTP2 = &tls.Config{Certificates: []tls.Certificate{pair}}, true
 	server.StartTLS()
 	t.Cleanup(server.Close)

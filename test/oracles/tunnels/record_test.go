@@ -33,8 +33,7 @@ func BenchmarkRecord(b *testing.B) {
 	if *recordFlag == "" {
 		b.Skip("it needs the flag -record")
 	}
-	wanted, err := regexp.Compile(*recordFlag)
-	kit.Check(b, err)
+	wanted := kit.Must(regexp.Compile(*recordFlag))(b)
 
 	r := &recorder{TB: b, wanted: wanted, ca: selfsigned.NewAuthority(b)}
 	r.ca.Issue(b, "server")

@@ -24,8 +24,7 @@ import (
 // This file starts the servers of BenchmarkRecord.
 
 func (r *recorder) tlsConfig(version uint16) *tls.Config {
-	pair, err := tls.LoadX509KeyPair(r.ca.File("server.pem"), r.ca.File("server.key"))
-	kit.Check(r, err)
+	pair := kit.Must(tls.LoadX509KeyPair(r.ca.File("server.pem"), r.ca.File("server.key")))(r)
 
 	return &tls.Config{Certificates: []tls.Certificate{pair}, MaxVersion: version, NextProtos: []string{"h2", "http/1.1"}}
 }

@@ -158,8 +158,7 @@ func (l *laptop) dial(address string) (conn *net.TCPConn, err error) {
 
 // open returns a connection that lasts until the end of the test.
 func (l *laptop) open(address string) *net.TCPConn {
-	conn, err := l.dial(address)
-	kit.Check(l.t, err)
+	conn := kit.Must(l.dial(address))(l.t)
 	l.t.Cleanup(func() { conn.Close() })
 	return conn
 }
@@ -173,8 +172,7 @@ func (l *laptop) tlsConfig(service string, alpn ...string) *tls.Config {
 func upstreamTLS(t testing.TB) (config *tls.Config, key string) {
 	authority := selfsigned.NewAuthority(t)
 	authority.Issue(t, "upstream")
-	pair, err := tls.LoadX509KeyPair(authority.File("upstream.pem"), authority.File("upstream.key"))
-	kit.Check(t, err)
+	pair := kit.Must(tls.LoadX509KeyPair(authority.File("upstream.pem"), authority.File("upstream.key")))(t)
 	return &tls.Config{Certificates: []tls.Certificate{pair}},
 		fmt.Sprintf("upstream_tls: {ca: %q, server_name: upstream}", authority.File("ca.pem"))
 }

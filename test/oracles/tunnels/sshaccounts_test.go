@@ -229,8 +229,7 @@ func (s *accountSite) master() (awaitEnd func()) {
 func TestSSHLosesAnAccount(t *testing.T) {
 	t.Parallel()
 	s := newAccountSite(t)
-	config, err := os.ReadFile(s.site.ConfigPath())
-	kit.Check(t, err)
+	config := kit.Must(os.ReadFile(s.site.ConfigPath()))(t)
 	takeAway := func(account string) {
 		without := strings.Replace(string(config), account+", allow: 'true'", account+", allow: 'false'", 1)
 		kit.WriteFile(t, s.site.ConfigPath(), without)

@@ -34,8 +34,7 @@ func TestUpstreamWithTLSGetsTheClientsProtocol(t *testing.T) {
 			transport.Protocols.SetHTTP1(!http2)
 			transport.Protocols.SetHTTP2(http2)
 			transport.Protocols.SetUnencryptedHTTP2(http2)
-			response, err := (&http.Client{Transport: transport, Timeout: kit.Patience}).Get(url)
-			kit.Check(t, err)
+			response := kit.Must((&http.Client{Transport: transport, Timeout: kit.Patience}).Get(url))(t)
 			if got, err := io.ReadAll(response.Body); string(got) != want {
 				t.Errorf("%s with %s: %q, %v", url, want, got, err)
 			}

@@ -83,8 +83,7 @@ func newWorkstation(t *testing.T, site *harness.Agent) *workstation {
 
 // serveAgentName runs a DNS server at the site.
 func serveAgentName(t *testing.T) {
-	conn, err := net.ListenPacket("udp", harness.SiteIP(t)+":53")
-	kit.Check(t, err)
+	conn := kit.Must(net.ListenPacket("udp", harness.SiteIP(t)+":53"))(t)
 	site := &dnsmessage.AResource{A: [4]byte(net.ParseIP(harness.SiteIP(t)).To4())}
 
 	go func() {
@@ -199,8 +198,7 @@ func (w *workstation) dial(uid int, dialer net.Dialer, address string) (conn *ne
 // open returns a connection of a user that lasts until the end of the test.
 func (w *workstation) open(t testing.TB, uid int, address string) *net.TCPConn {
 	t.Helper()
-	conn, err := w.dial(uid, net.Dialer{}, w.resolve(t, address))
-	kit.Check(t, err)
+	conn := kit.Must(w.dial(uid, net.Dialer{}, w.resolve(t, address)))(t)
 	t.Cleanup(func() { conn.Close() })
 	return conn
 }

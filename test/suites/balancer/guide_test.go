@@ -19,8 +19,7 @@ import (
 // The file of the guide runs with its addresses moved to loopback, and with one node.
 func TestFileOfTheGuide(t *testing.T) {
 	t.Parallel()
-	guide, err := os.ReadFile("../../../docs/guides/production.md")
-	kit.Check(t, err)
+	guide := kit.Must(os.ReadFile("../../../docs/guides/production.md"))(t)
 	_, config, _ := strings.Cut(string(guide), "```haproxy\n")
 	config, _, _ = strings.Cut(config, "```")
 	file := filepath.Join(t.TempDir(), "haproxy.cfg")

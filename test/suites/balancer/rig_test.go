@@ -70,8 +70,7 @@ func front(t *testing.T, to, options string) string {
 
 func dial(t *testing.T, from, to string) net.Conn {
 	t.Helper()
-	c, err := tryDial(t, from, to)
-	kit.Check(t, err)
+	c := kit.Must(tryDial(t, from, to))(t)
 	return c
 }
 
@@ -116,8 +115,7 @@ func get(t *testing.T, from, to, url string, config *tls.Config) string {
 			c := tls.Client(tcp, config)
 			return c, c.Handshake()
 		}}
-	req, err := http.NewRequest(http.MethodGet, url, nil)
-	kit.Check(t, err)
+	req := kit.Must(http.NewRequest(http.MethodGet, url, nil))(t)
 	resp, err := transport.RoundTrip(req)
 	if err != nil {
 		return err.Error()

@@ -148,8 +148,7 @@ func TestWebAndAPISeeTheClient(t *testing.T) {
 // The upstream speaks first, so the client sends nothing behind the header.
 func TestBoundAddressAndOutgoingHeader(t *testing.T) {
 	t.Parallel()
-	up, err := net.Listen("tcp", "127.0.0.1:0")
-	kit.Check(t, err)
+	up := kit.Must(net.Listen("tcp", "127.0.0.1:0"))(t)
 	peers.Serve(t, up, func(c net.Conn) {
 		if h, err := proxyproto.Read(bufio.NewReader(c)); err == nil {
 			fmt.Fprint(c, h.SourceAddr, " ", h.DestinationAddr) // the client compares it

@@ -32,8 +32,7 @@ func TestDifferentSettingsAreReported(t *testing.T) {
 	}
 	client := http.Client{Transport: &http.Transport{DisableKeepAlives: true,
 		DialContext: func(context.Context, string, string) (net.Conn, error) { return net.Dial("unix", a.Socket) }}}
-	answer, err := client.Get("http://agent/metrics")
-	kit.Check(t, err)
+	answer := kit.Must(client.Get("http://agent/metrics"))(t)
 	defer answer.Body.Close()
 	if text, _ := io.ReadAll(answer.Body); !bytes.Contains(text, []byte(`curfew_problems{about="settings"} 2`)) {
 		t.Errorf("no metric:\n%s", text)

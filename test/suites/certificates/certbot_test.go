@@ -96,10 +96,8 @@ func TestCertbotRecipe(t *testing.T) {
 	mustWarn(t, agent, "a copy of the old ca.pem", "upgrade")
 	kit.Check(t, daily())
 
-	first, err := agent.Control.Status(t.Context())
-	kit.Check(t, err)
-	root, err := os.ReadFile(p.root)
-	kit.Check(t, err)
+	first := kit.Must(agent.Control.Status(t.Context()))(t)
+	root := kit.Must(os.ReadFile(p.root))(t)
 	if *first.AuthorityFingerprint != api.FingerprintOf(selfsigned.Parse(t, root)...) || len(first.Problems) > 0 {
 		t.Errorf("the status lacks the root's fingerprint, or has problems: %+v", first)
 	}
@@ -118,8 +116,7 @@ func TestCertbotRecipe(t *testing.T) {
 
 // readableCopy returns a copy of a file that the user of the proxy process can read.
 func readableCopy(t *testing.T, path string) string {
-	text, err := os.ReadFile(path)
-	kit.Check(t, err)
+	text := kit.Must(os.ReadFile(path))(t)
 	f, err := os.CreateTemp("", "curfew-roots")
 	kit.Check(t, err)
 	t.Cleanup(func() { os.Remove(f.Name()) })

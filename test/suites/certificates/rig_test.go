@@ -137,8 +137,7 @@ func (r *rig) hold() (check func()) {
 	_, files := r.CreateSession(r.t, "alice", time.Hour)
 	config := files.TLS(r.t, "echo", "curfew")
 	config.VerifyConnection = nil // it knows no intermediates
-	conn, err := r.dial(config)
-	kit.Check(r.t, err)
+	conn := kit.Must(r.dial(config))(r.t)
 	r.t.Cleanup(func() { conn.Close() })
 	check = func() {
 		r.t.Helper()

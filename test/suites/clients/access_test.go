@@ -130,8 +130,7 @@ func (u *user) tryWays(powerShell peers.Shell) (tried int) {
 
 // linesOfAllProtocols returns the commands of curfew status, also for kinds of services that the desk lacks.
 func (u *user) linesOfAllProtocols() (lines []string) {
-	address, err := curfew.ParseAddress(u.desk.Gateway)
-	kit.Check(u.t, err)
+	address := kit.Must(curfew.ParseAddress(u.desk.Gateway))(u.t)
 	agent := &curfew.Agent{Address: address, Store: curfew.OpenStore(filepath.Join(u.Home, "curfew"), address)}
 	up := &curfew.Up{Agent: address, Services: map[string]string{"x": "127.0.0.1:23456"}}
 
@@ -158,8 +157,7 @@ func linesOfGuides(t *testing.T) (lines []string) {
 	pages, _ := filepath.Glob("../../../docs/*/*.md") // the count below notices an error
 
 	for _, page := range append(pages, "../../../README.md") {
-		text, err := os.ReadFile(page)
-		kit.Check(t, err)
+		text := kit.Must(os.ReadFile(page))(t)
 		for _, match := range command.FindAllStringSubmatch(string(text), -1) {
 			lines = append(lines, match[1])
 		}

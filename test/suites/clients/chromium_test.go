@@ -33,7 +33,6 @@ func (d *desk) browse(t *testing.T) string {
 // must runs an action in the browser, and returns its result.
 func must[T any](ctx context.Context, t *testing.T, action chromedp.Action[T]) T {
 	t.Helper()
-	result, err := chromedp.Run(ctx, action)
-	kit.Check(t, err)
+	result := kit.Must(chromedp.Run(ctx, action))(t)
 	return result
 }

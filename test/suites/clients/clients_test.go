@@ -163,8 +163,7 @@ var inDocument = regexp.MustCompile(`(?s)(<!-- made by go test \./test/suites/cl
 // checkTable compares the table with the one in the document, or writes it.
 func checkTable(t *testing.T, table string) {
 	t.Helper()
-	text, err := os.ReadFile(document)
-	kit.Check(t, err)
+	text := kit.Must(os.ReadFile(document))(t)
 	changed := inDocument.ReplaceAllString(string(text), "${1}"+strings.ReplaceAll(strings.TrimSuffix(table, "\n"), "$", "$$")+"${2}")
 	switch {
 	case !inDocument.Match(text):
@@ -184,8 +183,7 @@ func keepRowIfSkipped(t *testing.T, table *strings.Builder, name string) {
 	if !t.Skipped() {
 		return
 	}
-	text, err := os.ReadFile(document)
-	kit.Check(t, err)
+	text := kit.Must(os.ReadFile(document))(t)
 	table.WriteString(regexp.MustCompile(`(?m)^\| ` + regexp.QuoteMeta(name) + ` \|.*\n`).FindString(string(text)))
 }
 

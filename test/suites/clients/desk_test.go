@@ -54,8 +54,7 @@ func newDesk(t *testing.T) *desk {
 // startWebsocket starts an application with one page. It sends one message on each websocket.
 func startWebsocket(t *testing.T) string {
 	t.Helper()
-	l, err := net.Listen("tcp", "127.0.0.1:0")
-	kit.Check(t, err)
+	l := kit.Must(net.Listen("tcp", "127.0.0.1:0"))(t)
 	server := &http.Server{Handler: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if r.Header.Get("Upgrade") == "" {
 			fmt.Fprint(w, `<!doctype html><a id="next" href="/next">next</a>`)

@@ -125,8 +125,7 @@ func uploadBlob(t *testing.T, addr string) {
 	client := &http.Client{Timeout: harness.Timeout}
 	defer client.CloseIdleConnections()
 
-	begun, err := client.Post("http://"+addr+"/v2/image/blobs/uploads/", "", nil)
-	kit.Check(t, err)
+	begun := kit.Must(client.Post("http://"+addr+"/v2/image/blobs/uploads/", "", nil))(t)
 	begun.Body.Close()
 
 	to, err := begun.Location()

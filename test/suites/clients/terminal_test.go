@@ -31,8 +31,7 @@ func openTerminal(t *testing.T, laptop *harness.Laptop, command string) *termina
 	cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL} // a test that times out runs no cleanup
 	cmd.Env = append(cmd.Env, "TERM=dumb", "PAGER=cat", "PSQL_PAGER=", "HISTFILE=/dev/null",
 		"PASSWORD="+peers.MariaDBPassword)
-	keys, err := cmd.StdinPipe()
-	kit.Check(t, err)
+	keys := kit.Must(cmd.StdinPipe())(t)
 	return &terminal{Process: peers.Start(t, cmd), keys: keys}
 }
 

@@ -154,8 +154,7 @@ func (s *site) subscribe(t *testing.T, cookie string, n int,
 	t.Helper()
 	transport := &http.Transport{ForceAttemptHTTP2: true,
 		TLSClientConfig: &tls.Config{RootCAs: s.Roots(t), ServerName: "wiki." + s.domain, Certificates: keys}}
-	conn, err := transport.NewClientConn(t.Context(), "https", net.JoinHostPort("127.0.0.1", s.port))
-	kit.Check(t, err)
+	conn := kit.Must(transport.NewClientConn(t.Context(), "https", net.JoinHostPort("127.0.0.1", s.port)))(t)
 	t.Cleanup(func() { conn.Close() })
 	another = func() (*http.Response, error) {
 		r, _ := http.NewRequestWithContext(t.Context(), http.MethodGet, s.url("wiki")+"/events", nil) // it is valid

@@ -136,8 +136,7 @@ func TestKillAtTheLimitOfDescriptors(t *testing.T) {
 		}
 		var strangers []net.Conn
 		for range limit {
-			c, err := n.Host.Dial("", n.ServiceAddr(), harness.Timeout)
-			kit.Check(t, err)
+			c := kit.Must(n.Host.Dial("", n.ServiceAddr(), harness.Timeout))(t)
 			strangers = append(strangers, c)
 		}
 		res := kill("kill", "--subject", user)

@@ -90,8 +90,7 @@ func (n *node) shows(t *testing.T, command string, texts ...string) {
 // recordsSince returns the records of all nodes, without those about the members.
 func (n *node) recordsSince(t *testing.T, since time.Time) []api.AuditRecord {
 	t.Helper()
-	res, err := n.Control.Audit(t.Context(), api.AuditQuery{Since: since, Limit: 100})
-	kit.Check(t, err)
+	res := kit.Must(n.Control.Audit(t.Context(), api.AuditQuery{Since: since, Limit: 100}))(t)
 	return slices.DeleteFunc(res.Records, func(r api.AuditRecord) bool {
 		return r.Action == api.AuditCluster || r.Time.Before(since)
 	})

@@ -30,8 +30,7 @@ func TestKillUnderFIPSOnly(t *testing.T) {
 	unapproved := creds.TLS(t, "")
 	unapproved.CurvePreferences = []tls.CurveID{tls.X25519}
 	for _, n := range r.nodes {
-		tcp, err := n.Host.Dial("", n.ServiceAddr(), harness.Timeout)
-		kit.Check(t, err)
+		tcp := kit.Must(n.Host.Dial("", n.ServiceAddr(), harness.Timeout))(t)
 		defer tcp.Close()
 		if tls.Client(tcp, unapproved).HandshakeContext(t.Context()) == nil {
 			t.Errorf("the proxy process of %s is not in FIPS mode", n.Name)

@@ -144,8 +144,7 @@ func (r *rig) checkKillReport(t *testing.T, out string, sessions, connectionsPer
 func (r *rig) holdAll(t *testing.T, creds harness.Credentials) (all []*stream) {
 	t.Helper()
 	for _, n := range r.nodes {
-		tcp, err := n.Host.Dial("", n.ServiceAddr(), harness.Timeout)
-		kit.Check(t, err)
+		tcp := kit.Must(n.Host.Dial("", n.ServiceAddr(), harness.Timeout))(t)
 		t.Cleanup(func() { _ = tcp.Close() })
 		all = append(all, &stream{node: n, conn: tls.Client(tcp, creds.TLS(t, ""))})
 	}

@@ -98,8 +98,7 @@ func TestGuideForTheSecurityOfficer(t *testing.T) {
 	server := len(guideHosts) // a further host
 	hosts := harness.NewNetwork(t, server+1)
 	upstream := hosts.Addr(server) + ":9100"
-	listener, err := hosts.Hosts[server].Listen(upstream)
-	kit.Check(t, err)
+	listener := kit.Must(hosts.Hosts[server].Listen(upstream))(t)
 	peers.Serve(t, listener, peers.Echo)
 
 	const rule = `"dba" in identity.groups && identity.subject != "guest"`

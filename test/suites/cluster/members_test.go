@@ -21,8 +21,7 @@ import (
 // sees returns a node's information about another node.
 func (n *node) sees(t *testing.T, other string) api.NodeInfo {
 	t.Helper()
-	info, err := n.Control.Nodes(t.Context())
-	kit.Check(t, err)
+	info := kit.Must(n.Control.Nodes(t.Context()))(t)
 	for _, x := range info.Nodes {
 		if x.Name == other {
 			return x

@@ -34,8 +34,7 @@ func newSecretRig(t *testing.T, service string) secretRig {
 		r.file, r.nodes[0].Addr, r.nodes[1].Addr, r.nodes[2].Addr)
 	for _, n := range r.nodes {
 		n.Stop(t)
-		text, err := os.ReadFile(n.ConfigPath())
-		kit.Check(t, err)
+		text := kit.Must(os.ReadFile(n.ConfigPath()))(t)
 		putFile(t, n.ConfigPath(), strings.Replace(string(text), "cluster: {", keys, 1))
 	}
 	return r

@@ -125,8 +125,7 @@ func BenchmarkRoundTrips(b *testing.B) {
 	const roundTrip = 100 // ms
 	line := netfault.NewLine(b, roundTrip*time.Millisecond)
 	up := line.FarIP.String() + ":7000"
-	l, err := line.Far.Listen(up)
-	kit.Check(b, err)
+	l := kit.Must(line.Far.Listen(up))(b)
 	peers.Serve(b, l, peers.Echo)
 	m := newSite(b, service("echo", up)+direct(up))
 	m.connect("far", harness.Connector{Host: line.Far, Allow: []string{up}})

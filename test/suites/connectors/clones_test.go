@@ -18,19 +18,16 @@ import (
 
 // cloneOf returns a connector on a copy of another one's disk. It reaches no server, so a user who gets to it fails.
 func cloneOf(t *testing.T, original *harness.Connector, hostname, machineID string) *harness.Connector {
-	dir, err := os.MkdirTemp("", "curfew-test-")
-	kit.Check(t, err)
+	dir := kit.Must(os.MkdirTemp("", "curfew-test-"))(t)
 	t.Cleanup(func() { os.RemoveAll(dir) })
 	kit.Check(t, exec.Command("cp", "-a", original.Dir+"/.", dir).Run())
 
 	// On a copy of the whole disk, the directory keeps its inode.
 	var home map[string]any
 	path := filepath.Join(dir, "home.json")
-	body, err := os.ReadFile(path)
-	kit.Check(t, err)
+	body := kit.Must(os.ReadFile(path))(t)
 	kit.Check(t, json.Unmarshal(body, &home))
-	info, err := os.Stat(dir)
-	kit.Check(t, err)
+	info := kit.Must(os.Stat(dir))(t)
 	home["inode"] = info.Sys().(*syscall.Stat_t).Ino
 	body, _ = json.Marshal(home)
 	kit.Check(t, os.WriteFile(path, body, 0))

@@ -21,17 +21,14 @@ func TestACrashResetsBothEnds(t *testing.T) {
 
 	for _, victim := range []string{"connector", "proxy process"} {
 		t.Run(victim, func(t *testing.T) {
-			listener, err := net.ListenTCP("tcp", &net.TCPAddr{IP: net.IPv4(127, 0, 0, 1)})
-			kit.Check(t, err)
+			listener := kit.Must(net.ListenTCP("tcp", &net.TCPAddr{IP: net.IPv4(127, 0, 0, 1)}))(t)
 			defer listener.Close()
 			m := newSite(t, service("raw", listener.Addr().String()))
 			connector := m.connect("web17", allowing(listener.Addr().String()))
 
-			client, err := m.dial(m.alice, "raw.web17")
-			kit.Check(t, err)
+			client := kit.Must(m.dial(m.alice, "raw.web17"))(t)
 			kit.Check(t, listener.SetDeadline(time.Now().Add(kit.Patience)))
-			server, err := listener.Accept()
-			kit.Check(t, err)
+			server := kit.Must(listener.Accept())(t)
 			defer server.Close()
 			kit.Check(t, server.SetDeadline(time.Now().Add(kit.Patience)))
 

@@ -31,8 +31,7 @@ func TestFirewallRulesOfTheGuideAdmitTheConnector(t *testing.T) {
 	nft := peers.Find(t, "nft")
 	host := harness.NewNetwork(t, 1).Hosts[0]
 
-	server, err := host.Listen("127.0.0.1:5432")
-	kit.Check(t, err)
+	server := kit.Must(host.Listen("127.0.0.1:5432"))(t)
 	peers.Serve(t, server, peers.Echo)
 
 	var admitted, problems strings.Builder

@@ -39,8 +39,7 @@ func newRemoteSite(t *testing.T, idle time.Duration) *remoteSite {
 	proxy := peers.StartSquid(t, harness.SiteAddress(t), idle)
 
 	up := harness.SiteAddress(t)
-	l, err := net.Listen("tcp", up)
-	kit.Check(t, err)
+	l := kit.Must(net.Listen("tcp", up))(t)
 	peers.Serve(t, l, peers.Echo)
 
 	c := harness.Config{Services: service("echo", up), Gateway: gateway, URL: "https://" + balancer, Host: s.gatewayLine.Far,

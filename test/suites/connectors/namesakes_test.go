@@ -70,8 +70,7 @@ func TestNamesakesShareNoSettings(t *testing.T) {
 		// An echo would race with the limits. The trail shows that these connections were admitted.
 		brief := map[string]net.Conn{}
 		for _, name := range []string{"idle" + limited, "age" + limited} {
-			conn, err := m.dial(m.alice, name)
-			kit.Check(t, err)
+			conn := kit.Must(m.dial(m.alice, name))(t)
 			brief[name] = conn
 		}
 		for name, conn := range brief {

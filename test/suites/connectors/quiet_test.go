@@ -49,8 +49,7 @@ func startQuietUpstreams(t *testing.T) quietUpstreams {
 	app := httptest.NewServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) { wait() }))
 	t.Cleanup(app.Close)
 
-	l, err := net.Listen("tcp", "127.0.0.1:0")
-	kit.Check(t, err)
+	l := kit.Must(net.Listen("tcp", "127.0.0.1:0"))(t)
 	peers.Serve(t, l, func(c net.Conn) {
 		wait()
 		peers.Echo(c)
@@ -128,21 +127,18 @@ func TestAnOldProcessKeepsQuietConnectionsOpen(t *testing.T) {
 	proxy := peers.StartSquid(t, squid, middleboxIdle)
 	m.connect("a", harness.Connector{Allow: []string{up, quiet.late, quiet.app}, Env: []string{proxy}})
 
-	halfClosed, err := m.dial(m.alice, "late.a")
-	kit.Check(t, err)
+	halfClosed := kit.Must(m.dial(m.alice, "late.a"))(t)
 	fmt.Fprint(halfClosed, "request")
 	kit.Check(t, halfClosed.CloseWrite())
 
-	request, err := m.dial(m.alice, "app-a.test")
-	kit.Check(t, err)
+	request := kit.Must(m.dial(m.alice, "app-a.test"))(t)
 	fmt.Fprint(request, "GET / HTTP/1.1\r\nHost: app-a.test\r\nConnection: close\r\n\r\n")
 
 	open := m.open("echo.a")
 	kit.Eventually(t, "both requests", func() bool { return quiet.waiting.Load() == 2 })
 	m.Upgrade(t)
 
-	control, err := net.Dial("tcp", squid)
-	kit.Check(t, err)
+	control := kit.Must(net.Dial("tcp", squid))(t)
 	defer control.Close()
 	kit.Check(t, control.SetDeadline(time.Now().Add(kit.Patience)))
 	fmt.Fprintf(control, "CONNECT %s HTTP/1.1\r\n\r\n", up)

@@ -31,8 +31,7 @@ func (m *member) get(host, path string) string {
 	transport := &http.Transport{TLSClientConfig: m.alice.TLS(m.t, host), DisableKeepAlives: true}
 	req, _ := http.NewRequest(http.MethodGet, "https://"+m.Gateway+path, nil)
 	req.Host = host
-	resp, err := transport.RoundTrip(req)
-	kit.Check(m.t, err)
+	resp := kit.Must(transport.RoundTrip(req))(m.t)
 	defer resp.Body.Close()
 	body, _ := io.ReadAll(resp.Body)
 	return string(body)
@@ -95,12 +94,10 @@ func TestLabelsAndPolicyChooseTheHosts(t *testing.T) {
 
 func TestAConnectorReachesOnlyWhatItAllows(t *testing.T) {
 	t.Parallel()
-	dir, err := os.MkdirTemp("", "curfew-test-")
-	kit.Check(t, err)
+	dir := kit.Must(os.MkdirTemp("", "curfew-test-"))(t)
 	defer os.RemoveAll(dir)
 	path := filepath.Join(dir, "app.sock")
-	l, err := net.Listen("unix", path)
-	kit.Check(t, err)
+	l := kit.Must(net.Listen("unix", path))(t)
 	peers.Serve(t, l, peers.Echo)
 	kit.Check(t, os.Chmod(dir, 0o755))
 	kit.Check(t, os.Chmod(path, 0o666))
@@ -139,8 +136,7 @@ func TestUsersReadThatAConnectorIsAway(t *testing.T) {
 	stop(t, c)
 	m.lists("cache.a(away) wiki.a(away)")
 	m.WaitOutput(t, "away, seen", "connectors")
-	conn, err := m.dial(m.alice, "cache.a")
-	kit.Check(t, err)
+	conn := kit.Must(m.dial(m.alice, "cache.a"))(t)
 	fmt.Fprint(conn, "PING\r\n")
 	line, _ := bufio.NewReader(conn).ReadString('\n')
 	if page := m.get(host, "/a"); !strings.Contains(line, "cache.a is away") || !strings.Contains(page, "is away") {

@@ -82,8 +82,7 @@ func (m *member) dial(user harness.Credentials, service string) (*tls.Conn, erro
 // open returns a working connection of alice to an echo service.
 func (m *member) open(service string) *tls.Conn {
 	m.t.Helper()
-	conn, err := m.dial(m.alice, service)
-	kit.Check(m.t, err)
+	conn := kit.Must(m.dial(m.alice, service))(m.t)
 	probe.MustWork(m.t, conn)
 	return conn
 }

@@ -162,8 +162,7 @@ func TestACancelWaitsUntilItsConnectorReachesTheServer(t *testing.T) {
 // The server resets the connection and the first cancel, and is then gone.
 func TestAServerThatIsDownHoldsNoConnection(t *testing.T) {
 	t.Parallel()
-	l, err := net.Listen("tcp", fmt.Sprint("127.0.0.1:", peers.FreePort(t)))
-	kit.Check(t, err)
+	l := kit.Must(net.Listen("tcp", fmt.Sprint("127.0.0.1:", peers.FreePort(t))))(t)
 	var served atomic.Int32
 	peers.Serve(t, l, func(server net.Conn) {
 		_, _ = server.Read(make([]byte, 1)) // the unread rest makes the close a reset
@@ -173,8 +172,7 @@ func TestAServerThatIsDownHoldsNoConnection(t *testing.T) {
 	})
 	m := newSite(t, service("cache", l.Addr().String(), "protocol: redis"))
 	m.connect("a", allowing(l.Addr().String()))
-	conn, err := m.dial(m.alice, "cache.a")
-	kit.Check(t, err)
+	conn := kit.Must(m.dial(m.alice, "cache.a"))(t)
 	_, _ = io.WriteString(conn, "*3\r\n$5\r\nBLPOP\r\n$4\r\njobs\r\n$1\r\n0\r\n")
 	m.logs("statements may still run", 1)
 	m.waitUnlisted("alice")
@@ -183,8 +181,7 @@ func TestAServerThatIsDownHoldsNoConnection(t *testing.T) {
 // The member waits for the end of a script whose client has gone. Only the server may tell it that end.
 func TestAScriptWhoseClientHasGone(t *testing.T) {
 	t.Parallel()
-	l, err := net.Listen("tcp", "127.0.0.1:0")
-	kit.Check(t, err)
+	l := kit.Must(net.Listen("tcp", "127.0.0.1:0"))(t)
 	begun, orphaned, finish := make(chan bool, 2), make(chan bool, 2), make(chan bool)
 	defer close(finish)
 	peers.Serve(t, l, func(server net.Conn) {
@@ -199,8 +196,7 @@ func TestAScriptWhoseClientHasGone(t *testing.T) {
 	connector := m.connect("a", m.behindAProxy(l.Addr().String()))
 	m.connect("b", allowing(l.Addr().String()))
 	abandon := func(user harness.Credentials, service string, n int) {
-		conn, err := m.dial(user, service)
-		kit.Check(t, err)
+		conn := kit.Must(m.dial(user, service))(t)
 		_, _ = io.WriteString(conn, "*3\r\n$4\r\nEVAL\r\n$4\r\nslow\r\n$1\r\n0\r\n")
 		kit.Eventually(t, "the script begins", func() bool { return len(begun) == n })
 		conn.NetConn().Close()
@@ -225,8 +221,7 @@ func TestAProxyClosesWhileAnAnswerIsAwaited(t *testing.T) {
 		query   = "Q\x00\x00\x00\x09slow\x00"
 	)
 
-	l, err := net.Listen("tcp", "127.0.0.1:0")
-	kit.Check(t, err)
+	l := kit.Must(net.Listen("tcp", "127.0.0.1:0"))(t)
 	var begun atomic.Bool
 	peers.Serve(t, l, func(server net.Conn) {
 		request := make([]byte, 1000)

@@ -42,8 +42,7 @@ func thiefsTLS(key tls.Certificate, serverName string, protocols ...string) *tls
 
 // greet sends a Hello as a thief. The connection lasts until the end of the test.
 func (m *member) greet(key tls.Certificate, hello dialout.Hello) (_ *tls.Conn, w dialout.Welcome) {
-	conn, err := tls.Dial("tcp", m.Gateway, thiefsTLS(key, "", dialout.ALPN))
-	kit.Check(m.t, err)
+	conn := kit.Must(tls.Dial("tcp", m.Gateway, thiefsTLS(key, "", dialout.ALPN)))(m.t)
 	m.t.Cleanup(func() { conn.Close() })
 	kit.Check(m.t, errors.Join(conn.SetDeadline(time.Now().Add(kit.Patience)), dialout.Send(conn, hello),
 		dialout.Receive(conn, dialout.MaxFromMember, &w)))
@@ -61,8 +60,7 @@ func TestAStolenKeyOpensNoSessionAndNoOtherHost(t *testing.T) {
 		"POST " + api.PathAdmin + "v1/sessions", "POST " + api.PathAdmin + "v1/kill"} {
 		method, path, _ := strings.Cut(route, " ")
 		req, _ := http.NewRequest(method, "https://"+m.Gateway+path, strings.NewReader(`{"all": true}`))
-		resp, err := web.Do(req)
-		kit.Check(t, err)
+		resp := kit.Must(web.Do(req))(t)
 		body, _ := io.ReadAll(resp.Body)
 		resp.Body.Close()
 		if resp.StatusCode != http.StatusUnauthorized && !strings.Contains(string(body), api.CodeUnknownKey) {
@@ -115,8 +113,7 @@ func TestATokenGivesOnlyItsNamesAndLabels(t *testing.T) {
 	if !strings.Contains(w.Error, "the token is for the name web*") {
 		t.Errorf("another name: %+v", w)
 	}
-	forged, err := dialout.ParseToken(fleet)
-	kit.Check(t, err)
+	forged := kit.Must(dialout.ParseToken(fleet))(t)
 	forged.Grant.Labels["env"] = "prod"
 	failsWith(t, join(forged.Text(), "web4"), "damaged")
 

@@ -43,8 +43,7 @@ func newUploadSite(t *testing.T, extra string) *uploadSite {
 	ca := filepath.Join(t.TempDir(), "ca.pem")
 	kit.Check(t, os.WriteFile(ca, pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: issuer.Certificate().Raw}), 0o644))
 
-	l, err := net.ListenTCP("tcp", &net.TCPAddr{IP: net.IPv4(127, 0, 0, 1)})
-	kit.Check(t, err)
+	l := kit.Must(net.ListenTCP("tcp", &net.TCPAddr{IP: net.IPv4(127, 0, 0, 1)}))(t)
 	t.Cleanup(func() { l.Close() })
 
 	at := l.Addr().String()
@@ -83,8 +82,7 @@ func (s *uploadSite) leave(user harness.Credentials, u upload) slowServer {
 	go func() { sent <- s.send(user, u) }()
 
 	kit.Check(s.t, s.listener.SetDeadline(time.Now().Add(kit.Patience)))
-	socket, err := s.listener.AcceptTCP()
-	kit.Check(s.t, err)
+	socket := kit.Must(s.listener.AcceptTCP())(s.t)
 	s.t.Cleanup(func() { socket.Close() })
 	kit.Check(s.t, socket.SetDeadline(time.Now().Add(kit.Patience)))
 
@@ -100,8 +98,7 @@ func (s *uploadSite) leave(user harness.Credentials, u upload) slowServer {
 
 	rest := bufio.NewReader(stream)
 	if u.protocol != "tcp" {
-		_, err := http.ReadRequest(rest)
-		kit.Check(s.t, err)
+		kit.Must(http.ReadRequest(rest))(s.t)
 
 		answer := "204 No Content"
 		if u.protocol == "websocket" {
@@ -169,8 +166,7 @@ func (s *uploadSite) leaveAll(user harness.Credentials) (servers []slowServer) {
 }
 
 func (s *uploadSite) connections() []api.ConnectionInfo {
-	list, err := s.Control.Connections(s.t.Context(), control.ConnectionFilter{})
-	kit.Check(s.t, err)
+	list := kit.Must(s.Control.Connections(s.t.Context(), control.ConnectionFilter{}))(s.t)
 	return list
 }
 

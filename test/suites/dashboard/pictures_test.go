@@ -76,8 +76,7 @@ func TestPictures(t *testing.T) {
 // liveUntilNow lets people sign in and work, until the first node's clock has reached the present.
 func (s *site) liveUntilNow(t *testing.T, o *office) {
 	ago := func(text string) time.Duration {
-		d, err := time.ParseDuration(text)
-		kit.Check(t, err)
+		d := kit.Must(time.ParseDuration(text))(t)
 		return d
 	}
 
@@ -158,8 +157,7 @@ func (s *site) liveLastMinute(t *testing.T, o *office) {
 // afternoonZone returns a time zone in which a working day is about to end, so that the story's times fit its people.
 func afternoonZone(t *testing.T) string {
 	distance := func(name string) time.Duration {
-		zone, err := time.LoadLocation(name)
-		kit.Check(t, err)
+		zone := kit.Must(time.LoadLocation(name))(t)
 
 		now := time.Now().In(zone)
 		return now.Sub(time.Date(now.Year(), now.Month(), now.Day(), 16, 30, 0, 0, zone)).Abs()
@@ -208,8 +206,7 @@ func (o *office) cutBelow(t *testing.T, width int64, element string, margin int6
 	o.Size(t, width, 2000)
 
 	bottom := fmt.Sprintf("Math.ceil(document.querySelector(%q).getBoundingClientRect().bottom)", element)
-	height, err := sso.Run(o.Tab, chromedp.Evaluate[int64](bottom))
-	kit.Check(t, err)
+	height := kit.Must(sso.Run(o.Tab, chromedp.Evaluate[int64](bottom)))(t)
 	o.Size(t, width, height+margin)
 }
 

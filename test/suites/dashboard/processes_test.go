@@ -21,8 +21,7 @@ import (
 // agent tracks processes only in a virtual machine. The page gets the answer only if it asks for the agent's words.
 func fakeAnswer(t *testing.T, b *sso.Tab, prefix string, answer any) (restore func()) {
 	t.Helper()
-	encoded, err := json.Marshal(answer)
-	kit.Check(t, err)
+	encoded := kit.Must(json.Marshal(answer))(t)
 
 	b.Eval(t, fmt.Sprintf(`(() => {
 		window.realFetch ??= fetch;

@@ -20,8 +20,7 @@ import (
 // answer makes the page get a canned answer to each request whose URL matches a regular expression.
 func (o *office) answer(t *testing.T, pattern string, body any) {
 	t.Helper()
-	encoded, err := json.Marshal(body)
-	kit.Check(t, err)
+	encoded := kit.Must(json.Marshal(body))(t)
 
 	o.Eval(t, fmt.Sprintf(`(next => window.fetch = async (url, options) =>
 		RegExp(%q).test(url) ? Response.json(%s) : next(url, options))(fetch)`, pattern, encoded))

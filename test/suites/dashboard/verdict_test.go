@@ -39,8 +39,7 @@ func testVerdicts(t *testing.T, b *sso.Tab) {
 // testEndOfOneConnection ends a connection, at the width of a phone.
 func testEndOfOneConnection(t *testing.T, b *sso.Tab, agent *harness.Agent) {
 	t.Helper()
-	before, err := agent.Control.Status(t.Context())
-	kit.Check(t, err)
+	before := kit.Must(agent.Control.Status(t.Context()))(t)
 
 	b.Do(t, chromedp.Click(chromedp.CSS("a[href='#connections']")))
 	b.PressInRow(t, "End the connection of mallory\uFFFDx to orders-db")

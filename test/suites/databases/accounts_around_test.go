@@ -128,8 +128,7 @@ func copyOfHome(t *testing.T, home string) string {
 // testOlderClientIsRefused has the tunnel of a release that would open the port to all users of a computer.
 func testOlderClientIsRefused(t *testing.T, f *accountFixture) {
 	c := f.interns[0]
-	pair, err := tls.LoadX509KeyPair(c.keyFile("cert.pem"), c.keyFile("key.pem"))
-	kit.Check(t, err)
+	pair := kit.Must(tls.LoadX509KeyPair(c.keyFile("cert.pem"), c.keyFile("key.pem")))(t)
 	tunnel, err := tls.Dial("tcp", f.agent.Gateway, &tls.Config{Certificates: []tls.Certificate{pair},
 		ServerName: f.trusted.name, NextProtos: []string{"curfew"}, InsecureSkipVerify: true})
 	kit.Check(t, err)

@@ -121,8 +121,7 @@ func goDriver(t *testing.T, c *client) *sql.DB {
 		files := harness.Credentials{Cert: c.keyFile("cert.pem"), Key: c.keyFile("key.pem"), CA: c.keyFile("ca.pem")}
 		config.TLS = files.TLS(t, "")
 	}
-	connector, err := mysql.NewConnector(config)
-	kit.Check(t, err)
+	connector := kit.Must(mysql.NewConnector(config))(t)
 	db := sql.OpenDB(connector)
 	db.SetMaxIdleConns(0)
 	t.Cleanup(func() { db.Close() })

@@ -130,8 +130,7 @@ func testCancelUserCanOnlyEndThreads(t *testing.T, f *accountFixture) {
 	config.Addr = f.adminAddr
 	config.User = user.User
 	config.Passwd = user.Password
-	connector, err := mysql.NewConnector(config)
-	kit.Check(t, err)
+	connector := kit.Must(mysql.NewConnector(config))(t)
 	db := sql.OpenDB(connector)
 	defer db.Close()
 
@@ -150,8 +149,7 @@ func testCancelUserCanOnlyEndThreads(t *testing.T, f *accountFixture) {
 	}
 
 	// Other users can call the procedure if they have a global EXECUTE, as the administrator has.
-	bystander, err := db.Conn(t.Context())
-	kit.Check(t, err)
+	bystander := kit.Must(db.Conn(t.Context()))(t)
 	defer bystander.Close()
 
 	var id int

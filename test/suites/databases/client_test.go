@@ -97,8 +97,7 @@ type program struct {
 
 func start(t *testing.T, cmd *exec.Cmd) *program {
 	t.Helper()
-	input, err := cmd.StdinPipe()
-	kit.Check(t, err)
+	input := kit.Must(cmd.StdinPipe())(t)
 	return &program{peers.Start(t, cmd), input}
 }
 

@@ -38,8 +38,7 @@ func (f *fixture) startTap(t *testing.T, breaksTLS bool) *tap {
 	t.Helper()
 	kit.Need(t, kit.Namespaces)
 	kit.Check(t, addTapHost())
-	l, err := net.Listen("tcp", tapHost+":0")
-	kit.Check(t, err)
+	l := kit.Must(net.Listen("tcp", tapHost+":0"))(t)
 
 	p := &tap{addr: l.Addr().String(), breaksTLS: breaksTLS}
 	peers.Serve(t, l, func(agent net.Conn) {

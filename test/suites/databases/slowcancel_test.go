@@ -19,8 +19,7 @@ import (
 
 // startSilenceable returns an address that leads to a server. Connections that begin while silent is set get no answer.
 func startSilenceable(t *testing.T, server string, silent *atomic.Bool) string {
-	l, err := net.Listen("tcp", "127.0.0.1:0")
-	kit.Check(t, err)
+	l := kit.Must(net.Listen("tcp", "127.0.0.1:0"))(t)
 
 	peers.Serve(t, l, func(client net.Conn) {
 		if silent.Load() {

@@ -16,8 +16,7 @@ import (
 
 // startRenumbering relays connections to a MySQL server, and greets them all with one ID of its own.
 func startRenumbering(t *testing.T, server string, id uint32) (addr string) {
-	l, err := net.Listen("tcp", "127.0.0.1:0")
-	kit.Check(t, err)
+	l := kit.Must(net.Listen("tcp", "127.0.0.1:0"))(t)
 	t.Cleanup(func() { l.Close() })
 
 	relay := func(client net.Conn) {

@@ -89,8 +89,7 @@ type rawConn struct {
 }
 
 func (c *client) dial(t *testing.T) *rawConn {
-	conn, err := net.Dial("tcp", net.JoinHostPort(c.host, c.port))
-	kit.Check(t, err)
+	conn := kit.Must(net.Dial("tcp", net.JoinHostPort(c.host, c.port)))(t)
 	t.Cleanup(func() { conn.Close() })
 	_ = conn.SetDeadline(time.Now().Add(2 * harness.Timeout)) // it is open
 	return &rawConn{conn, t}

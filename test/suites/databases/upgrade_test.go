@@ -27,8 +27,7 @@ func testKillAfterAnUpgrade(t *testing.T, f *fixture) {
 			a.MustCurfew(t, "upgrade", "--run", run)
 
 			// Another file, because the agent would notice a change of the first one by itself.
-			config, err := os.ReadFile(a.ConfigPath())
-			kit.Check(t, err)
+			config := kit.Must(os.ReadFile(a.ConfigPath()))(t)
 			changed := strings.ReplaceAll(string(config), file, peers.Canceller.PasswordFile(t))
 			kit.WriteFile(t, a.ConfigPath(), changed)
 

@@ -66,8 +66,7 @@ func (s stranger) run(t *testing.T, tmp string, args ...string) (string, error) 
 
 // publicDir returns a directory of a user that all others can enter, unlike that of t.TempDir.
 func publicDir(t *testing.T, uid int) string {
-	dir, err := os.MkdirTemp("", "demo-")
-	kit.Check(t, err)
+	dir := kit.Must(os.MkdirTemp("", "demo-"))(t)
 	t.Cleanup(func() { kit.Check(t, os.RemoveAll(dir)) })
 
 	kit.Check(t, os.Chmod(dir, 0o755))

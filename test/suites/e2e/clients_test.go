@@ -170,8 +170,7 @@ func (u *user) with(t *testing.T, name string, args ...string) *exec.Cmd {
 // follow starts cmd and waits for its first line of output. The result reports the end of cmd.
 func follow(t *testing.T, name string, cmd *exec.Cmd) *runningClient {
 	t.Helper()
-	out, err := cmd.StdoutPipe()
-	kit.Check(t, err)
+	out := kit.Must(cmd.StdoutPipe())(t)
 	var errOut strings.Builder
 	cmd.Stderr = &errOut
 	kit.Check(t, cmd.Start())
@@ -324,8 +323,7 @@ func TestSessionsEndAtATimeOfDay(t *testing.T) {
 // limitSessions reloads the agent with another absolute_timeout for new sessions.
 func (d *desk) limitSessions(t *testing.T, timeout string) {
 	t.Helper()
-	old, err := os.ReadFile(d.ConfigPath())
-	kit.Check(t, err)
+	old := kit.Must(os.ReadFile(d.ConfigPath()))(t)
 	changed := regexp.MustCompile(`absolute_timeout: \w+`).ReplaceAll(old, []byte("absolute_timeout: "+timeout))
 	kit.Check(t, os.WriteFile(d.ConfigPath(), changed, 0o600))
 	d.Reload(t)

@@ -169,8 +169,7 @@ func TestConfigCheckBesideTheRunningAgent(t *testing.T) {
 	r := newRig(t, fmt.Sprintf("metrics: 127.0.0.1:%d\ncluster: {listen: 127.0.0.1:%d, start_alone: true}", peers.FreePort(t), peers.FreePort(t)))
 	r.MustCurfew(t, "config", "check", r.ConfigPath())
 	other := peers.Redis(t)
-	body, err := os.ReadFile(r.ConfigPath())
-	kit.Check(t, err)
+	body := kit.Must(os.ReadFile(r.ConfigPath()))(t)
 	path := filepath.Join(t.TempDir(), "changed.yaml")
 	kit.Check(t, os.WriteFile(path, bytes.Replace(body, []byte(r.addr), []byte(other), 1), 0o600))
 	if res := r.Curfew(t, "config", "check", path); res.Code != 1 || !strings.Contains(res.Stderr, "another program listens on "+other) {
@@ -197,8 +196,7 @@ func TestMetricsListener(t *testing.T) {
 	addr := fmt.Sprintf("127.0.0.1:%d", peers.FreePort(t))
 	r := newRig(t, "metrics: "+addr)
 	r.CreateSession(t, "alice", time.Hour)
-	resp, err := http.Get("http://" + addr + "/metrics")
-	kit.Check(t, err)
+	resp := kit.Must(http.Get("http://" + addr + "/metrics"))(t)
 	defer resp.Body.Close()
 	body, err := io.ReadAll(resp.Body)
 	if err != nil || resp.StatusCode != http.StatusOK || !strings.Contains(string(body), "\ncurfew_sessions 1\n") {

@@ -72,20 +72,17 @@ func killSlowly(t *testing.T, agent *harness.Agent, selector ...string) {
 
 func testLostReset(t *testing.T, settings string, kill func(*testing.T, *harness.Agent)) {
 	line := netfault.NewLine(t, 100*time.Millisecond)
-	listener, err := line.Far.Listen(line.FarIP.String() + ":80")
-	kit.Check(t, err)
+	listener := kit.Must(line.Far.Listen(line.FarIP.String() + ":80"))(t)
 	defer listener.Close()
 
 	address := unusedAddress(t)
 	agent := harness.Start(t, harness.Config{Services: service("app", address, listener.Addr().String(), settings)})
 	_, alice := agent.CreateSession(t, "alice", time.Hour)
-	client, err := dialTLS(t, address, alice)
-	kit.Check(t, err)
+	client := kit.Must(dialTLS(t, address, alice))(t)
 	_, _ = io.WriteString(client, "GET / HTTP/1.1\r\nHost: app.curfew.test\r\n\r\n")
 
 	_ = listener.SetDeadline(time.Now().Add(harness.Timeout))
-	server, err := listener.Accept()
-	kit.Check(t, err)
+	server := kit.Must(listener.Accept())(t)
 	defer server.Close()
 
 	_ = server.SetDeadline(time.Now().Add(harness.Timeout))

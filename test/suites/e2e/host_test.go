@@ -143,8 +143,7 @@ func TestUserspaceEnforcement(t *testing.T) {
 func TestServiceManager(t *testing.T) {
 	t.Parallel()
 	path := filepath.Join(t.TempDir(), "notify")
-	socket, err := net.ListenUnixgram("unixgram", &net.UnixAddr{Name: path, Net: "unixgram"})
-	kit.Check(t, err)
+	socket := kit.Must(net.ListenUnixgram("unixgram", &net.UnixAddr{Name: path, Net: "unixgram"}))(t)
 	defer socket.Close()
 	expect := func(what string) {
 		t.Helper()
@@ -177,8 +176,7 @@ func TestServiceManager(t *testing.T) {
 // The capabilities in packaging/curfew.service are enough to serve, to kill sessions and to remove all files at the end.
 func TestCapabilitiesOfTheUnitSuffice(t *testing.T) {
 	t.Parallel()
-	unit, err := os.ReadFile("../../../packaging/curfew.service")
-	kit.Check(t, err)
+	unit := kit.Must(os.ReadFile("../../../packaging/curfew.service"))(t)
 	_, set, found := strings.Cut(string(unit), "\nCapabilityBoundingSet=")
 	set, _, _ = strings.Cut(set, "\n")
 	if !found || set == "" {

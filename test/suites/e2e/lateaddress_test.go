@@ -14,8 +14,7 @@ import (
 
 // checkOfTheUnit returns the arguments of the unit's ExecStartPre, for another file.
 func checkOfTheUnit(t *testing.T, path string) []string {
-	unit, err := os.ReadFile("../../../packaging/curfew.service")
-	kit.Check(t, err)
+	unit := kit.Must(os.ReadFile("../../../packaging/curfew.service"))(t)
 
 	_, line, _ := strings.Cut(string(unit), "\nExecStartPre=curfew ")
 	line, _, _ = strings.Cut(line, "\n")

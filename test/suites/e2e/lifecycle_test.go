@@ -45,8 +45,7 @@ func TestServiceLimit(t *testing.T) {
 	_, creds := a.CreateSession(t, "alice", time.Hour)
 
 	// An echo would race with the limit, so the log must show that the agent has admitted both connections.
-	conn, err := dialTLS(t, addr, creds)
-	kit.Check(t, err)
+	conn := kit.Must(dialTLS(t, addr, creds))(t)
 	mustAbort(t, conn)
 
 	kit.Must(dialTLS(t, addr, creds))(t)
@@ -123,8 +122,7 @@ func TestIdleCounts(t *testing.T) {
 				chatter = 8 * time.Second // the session must live at least that long
 			}
 			cut := make(chan bool, 1)
-			l, err := net.Listen("tcp", "127.0.0.1:0")
-			kit.Check(t, err)
+			l := kit.Must(net.Listen("tcp", "127.0.0.1:0"))(t)
 			defer l.Close()
 			go func() {
 				conn, err := l.Accept()
@@ -287,8 +285,7 @@ func TestDamagedSessionFile(t *testing.T) {
 	_, creds := r.CreateSession(t, "alice", time.Hour)
 	r.Stop(t)
 	path := filepath.Join(r.State(), "sessions.db")
-	body, err := os.ReadFile(path)
-	kit.Check(t, err)
+	body := kit.Must(os.ReadFile(path))(t)
 	for i := range body[:len(body)/2] {
 		body[i] ^= 0x55
 	}

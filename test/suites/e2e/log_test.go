@@ -21,8 +21,7 @@ func TestReaderOfTheLogFails(t *testing.T) {
 	t.Parallel()
 	pipe := filepath.Join(t.TempDir(), "log")
 	kit.Check(t, syscall.Mkfifo(pipe, 0o600))
-	reader, err := os.OpenFile(pipe, os.O_RDONLY|syscall.O_NONBLOCK, 0)
-	kit.Check(t, err)
+	reader := kit.Must(os.OpenFile(pipe, os.O_RDONLY|syscall.O_NONBLOCK, 0))(t)
 	defer reader.Close()
 	r := &rig{echo: startEcho(t), addr: fmt.Sprintf("127.0.0.1:%d", peers.FreePort(t))}
 	r.Agent = harness.Start(t, harness.Config{Services: service("echo", r.addr, r.echo.addr, ""),

@@ -78,8 +78,7 @@ func TestRefusalsAreLoggedAndCounted(t *testing.T) {
 func sendText(text string) func(*testing.T, string) {
 	return func(t *testing.T, addr string) {
 		t.Helper()
-		c, err := net.Dial("tcp", addr)
-		kit.Check(t, err)
+		c := kit.Must(net.Dial("tcp", addr))(t)
 		defer c.Close()
 		kit.Must(c.Write([]byte(text)))(t)
 		_, _ = probe.ReadToEnd(t, c) // any end will do

@@ -45,8 +45,7 @@ func TestReloadTakesAllOrNothing(t *testing.T) {
 	r := newRig(t, extra("before.example"))
 	_, creds := r.CreateSession(t, "alice", time.Hour)
 	conn := mustConnect(t, r.addr, creds)
-	taken, err := net.Listen("tcp", unusedAddress(t))
-	kit.Check(t, err)
+	taken := kit.Must(net.Listen("tcp", unusedAddress(t)))(t)
 	t.Cleanup(func() { taken.Close() })
 	denied := strings.Replace(service("echo", r.addr, r.echo.addr, ""), "'true'", "'false'", 1)
 	r.Configure(t, harness.Config{Services: denied + service("more", taken.Addr().String(), r.echo.addr, ""), Extra: extra("after.example")})
@@ -169,8 +168,7 @@ func TestReloadCommandReportsTheOutcome(t *testing.T) {
 	if got := run(); got.Code != 1 || !strings.Contains(got.Stderr, `did you mean "protocol"?`) {
 		t.Errorf("with a mistake in the file: %+v", got)
 	}
-	taken, err := net.Listen("tcp", "127.0.0.1:0")
-	kit.Check(t, err)
+	taken := kit.Must(net.Listen("tcp", "127.0.0.1:0"))(t)
 	defer taken.Close()
 	r.Configure(t, harness.Config{Services: old + service("more", taken.Addr().String(), r.echo.addr, "")})
 	var result rundir.ReloadResult

@@ -48,8 +48,7 @@ func (r *received) await(t *testing.T, want string) {
 
 // serveSyslog returns the address of a server with TLS. It stops after the agents that a test starts later.
 func serveSyslog(t *testing.T, config *tls.Config, into io.Writer) net.Addr {
-	l, err := tls.Listen("tcp", "127.0.0.1:0", config)
-	kit.Check(t, err)
+	l := kit.Must(tls.Listen("tcp", "127.0.0.1:0", config))(t)
 
 	var serving sync.WaitGroup
 	t.Cleanup(serving.Wait)

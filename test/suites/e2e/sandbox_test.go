@@ -76,8 +76,7 @@ func TestSandboxAllowsTheSyslogSocket(t *testing.T) {
 	link, path := filepath.Join(publicDir(t), "log"), filepath.Join(publicDir(t), "log")
 	kit.Check(t, os.Symlink(path, link))
 	r := newRig(t, "audit: {syslog: 'unix://"+link+"'}")
-	syslog, err := net.ListenUnixgram("unixgram", &net.UnixAddr{Name: path})
-	kit.Check(t, err)
+	syslog := kit.Must(net.ListenUnixgram("unixgram", &net.UnixAddr{Name: path}))(t)
 	defer syslog.Close()
 	kit.Check(t, os.Chmod(path, 0o666))
 	mustFind(t, r.Curfew(t, "doctor", "-o", "json"), map[string]bool{"audit.syslog": true})
@@ -89,8 +88,7 @@ func TestSandboxAllowsTheSyslogSocket(t *testing.T) {
 func TestDoctorSaysThatTheAgentHangs(t *testing.T) {
 	t.Parallel()
 	path := filepath.Join(t.TempDir(), "control")
-	silent, err := net.Listen("unix", path)
-	kit.Check(t, err)
+	silent := kit.Must(net.Listen("unix", path))(t)
 	defer silent.Close()
 
 	res := harness.NewLaptop(t).Curfew(t, "doctor", "--socket", path, "-o", "json")

@@ -119,8 +119,7 @@ func TestBoundAddress(t *testing.T) {
 		t.Fatal("the plain listener accepted an unknown source address")
 	}
 	s := u.login(t, "--bind-address")
-	conn, err := net.Dial("tcp", plain)
-	kit.Check(t, err)
+	conn := kit.Must(net.Dial("tcp", plain))(t)
 	defer conn.Close()
 	if err := probe.Echo(conn); err != nil {
 		t.Fatalf("the plain listener refused the bound source address: %v\n%s", err, a.Log())
@@ -178,8 +177,7 @@ func TestNothingLeaks(t *testing.T) {
 	_, creds := r.CreateSession(t, "alice", time.Hour)
 	mustConnect(t, r.addr, creds).Close()
 	descriptors := func() int {
-		list, err := os.ReadDir(fmt.Sprintf("/proc/%d/fd", r.ProxyPID(t)))
-		kit.Check(t, err)
+		list := kit.Must(os.ReadDir(fmt.Sprintf("/proc/%d/fd", r.ProxyPID(t))))(t)
 		return len(list)
 	}
 	harness.Eventually(t, "the first connection to be gone", func() error { return connections(t, r, 0) })
@@ -191,8 +189,7 @@ func TestNothingLeaks(t *testing.T) {
 		}
 		conn.Close()
 		for _, garbage := range []string{"GET / HTTP/1.0\r\n\r\n", "\x16\x03\x01\x02\x00\x01", "\x00", ""} {
-			c, err := net.Dial("tcp", r.addr)
-			kit.Check(t, err)
+			c := kit.Must(net.Dial("tcp", r.addr))(t)
 			_, _ = c.Write([]byte(garbage)) // the agent may have closed the connection
 			c.Close()
 		}
@@ -211,11 +208,9 @@ func TestNothingLeaks(t *testing.T) {
 // connections returns an error unless the kernel's maps have this number of sockets.
 func connections(t *testing.T, r *rig, want int) error {
 	t.Helper()
-	pinned, err := bpf.OpenPinned(r.Name)
-	kit.Check(t, err)
+	pinned := kit.Must(bpf.OpenPinned(r.Name))(t)
 	defer pinned.Close()
-	sessions, err := pinned.Sessions()
-	kit.Check(t, err)
+	sessions := kit.Must(pinned.Sessions())(t)
 	have := 0
 	for _, s := range sessions {
 		have += s.Sockets

@@ -25,8 +25,7 @@ type echo struct {
 
 func startEcho(t *testing.T) *echo {
 	t.Helper()
-	l, err := net.Listen("tcp", "127.0.0.1:0")
-	kit.Check(t, err)
+	l := kit.Must(net.Listen("tcp", "127.0.0.1:0"))(t)
 	e := &echo{addr: l.Addr().String(), ends: make(chan error, 20_000)}
 	var conns sync.WaitGroup
 	go func() {

@@ -89,8 +89,7 @@ func TestOnePasswordAndOneKillForFiveHosts(t *testing.T) {
 
 	stolen := f.alice.Credentials(t).TLS(t, "ssh") // the client wipes its key at the end
 	admits := func(n *harness.Node) bool {
-		tcp, err := f.dial(n.Gateway)
-		kit.Check(t, err)
+		tcp := kit.Must(f.dial(n.Gateway))(t)
 		defer tcp.Close()
 
 		kit.Check(t, tcp.SetDeadline(time.Now().Add(harness.Timeout)))

@@ -125,8 +125,7 @@ func (f *fleet) start(t testing.TB, program string, args ...string) *peers.Proce
 		cmd = f.alice.Exec(t, peers.Find(t, program), args...)
 	}
 
-	_, err := cmd.StdinPipe()
-	kit.Check(t, err)
+	kit.Must(cmd.StdinPipe())(t)
 	return f.alice.Background(t, cmd)
 }
 

@@ -61,10 +61,8 @@ func TestClientPassesNodesThatCannotServe(t *testing.T) {
 		t.Errorf("the search lists other services: %s", r.Stdout)
 	}
 
-	_, err := gateway.Control.Drain(t.Context(), api.DrainRequest{})
-	kit.Check(t, err)
-	tcp, err := f.dial(gateway.Gateway)
-	kit.Check(t, err)
+	kit.Must(gateway.Control.Drain(t.Context(), api.DrainRequest{}))(t)
+	tcp := kit.Must(f.dial(gateway.Gateway))(t)
 	defer tcp.Close()
 	kit.Check(t, tcp.SetDeadline(time.Now().Add(harness.Timeout)))
 	choosy := tls.Client(tcp, f.alice.Credentials(t).TLS(t, "any", client.ALPN, api.ALPNIfReady))
@@ -92,8 +90,7 @@ func TestClientPassesNodesThatCannotServe(t *testing.T) {
 // ownCertificate returns a tls section for the first host, and its certificate.
 func (f *fleet) ownCertificate(t *testing.T) (section string, cert []byte) {
 	own := selfsigned.Certificate(t, f.Net.Addr(0))
-	key, err := x509.MarshalPKCS8PrivateKey(own.PrivateKey)
-	kit.Check(t, err)
+	key := kit.Must(x509.MarshalPKCS8PrivateKey(own.PrivateKey))(t)
 	cert = pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: own.Certificate[0]})
 	return fmt.Sprintf("tls: {certificate: %s, key: %s}", sso.SecretFile(t, string(cert)),
 		sso.SecretFile(t, string(pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: key})))), cert
@@ -119,8 +116,7 @@ func TestCatalogCannotClaimAnotherAgent(t *testing.T) {
 	f.signIn(t, f.addNamed(t, ""), nil)
 	other := harness.Start(t, harness.Config{Host: f.Net.Hosts[1], Gateway: f.Net.Addr(1) + ":8443",
 		Services: local("any", "tcp", "127.0.0.1:1")})
-	status, err := other.Control.Status(t.Context())
-	kit.Check(t, err)
+	status := kit.Must(other.Control.Status(t.Context()))(t)
 	path := filepath.Join(filepath.Dir(f.alice.Credentials(t).CA), "cluster.json")
 	stored, err := os.ReadFile(path)
 	claim := fmt.Sprintf(`"nodes": [{"name": "x", "address": %q, "fingerprint": %q},`, other.Gateway, status.Fingerprint)

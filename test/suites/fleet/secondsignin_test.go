@@ -20,8 +20,7 @@ import (
 // shareProvider lets a node reach the provider, which listens on the loopback of the first host.
 func (f *fleet) shareProvider(t *testing.T, n *harness.Node) {
 	address := strings.TrimPrefix(f.issuer, "http://")
-	l, err := n.Host.Listen(address)
-	kit.Check(t, err)
+	l := kit.Must(n.Host.Listen(address))(t)
 
 	peers.Serve(t, l, func(c net.Conn) {
 		provider, err := f.Net.Hosts[0].Dial("", address, harness.Timeout)
@@ -52,8 +51,7 @@ func TestGuideOnASecondNodeForSignIns(t *testing.T) {
 	section := kit.ManualBlocks(t, "docs/guides/cluster.md", "A second node for sign-ins", "yaml")[0]
 	section = strings.NewReplacer("https://accounts.example.com", f.issuer,
 		"/etc/curfew/corp.secret", sso.SecretFile(t, "s3cret")).Replace(section)
-	config, err := os.ReadFile(db1.ConfigPath())
-	kit.Check(t, err)
+	config := kit.Must(os.ReadFile(db1.ConfigPath()))(t)
 	kit.Check(t, os.WriteFile(db1.ConfigPath(), append([]byte(section), config...), 0o600))
 	r := db1.Upgrade(t)
 	if strings.Contains(r.Stdout+r.Stderr, "restart") {

@@ -85,8 +85,7 @@ func TestSSHCertificateCountsAtEachReplica(t *testing.T) {
 	prints(t, f.start(t, "curfew", "connect", "--stdio", "box."+relay.Name), "SSH-2.0-test")
 	f.says(t, "for after is", "ssh-certificate", "box."+signer.Name, "--account", "after")
 
-	config, err := os.ReadFile(relay.ConfigPath())
-	kit.Check(t, err)
+	config := kit.Must(os.ReadFile(relay.ConfigPath()))(t)
 	for account, cuts := range map[string]string{"unused": "nothing", "before": "1 conn", "after": "1 conn"} {
 		without := strings.Replace(string(config), account+", allow: 'true'", account+", allow: 'false'", 1)
 		kit.WriteFile(t, relay.ConfigPath(), without)

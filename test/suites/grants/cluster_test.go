@@ -148,8 +148,7 @@ func TestRevocationInAPartition(t *testing.T) {
 
 	// Otherwise the node can count as down just after WaitJoined, and an order does not wait for such a node.
 	kit.Eventually(t, "the node to count as down", func() bool {
-		info, err := p.front.Control.Nodes(t.Context())
-		kit.Check(t, err)
+		info := kit.Must(p.front.Control.Nodes(t.Context()))(t)
 		return slices.ContainsFunc(info.Nodes, func(n api.NodeInfo) bool { return n.State == api.NodeDead })
 	})
 

@@ -85,8 +85,7 @@ func (h holder) dial(t *testing.T, n *harness.Node) (net.Conn, error) {
 
 func (h holder) connect(t *testing.T, n *harness.Node) net.Conn {
 	t.Helper()
-	c, err := h.dial(t, n)
-	kit.Check(t, err)
+	c := kit.Must(h.dial(t, n))(t)
 	return c
 }
 

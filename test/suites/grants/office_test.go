@@ -107,8 +107,7 @@ func (o *office) start(t *testing.T, input, program string, args ...string) *pee
 		cmd = o.alice.Exec(t, peers.Find(t, program), args...)
 	}
 
-	stdin, err := cmd.StdinPipe()
-	kit.Check(t, err)
+	stdin := kit.Must(cmd.StdinPipe())(t)
 	fmt.Fprint(stdin, input)
 	return peers.Start(t, cmd)
 }

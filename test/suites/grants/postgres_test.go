@@ -33,8 +33,7 @@ const (
 )
 
 func (o *office) testStatements(t *testing.T) {
-	server, err := pgx.Connect(t.Context(), "postgres://postgres@"+o.postgres)
-	kit.Check(t, err)
+	server := kit.Must(pgx.Connect(t.Context(), "postgres://postgres@"+o.postgres))(t)
 	defer server.Close(t.Context())
 	runs := func(statement string) (found bool) {
 		const find = "SELECT count(*) > 0 FROM pg_stat_activity WHERE wait_event = 'PgSleep' AND query = $1"
@@ -68,8 +67,7 @@ func (o *office) send(t *testing.T, service, statement string) *net.TCPConn {
 	config, err := pgx.ParseConfig("postgres://postgres@" + o.host.Gateway + "?sslmode=require&sslnegotiation=direct")
 	kit.Check(t, err)
 	config.TLSConfig = o.alice.Credentials(t).TLS(t, service, "postgresql")
-	c, err := pgx.ConnectConfig(t.Context(), config)
-	kit.Check(t, err)
+	c := kit.Must(pgx.ConnectConfig(t.Context(), config))(t)
 
 	socket := c.PgConn().Conn().(*tls.Conn).NetConn().(*net.TCPConn)
 	t.Cleanup(func() { socket.Close() })

@@ -22,8 +22,7 @@ import (
 // startSingle starts an agent without a cluster, which has only its own disk to remember by.
 func startSingle(t *testing.T) *harness.Node {
 	host := harness.NewNetwork(t, 1).Hosts[0]
-	l, err := host.Listen("127.0.0.1:9001")
-	kit.Check(t, err)
+	l := kit.Must(host.Listen("127.0.0.1:9001"))(t)
 	peers.Serve(t, l, peers.Echo)
 
 	service := fmt.Sprintf("  - {name: echo, upstream: '%s', allow: '%s'}\n", l.Addr(), needsGrant)

@@ -81,8 +81,7 @@ func (o *office) testRuleAboutPaths(t *testing.T) {
 		t.Errorf("the browser has opened a new connection:\n%s", opened)
 	}
 
-	stream, err := client.Get(site + "/admin/stream")
-	kit.Check(t, err)
+	stream := kit.Must(client.Get(site + "/admin/stream"))(t)
 	defer stream.Body.Close()
 	socket, _, err := websocket.Dial(ctx, site+"/admin/socket", &websocket.DialOptions{HTTPClient: client})
 	kit.Check(t, err)

@@ -193,8 +193,7 @@ func (c *compromised) run(t *testing.T, command string) {
 func (c *compromised) connect(t *testing.T, user string) net.Conn {
 	t.Helper()
 	_, files := c.CreateSession(t, user, time.Hour)
-	conn, err := tls.Dial("tcp", c.addr, files.TLS(t, "echo"))
-	kit.Check(t, err)
+	conn := kit.Must(tls.Dial("tcp", c.addr, files.TLS(t, "echo")))(t)
 	t.Cleanup(func() { conn.Close() })
 	probe.MustWork(t, conn)
 	return conn

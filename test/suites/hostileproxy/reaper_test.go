@@ -45,8 +45,7 @@ func newReaperRig(t *testing.T, admit func(*net.UnixConn) bool) *reaperRig {
 	r := &reaperRig{Client: reaper.NewClient(run), t: t, kernel: fakemarks.New(), socket: reaper.SocketPath(run)}
 	r.sshd = r.listen("127.0.0.1:0")
 
-	l, err := rundir.ListenForChild("unix", r.socket, nobody, nobody)
-	kit.Check(t, err)
+	l := kit.Must(rundir.ListenForChild("unix", r.socket, nobody, nobody))(t)
 	keeper := reaper.NewKeeper(r.kernel, bpf.Now, slog.New(slog.NewTextHandler(t.Output(), nil)))
 	keeper.Use(map[string]reaper.Service{"box": {Upstream: r.sshd.Addr().String()}})
 
@@ -71,8 +70,7 @@ func (r *reaperRig) listen(address string) *net.TCPListener {
 	var config net.ListenConfig
 	config.SetMultipathTCP(false)
 
-	l, err := config.Listen(r.t.Context(), "tcp4", address)
-	kit.Check(r.t, err)
+	l := kit.Must(config.Listen(r.t.Context(), "tcp4", address))(r.t)
 	r.t.Cleanup(func() { _ = l.Close() })
 	return l.(*net.TCPListener)
 }
@@ -105,8 +103,7 @@ func (r *reaperRig) cookieOf(conn *net.TCPConn) (cookie uint64) {
 // login claims a connection as an honest proxy process does.
 func (r *reaperRig) login() uint64 {
 	client, _ := r.connect(r.sshd)
-	login, err := r.Claim(r.t.Context(), "box", client, reaper.Record{})
-	kit.Check(r.t, err)
+	login := kit.Must(r.Claim(r.t.Context(), "box", client, reaper.Record{}))(r.t)
 	return login
 }
 
@@ -194,8 +191,7 @@ func TestGarbageLeavesNoDescriptorInTheReaper(t *testing.T) {
 		_, _ = random.Read(message)
 		copy(message, []byte{1, byte(i % 8)}) // the version, and a verb
 
-		conn, err := net.DialUnix("unix", nil, &net.UnixAddr{Name: r.socket})
-		kit.Check(t, err)
+		conn := kit.Must(net.DialUnix("unix", nil, &net.UnixAddr{Name: r.socket}))(t)
 		fd := int(writing.Fd())
 		_, _, _ = conn.WriteMsgUnix(message, unix.UnixRights(fd, fd, fd), nil) // the server may hang up
 		_ = conn.Close()
@@ -214,8 +210,7 @@ func TestGarbageLeavesNoDescriptorInTheReaper(t *testing.T) {
 // Another agent on the host can have the same user.
 func TestReaperServesOnlyItsChildren(t *testing.T) {
 	r := newReaperRig(t, rundir.IsChild)
-	conn, err := net.Dial("unix", r.socket)
-	kit.Check(t, err)
+	conn := kit.Must(net.Dial("unix", r.socket))(t)
 	defer conn.Close()
 
 	_, _ = conn.Write(make([]byte, 200)) // a child would get an error as its answer

@@ -214,10 +214,8 @@ func TestKeyStaysInThePrivilegedProcess(t *testing.T) {
 	t.Parallel()
 	services, authority := withAccounts(t)
 	a := harness.Start(t, harness.Config{Services: services, Program: harness.Binary(t)})
-	file, err := os.ReadFile(authority)
-	kit.Check(t, err)
-	pair, err := tls.X509KeyPair(file, file)
-	kit.Check(t, err)
+	file := kit.Must(os.ReadFile(authority))(t)
+	pair := kit.Must(tls.X509KeyPair(file, file))(t)
 	scalar, _ := pair.PrivateKey.(*ecdsa.PrivateKey).Bytes()
 	reversed := slices.Clone(scalar)
 	slices.Reverse(reversed)
@@ -241,10 +239,8 @@ func TestKeyStaysInThePrivilegedProcess(t *testing.T) {
 // inMemory reports whether the writable memory of a process has one of some texts.
 func inMemory(t *testing.T, pid int, texts [][]byte) bool {
 	t.Helper()
-	maps, err := os.ReadFile(fmt.Sprintf("/proc/%d/maps", pid))
-	kit.Check(t, err)
-	memory, err := os.Open(fmt.Sprintf("/proc/%d/mem", pid))
-	kit.Check(t, err)
+	maps := kit.Must(os.ReadFile(fmt.Sprintf("/proc/%d/maps", pid)))(t)
+	memory := kit.Must(os.Open(fmt.Sprintf("/proc/%d/mem", pid)))(t)
 	defer memory.Close()
 	for line := range strings.Lines(string(maps)) {
 		var from, to int64

@@ -90,7 +90,6 @@ func median(times []time.Duration) float64 {
 // peakMemory returns the most memory that a process has had, in MiB.
 func peakMemory(t testing.TB, pid int) float64 {
 	found := regexp.MustCompile(`VmHWM:\s*(\d+)`).FindStringSubmatch(kit.ReadFile(t, fmt.Sprintf("/proc/%d/status", pid)))
-	kib, err := strconv.ParseFloat(found[1], 64)
-	kit.Check(t, err)
+	kib := kit.Must(strconv.ParseFloat(found[1], 64))(t)
 	return kib / 1024
 }

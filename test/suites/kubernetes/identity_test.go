@@ -139,16 +139,14 @@ func testRefusals(t *testing.T, c *cluster) {
 func expectRefusal(t testing.TB, name string, config *tls.Config, url string, header http.Header) string {
 	t.Helper()
 
-	request, err := http.NewRequestWithContext(t.Context(), http.MethodGet, url, nil)
-	kit.Check(t, err)
+	request := kit.Must(http.NewRequestWithContext(t.Context(), http.MethodGet, url, nil))(t)
 	request.Header = header
 	request.Host = header.Get("Host")
 
 	response, err := (&http.Transport{TLSClientConfig: config, DisableKeepAlives: true}).RoundTrip(request)
 	kit.Check(t, err)
 	defer response.Body.Close()
-	body, err := io.ReadAll(response.Body)
-	kit.Check(t, err)
+	body := kit.Must(io.ReadAll(response.Body))(t)
 
 	var status struct{ Kind, Message string }
 	_ = json.Unmarshal(body, &status) // anything else fails below

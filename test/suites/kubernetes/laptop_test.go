@@ -41,8 +41,7 @@ func testCommands(t *testing.T, c *cluster) {
 }
 
 func testJavaScriptLibrary(t *testing.T, c *cluster) {
-	dir, err := filepath.Abs("programs")
-	kit.Check(t, err)
+	dir := kit.Must(filepath.Abs("programs"))(t)
 	peers.InstallNPM(t, dir)
 	list := peers.Find(t, "node") + " " + filepath.Join(dir, "pods.mjs")
 

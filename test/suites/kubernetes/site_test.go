@@ -132,8 +132,7 @@ type running struct {
 
 func (l *laptop) start(line string) *running {
 	cmd := l.command(line)
-	keyboard, err := cmd.StdinPipe()
-	kit.Check(l.t, err)
+	keyboard := kit.Must(cmd.StdinPipe())(l.t)
 	return &running{l.Background(l.t, cmd), l.t, keyboard}
 }
 

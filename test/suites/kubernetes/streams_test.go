@@ -47,8 +47,7 @@ func openPortForward(l *laptop, prefix string) *running {
 
 // dial connects to a port-forward.
 func (r *running) dial() net.Conn {
-	conn, err := net.Dial("tcp", r.await(`Forwarding from (127\S+)`))
-	kit.Check(r.t, err)
+	conn := kit.Must(net.Dial("tcp", r.await(`Forwarding from (127\S+)`)))(r.t)
 	r.t.Cleanup(func() { conn.Close() })
 	return conn
 }

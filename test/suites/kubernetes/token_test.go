@@ -14,8 +14,7 @@ import (
 
 // project replaces the token in a folder as the kubelet does: it moves a link to a new folder.
 func project(t testing.TB, dir, token string) {
-	next, err := os.MkdirTemp(dir, "..")
-	kit.Check(t, err)
+	next := kit.Must(os.MkdirTemp(dir, ".."))(t)
 	kit.WriteFile(t, filepath.Join(next, "token"), token)
 
 	kit.Check(t, os.Symlink(filepath.Base(next), filepath.Join(dir, "..data_tmp")))

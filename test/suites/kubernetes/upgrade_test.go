@@ -34,8 +34,7 @@ func testUpgradeInPlace(t *testing.T, c *cluster) {
 	kit.Check(t, os.Remove(installed))
 	kit.Check(t, os.Symlink(harness.Binary(t), installed))
 	site.MustCurfew(t, "upgrade")
-	status, err := site.Control.Status(t.Context())
-	kit.Check(t, err)
+	status := kit.Must(site.Control.Status(t.Context()))(t)
 	if len(status.OldProcesses) != 1 {
 		t.Fatalf("no old process has the streams: %+v", status)
 	}

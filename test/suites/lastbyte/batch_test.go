@@ -330,10 +330,8 @@ func (b *batch) probe(r *round) {
 
 func (f *fixture) gateStats() bpf.GateStats {
 	f.t.Helper()
-	p, err := bpf.OpenPinned(f.agent.Name)
-	kit.Check(f.t, err)
+	p := kit.Must(bpf.OpenPinned(f.agent.Name))(f.t)
 	defer p.Close()
-	s, err := p.GateStats()
-	kit.Check(f.t, err)
+	s := kit.Must(p.GateStats())(f.t)
 	return s
 }

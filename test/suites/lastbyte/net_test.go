@@ -59,8 +59,7 @@ func threeHosts(t testing.TB) (client, agent, upstream *network.Host) {
 
 func newHost(t testing.TB) *network.Host {
 	t.Helper()
-	h, err := network.NewHost()
-	kit.Check(t, err)
+	h := kit.Must(network.NewHost())(t)
 	t.Cleanup(func() { h.Close() })
 	return h
 }
@@ -68,8 +67,7 @@ func newHost(t testing.TB) *network.Host {
 // listen returns a listener on a host. The end of the test closes it.
 func listen(t testing.TB, h *network.Host, addr string) *net.TCPListener {
 	t.Helper()
-	l, err := h.Listen(addr)
-	kit.Check(t, err)
+	l := kit.Must(h.Listen(addr))(t)
 	t.Cleanup(func() { l.Close() })
 	return l
 }

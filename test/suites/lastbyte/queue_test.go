@@ -107,8 +107,7 @@ func (f *fixture) killBulk(b *testing.B, connections int) (after int, last time.
 // bulkSession creates a session with connections that are ready to transfer data.
 func (f *fixture) bulkSession(b *testing.B, connections int) (rounds []*round) {
 	b.Helper()
-	key, err := client.NewKey()
-	kit.Check(b, err)
+	key := kit.Must(client.NewKey())(b)
 	from := clientAddr(4, int(f.rounds))
 	made, err := f.agent.Control.CreateSession(b.Context(), api.CreateSessionRequest{
 		Subject: "bulk", Key: key.ID(), TTL: api.Seconds(time.Hour), BindAddrs: []netip.Addr{from},

@@ -110,8 +110,7 @@ func (f *fixture) open(tr transport, ttl, idleTimeout time.Duration) *round {
 // freeze stops the privileged process, and freezes the cgroup of the proxy processes.
 func (f *fixture) freeze() (thaw func()) {
 	f.t.Helper()
-	cgroup, err := bpf.CgroupOf(f.agent.Name)
-	kit.Check(f.t, err)
+	cgroup := kit.Must(bpf.CgroupOf(f.agent.Name))(f.t)
 	setFrozen := func(value string) {
 		if err := os.WriteFile(filepath.Join(cgroup, "cgroup.freeze"), []byte(value), 0); err != nil {
 			f.t.Error(err)

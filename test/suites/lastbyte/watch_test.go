@@ -47,8 +47,7 @@ const watchInterval = 2 * time.Millisecond
 
 func startWatch(t testing.TB, instance string) *watch {
 	t.Helper()
-	root, err := bpffs.Find()
-	kit.Check(t, err)
+	root := kit.Must(bpffs.Find())(t)
 	sessions, err := ebpf.LoadPinnedMap(filepath.Join(root, "curfew", instance, "sessions"), nil)
 	kit.Check(t, err)
 

@@ -47,11 +47,9 @@ decision := {"allow": false, "reason": "frozen for the night"}
 // counted returns the agent's metrics.
 func (w *world) counted(t *testing.T) string {
 	t.Helper()
-	resp, err := http.Get("http://" + w.metrics + "/metrics")
-	kit.Check(t, err)
+	resp := kit.Must(http.Get("http://" + w.metrics + "/metrics"))(t)
 	defer resp.Body.Close()
-	text, err := io.ReadAll(resp.Body)
-	kit.Check(t, err)
+	text := kit.Must(io.ReadAll(resp.Body))(t)
 	return string(text)
 }
 
@@ -132,8 +130,7 @@ func TestPolicyEngine(t *testing.T) {
 		t.Fatalf("a database administrator is refused: %v\n%s", err, w.agent.Log())
 	}
 	w.decision(t, w.line(t, "connection opened", "alice"), `"allow":true`)
-	slow, err := w.agent.TryConnect(t, alice, "slow")
-	kit.Check(t, err)
+	slow := kit.Must(w.agent.TryConnect(t, alice, "slow"))(t)
 	if _, err := w.agent.TryConnect(t, bob, "db"); !probe.IsEnd(t, err) {
 		t.Fatal("another user is accepted")
 	}

@@ -27,8 +27,7 @@ func startPostOnly(t *testing.T) (p *simplesaml.Provider, gateway, yaml string) 
 	p, yaml = startSAMLWith(t, simplesaml.Options{PostOnly: true,
 		Agents: []simplesaml.Agent{simplesaml.Registration("https://"+gateway, "staff")},
 		Users:  map[string]simplesaml.Attributes{"alice": {"displayName": {"Alice"}, "groups": {"dba", "staff"}}}}, nil)
-	resp, err := http.Get(p.Issuer)
-	kit.Check(t, err)
+	resp := kit.Must(http.Get(p.Issuer))(t)
 	defer resp.Body.Close()
 	if metadata, err := io.ReadAll(resp.Body); err != nil || strings.Contains(string(metadata), "HTTP-Redirect") {
 		t.Fatalf("%v: %s", err, metadata)

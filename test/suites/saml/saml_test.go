@@ -65,11 +65,9 @@ func fetchFrom(t testing.TB, host *network.Host, url string) []byte {
 	client := http.Client{Transport: &http.Transport{DisableKeepAlives: true, DialContext: func(_ context.Context, _, to string) (net.Conn, error) {
 		return host.Dial("", to, harness.Timeout)
 	}}}
-	resp, err := client.Get(url)
-	kit.Check(t, err)
+	resp := kit.Must(client.Get(url))(t)
 	defer resp.Body.Close()
-	body, err := io.ReadAll(resp.Body)
-	kit.Check(t, err)
+	body := kit.Must(io.ReadAll(resp.Body))(t)
 	return body
 }
 

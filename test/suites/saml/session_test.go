@@ -77,8 +77,7 @@ func testSAMLRequire(t *testing.T, alice *sso.User) {
 func testSAMLKill(t *testing.T, alice *sso.User) {
 	agent := alice.Agent
 	bob := sso.SignedIn(t, agent, "bob")
-	open, err := bob.DialService(t, "echo", "before")
-	kit.Check(t, err)
+	open := kit.Must(bob.DialService(t, "echo", "before"))(t)
 	if r := bob.Curfew(t, "kill", "--agent", agent.Gateway, "--subject", "alice"); !strings.Contains(r.Stderr, "may not administer") {
 		t.Errorf("kill without a role: %+v", r)
 	}
@@ -103,8 +102,7 @@ func testSAMLReload(t *testing.T, alice *sso.User, cfg harness.Config) {
 		alice.Agent.Configure(t, cfg)
 		alice.Agent.Reload(t)
 	}
-	open, err := alice.DialService(t, "echo", "before")
-	kit.Check(t, err)
+	open := kit.Must(alice.DialService(t, "echo", "before"))(t)
 	reload("type: saml", "type: saml, signed_assertions: true")
 	if err := probe.Exchange(open, "after"); err != nil {
 		t.Errorf("a changed setting ended a connection: %v", err)

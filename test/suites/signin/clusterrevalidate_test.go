@@ -113,8 +113,7 @@ func TestClaimsEventInACluster(t *testing.T) {
 	s := newClusterSite(t, `"dba" in identity.groups`, ", revalidate: {every: 1h}",
 		fmt.Sprintf("signals: [{name: idp, issuer: 'ISSUER', audience: curfew, jwks_uri: 'http://127.0.0.1:%d/', token_file: %s}]\n", port, sso.SecretFile(t, token)))
 	second := s.Nodes[1]
-	l, err := second.Host.Listen(fmt.Sprintf("127.0.0.1:%d", port))
-	kit.Check(t, err)
+	l := kit.Must(second.Host.Listen(fmt.Sprintf("127.0.0.1:%d", port)))(t)
 	keys := &http.Server{Handler: jwt.Serve(key), ReadHeaderTimeout: harness.Timeout}
 	go func() { _ = keys.Serve(l) }()
 	t.Cleanup(func() { _ = keys.Close() })
@@ -169,8 +168,7 @@ func TestSharedGrantInACluster(t *testing.T) {
 // relay lets the second host of a network reach a provider on the loopback of the first.
 func relay(t *testing.T, hosts *network.Network, issuer string) {
 	address := strings.TrimPrefix(issuer, "http://")
-	l, err := hosts.Hosts[1].Listen(address)
-	kit.Check(t, err)
+	l := kit.Must(hosts.Hosts[1].Listen(address))(t)
 	peers.Serve(t, l, func(c net.Conn) {
 		to, err := hosts.Hosts[0].Dial("", address, harness.Timeout)
 		if err != nil {

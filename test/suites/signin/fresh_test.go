@@ -49,8 +49,7 @@ func TestCredentialChange(t *testing.T) {
 	if r := thief.Login(t); r.Code != 0 || browser.Passwords != 1 {
 		t.Fatalf("no silent sign-in through single sign-on, %d passwords: %+v", browser.Passwords, r)
 	}
-	stream, err := thief.DialService(t, "echo", "before")
-	kit.Check(t, err)
+	stream := kit.Must(thief.DialService(t, "echo", "before"))(t)
 	authenticated := time.Now().Unix()
 	harness.Eventually(t, "the next second", func() error {
 		if time.Now().Unix() > authenticated {

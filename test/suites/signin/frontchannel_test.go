@@ -45,8 +45,7 @@ func TestFrontChannelLogout(t *testing.T) {
 // sidOf returns the sid in a user's ID token.
 func (s *site) sidOf(t *testing.T, subject string) string {
 	t.Helper()
-	tokens, err := s.Provider.Tokens()
-	kit.Check(t, err)
+	tokens := kit.Must(s.Provider.Tokens())(t)
 	for _, token := range tokens {
 		var claims struct{ Sub, Sid string }
 		parts := strings.Split(token, ".")

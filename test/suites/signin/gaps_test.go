@@ -153,12 +153,9 @@ func TestUnverifiedAddress(t *testing.T) {
 // A real provider accepts the client's assertions: for the code, for a refresh and for a revocation.
 func TestPrivateKeyJWT(t *testing.T) {
 	t.Parallel()
-	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
-	kit.Check(t, err)
-	der, err := x509.MarshalPKCS8PrivateKey(key)
-	kit.Check(t, err)
-	point, err := key.PublicKey.Bytes()
-	kit.Check(t, err)
+	key := kit.Must(ecdsa.GenerateKey(elliptic.P256(), rand.Reader))(t)
+	der := kit.Must(x509.MarshalPKCS8PrivateKey(key))(t)
+	point := kit.Must(key.PublicKey.Bytes())(t)
 	text := base64.RawURLEncoding.EncodeToString
 	d, alice := deployWith(t, func(o *oidc.Options) {
 		o.Clients[0]["token_endpoint_auth_method"] = "private_key_jwt"

@@ -46,8 +46,7 @@ func TestProviderIsReloaded(t *testing.T) {
 	harness.Signal(t, agent.EnforcerPID(), syscall.SIGHUP)
 	agent.WaitLog(t, "configuration reloaded")
 	u.MustLogin(t)
-	open, err := u.DialService(t, "echo", "before")
-	kit.Check(t, err)
+	open := kit.Must(u.DialService(t, "echo", "before"))(t)
 	write("other")
 	harness.Signal(t, agent.EnforcerPID(), syscall.SIGHUP)
 	harness.Eventually(t, "the reload", func() error {

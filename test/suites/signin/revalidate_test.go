@@ -43,8 +43,7 @@ func TestRevokedGrant(t *testing.T) {
 // waitRefreshes waits until the provider has answered n more refreshes.
 func waitRefreshes(t *testing.T, p *oidc.Provider, n int) {
 	t.Helper()
-	before, err := p.Tokens()
-	kit.Check(t, err)
+	before := kit.Must(p.Tokens())(t)
 	harness.Eventually(t, fmt.Sprint(n, " refreshes"), func() error {
 		now, err := p.Tokens()
 		if err == nil && len(now) < len(before)+3*n { // each refresh issues an access, a refresh and an ID token

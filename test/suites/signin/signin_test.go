@@ -63,8 +63,7 @@ func TestSignIn(t *testing.T) {
 func workUntilKilled(t *testing.T, u *sso.User) {
 	t.Helper()
 	cmd := u.Command(t, "connect", "echo", "-o", "json")
-	stdout, err := cmd.StdoutPipe()
-	kit.Check(t, err)
+	stdout := kit.Must(cmd.StdoutPipe())(t)
 	var errOut bytes.Buffer
 	cmd.Stderr = &errOut
 	kit.Check(t, cmd.Start())

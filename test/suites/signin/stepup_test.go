@@ -36,8 +36,7 @@ func TestStepUp(t *testing.T) {
 		t.Error("the service accepts a connection without a recent authentication")
 	}
 	agent.WaitLog(t, "step-up-required")
-	open, err := u.DialService(t, "echo", "before")
-	kit.Check(t, err)
+	open := kit.Must(u.DialService(t, "echo", "before"))(t)
 	if r := u.Login(t, "--service", "vault"); r.Code != 0 || !strings.Contains(r.Stderr, "vault asks for another sign-in") {
 		t.Fatalf("login for the service: %+v", r)
 	}

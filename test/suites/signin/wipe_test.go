@@ -84,8 +84,7 @@ func TestTokensAreWiped(t *testing.T) {
 // mustBeRevoked checks that all tokens of the provider are invalid.
 func (s *site) mustBeRevoked(t *testing.T) {
 	t.Helper()
-	tokens, err := s.Provider.Tokens()
-	kit.Check(t, err)
+	tokens := kit.Must(s.Provider.Tokens())(t)
 	for i, token := range tokens {
 		if active, err := s.Provider.Active(t.Context(), "curfew", "s3cret", token); active || err != nil {
 			t.Errorf("token %d of %d is active: %v, %v", i, len(tokens), active, err)
@@ -96,11 +95,9 @@ func (s *site) mustBeRevoked(t *testing.T) {
 // inMemory returns the number of copies of some texts in the writable memory of a process.
 func inMemory(t *testing.T, pid int, texts []string) (n int) {
 	t.Helper()
-	maps, err := os.Open(fmt.Sprintf("/proc/%d/maps", pid))
-	kit.Check(t, err)
+	maps := kit.Must(os.Open(fmt.Sprintf("/proc/%d/maps", pid)))(t)
 	defer maps.Close()
-	memory, err := os.Open(fmt.Sprintf("/proc/%d/mem", pid))
-	kit.Check(t, err)
+	memory := kit.Must(os.Open(fmt.Sprintf("/proc/%d/mem", pid)))(t)
 	defer memory.Close()
 	zeros := make([]byte, os.Getpagesize())
 	for lines := bufio.NewScanner(maps); lines.Scan(); {

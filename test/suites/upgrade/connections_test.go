@@ -101,8 +101,7 @@ func TestClientCancelsAStatementInAnOldProcess(t *testing.T) {
 	busy := r.open(t, "transaction", n, alice).(*transaction)
 	twice(t, n)
 	slept := busy.sleep(t, r.open(t, "transaction", n, alice).(*transaction))
-	c, err := r.dial(n, dbPort)
-	kit.Check(t, err)
+	c := kit.Must(r.dial(n, dbPort))(t)
 	defer c.Close()
 	request, err := (&pgproto3.CancelRequest{ProcessID: busy.PID(), SecretKey: busy.SecretKey()}).Encode(nil)
 	kit.Check(t, err)
@@ -140,8 +139,7 @@ func TestPolicyReachesOldProcesses(t *testing.T) {
 
 func (r *rig) openPath(t *testing.T, n *harness.Node, u *user, path string) client {
 	t.Helper()
-	c, err := r.websocket(n, u, path)
-	kit.Check(t, err)
+	c := kit.Must(r.websocket(n, u, path))(t)
 	t.Cleanup(func() { c.Close() })
 	return c
 }
@@ -156,8 +154,7 @@ func TestLimitsCountOldConnections(t *testing.T) {
 	alice := mustUser(t, n, "alice")
 	began, conn := time.Now(), r.open(t, "TLS 1.3", n, alice)
 	twice(t, n)
-	second, err := r.stream(n, alice, tls.VersionTLS13)
-	kit.Check(t, err)
+	second := kit.Must(r.stream(n, alice, tls.VersionTLS13))(t)
 	defer second.Close()
 	if !probe.IsEnd(t, second.check()) && time.Since(began) < 20*time.Second {
 		t.Error("max_connections does not count the old connection")
@@ -174,8 +171,7 @@ func TestActivityInAnOldProcessCounts(t *testing.T) {
 	const idle = 6 * time.Second
 	r := start(t, options{})
 	n := r.nodes[0]
-	alice, err := newUser(t.Context(), n, "alice", time.Hour, idle)
-	kit.Check(t, err)
+	alice := kit.Must(newUser(t.Context(), n, "alice", time.Hour, idle))(t)
 	l := newLoad(t, r)
 	conn := r.open(t, "TLS 1.3", n, alice)
 	l.repeat("an active connection", 100*time.Millisecond, func(int) error { return conn.check() })
@@ -230,8 +226,7 @@ func TestLocalKillEndsOldConnections(t *testing.T) {
 	mustEnd(t, hers)
 	waitConnections(t, n, 1, 1)
 	mustUpgrade(t, n)
-	c, err := r.stream(n, alice, tls.VersionTLS13)
-	kit.Check(t, err)
+	c := kit.Must(r.stream(n, alice, tls.VersionTLS13))(t)
 	kit.Check(t, errors.Join(isOver(c), c.Close(), his.check()))
 }
 
@@ -265,8 +260,7 @@ func TestUnfinishedConnectionsGoOn(t *testing.T) {
 	get(t, web, webURL+"/")
 	get(t, gateway, "https://"+n.Gateway+api.PathSession)
 	r.open(t, "TLS 1.3", n, mustUser(t, n, "keeper"))
-	early, err := r.dial(n, streamPort)
-	kit.Check(t, err)
+	early := kit.Must(r.dial(n, streamPort))(t)
 	defer early.Close()
 	twice(t, n)
 
@@ -290,10 +284,8 @@ func get(t *testing.T, c *http.Client, url string) (status int, body string, clo
 	t.Helper()
 	req, err := http.NewRequestWithContext(context.WithoutCancel(t.Context()), http.MethodGet, url, nil)
 	kit.Check(t, err)
-	resp, err := c.Do(req)
-	kit.Check(t, err)
+	resp := kit.Must(c.Do(req))(t)
 	defer resp.Body.Close()
-	text, err := io.ReadAll(resp.Body)
-	kit.Check(t, err)
+	text := kit.Must(io.ReadAll(resp.Body))(t)
 	return resp.StatusCode, string(text), resp.Close
 }

@@ -82,8 +82,7 @@ func TestBadProgramsChangeNothing(t *testing.T) {
 	n := r.nodes[0]
 	alice := mustUser(t, n, "alice")
 	conn, proxy := r.open(t, "TLS 1.3", n, alice), n.ProxyPID(t)
-	good, err := os.ReadFile(harness.Binary(t))
-	kit.Check(t, err)
+	good := kit.Must(os.ReadFile(harness.Binary(t)))(t)
 	for _, c := range []struct {
 		program          []byte
 		outcome, message string
@@ -118,8 +117,7 @@ func TestBadSettingsChangeNothing(t *testing.T) {
 	n := r.nodes[0]
 	alice := mustUser(t, n, "alice")
 	conn := r.open(t, "TLS 1.3", n, alice)
-	taken, err := n.Host.Listen(n.Addr + ":0")
-	kit.Check(t, err)
+	taken := kit.Must(n.Host.Listen(n.Addr + ":0"))(t)
 	defer taken.Close()
 	for extra, message := range map[string]string{
 		"no_such_key: 1": "no_such_key",

@@ -204,8 +204,7 @@ func upgradeUnderLoad(t *testing.T, nodes, times int) {
 	l := newLoad(t, r)
 	var users []*user
 	for i := range 20 { // the kernel has their deadlines, so activity must reach it from the old processes
-		u, err := newUser(t.Context(), l.node(i), fmt.Sprint("user-", i), time.Hour, 15*time.Second)
-		kit.Check(t, err)
+		u := kit.Must(newUser(t.Context(), l.node(i), fmt.Sprint("user-", i), time.Hour, 15*time.Second))(t)
 		users = append(users, u)
 	}
 	for kind, count := range map[string]int{"TLS 1.3": 500, "TLS 1.2": 380, "websocket": 100, "transaction": 20} {

@@ -32,8 +32,7 @@ func TestLostTunnelEndsInAnOldProcessOfAnotherNode(t *testing.T) {
 	dial := func(to *harness.Node) (net.Conn, error) { return r.net.Switch.Dial("", to.Gateway, harness.Timeout) }
 
 	open := func() *tls.Conn {
-		raw, err := dial(serving)
-		kit.Check(t, err)
+		raw := kit.Must(dial(serving))(t)
 		t.Cleanup(func() { raw.Close() })
 
 		config := alice.tls("stream", tls.VersionTLS13)
@@ -44,8 +43,7 @@ func TestLostTunnelEndsInAnOldProcessOfAnotherNode(t *testing.T) {
 	}
 	report := func(by *user, conn *tls.Conn) (status int) {
 		id := session.TunnelIDOf(conn.ConnectionState())
-		body, err := json.Marshal(api.LostTunnels{Tunnels: []session.TunnelID{id}, AllNodes: true})
-		kit.Check(t, err)
+		body := kit.Must(json.Marshal(api.LostTunnels{Tunnels: []session.TunnelID{id}, AllNodes: true}))(t)
 
 		client := http.Client{Transport: &http.Transport{DisableKeepAlives: true,
 			TLSClientConfig: by.tls("", tls.VersionTLS13),

@@ -94,8 +94,7 @@ func (r *rig) services(more, allowWeb string) string {
 func (r *rig) startUpstreams(t testing.TB, database bool) {
 	t.Helper()
 	listen := func() net.Listener {
-		l, err := r.net.Switch.Listen(r.net.SwitchAddr() + ":0")
-		kit.Check(t, err)
+		l := kit.Must(r.net.Switch.Listen(r.net.SwitchAddr() + ":0"))(t)
 		return l
 	}
 	echo, web := listen(), listen()
@@ -150,8 +149,7 @@ func mustUpgrade(t testing.TB, n *harness.Node) rundir.UpgradeResult {
 
 func status(t testing.TB, n *harness.Node) api.Status {
 	t.Helper()
-	s, err := n.Control.Status(t.Context())
-	kit.Check(t, err)
+	s := kit.Must(n.Control.Status(t.Context()))(t)
 	return s
 }
 
@@ -174,8 +172,7 @@ func newUser(ctx context.Context, n *harness.Node, name string, lifetime, idle t
 
 func mustUser(t testing.TB, n *harness.Node, name string) *user {
 	t.Helper()
-	u, err := newUser(t.Context(), n, name, time.Hour, 0)
-	kit.Check(t, err)
+	u := kit.Must(newUser(t.Context(), n, name, time.Hour, 0))(t)
 	return u
 }
 

@@ -130,8 +130,7 @@ func TestUpgradeInAPartition(t *testing.T) {
 	mustUpgrade(t, n)
 	kit.Check(t, available.check())
 	r.open(t, "websocket", n, alice)
-	refused, err := r.stream(n, alice, tls.VersionTLS13)
-	kit.Check(t, err)
+	refused := kit.Must(r.stream(n, alice, tls.VersionTLS13))(t)
 	kit.Check(t, errors.Join(isOver(refused), refused.Close()))
 
 	if _, run := r.nodes[0].KillJSON(t, "--subject", "alice"); run.Code != 3 {

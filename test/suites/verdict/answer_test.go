@@ -69,8 +69,7 @@ func TestASessionThatWasCreatedForThePersonGoesOn(t *testing.T) {
 	s := startSite(t, harness.ClusterConfig{Nodes: 2})
 	s.signIn(t, "alice")
 
-	own, err := s.front.Control.Sessions(t.Context(), "alice", false)
-	kit.Check(t, err)
+	own := kit.Must(s.front.Control.Sessions(t.Context(), "alice", false))(t)
 	created, _ := s.front.CreateSession(t, "alice", time.Hour)
 
 	const failed = `error: Access may not be over: a session created by or for the user is still live; .*`
@@ -96,8 +95,7 @@ func TestTheAdvisedRepeat(t *testing.T) {
 		t.Fatalf("%+v", first)
 	}
 
-	_, err := s.database.ExecContext(t.Context(), "KILL QUERY "+serverID[1])
-	kit.Check(t, err)
+	kit.Must(s.database.ExecContext(t.Context(), "KILL QUERY "+serverID[1]))(t)
 
 	var repeat harness.Result
 	harness.Eventually(t, "the end of the statement", func() error {

@@ -115,16 +115,14 @@ func (m member) setUpAgain(t *testing.T, s *site) (newIDIsLower bool) {
 }
 
 func emptyDir(t *testing.T, dir string) {
-	files, err := os.ReadDir(dir)
-	kit.Check(t, err)
+	files := kit.Must(os.ReadDir(dir))(t)
 	for _, f := range files {
 		kit.Check(t, os.RemoveAll(filepath.Join(dir, f.Name())))
 	}
 }
 
 func idOf(t *testing.T, n *harness.Node) string {
-	info, err := n.Control.Nodes(t.Context())
-	kit.Check(t, err)
+	info := kit.Must(n.Control.Nodes(t.Context()))(t)
 	return info.Nodes[slices.IndexFunc(info.Nodes, func(n api.NodeInfo) bool { return n.Self })].ID
 }
 

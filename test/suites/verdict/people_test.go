@@ -78,8 +78,7 @@ func TestNothingSignalsSuccessWhereAccessMayGoOn(t *testing.T) {
 	want("--subject zzzzzzzz", 1)
 	want("--subject alice", 0)
 
-	own, err := s.front.Control.Sessions(t.Context(), "bob", false)
-	kit.Check(t, err)
+	own := kit.Must(s.front.Control.Sessions(t.Context(), "bob", false))(t)
 	s.front.CreateSession(t, "bob", time.Hour)
 	want("--lock "+own[0].ID.String(), 3, api.GoesOnInCreatedSession)
 

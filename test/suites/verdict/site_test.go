@@ -60,8 +60,7 @@ func startSite(t *testing.T, c harness.ClusterConfig) *site {
 	s.front = s.Nodes[0]
 	s.back = s.Nodes[1]
 
-	l, err := s.front.Host.Listen(keysAddress)
-	kit.Check(t, err)
+	l := kit.Must(s.front.Host.Listen(keysAddress))(t)
 	keys := &httptest.Server{Listener: l, Config: &http.Server{Handler: jwt.Serve(s.key.Key)}}
 	keys.Start()
 	t.Cleanup(keys.Close)
@@ -77,8 +76,7 @@ func (s *site) startDatabase(t *testing.T) {
 	address := peers.MariaDB(t)
 	s.database = openDatabase(t, address, func(*mysql.Config) {})
 
-	l, err := s.back.Host.Listen(serverAddress)
-	kit.Check(t, err)
+	l := kit.Must(s.back.Host.Listen(serverAddress))(t)
 	peers.Serve(t, l, func(agent net.Conn) {
 		server, err := net.Dial("tcp", address)
 		if err != nil {
@@ -99,8 +97,7 @@ func openDatabase(t *testing.T, address string, change func(*mysql.Config)) *sql
 	c.Logger = &mysql.NopLogger{}
 	change(c)
 
-	connector, err := mysql.NewConnector(c)
-	kit.Check(t, err)
+	connector := kit.Must(mysql.NewConnector(c))(t)
 	db := sql.OpenDB(connector)
 	t.Cleanup(func() { db.Close() })
 	return db
@@ -125,8 +122,7 @@ func (s *site) signIn(t *testing.T, name string) *user {
 // connect opens a connection to the service echo.
 func (u *user) connect(t *testing.T, n *harness.Node) (c net.Conn) {
 	harness.Eventually(t, "a connection of "+u.name, func() error {
-		raw, err := n.Host.Dial("", n.ServiceAddr(), harness.Timeout)
-		kit.Check(t, err)
+		raw := kit.Must(n.Host.Dial("", n.ServiceAddr(), harness.Timeout))(t)
 		t.Cleanup(func() { raw.Close() })
 
 		c = tls.Client(raw, u.tls)

@@ -78,8 +78,7 @@ func TestWebApplication(t *testing.T) {
 
 // testKillOfSingleConnections ends each connection of the browser, which then comes back without a sign-in.
 func testKillOfSingleConnections(t *testing.T, b *sso.Tab, agent *harness.Agent) {
-	list, err := agent.Control.Connections(t.Context(), control.ConnectionFilter{})
-	kit.Check(t, err)
+	list := kit.Must(agent.Control.Connections(t.Context(), control.ConnectionFilter{}))(t)
 	for _, c := range list {
 		// The browser can close an idle connection first.
 		if r := agent.Curfew(t, "kill", "--connection", fmt.Sprint(c.ID), "--reason", "runaway"); r.Code > 1 {
@@ -95,8 +94,7 @@ func testKillOfSingleConnections(t *testing.T, b *sso.Tab, agent *harness.Agent)
 // closedAt returns when the page's onclose handler ran, to a millisecond.
 func closedAt(t *testing.T, b *sso.Tab) session.Instant {
 	t.Helper()
-	ms, err := sso.Run(b, chromedp.Evaluate[int64]("closedAt"))
-	kit.Check(t, err)
+	ms := kit.Must(sso.Run(b, chromedp.Evaluate[int64]("closedAt")))(t)
 	return hostclock.Clock{}.Boot().Add(-time.Since(time.UnixMilli(ms)))
 }
 
@@ -123,8 +121,7 @@ func checkToken(t *testing.T, n *sso.Notes, b *sso.Tab, port string) {
 // sessionOf returns alice's session in the browser. The other one is that of the command line.
 func sessionOf(t *testing.T, b *sso.Tab, agent *harness.Agent) api.SessionInfo {
 	t.Helper()
-	list, err := agent.Control.Sessions(t.Context(), "alice", false)
-	kit.Check(t, err)
+	list := kit.Must(agent.Control.Sessions(t.Context(), "alice", false))(t)
 	for _, s := range list {
 		if s.Connections > 0 {
 			return s

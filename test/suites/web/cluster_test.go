@@ -24,8 +24,7 @@ import (
 // serveSessionID starts an application on a host. It answers with the ID of the session.
 func serveSessionID(t *testing.T, n *harness.Node, addr string) {
 	t.Helper()
-	l, err := n.Host.Listen(addr)
-	kit.Check(t, err)
+	l := kit.Must(n.Host.Listen(addr))(t)
 	server := &http.Server{Handler: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		io.WriteString(w, r.Header.Get("X-Curfew-Session"))
 	})}

@@ -83,8 +83,7 @@ func call[P, R any](t *testing.T, b *sso.Tab, command cdp.Command[P, R], paramet
 // lastActivity returns the time of the latest activity on any connection.
 func lastActivity(t *testing.T, d *sso.Deployment) (last time.Time) {
 	t.Helper()
-	list, err := d.Agent.Control.Connections(t.Context(), control.ConnectionFilter{})
-	kit.Check(t, err)
+	list := kit.Must(d.Agent.Control.Connections(t.Context(), control.ConnectionFilter{}))(t)
 
 	for _, c := range list {
 		if at := c.KnownActivity().Last; at.After(last) {

@@ -118,8 +118,7 @@ func TestSummaryHasAHangBesideAFailure(t *testing.T) {
 func summaryOf(t *testing.T, events []byte) string {
 	t.Helper()
 
-	failed, err := readFailures(bytes.NewReader(events))
-	kit.Check(t, err)
+	failed := kit.Must(readFailures(bytes.NewReader(events)))(t)
 
 	var summary strings.Builder
 	summarize(&summary, "go test", failed)

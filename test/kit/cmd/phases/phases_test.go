@@ -24,8 +24,7 @@ func read(t *testing.T, pattern string) (text string) {
 	}
 
 	for _, file := range files {
-		content, err := os.ReadFile(file)
-		kit.Check(t, err)
+		content := kit.Must(os.ReadFile(file))(t)
 		text += string(content)
 	}
 	return text
