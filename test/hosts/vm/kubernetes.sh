@@ -8,7 +8,7 @@ set -euo pipefail
 cd "$(dirname "$0")/../../.."
 repository=$PWD guide=$PWD/docs/guides/kubernetes.md tools=/opt/curfew-test-kubernetes/bin
 kubectl_guide=$PWD/docs/guides/kubectl.md
-release=8a8cc5f2 # the first one with a chart
+release=324844d4 # the one that this tree must upgrade
 
 # build_images writes the image of the release as version 1.0, that of this tree as 1.1, and the image that holds the
 # namespaces of a pod.

@@ -185,25 +185,3 @@ func confirmStopped(n *node, p problem, command string) {
 func promoteOldestMember(n *node, p problem, command string) {
 	runThere(n, p, strings.Replace(command, "NODE", n.site.nodes[1].mustStatus().Node, 1))
 }
-
-var announcedLogin = regexp.MustCompile("`(curfew login [^`]+)`")
-
-// announce passes the command in a warning on to users with an older client. Current clients must need no step.
-func (s *site) announce(printed string) {
-	var command string
-	switch match := announcedLogin.FindStringSubmatch(printed); {
-	case match != nil:
-		command = match[1]
-	case strings.Contains(printed, "new certificate"): // a young site finds this step only in docs/reference/releases.md
-		command = s.login + " --forget"
-	default:
-		return
-	}
-
-	s.logf("%s", printed)
-	for _, u := range s.users {
-		if u.hasOldClient {
-			u.told = cmp.Or(u.told, command)
-		}
-	}
-}

@@ -17,7 +17,7 @@ func (s *site) foundCluster() {
 	}
 
 	gw.edit(func(c object) { c["cluster"] = object{"listen": "0.0.0.0:7946", "advertise": gw.address + ":7946"} })
-	s.announce(gw.must("curfew reload --dry-run").text())
+	gw.must("curfew reload --dry-run")
 	gw.restart()
 	gw.found()
 	s.mayHaveCut = true
@@ -80,7 +80,7 @@ func (n *node) becomeGateway() {
 		n.configureBalancer()
 	}
 
-	s.announce(n.must("curfew reload --dry-run").text())
+	n.must("curfew reload --dry-run")
 	n.must("curfew upgrade")
 	s.updateBalancer()
 }

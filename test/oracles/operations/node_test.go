@@ -110,7 +110,7 @@ func (n *node) keepUntracked() {
 // apply puts the configuration file into use, as the guide for production says: a dry run, a reload, and an upgrade
 // if the reload asks for one. The operator passes the warnings of the dry run on to the users.
 func (n *node) apply() {
-	n.site.announce(n.must("curfew reload --dry-run").text())
+	n.must("curfew reload --dry-run")
 	if strings.Contains(n.must("curfew reload").text(), "curfew upgrade") {
 		n.must("curfew upgrade")
 	}

@@ -33,7 +33,6 @@ type user struct {
 	name, subject string
 	laptop        *machine
 	home          string
-	hasOldClient  bool
 	isOff         bool
 
 	ports map[string]string // by service: the first address that curfew up has printed
@@ -59,7 +58,6 @@ func (s *site) addUsers() {
 		alice.laptop.write(trustFile, "", 0o644)
 	}
 	bob := s.newUser("bob", s.newMachine("laptop-b", release(s.t, lastRelease)))
-	bob.hasOldClient = true
 	s.traveller = s.newUser("carol", s.newMachine("laptop-c", harness.Program(s.t)))
 
 	s.guests = s.newMachine("guests", harness.Program(s.t))
@@ -108,7 +106,7 @@ func (u *user) shutDown() {
 func (u *user) services() []string {
 	s := u.site
 	names := slices.Sorted(maps.Keys(s.services))
-	if s.sharedURL && (u.hasOldClient || u == s.visitor) {
+	if s.sharedURL && u == s.visitor {
 		return slices.DeleteFunc(names, func(name string) bool { return name == "ssh" })
 	}
 	return names
@@ -210,7 +208,7 @@ func (u *user) insist(promise string, step func() error) {
 		if errors.Is(err, errOtherServer) {
 			u.site.require("a name keeps its server", err)
 		}
-		if err != nil && !u.hasOldClient && u.told == "" && strings.Contains(err.Error(), "othing was sent") {
+		if err != nil && u.told == "" && strings.Contains(err.Error(), "othing was sent") {
 			u.site.require("a current client accepts each node's certificate at once", err)
 		}
 		if err != nil && u.told != "" {

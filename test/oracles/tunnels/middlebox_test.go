@@ -3,12 +3,13 @@
 package tunnels
 
 import (
+	"bufio"
+	"crypto/tls"
 	"fmt"
 	"io"
 	"net"
 	"net/http"
 	"net/http/httptest"
-	"path/filepath"
 	"regexp"
 	"strings"
 	"testing"
@@ -22,7 +23,6 @@ import (
 	"github.com/curfew-proxy/curfew/test/kit/netfault"
 	"github.com/curfew-proxy/curfew/test/kit/peers"
 	"github.com/curfew-proxy/curfew/test/kit/probe"
-	"github.com/curfew-proxy/curfew/test/kit/released"
 )
 
 // middleboxIdle is the idle timeout of the middleboxes. It leaves a busy machine time for a keep-alive.
@@ -65,20 +65,29 @@ func startDetour(t *testing.T, target string) string {
 
 var portOfConnect = regexp.MustCompile(`127\.[\d.]+:\d+`)
 
-// connectWith starts the command connect of a program, and returns it with a connection to its port.
-func (l *laptop) connectWith(program, env, service string) (*peers.Process, *net.TCPConn) {
-	cmd := l.command(program, "connect", service)
+// connectWith starts the command connect with a variable, and returns it with a connection to its port.
+func (l *laptop) connectWith(env, service string) (*peers.Process, *net.TCPConn) {
+	cmd := l.command(l.site.Program, "connect", service)
 	cmd.Env = append(cmd.Env, env)
 	p := l.start(cmd)
 	kit.Eventually(l.t, "a local port", func() bool { return portOfConnect.MatchString(p.Output()) })
 	return p, l.open(portOfConnect.FindString(p.Output()))
 }
 
-// The released client is the control: it gets no keep-alives, so the middlebox cuts its tunnel.
+// connectPlainly connects to the echo service through the proxy in env, like a program that uses the session's files.
+func (l *laptop) connectPlainly(env string) net.Conn {
+	tcp := harness.Dial(l.t, strings.TrimPrefix(env, "HTTPS_PROXY=http://"))
+	fmt.Fprintf(tcp, "CONNECT %s HTTP/1.1\r\n\r\n", l.site.Gateway)
+	if res := kit.Must(http.ReadResponse(bufio.NewReader(tcp), nil))(l.t); res.StatusCode != http.StatusOK {
+		l.t.Fatalf("the proxy responds with %s", res.Status)
+	}
+	return tls.Client(tcp, l.Credentials(l.t).TLS(l.t, "echo"))
+}
+
+// A plain connection is the control: it gets no keep-alives, so the middlebox cuts it.
 func TestQuietTunnelsOutliveAMiddleboxsIdleTimeout(t *testing.T) {
 	kit.Long(t)
 	t.Parallel()
-	old := filepath.Join(released.Source(t, "8a8cc5f2a5486a427028428f3b227e190f9886fb"), "curfew")
 	answer := make(chan struct{})
 	app := httptest.NewServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
 		select {
@@ -97,18 +106,17 @@ func TestQuietTunnelsOutliveAMiddleboxsIdleTimeout(t *testing.T) {
 	var controls []net.Conn
 	for name, start := range middleboxes {
 		env := start(t, site, middleboxIdle)
-		_, tunnels[name] = l.connectWith(site.Program, env, "echo")
+		_, tunnels[name] = l.connectWith(env, "echo")
 		probe.MustWork(t, tunnels[name])
 
-		_, requests[name] = l.connectWith(site.Program, env, "app")
+		_, requests[name] = l.connectWith(env, "app")
 		fmt.Fprint(requests[name], "GET / HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n")
 
-		_, control := l.connectWith(old, env, "echo")
+		control := l.connectPlainly(env)
 		probe.MustWork(t, control)
 		controls = append(controls, control)
 	}
-	_, unhindered := l.connectWith(old, "HTTPS_PROXY=", "echo")
-	probe.MustWork(t, unhindered)
+	unhindered := site.Connect(t, l.Credentials(t), "echo")
 
 	for _, control := range controls {
 		probe.MustEnd(t, control)
@@ -125,7 +133,7 @@ func TestQuietTunnelsOutliveAMiddleboxsIdleTimeout(t *testing.T) {
 		}
 	}
 	if err := probe.Echo(unhindered); err != nil {
-		t.Errorf("a released client without a middlebox: %v", err)
+		t.Errorf("a plain connection without a middlebox: %v", err)
 	}
 }
 
@@ -135,7 +143,7 @@ func TestKeepAlivesDoNotKeepASession(t *testing.T) {
 		"keep_alive: 1s\nsessions: {idle_timeout: 1h}")
 	env := middleboxes["Squid"](t, site, middleboxIdle)
 	l := newLaptop(t, site, nil)
-	p, conn := l.connectWith(site.Program, env, "echo")
+	p, conn := l.connectWith(env, "echo")
 	probe.MustWork(t, conn)
 
 	site.Reconfigure(t, "idle_timeout: 1h", fmt.Sprint("idle_timeout: ", 2*middleboxIdle))
@@ -150,7 +158,7 @@ func TestAQuietTunnelEndsAfterAPowerCutThatAMiddleboxHides(t *testing.T) {
 	site := newSite(t, service("echo", peers.StartEcho(t)), "keep_alive: 1s")
 	line := netfault.NewLine(t, 0)
 	env := middleboxes["Squid"](t, site, time.Hour)
-	p, conn := newLaptop(t, site, line).connectWith(site.Program, env, "echo")
+	p, conn := newLaptop(t, site, line).connectWith(env, "echo")
 	probe.MustWork(t, conn)
 
 	resume := line.PowerCut(t, func() {
@@ -166,7 +174,7 @@ func TestNoKeepAliveIsSentIntoAPause(t *testing.T) {
 	t.Parallel()
 	site := newSite(t, service("echo", peers.StartEcho(t)), "keep_alive: 4s")
 	line := netfault.NewLine(t, 0)
-	_, conn := newLaptop(t, site, line).connectWith(site.Program, "HTTPS_PROXY=", "echo")
+	_, conn := newLaptop(t, site, line).connectWith("HTTPS_PROXY=", "echo")
 	probe.MustWork(t, conn)
 
 	unacknowledged := func(s *netlink.TCPInfo) bool { return s.Unacked > 0 }
@@ -189,7 +197,7 @@ func TestATunnelOutlivesALostKeepAlive(t *testing.T) {
 	t.Parallel()
 	site := newSite(t, service("echo", peers.StartEcho(t)), "keep_alive: 1s")
 	line := netfault.NewLine(t, 0)
-	_, conn := newLaptop(t, site, line).connectWith(site.Program, "HTTPS_PROXY=", "echo")
+	_, conn := newLaptop(t, site, line).connectWith("HTTPS_PROXY=", "echo")
 	probe.MustWork(t, conn)
 
 	resume := line.Pause()

@@ -5,7 +5,6 @@ package tunnels
 import (
 	"fmt"
 	"net"
-	"path/filepath"
 	"strings"
 	"testing"
 	"time"
@@ -14,7 +13,6 @@ import (
 	"github.com/curfew-proxy/curfew/test/kit/harness"
 	"github.com/curfew-proxy/curfew/test/kit/peers"
 	"github.com/curfew-proxy/curfew/test/kit/probe"
-	"github.com/curfew-proxy/curfew/test/kit/released"
 )
 
 // program is a command line for desk.begin.
@@ -109,7 +107,6 @@ func TestIdleCountsPersonWithOtherSettings(t *testing.T) {
 	t.Parallel()
 	o := newOffice(t)
 	site := o.site(t, personTimeout, "forbid_keep_active: true")
-	lastRelease := filepath.Join(released.Source(t, "a223c20aeca51b09ff3d6c5d2e459c7d18b3b69a"), "curfew")
 
 	var all together
 	defer all.Wait()
@@ -140,9 +137,6 @@ func TestIdleCountsPersonWithOtherSettings(t *testing.T) {
 		"without a display": {withEnv("DISPLAY="), "traffic of your programs counts, because"},
 		"under Wayland":     {withEnv("WAYLAND_DISPLAY=wayland-0"), "Wayland"},
 		"in a remote shell": {withEnv("SSH_CONNECTION=192.0.2.1 1 192.0.2.2 22"), "remote shell"},
-		"with the last release": {func(l *laptop) {
-			l.Program = lastRelease
-		}, "your session ends"},
 	} {
 		all.run(t, name, func(t *testing.T, signedIn func()) {
 			d := o.newDesk(t, site, peers.StartX11(t), c.prepare)

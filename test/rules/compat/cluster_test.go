@@ -89,14 +89,22 @@ func mustTakeMaintenance(t *testing.T, c *harness.Cluster) {
 func TestUpgradeOfTheFirstCluster(t *testing.T) {
 	kit.Long(t)
 	t.Parallel()
-	old := first.program(t)
-	c := harness.StartCluster(t, harness.ClusterConfig{Nodes: 3, Programs: []string{old, old, old}})
-	_, killed := c.Nodes[2].CreateSession(t, "batch/7", time.Hour)
-	c.Nodes[0].MustCurfew(t, "kill", "--subject", "batch/7", "--wait", harness.Timeout.String())
-	_, live := c.Nodes[1].CreateSession(t, subject, time.Hour)
-	shared := gatewayKey(c.Nodes[0].Echo(t, live))
-	for _, i := range []int{2, 1, 0} {
-		c.Nodes[i].Stop(t)
+	sample := first.sample(t)
+	states := []string{filepath.Join(sample, "authority"), filepath.Join(sample, "member"),
+		copyDir(t, filepath.Join(sample, "member"))}
+	shared := kit.Must(tls.LoadX509KeyPair(states[0]+"/agent-cert.pem", states[0]+"/agent-key.pem"))(t).
+		Leaf.RawSubjectPublicKeyInfo
+	revive(t, states...)
+
+	c := harness.StartCluster(t, harness.ClusterConfig{Nodes: len(states)})
+	_, killed := c.Nodes[0].CreateSession(t, "for-its-key", time.Hour)
+	_, live := c.Nodes[0].CreateSession(t, "for-its-key", time.Hour)
+	for i, n := range c.Nodes {
+		giveKey(t, states[i], "batch/7", killed)
+		giveKey(t, states[i], "at-the-member", live)
+		replaceState(t, n.Agent, states[i])
+		kit.Check(t, os.RemoveAll(n.RunDir()))
+		kit.Check(t, os.RemoveAll(filepath.Join(n.Dir, "audit")))
 	}
 	for _, n := range c.Nodes { // no node begins a cluster of its own
 		n.Program, n.Args = harness.Binary(t), nil
@@ -127,7 +135,7 @@ func TestUpgradeOfTheFirstCluster(t *testing.T) {
 		}
 	}
 	refusedEverywhere(t, c, killed)
-	killEverywhere(t, c, c.Nodes[2], subject, live)
+	killEverywhere(t, c, c.Nodes[2], "at-the-member", live)
 }
 
 func gatewayKey(conn net.Conn) []byte {

@@ -3,7 +3,6 @@
 package compat
 
 import (
-	"crypto/tls"
 	"encoding/json"
 	"fmt"
 	"io"
@@ -34,7 +33,7 @@ func startWithStatement(t *testing.T, c harness.Config) *site {
 	c.Services += fmt.Sprintf("  - {name: busy, protocol: redis, upstream: %q, allow: 'true'}\n", server.Addr())
 	s := startSite(t, c)
 	_, files := s.CreateSession(t, "batch", time.Hour)
-	conn := kit.Must(tls.Dial("tcp", s.Gateway, files.TLS(t, "busy")))(t)
+	conn := s.Dial(t, files, "busy")
 	defer conn.Close()
 
 	kit.Must(io.WriteString(conn, "*3\r\n$4\r\nEVAL\r\n$4\r\nslow\r\n$1\r\n0\r\n"))(t)
@@ -111,7 +110,7 @@ func TestUpgradeInPlaceWithAStatementADeadlineAndADrill(t *testing.T) {
 		first := time.Now().Add(85 * time.Second).Format(time.RFC3339)
 		s.Reconfigure(t, never, first)
 		_, files := s.CreateSession(t, subject, time.Hour)
-		office := kit.Must(handshake(t, kit.Must(net.Dial("tcp", s.Gateway))(t), files.TLS(t, "office")))(t)
+		office := s.Connect(t, files, "office")
 		other := s.Connect(t, files, "echo")
 
 		replace(harness.Binary(t))

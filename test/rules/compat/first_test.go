@@ -4,6 +4,8 @@ package compat
 
 import (
 	"crypto/x509"
+	"encoding/json"
+	"encoding/pem"
 	"errors"
 	"fmt"
 	"os"
@@ -22,17 +24,16 @@ func TestStateAtTheOldDefaultPlace(t *testing.T) {
 	t.Parallel()
 	varLib := t.TempDir()
 	kit.Check(t, os.Chmod(varLib, 0o755))
-	s := startSite(t, harness.Config{Program: first.program(t), DefaultState: true,
+	s := first.prepareSample(t, harness.Config{DefaultState: true,
 		Wrapper: []string{"unshare", "--mount", "sh", "-c", `mount --bind "$0" /var/lib && exec "$@"`, varLib}})
-	d, killed := s.use(t, first)
-	s.Stop(t)
 	old := filepath.Join(varLib, "curfew")
+	replaceDir(t, old, filepath.Join(s.sample, "authority"))
 	kit.Check(t, exec.Command("chown", "-R", "0:0", old).Run()) // as systemd does
 	for range 2 {
 		kit.Check(t, os.Chmod(old, 0o700)) // as the unit of that release does
 		restart(t, s.Agent, harness.Binary(t))
-		s.Connect(t, d.Credentials(t), "echo").Close()
-		if _, err := s.TryConnect(t, killed, "echo"); !probe.IsEnd(t, err) {
+		s.Connect(t, s.desk.Credentials(t), "echo").Close()
+		if _, err := s.TryConnect(t, s.killed, "echo"); !probe.IsEnd(t, err) {
 			t.Error("a killed session is back")
 		}
 		s.Stop(t)
@@ -46,22 +47,26 @@ func TestStateAtTheOldDefaultPlace(t *testing.T) {
 func TestFirstCertificateDoesNotComeBack(t *testing.T) {
 	kit.Long(t)
 	t.Parallel()
-	s := startSite(t, harness.Config{Program: first.program(t)})
-	restart(t, s.Agent, releases[1].program(t))
+	state, left := filepath.Join(releases[1].sample(t), "single"), filepath.Join(first.sample(t), "single")
+	for _, name := range []string{"agent-cert.pem", "agent-key.pem"} {
+		kit.Check(t, os.Rename(filepath.Join(left, name), filepath.Join(state, name)))
+	}
+	var identity struct{ Root []byte }
+	kit.Check(t, json.Unmarshal([]byte(kit.ReadFile(t, state, "cluster", "identity.json")), &identity))
+
+	s := startSite(t, harness.Config{})
+	replaceState(t, s.Agent, state)
+	s.runRenewed(t)
 	_, files := s.CreateSession(t, subject, time.Hour)
-	restart(t, s.Agent, harness.Binary(t))
+	kit.WriteFile(t, files.CA, string(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: identity.Root})))
 	s.Connect(t, files, "echo")
 }
 
-// The stored sample needs no git history.
 func TestFirstCertificateStaysUntilItIsDeleted(t *testing.T) {
 	kit.Long(t)
 	t.Parallel()
 	s := startSite(t, harness.Config{URL: "https://renamed.localhost:8443"})
-	s.Stop(t)
-	kit.Check(t, os.RemoveAll(s.State()))
-	kit.Check(t, os.Rename(filepath.Join(first.sample(t), "single"), s.State()))
-	kit.Check(t, exec.Command("chown", "-R", "nobody", s.State()).Run())
+	replaceState(t, s.Agent, filepath.Join(first.sample(t), "single"))
 	s.Run(t)
 	_, files := s.CreateSession(t, subject, time.Hour)
 	files.CA = filepath.Join(s.State(), "agent-cert.pem")

@@ -14,7 +14,6 @@ import (
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/test/kit"
 	"github.com/curfew-proxy/curfew/test/kit/harness"
-	"github.com/curfew-proxy/curfew/test/kit/probe"
 )
 
 // requireGrant makes the service echo of a node need the grant prod.
@@ -25,22 +24,16 @@ func requireGrant(t *testing.T, n *harness.Agent) {
 	n.MustCurfew(t, "reload")
 }
 
-// The release has not noted whether Entra ID vouches for an address, so the settings decide. Nobody is cut.
+// The release has not noted whether Entra ID vouches for an address, so the settings decide. No session ends.
 func TestUpgradeDoubtsEarlierAddressesFromEntra(t *testing.T) {
 	kit.Long(t)
 	each(t, onlySeventh, func(t *testing.T, r release) {
 		for _, trusts := range []bool{false, true} {
-			program, replace := installed(t, r.program(t))
-			s := startSite(t, harness.Config{Program: program, Extra: "grants: [{name: prod, max: 1h}]\n"})
-			s.Reconfigure(t, "client_id:", fmt.Sprintf("profile: entra, trust_unverified_email: %t, client_id:", trusts))
-			d := newDesk(t, r.program(t), s)
-			d.login(t)
-			conn := s.Connect(t, d.Credentials(t), "echo")
+			s := r.installSample(t, harness.Config{Extra: "grants: [{name: prod, max: 1h}]\n"})
+			s.Edit(t, "client_id:", fmt.Sprintf("profile: entra, trust_unverified_email: %t, client_id:", trusts))
+			s.runRenewed(t)
 
-			replace(harness.Binary(t))
-			s.MustCurfew(t, "upgrade")
-
-			probe.MustWork(t, conn)
+			s.Connect(t, s.desk.Credentials(t), "echo")
 			_, err := s.Control.Grant(t.Context(), api.GrantRequest{Who: email, Name: "prod", Reason: "INC-42"})
 			isRefused := strings.Contains(fmt.Sprint(err), "no subject or verified address")
 			if trusts && err != nil || !trusts && !isRefused {

@@ -54,7 +54,7 @@ func TestNewerFormatsAreRefusedUntouched(t *testing.T) {
 	kit.Long(t)
 	t.Parallel()
 	s := startSite(t, harness.Config{})
-	d, _ := s.use(t, releases[len(releases)-1])
+	d := s.use(t)
 	s.Stop(t)
 	agent, run, audit := []string{"agent", "--config", s.ConfigPath()}, s.RunDir(), s.Dir+"/audit"
 	for file, commands := range map[string][][]string{

@@ -25,7 +25,12 @@ var update = flag.Bool("update", false, "add what is new to the lists in testdat
 // sample unpacks what the release has stored. README.md lists the directories.
 func (r release) sample(t *testing.T) string {
 	t.Helper()
-	archive := kit.Must(zip.OpenReader(r.samplePath()))(t)
+	return unzip(t, r.samplePath())
+}
+
+func unzip(t *testing.T, path string) string {
+	t.Helper()
+	archive := kit.Must(zip.OpenReader(path))(t)
 	defer archive.Close()
 	return unpack(t, archive)
 }
@@ -51,7 +56,7 @@ func unpack(t *testing.T, files fs.FS) string {
 // It is not parallel, so it runs before the tests that read samples.
 func TestEachReleaseHasASample(t *testing.T) {
 	for _, r := range releases {
-		if _, err := os.Stat(r.samplePath()); err != nil && *update {
+		if _, err := os.Stat(r.samplePath()); err != nil && *update && slices.Contains(live, r) {
 			r.record(t)
 		} else if err != nil {
 			t.Errorf("%v; run: go test ./test/rules/compat -update", err)
@@ -68,36 +73,19 @@ func (r release) record(t *testing.T) {
 	single, authority := startSite(t, harness.Config{Program: r.program(t), Name: "sample"}), node("sample-1")
 	token := strings.TrimSpace(authority.MustCurfew(t, "cluster", "token", "--uses", "3").Stdout)
 	member, removed := node("sample-2", "--join", token), node("sample-3", "--join", token)
-	single.use(t, r)
-	d, _ := authority.use(t, r)
+	single.use(t)
+	d := authority.use(t)
 	member.CreateSession(t, "at-the-member", time.Hour)
 	authority.MustCurfew(t, "cluster", "remove", removed.Name)
-	dirs := map[string]string{"single": single.State(), "authority": authority.State(), "member": member.State(),
-		"run": authority.RunDir(), "client": d.home()}
-	if r != first {
-		d.localPort(t, "up", "--foreground")
-		d.run(t, 0, "down")
-		dirs["audit"] = filepath.Join(authority.Dir, "audit")
-	}
-	if slices.Contains(sinceThird, r) {
-		dirs["locks"] = r.recordLocks(t)
-	}
-	if slices.Contains(sinceFourth, r) {
-		dirs["ends"] = r.recordEnds(t)
-		dirs["estate"] = r.recordEstate(t)
-	}
-	if slices.Contains(sinceFifth, r) {
-		dirs["evidence"] = r.recordEvidence(t)
-		dirs["addresses"] = r.recordAddresses(t)
-	}
-	if slices.Contains(sinceSixth, r) {
-		dirs["endorsed"] = r.recordEndorsed(t)
-	}
-	if slices.Contains(sinceSeventh, r) {
-		dirs["laptop"] = r.recordLaptop(t)
-	}
-	if slices.Contains(sinceEighth, r) {
-		dirs["history"] = r.recordHistory(t)
+	d.localPort(t, "up", "--foreground")
+	d.run(t, 0, "down")
+
+	dirs := map[string]string{
+		"single": single.State(), "authority": authority.State(), "member": member.State(),
+		"run": authority.RunDir(), "audit": filepath.Join(authority.Dir, "audit"), "client": d.home(),
+		"locks": r.recordLocks(t), "ends": r.recordEnds(t), "estate": r.recordEstate(t),
+		"evidence": r.recordEvidence(t), "addresses": r.recordAddresses(t), "endorsed": r.recordEndorsed(t),
+		"laptop": r.recordLaptop(t), "history": r.recordHistory(t),
 	}
 	for _, s := range []*site{single, authority, member, removed} {
 		s.Stop(t)

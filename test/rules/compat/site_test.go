@@ -40,6 +40,10 @@ type site struct {
 
 func startSite(t *testing.T, c harness.Config) *site {
 	t.Helper()
+	return startSiteWith(t, c, startProvider(t))
+}
+
+func startProvider(t *testing.T) *fakeprovider.Provider {
 	p := fakeprovider.Start(t)
 	var issued atomic.Int64
 	p.Token = func(w http.ResponseWriter, r *http.Request) { // the code is the nonce: see browse
@@ -50,9 +54,23 @@ func startSite(t *testing.T, c harness.Config) *site {
 			c["auth_time"], c["sid"] = time.Now().Unix(), "sid-1"
 		}))
 	}
+	return p
+}
+
+func startSiteWith(t *testing.T, c harness.Config, p *fakeprovider.Provider) *site {
+	t.Helper()
+	var echo string
+	if c.Host == nil {
+		echo = peers.StartEcho(t)
+	} else {
+		l := kit.Must(c.Host.Listen("127.0.0.1:9001"))(t)
+		peers.Serve(t, l, peers.Echo)
+		echo = l.Addr().String()
+	}
+
 	c.Extra += fmt.Sprintf("bind_address: {enabled: true}\nproviders: [{name: corp, issuer: %q, client_id: %s}]",
 		p.URL, fakeprovider.ClientID)
-	c.Services += fmt.Sprintf("  - {name: echo, upstream: %q, allow: 'true'}\n", peers.StartEcho(t))
+	c.Services += fmt.Sprintf("  - {name: echo, upstream: %q, allow: 'true'}\n", echo)
 	s := &site{harness.Start(t, c), p}
 	harness.Eventually(t, "the provider", func() error {
 		_, body := s.Do(t, harness.Request{Method: "GET", Path: "/v1/info"})
@@ -87,12 +105,6 @@ func (s *site) logOutAtProvider(t *testing.T, user string) {
 	if status != http.StatusOK {
 		t.Fatalf("logout: %d %s", status, body)
 	}
-}
-
-func handshake(t *testing.T, tcp net.Conn, config *tls.Config) (net.Conn, error) {
-	t.Cleanup(func() { tcp.Close() })
-	conn := tls.Client(tcp, config)
-	return conn, probe.Echo(conn)
 }
 
 // desk is a computer with the curfew program.
@@ -194,8 +206,7 @@ func browse(t *testing.T, page string) (answer func()) {
 func (d *desk) localPort(t *testing.T, args ...string) net.Conn {
 	t.Helper()
 	_, addr := d.start(t, `echo\D*(127\.0\.0\.1:\d+)\D`, args...)
-	conn := kit.Must(net.Dial("tcp", addr))(t)
-	t.Cleanup(func() { conn.Close() })
+	conn := d.Dial(t, addr)
 	probe.MustWork(t, conn)
 	return conn
 }

@@ -4,13 +4,16 @@ package compat
 
 import (
 	"fmt"
+	"maps"
 	"net"
 	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
+	"github.com/curfew-proxy/curfew/internal/session/store"
 	"github.com/curfew-proxy/curfew/test/kit"
 	"github.com/curfew-proxy/curfew/test/kit/harness"
 	"github.com/curfew-proxy/curfew/test/kit/peers"
@@ -18,52 +21,73 @@ import (
 )
 
 // use leaves everything that an agent and a client store: a live session that has replaced another, with tokens; an
-// end; and a cutoff. It returns the desk of the live session, and the files of the ended one.
-func (s *site) use(t *testing.T, r release) (*desk, harness.Credentials) {
+// end; and a cutoff. It returns the desk of the live session.
+func (s *site) use(t *testing.T) *desk {
 	t.Helper()
 	d := newDesk(t, s.Program, s)
 	d.login(t)
-	d.signIn(t, append(r.extend(), "--bind-address")...)
+	d.signIn(t, "extend", "--bind-address")
 	_, killed := s.CreateSession(t, "batch/7", time.Hour)
 	s.Connect(t, killed, "echo")
 	s.MustCurfew(t, "kill", "--subject", "batch/7", "--reason", `laptop "stolen"`)
 	s.logOutAtProvider(t, "left-the-company")
-	return d, killed
-}
-
-// extend returns the release's command that renews a session.
-func (r release) extend() []string {
-	if r == first {
-		return []string{"login", "--extend"}
-	}
-	return []string{"extend"}
+	return d
 }
 
 func TestUpgradeOfASingleAgent(t *testing.T) {
 	kit.Long(t)
 	each(t, releases, func(t *testing.T, r release) {
-		s := startSite(t, harness.Config{Program: r.program(t)})
-		d, killed := s.use(t, r)
-		list := []string{"sessions", "list", "--all", "-o", "json"}
-		restart(t, s.Agent, s.Program) // without the counters that no release stores
-		before := s.MustCurfew(t, list...).Stdout
-		s.Stop(t)
-		checkSessionFile(t, copyDir(t, s.State()))
+		state := filepath.Join(r.sample(t), "single")
+		revive(t, state)
+		s := startSiteAt(t, harness.Config{}, storedIssuer.FindString(kit.ReadFile(t, state, store.FileName)))
+		_, live := s.CreateSession(t, "for-its-key", time.Hour)
+		_, killed := s.CreateSession(t, "for-its-key", time.Hour)
+		giveKey(t, state, subject, live)
+		giveKey(t, state, "batch/7", killed)
+		before, _ := entries(t, state)
+		replaceState(t, s.Agent, state)
 
-		for range 2 { // the second start finds what the first one has written
-			restart(t, s.Agent, harness.Binary(t))
-		}
-		keeps(t, "sessions", decode(t, []byte(before)), decode(t, []byte(s.MustCurfew(t, list...).Stdout)), moving...)
+		s.runRenewed(t)
+		restart(t, s.Agent, s.Program) // the second start finds what the first one has written
+		checkListed(t, s, before)
+		_, fresh := s.CreateSession(t, "for-its-ca", time.Hour)
+		live.CA, killed.CA = fresh.CA, fresh.CA
 		if _, err := s.TryConnect(t, killed, "echo"); !probe.IsEnd(t, err) {
 			t.Error("a killed session is back")
 		}
+
+		conn := s.Connect(t, live, "echo")
+		s.MustCurfew(t, "kill", "--subject", subject)
+		probe.MustBeCut(t, conn)
+	})
+}
+
+// Only the samples' authorities have a token key, an audit log and a user's directory.
+func TestUpgradeOfAnAuthorityAndItsUser(t *testing.T) {
+	kit.Long(t)
+	each(t, releases, func(t *testing.T, r release) {
+		s := r.installSample(t, harness.Config{})
+		d := s.desk
+		before, _ := entries(t, copyDir(t, s.State()))
+
+		s.runRenewed(t)
+		restart(t, s.Agent, s.Program) // the second start finds what the first one has written
+		told := decode(t, []byte(s.listed)).(map[string]any)
+		maps.DeleteFunc(told, func(field string, _ any) bool { return strings.HasSuffix(field, "left_seconds") })
+		keeps(t, "live", told, checkListed(t, s.site, before)[told["id"]])
+		if _, err := s.TryConnect(t, s.killed, "echo"); !probe.IsEnd(t, err) {
+			t.Error("a killed session is back")
+		}
 		conn := s.Connect(t, d.Credentials(t), "echo")
-		d.run(t, 0, "status") // the old client still trusts the gateway
-		d.Program = harness.Binary(t)
+		d.run(t, 0, "status") // the stored trust still fits the gateway
 		tunnel := d.localPort(t, "connect", "echo")
 
 		revoked := s.provider.Revoked.Load()
-		s.MustCurfew(t, "kill", "--subject", subject)
+		if r == first {
+			s.MustCurfew(t, "kill", "--subject", subject)
+		} else { // the agent remembers its member, which doesn't run
+			kit.Check(t, contains(d.run(t, 3, "kill", "--subject", subject).Stderr, "no answer from sample-2."))
+		}
 		probe.MustBeCut(t, conn)
 		probe.MustBeCut(t, tunnel)
 		harness.Eventually(t, "the revocation of the tokens that the release has stored", func() error {
@@ -79,20 +103,37 @@ func TestUpgradeOfASingleAgent(t *testing.T) {
 	})
 }
 
-// moving are the fields of a listed session that depend on the time of the request.
-var moving = []string{"left_seconds", "idle_left_seconds"}
+// checkListed fails unless the agent lists each stored session. It returns the list by ID.
+func checkListed(t *testing.T, s *site, stored map[string]any) map[any]any {
+	t.Helper()
+	listed := map[any]any{}
+	for _, one := range decode(t, []byte(s.MustCurfew(t, "sessions", "list", "--all", "-o", "json").Stdout)).([]any) {
+		listed[one.(map[string]any)["id"]] = one
+	}
+
+	for _, entry := range stored {
+		entry := entry.(map[string]any)
+		if id, isSession := entry["id"]; isSession {
+			maps.DeleteFunc(entry, func(field string, _ any) bool {
+				return !slices.Contains([]string{"id", "identity", "method", "created", "deadline", "ended"}, field)
+			})
+			keeps(t, "stored", entry, listed[id])
+		}
+	}
+	return listed
+}
 
 func TestClientsAndAgentsOfOtherReleases(t *testing.T) {
 	kit.Long(t)
 	each(t, live, func(t *testing.T, r release) {
 		old, now := r.program(t), harness.Binary(t)
-		t.Run("old client", func(t *testing.T) { workingDay(t, r, old, now) })
-		t.Run("old agent", func(t *testing.T) { workingDay(t, r, now, old) })
+		t.Run("old client", func(t *testing.T) { workingDay(t, old, now) })
+		t.Run("old agent", func(t *testing.T) { workingDay(t, now, old) })
 	})
 }
 
 // workingDay runs the commands of a release for users and operators, and checks their exit codes.
-func workingDay(t *testing.T, r release, client, agent string) {
+func workingDay(t *testing.T, client, agent string) {
 	s := startSite(t, harness.Config{Program: agent})
 	d := newDesk(t, client, s)
 	d.run(t, 1, "connect", "echo")
@@ -100,7 +141,7 @@ func workingDay(t *testing.T, r release, client, agent string) {
 	d.login(t)
 	conns := []net.Conn{d.localPort(t, "connect", "echo"), s.Connect(t, d.Credentials(t), "echo")}
 	conns = append(conns, d.localPort(t, "up", "--foreground"))
-	d.signIn(t, r.extend()...)
+	d.signIn(t, "extend")
 	for _, conn := range conns {
 		probe.MustWork(t, conn)
 	}

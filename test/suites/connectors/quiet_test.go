@@ -3,12 +3,12 @@
 package connectors
 
 import (
+	"crypto/tls"
 	"fmt"
 	"maps"
 	"net"
 	"net/http"
 	"net/http/httptest"
-	"path/filepath"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -22,7 +22,6 @@ import (
 	"github.com/curfew-proxy/curfew/test/kit/harness"
 	"github.com/curfew-proxy/curfew/test/kit/peers"
 	"github.com/curfew-proxy/curfew/test/kit/probe"
-	"github.com/curfew-proxy/curfew/test/kit/released"
 )
 
 // middleboxIdle is the idle timeout of the middleboxes. It leaves a busy machine time for a keep-alive.
@@ -75,11 +74,10 @@ func (s *remoteSite) dialledSockets(upstream string) map[[2]uint32]bool {
 	return open
 }
 
-// The released connector is the control: it gets no keep-alives, so the middlebox cuts its connection.
+// A user's plain connection through the balancer is the control: it gets no keep-alives, so the balancer cuts it.
 func TestQuietConnectionsAndSparesOutliveAMiddleboxsIdleTimeout(t *testing.T) {
 	kit.Long(t)
 	t.Parallel()
-	old := filepath.Join(released.Source(t, "8a8cc5f2a5486a427028428f3b227e190f9886fb"), "curfew")
 	s := newRemoteSite(t, middleboxIdle)
 	allow := s.connectors["balanced"].Allow
 
@@ -95,12 +93,15 @@ func TestQuietConnectionsAndSparesOutliveAMiddleboxsIdleTimeout(t *testing.T) {
 		return len(before) >= want
 	})
 
-	s.connect("old", harness.Connector{Allow: allow, Host: s.connectorLine.Far, Program: old})
+	// The control has a connector of its own, because it uses up a spare.
+	s.connect("control", harness.Connector{Allow: allow, Host: s.connectorLine.Far})
+	balancer := strings.TrimPrefix(s.config.URL, "https://")
 	began := time.Now()
-	control := s.open("echo.old")
+	control := tls.Client(harness.Dial(t, balancer), s.alice.TLS(t, "echo.control", "curfew"))
+	probe.MustWork(t, control)
 	probe.MustEnd(t, control)
 	if took := time.Since(began); took < middleboxIdle/2 {
-		t.Fatalf("the released connector has lost its connection after %v", took)
+		t.Fatalf("the control was cut after %v", took)
 	}
 
 	for name, conn := range open {
