@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 //
 // This Spin model describes what the nodes of a cluster know about sessions, and what they promise.
-// model_test.go verifies it. The test also breaks rules (-D), and Spin must then find a fault.
+// models_test.go verifies it. The test also breaks rules (-D), and Spin must then find a fault.
 //
 //	here                 there
 //	merge                session.Merge, and Table.Merge for unknown sessions
