@@ -18,6 +18,7 @@ func (u *User) DialService(t *testing.T, service, text string) (*tls.Conn, error
 	t.Helper()
 	files := u.Credentials(t)
 	cert := kit.Must(tls.LoadX509KeyPair(files.Cert, files.Key))(t)
-	c := tls.Client(harness.Dial(t, u.Agent.Gateway), &tls.Config{ServerName: service, Certificates: []tls.Certificate{cert}, InsecureSkipVerify: true})
+	config := &tls.Config{ServerName: service, Certificates: []tls.Certificate{cert}, InsecureSkipVerify: true}
+	c := tls.Client(harness.Dial(t, u.Agent.Gateway), config)
 	return c, probe.Exchange(c, text)
 }

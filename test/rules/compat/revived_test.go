@@ -202,6 +202,8 @@ func (r release) installSample(t *testing.T, c harness.Config) *revived {
 	kit.Check(t, os.RemoveAll(audit))
 	if r != first {
 		kit.Check(t, os.Rename(filepath.Join(s.sample, "audit"), audit))
+		const share = `chown -R root:"$(id -g nobody)" "$0" && chmod -R g+rX "$0"` // the proxy process reads it
+		kit.Check(t, exec.Command("sh", "-c", share, audit).Run())
 	}
 	return s
 }

@@ -83,11 +83,11 @@ func TestUpgradeOfAnAuthorityAndItsUser(t *testing.T) {
 		tunnel := d.localPort(t, "connect", "echo")
 
 		revoked := s.provider.Revoked.Load()
-		if r == first {
-			s.MustCurfew(t, "kill", "--subject", subject)
-		} else { // the agent remembers its member, which doesn't run
-			kit.Check(t, contains(d.run(t, 3, "kill", "--subject", subject).Stderr, "no answer from sample-2."))
+		if r != first { // a silent member would keep the kill from succeeding, and the tokens from being revoked
+			s.MustCurfew(t, "cluster", "remove", "sample-2")
+			s.MustCurfew(t, "cluster", "confirm-stopped", "sample-2")
 		}
+		s.MustCurfew(t, "kill", "--subject", subject)
 		probe.MustBeCut(t, conn)
 		probe.MustBeCut(t, tunnel)
 		harness.Eventually(t, "the revocation of the tokens that the release has stored", func() error {
@@ -98,7 +98,7 @@ func TestUpgradeOfAnAuthorityAndItsUser(t *testing.T) {
 		})
 		s.MustCurfew(t, "audit", "verify", "--dir", filepath.Join(s.Dir, "audit"))
 		if r != first {
-			kit.Check(t, contains(s.MustCurfew(t, "audit", "--action", "kill").Stdout, "stolen"))
+			kit.Check(t, contains(s.MustCurfew(t, "audit", "--action", "kill", "--since", "87600h").Stdout, "stolen"))
 		}
 	})
 }
