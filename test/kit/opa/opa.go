@@ -15,6 +15,7 @@ import (
 	"path/filepath"
 	"runtime"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
@@ -38,6 +39,9 @@ type Server struct {
 	proc *peers.Process
 }
 
+// building keeps parallel tests from writing the same temporary file.
+var building sync.Mutex
+
 // Binary returns the path of the server. It builds the version in server/go.mod once and keeps the program in the user's cache directory. The
 // build takes minutes.
 func Binary(t testing.TB) string {
@@ -52,6 +56,9 @@ func Binary(t testing.TB) string {
 	cache, err := os.UserCacheDir()
 	kit.Check(t, err)
 	path := filepath.Join(cache, "curfew-test", fmt.Sprintf("opa-%x", sum.Sum(nil)[:8]))
+
+	building.Lock()
+	defer building.Unlock()
 	if _, err := os.Stat(path); err == nil {
 		return path
 	}
