@@ -17,7 +17,7 @@ import (
 // release is a released commit.
 type release string
 
-// first has other Go packages and node messages than all later releases, and neither `curfew up` nor an audit trail.
+// first has another kind of cluster than all later releases, and no audit log.
 const first release = "8f2ba741928513769c85cc03375e5554f8d91125"
 
 // releases begins with the oldest.
@@ -36,7 +36,7 @@ var releases = []release{
 var live = releases[len(releases)-1:]
 
 var (
-	// sinceSecond are the releases that share Go packages and node messages with this tree.
+	// sinceSecond have an audit log, and today's kind of cluster identity.
 	sinceSecond = releases[1:]
 	// sinceThird have locks and provisioned users.
 	sinceThird = releases[2:]
