@@ -13,6 +13,9 @@ const stateDir = "/var/lib/curfew/state"
 
 // found runs the command with which a waiting node's hint says to found a cluster.
 func (n *node) found() {
+	if n.site.outdated { // that release founds a cluster without waiting
+		return
+	}
 	n.must(n.site.find(n.awaitProblem("waits to join").Hint, "curfew cluster init"))
 }
 
