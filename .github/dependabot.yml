@@ -4,7 +4,7 @@
 version: 2
 updates:
   - package-ecosystem: gomod
-    directories: [/, /packaging/nfpm, /test/internal/opa/server, /test/internal/tools]
+    directories: [/, /packaging/nfpm, /test/kit/opa/server, /test/kit/tools]
     schedule: {interval: weekly}
     groups:
       go: {patterns: ["*"]}

@@ -19,6 +19,7 @@ import (
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/agent/control"
 	"github.com/curfew-proxy/curfew/internal/session"
+	"github.com/curfew-proxy/curfew/test/kit"
 	"github.com/curfew-proxy/curfew/test/kit/harness"
 	"github.com/curfew-proxy/curfew/test/kit/probe"
 	"github.com/curfew-proxy/curfew/test/kit/selfsigned"
@@ -60,9 +61,7 @@ func (r *rig) create(n int, edit func(i int, req *api.CreateSessionRequest)) {
 			})
 		}
 	}
-	if err := group.Wait(); err != nil {
-		r.b.Fatal(err)
-	}
+	kit.Check(r.b, group.Wait())
 	r.live += n * len(r.Nodes)
 }
 
@@ -133,7 +132,7 @@ func admit(ctx context.Context, at *harness.Node, subject string, edit func(*api
 
 // dial connects a client through a node and sends one request.
 func dial(n *harness.Node, cert tls.Certificate) (net.Conn, error) {
-	tcp, err := n.Host.Dial("", fmt.Sprintf("%s:%d", n.Addr, harness.ServicePort), harness.Timeout)
+	tcp, err := n.Host.Dial("", n.ServiceAddr(), harness.Timeout)
 	if err != nil {
 		return nil, err
 	}

@@ -70,9 +70,7 @@ func journal() string {
 func configure(t testing.TB, more string) {
 	t.Helper()
 	body := fmt.Sprintf("limits: {drain_timeout: 2s}\nservices:\n  - {name: echo, listen: ['%s'], upstream: '%s', allow: 'true'}\n%s", serviceAddr, upstreamAddr, more)
-	if err := errors.Join(os.MkdirAll(filepath.Dir(configPath), 0o755), os.WriteFile(configPath, []byte(body), 0o600)); err != nil {
-		t.Fatal(err)
-	}
+	kit.Check(t, errors.Join(os.MkdirAll(filepath.Dir(configPath), 0o755), os.WriteFile(configPath, []byte(body), 0o600)))
 }
 
 // mainPID returns the ID of the privileged process.
@@ -88,10 +86,7 @@ func mainPID(t testing.TB) int {
 // proxyPID returns the ID of the unprivileged process.
 func proxyPID(t testing.TB) int {
 	t.Helper()
-	pid, err := strconv.Atoi(must(t, "pgrep", "-P", strconv.Itoa(mainPID(t))))
-	if err != nil {
-		t.Fatal(err)
-	}
+	pid := kit.Must(strconv.Atoi(must(t, "pgrep", "-P", strconv.Itoa(mainPID(t)))))(t)
 	return pid
 }
 
@@ -110,10 +105,7 @@ func credentialsIn(dir string) harness.Credentials {
 // startUpstream starts an echo server that runs until the test ends.
 func startUpstream(t testing.TB) {
 	t.Helper()
-	l, err := net.Listen("tcp", upstreamAddr)
-	if err != nil {
-		t.Fatal(err)
-	}
+	l := kit.Must(net.Listen("tcp", upstreamAddr))(t)
 	peers.Serve(t, l, peers.Echo)
 }
 

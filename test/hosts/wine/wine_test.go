@@ -17,6 +17,7 @@ import (
 	"syscall"
 	"testing"
 
+	"github.com/curfew-proxy/curfew/test/kit"
 	"github.com/curfew-proxy/curfew/test/kit/harness"
 	"github.com/curfew-proxy/curfew/test/kit/oidc"
 	"github.com/curfew-proxy/curfew/test/kit/peers"
@@ -40,10 +41,7 @@ type user struct {
 }
 
 func TestWindowsClient(t *testing.T) {
-	raw, err := net.ListenTCP("tcp", &net.TCPAddr{IP: net.IPv4(127, 0, 0, 1)})
-	if err != nil {
-		t.Fatal(err)
-	}
+	raw := kit.Must(net.ListenTCP("tcp", &net.TCPAddr{IP: net.IPv4(127, 0, 0, 1)}))(t)
 	defer raw.Close()
 
 	u := &user{desktop: newDesktop(t), agent: startAgent(t, raw.Addr()), raw: raw}
@@ -93,9 +91,7 @@ func (u *user) login(t *testing.T) { u.signIn(t, program, "login", "--accept-new
 func (u *user) signIn(t *testing.T, args ...string) {
 	t.Helper()
 	p := u.start(t, args...)
-	if _, err := oidc.NewBrowser("alice", u.agent.Roots(t)).Walk(t.Context(), u.openedPage(t), nil); err != nil {
-		t.Fatal(err)
-	}
+	kit.Must(oidc.NewBrowser("alice", u.agent.Roots(t)).Walk(t.Context(), u.openedPage(t), nil))(t)
 	p.expect(t, 0, "session")
 }
 
@@ -156,11 +152,8 @@ func (u *user) fileInUse(t *testing.T) {
 	cmd := u.command(t.Context(), "wine", "cmd", "/c", "cmd 2>>session.json")
 	cmd.Dir = store
 	holder, input := startWithInput(t, cmd)
-	waitForText(t, ">", holder.Output) // the prompt
-	before, err := os.Stat(store)
-	if err != nil {
-		t.Fatal(err)
-	}
+	harness.WaitText(t, ">", holder.Output) // the prompt
+	before := kit.Must(os.Stat(store))(t)
 	status := u.start(t, program, "status")
 	harness.Eventually(t, "an attempt to replace the file", func() error {
 		if now, err := os.Stat(store); err != nil || !now.ModTime().Equal(before.ModTime()) {
@@ -185,15 +178,15 @@ func (u *user) kill(t *testing.T) {
 		"-c", `\warn ready`, "-c", "select pg_sleep(600)"))}
 	stdio, input := startWithInput(t, u.command(t.Context(), "wine", program, "connect", "--stdio", "echo"))
 	fmt.Fprintln(input, "ready")
-	waitForText(t, "ready", psql.Output)
-	waitForText(t, "ready", stdio.Output)
+	harness.WaitText(t, "ready", psql.Output)
+	harness.WaitText(t, "ready", stdio.Output)
 
 	u.agent.MustCurfew(t, "kill", "--subject", "alice", "--reason", reason)
 	checkReset(t, conn)
 	psql.expect(t, 2, reason)
 	stdio.expect(t, exitEnded, reason)
 	u.expect(t, exitEnded, reason, program, "status")
-	waitForText(t, reason, u.upLog)
+	harness.WaitText(t, reason, u.upLog)
 	u.checkKeys(t, 0)
 }
 
@@ -206,7 +199,7 @@ func (u *user) upAfterCrash(t *testing.T) {
 	u.dialEcho(t) // the port has outlived the first session
 	u.down(t)
 	p := u.start(t, program, "up", "--foreground")
-	waitForText(t, u.echo, p.Output)
+	harness.WaitText(t, u.echo, p.Output)
 	harness.Signal(t, p.Process.Process.Pid, syscall.SIGKILL)
 	<-p.Exited()
 	u.expect(t, 0, u.echo, program, "up", "--allow-other-users")
@@ -238,10 +231,7 @@ func (u *user) checkKeys(t *testing.T, want int) {
 // dialEcho returns a connection through curfew up that has carried data.
 func (u *user) dialEcho(t *testing.T) net.Conn {
 	t.Helper()
-	conn, err := net.Dial("tcp", u.echo)
-	if err != nil {
-		t.Fatal(err)
-	}
+	conn := kit.Must(net.Dial("tcp", u.echo))(t)
 	t.Cleanup(func() { conn.Close() })
 
 	probe.MustWork(t, conn)
@@ -253,14 +243,4 @@ func checkReset(t *testing.T, conn net.Conn) {
 	if err := probe.MustEnd(t, conn); !errors.Is(err, syscall.ECONNRESET) {
 		t.Errorf("read after the end of the session: %v, want a reset", err)
 	}
-}
-
-func waitForText(t *testing.T, text string, output func() string) {
-	t.Helper()
-	harness.Eventually(t, text, func() error {
-		if got := output(); !strings.Contains(got, text) {
-			return fmt.Errorf("the output is %q", got)
-		}
-		return nil
-	})
 }

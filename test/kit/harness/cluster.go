@@ -75,10 +75,7 @@ func StartCluster(t testing.TB, c ClusterConfig) *Cluster {
 func NewNetwork(t testing.TB, hosts int) *network.Network {
 	t.Helper()
 	kit.Need(t, kit.Kernel) // its hosts are for agents
-	n, err := network.NewNetwork(hosts)
-	if err != nil {
-		t.Fatal(err)
-	}
+	n := kit.Must(network.NewNetwork(hosts))(t)
 	t.Cleanup(n.Close)
 
 	if RoundTrip() > 0 {
@@ -90,18 +87,13 @@ func NewNetwork(t testing.TB, hosts int) *network.Network {
 func (r *Cluster) start(t testing.TB, i int, c ClusterConfig, args []string) *Node {
 	t.Helper()
 	host, addr := r.Net.Hosts[i], r.Net.Addr(i)
-	upstream, err := host.Listen(fmt.Sprintf("%s:%d", addr, upstreamPort))
-	if err != nil {
-		t.Fatal(err)
-	}
+	upstream := kit.Must(host.Listen(fmt.Sprintf("%s:%d", addr, upstreamPort)))(t)
 	peers.Serve(t, upstream, peers.Echo)
 
 	gossipAddr := addr
 	if c.IPv6 {
 		ip := fmt.Sprintf("fd87::%d", i+1)
-		if err := host.Address(r.Net.Device(i), ip); err != nil {
-			t.Fatal(err)
-		}
+		kit.Check(t, host.Address(r.Net.Device(i), ip))
 		gossipAddr = "[" + ip + "]"
 	}
 

@@ -15,6 +15,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"strconv"
 	"strings"
 	"syscall"
 	"testing"
@@ -75,14 +76,9 @@ func Start(t testing.TB, c Config) *Agent {
 	t.Helper()
 	kit.SkipIfShort(t, "needs the kernel's enforcement")
 	kit.Need(t, kit.Kernel)
-	dir, err := os.MkdirTemp("", "curfew-test-")
-	if err != nil {
-		t.Fatal(err)
-	}
+	dir := kit.Must(os.MkdirTemp("", "curfew-test-"))(t)
 	t.Cleanup(func() { os.RemoveAll(dir) })
-	if err := os.Chmod(dir, 0o755); err != nil { // the proxy's user needs to reach its state
-		t.Fatal(err)
-	}
+	kit.Check(t, os.Chmod(dir, 0o755)) // the proxy's user needs to reach its state
 	a := &Agent{
 		Name: cmp.Or(c.Name, "test-"+strings.ToLower(rand.Text()[:8])), Dir: dir,
 		Gateway: c.Gateway, Socket: filepath.Join(dir, "run", "control.sock"),
@@ -109,9 +105,7 @@ func (a *Agent) Configure(t testing.TB, c Config) {
 	if c.DefaultState {
 		body = strings.Replace(body, "state: "+a.State()+"\n", "", 1)
 	}
-	if err := os.WriteFile(a.ConfigPath(), []byte(body), 0o600); err != nil {
-		t.Fatal(err)
-	}
+	kit.WriteFile(t, a.ConfigPath(), body)
 	a.keepUntracked(t)
 }
 
@@ -164,12 +158,7 @@ func (a *Agent) Log() string { return a.proc.Output() }
 // WaitLog waits until the agent's log contains a text.
 func (a *Agent) WaitLog(t testing.TB, text string) {
 	t.Helper()
-	Eventually(t, "the agent's log", func() error {
-		if !strings.Contains(a.Log(), text) {
-			return fmt.Errorf("it lacks %q", text)
-		}
-		return nil
-	})
+	WaitText(t, text, a.Log)
 }
 
 // Signal is kit.Signal.
@@ -313,14 +302,8 @@ func (a *Agent) CreateSession(t testing.TB, subject string, ttl time.Duration, m
 // TLS returns a client configuration with these credentials.
 func (c Credentials) TLS(t testing.TB, serverName string, alpn ...string) *tls.Config {
 	t.Helper()
-	pair, err := tls.LoadX509KeyPair(c.Cert, c.Key)
-	if err != nil {
-		t.Fatal(err)
-	}
-	ca, err := os.ReadFile(c.CA)
-	if err != nil {
-		t.Fatal(err)
-	}
+	pair := kit.Must(tls.LoadX509KeyPair(c.Cert, c.Key))(t)
+	ca := kit.Must(os.ReadFile(c.CA))(t)
 	roots := x509.NewCertPool()
 	roots.AppendCertsFromPEM(ca)
 	return &tls.Config{
@@ -337,9 +320,7 @@ func (c Credentials) TLS(t testing.TB, serverName string, alpn ...string) *tls.C
 func (a *Agent) Roots(t testing.TB) *x509.CertPool {
 	t.Helper()
 	conn, err := tls.Dial("tcp", a.Gateway, &tls.Config{InsecureSkipVerify: true}) // only reads the certificate
-	if err != nil {
-		t.Fatal(err)
-	}
+	kit.Check(t, err)
 	defer conn.Close()
 	chain := conn.ConnectionState().PeerCertificates
 	roots := x509.NewCertPool()
@@ -373,4 +354,33 @@ func Eventually(t testing.TB, what string, f func() error) {
 		pause := min(10*time.Millisecond+waited/10, 500*time.Millisecond)
 		time.Sleep(max(pause, kit.RestAfter(time.Since(asked))))
 	}
+}
+
+// WaitText waits until the result of get contains a text. For example, get is the Output of a peers.Process.
+func WaitText(t testing.TB, text string, get func() string) {
+	t.Helper()
+	Eventually(t, strconv.Quote(text), func() error {
+		if got := get(); !strings.Contains(got, text) {
+			return fmt.Errorf("got only: %s", got)
+		}
+		return nil
+	})
+}
+
+// WaitOutput waits until a command prints a text, on either output. It runs the command again and again.
+func (a *Agent) WaitOutput(t testing.TB, text string, args ...string) {
+	t.Helper()
+	WaitText(t, text, func() string {
+		r := a.Curfew(t, args...)
+		return r.Stdout + r.Stderr
+	})
+}
+
+// Decode returns the JSON that a command printed.
+func Decode[T any](t testing.TB, r Result) (value T) {
+	t.Helper()
+	if err := json.Unmarshal([]byte(r.Stdout), &value); err != nil {
+		t.Fatalf("%v: %+v", err, r)
+	}
+	return value
 }

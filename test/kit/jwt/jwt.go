@@ -17,6 +17,8 @@ import (
 	"math/big"
 	"net/http"
 	"testing"
+
+	"github.com/curfew-proxy/curfew/test/kit"
 )
 
 // Key is a signing key of an issuer.
@@ -30,24 +32,16 @@ type Key struct {
 // NewKey returns a new key for ES256.
 func NewKey(t testing.TB, id string) *Key {
 	t.Helper()
-	private, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
-	if err != nil {
-		t.Fatal(err)
-	}
+	private := kit.Must(ecdsa.GenerateKey(elliptic.P256(), rand.Reader))(t)
 	point, err := private.PublicKey.Bytes() // the byte 4 and two coordinates of 32 bytes
-	if err != nil {
-		t.Fatal(err)
-	}
+	kit.Check(t, err)
 	return &Key{id, "ES256", private, map[string]any{"kty": "EC", "crv": "P-256", "x": Encode(point[1:33]), "y": Encode(point[33:])}}
 }
 
 // NewRSAKey returns a new key for RS256. This takes a tenth of a second.
 func NewRSAKey(t testing.TB, id string) *Key {
 	t.Helper()
-	private, err := rsa.GenerateKey(rand.Reader, 2048)
-	if err != nil {
-		t.Fatal(err)
-	}
+	private := kit.Must(rsa.GenerateKey(rand.Reader, 2048))(t)
 	return &Key{id, "RS256", private, map[string]any{"kty": "RSA", "n": Encode(private.N.Bytes()), "e": Encode(big.NewInt(int64(private.E)).Bytes())}}
 }
 
@@ -61,15 +55,10 @@ func (k *Key) Sign(t testing.TB, header map[string]any, payload string) string {
 	sum := sha256.Sum256([]byte(input))
 	if private, ok := k.private.(*ecdsa.PrivateKey); ok {
 		r, s, err := ecdsa.Sign(rand.Reader, private, sum[:])
-		if err != nil {
-			t.Fatal(err)
-		}
+		kit.Check(t, err)
 		return input + "." + Encode(append(r.FillBytes(make([]byte, 32)), s.FillBytes(make([]byte, 32))...))
 	}
-	sig, err := k.private.Sign(nil, sum[:], crypto.SHA256)
-	if err != nil {
-		t.Fatal(err)
-	}
+	sig := kit.Must(k.private.Sign(nil, sum[:], crypto.SHA256))(t)
 	return input + "." + Encode(sig)
 }
 
@@ -84,10 +73,7 @@ func SignHMAC(t testing.TB, secret []byte, header map[string]any, payload string
 
 func unsigned(t testing.TB, header map[string]any, payload string) string {
 	t.Helper()
-	head, err := json.Marshal(header)
-	if err != nil {
-		t.Fatal(err)
-	}
+	head := kit.Must(json.Marshal(header))(t)
 	return Encode(head) + "." + Encode([]byte(payload))
 }
 

@@ -15,6 +15,7 @@ import (
 	"path/filepath"
 	"runtime"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
@@ -38,6 +39,9 @@ type Server struct {
 	proc *peers.Process
 }
 
+// building keeps parallel tests from writing the same temporary file.
+var building sync.Mutex
+
 // Binary returns the path of the server. It builds the version in server/go.mod once and keeps the program in the user's cache directory. The
 // build takes minutes.
 func Binary(t testing.TB) string {
@@ -46,17 +50,15 @@ func Binary(t testing.TB) string {
 	sum := sha256.New()
 	fmt.Fprintln(sum, runtime.Version(), runtime.GOARCH)
 	for _, name := range []string{"go.mod", "go.sum"} {
-		content, err := os.ReadFile(filepath.Join(module, name))
-		if err != nil {
-			t.Fatal(err)
-		}
+		content := kit.Must(os.ReadFile(filepath.Join(module, name)))(t)
 		sum.Write(content)
 	}
 	cache, err := os.UserCacheDir()
-	if err != nil {
-		t.Fatal(err)
-	}
+	kit.Check(t, err)
 	path := filepath.Join(cache, "curfew-test", fmt.Sprintf("opa-%x", sum.Sum(nil)[:8]))
+
+	building.Lock()
+	defer building.Unlock()
 	if _, err := os.Stat(path); err == nil {
 		return path
 	}
@@ -79,9 +81,7 @@ func Binary(t testing.TB) string {
 			_ = os.Remove(o)
 		}
 	}
-	if err := os.Rename(made, path); err != nil {
-		t.Fatal(err)
-	}
+	kit.Check(t, os.Rename(made, path))
 	return path
 }
 
@@ -91,12 +91,8 @@ func Start(t testing.TB, policy string) *Server {
 	ca := selfsigned.NewAuthority(t)
 	s := &Server{dir: t.TempDir(), CA: ca.File("ca.pem")}
 	rego := filepath.Join(s.dir, "rego")
-	if err := os.Mkdir(rego, 0o700); err != nil {
-		t.Fatal(err)
-	}
-	if err := os.WriteFile(filepath.Join(rego, "guard.rego"), []byte(guard), 0o600); err != nil {
-		t.Fatal(err)
-	}
+	kit.Check(t, os.Mkdir(rego, 0o700))
+	kit.WriteFile(t, filepath.Join(rego, "guard.rego"), guard)
 	s.Policy(t, policy)
 	addr := fmt.Sprintf("127.0.0.1:%d", peers.FreePort(t))
 	s.URL = "https://" + addr + "/v1/data"
@@ -111,12 +107,8 @@ func Start(t testing.TB, policy string) *Server {
 func (s *Server) Policy(t testing.TB, policy string) {
 	t.Helper()
 	next := filepath.Join(s.dir, "next")
-	if err := os.WriteFile(next, []byte(policy), 0o600); err != nil {
-		t.Fatal(err)
-	}
-	if err := os.Rename(next, filepath.Join(s.dir, "rego", "policy.rego")); err != nil {
-		t.Fatal(err)
-	}
+	kit.WriteFile(t, next, policy)
+	kit.Check(t, os.Rename(next, filepath.Join(s.dir, "rego", "policy.rego")))
 }
 
 // Log returns the server's log, which includes its decisions.
@@ -131,17 +123,11 @@ func (s *Server) Stop() {
 // Put replaces a document of the server's data, such as "tickets".
 func (s *Server) Put(t testing.TB, path, document string) {
 	t.Helper()
-	request, err := http.NewRequest(http.MethodPut, s.URL+"/"+path, strings.NewReader(document))
-	if err != nil {
-		t.Fatal(err)
-	}
+	request := kit.Must(http.NewRequest(http.MethodPut, s.URL+"/"+path, strings.NewReader(document)))(t)
 	request.Header.Set("Authorization", "Bearer "+Token)
 
 	transport := &http.Transport{TLSClientConfig: &tls.Config{InsecureSkipVerify: true}, DisableKeepAlives: true}
-	answer, err := transport.RoundTrip(request)
-	if err != nil {
-		t.Fatal(err)
-	}
+	answer := kit.Must(transport.RoundTrip(request))(t)
 	defer answer.Body.Close()
 	if answer.StatusCode != http.StatusNoContent {
 		t.Fatalf("the engine answers %s", answer.Status)

@@ -9,6 +9,7 @@ import (
 	"syscall"
 	"testing"
 
+	"github.com/curfew-proxy/curfew/test/kit"
 	"github.com/curfew-proxy/curfew/test/kit/selfsigned"
 )
 
@@ -37,10 +38,7 @@ var (
 // PasswordFile returns a file with the password, which only the test's user can read.
 func (a Account) PasswordFile(t testing.TB) string {
 	t.Helper()
-	path := filepath.Join(t.TempDir(), "password")
-	if err := os.WriteFile(path, []byte(a.Password+"\n"), 0o600); err != nil {
-		t.Fatal(err)
-	}
+	path := kit.TempFile(t, "password", a.Password+"\n")
 	return path
 }
 
@@ -52,10 +50,7 @@ type serverDir struct {
 
 func newServerDir(t testing.TB, user string) serverDir {
 	t.Helper()
-	path, err := os.MkdirTemp("", "curfew-"+user+"-")
-	if err != nil {
-		t.Fatal(err)
-	}
+	path := kit.Must(os.MkdirTemp("", "curfew-"+user+"-"))(t)
 	t.Cleanup(func() { os.RemoveAll(path) })
 	d := serverDir{path, credential(t, user)}
 	d.chown(t, path)
@@ -64,9 +59,7 @@ func newServerDir(t testing.TB, user string) serverDir {
 
 func (d serverDir) chown(t testing.TB, path string) {
 	t.Helper()
-	if err := os.Chown(path, int(d.owner.Uid), int(d.owner.Gid)); err != nil {
-		t.Fatal(err)
-	}
+	kit.Check(t, os.Chown(path, int(d.owner.Uid), int(d.owner.Gid)))
 }
 
 func (d serverDir) file(name string) string { return filepath.Join(d.path, name) }
@@ -74,20 +67,14 @@ func (d serverDir) file(name string) string { return filepath.Join(d.path, name)
 // write returns the path of a new file of the server.
 func (d serverDir) write(t testing.TB, name, content string) string {
 	t.Helper()
-	if err := os.WriteFile(d.file(name), []byte(content), 0o600); err != nil {
-		t.Fatal(err)
-	}
+	kit.WriteFile(t, d.file(name), content)
 	d.chown(t, d.file(name))
 	return d.file(name)
 }
 
 func (d serverDir) read(t testing.TB, name string) string {
 	t.Helper()
-	content, err := os.ReadFile(d.file(name))
-	if err != nil {
-		t.Fatal(err)
-	}
-	return string(content)
+	return kit.ReadFile(t, d.file(name))
 }
 
 // certificate returns the files of a new certificate for 127.0.0.1.

@@ -15,6 +15,8 @@ import (
 	"net"
 	"testing"
 	"time"
+
+	"github.com/curfew-proxy/curfew/test/kit"
 )
 
 // Issuer is an intermediate authority below a root. It issues any number of certificates, as for renewals.
@@ -70,17 +72,9 @@ func (i *Issuer) Issue(t testing.TB, o Order) Issued {
 	if o.RSA {
 		key, err = rsa.GenerateKey(rand.Reader, 2048)
 	}
-	if err != nil {
-		t.Fatal(err)
-	}
-	der, err := x509.CreateCertificate(rand.Reader, template, i.own, key.Public(), i.key)
-	if err != nil {
-		t.Fatal(err)
-	}
-	private, err := x509.MarshalPKCS8PrivateKey(key)
-	if err != nil {
-		t.Fatal(err)
-	}
+	kit.Check(t, err)
+	der := kit.Must(x509.CreateCertificate(rand.Reader, template, i.own, key.Public(), i.key))(t)
+	private := kit.Must(x509.MarshalPKCS8PrivateKey(key))(t)
 	return Issued{encode(&x509.Certificate{Raw: der}), encode(i.own), encode(i.root),
 		pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: private})}
 }
@@ -92,10 +86,7 @@ func (i Issued) Full() []byte { return Chain(i.Leaf, i.Intermediate, i.Root) }
 func Parse(t testing.TB, chain []byte) (list []*x509.Certificate) {
 	t.Helper()
 	for block, rest := pem.Decode(chain); block != nil; block, rest = pem.Decode(rest) {
-		c, err := x509.ParseCertificate(block.Bytes)
-		if err != nil {
-			t.Fatal(err)
-		}
+		c := kit.Must(x509.ParseCertificate(block.Bytes))(t)
 		list = append(list, c)
 	}
 	return list

@@ -17,6 +17,7 @@ import (
 
 	"github.com/curfew-proxy/curfew/agent/host/hostclock"
 	"github.com/curfew-proxy/curfew/internal/session"
+	"github.com/curfew-proxy/curfew/test/kit"
 )
 
 // Notes is a web application with a websocket.
@@ -41,10 +42,7 @@ socket.onclose = e => {
 func StartNotes(t *testing.T) *Notes {
 	t.Helper()
 	n := &Notes{}
-	l, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
+	l := kit.Must(net.Listen("tcp", "127.0.0.1:0"))(t)
 	n.Addr = l.Addr().String()
 	server := &http.Server{Handler: http.HandlerFunc(n.serve)}
 	go func() { _ = server.Serve(l) }() // until Close

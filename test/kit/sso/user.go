@@ -15,6 +15,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/curfew-proxy/curfew/test/kit"
 	"github.com/curfew-proxy/curfew/test/kit/chromium"
 	"github.com/curfew-proxy/curfew/test/kit/harness"
 	"github.com/curfew-proxy/curfew/test/kit/oidc"
@@ -33,6 +34,15 @@ type User struct {
 func NewUser(t testing.TB, agent *harness.Agent, name string) *User {
 	t.Helper()
 	return &User{Laptop: agent.NewLaptop(t), Agent: agent, Name: name}
+}
+
+// SignedIn returns a new user who has signed in.
+func SignedIn(t testing.TB, agent *harness.Agent, name string) *User {
+	t.Helper()
+
+	u := NewUser(t, agent, name)
+	u.MustLogin(t)
+	return u
 }
 
 // StartLink matches the link that a sign-in prints.
@@ -116,10 +126,7 @@ func (u *User) open(t testing.TB, link string) bool {
 // roots returns the agent's certificate, which the user accepted at the first contact.
 func (u *User) roots(t testing.TB) *x509.CertPool {
 	t.Helper()
-	pem, err := os.ReadFile(u.Credentials(t).CA)
-	if err != nil {
-		t.Fatal(err)
-	}
+	pem := kit.Must(os.ReadFile(u.Credentials(t).CA))(t)
 	pool := x509.NewCertPool()
 	pool.AppendCertsFromPEM(pem)
 	return pool
@@ -131,7 +138,7 @@ func (u *User) UpgradeAtEachStep(upgrades *int) {
 		u.Browser = oidc.NewBrowser(u.Name, u.roots(t))
 		page, err := u.Browser.Walk(t.Context(), link, func(to *url.URL) bool {
 			if to.Host == u.Agent.Gateway || to.Query().Has("code") {
-				upgrade(t, u.Agent)
+				u.Agent.Upgrade(t)
 				*upgrades++
 			}
 			return false

@@ -12,6 +12,7 @@ import (
 
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/internal/session"
+	"github.com/curfew-proxy/curfew/test/kit"
 	"github.com/curfew-proxy/curfew/test/kit/harness"
 )
 
@@ -87,8 +88,7 @@ func (s *simulation) give(user string, host int, length time.Duration) string {
 	g := session.TimedGrant{ID: fmt.Sprint("grant", s.lastID), Name: "prod", Until: time.Now().Add(length),
 		User: session.Identity{Issuer: simulatedIssuer, Subject: user}, Given: session.End{Reason: "granted", At: time.Now()}}
 
-	_, err := p.engine.Raise(g.Cutoff(p.table.Origin(), p.host.Boot(), nil))
-	must(s.t, err)
+	kit.Must(p.engine.Raise(g.Cutoff(p.table.Origin(), p.host.Boot(), nil)))(s.t)
 	return g.ID
 }
 
@@ -97,8 +97,7 @@ func (s *simulation) revoke(id string, host int) {
 	for _, g := range p.table.Grants() {
 		if g.ID == id {
 			end := session.End{Reason: session.ReasonGrantRevoked, At: time.Now()}
-			_, err := p.engine.Raise(g.Revocation(p.table.Origin(), p.host.Boot(), end))
-			must(s.t, err)
+			kit.Must(p.engine.Raise(g.Revocation(p.table.Origin(), p.host.Boot(), end)))(s.t)
 		}
 	}
 }
@@ -106,11 +105,11 @@ func (s *simulation) revoke(id string, host int) {
 func (s *realSite) give(user string, host int, length time.Duration) string {
 	res, err := s.Nodes[host].Control.Grant(s.t.Context(),
 		api.GrantRequest{Who: user, Name: "prod", For: api.Seconds(length), Reason: "test"})
-	must(s.t, err)
+	kit.Check(s.t, err)
 	return res.Grant.ID
 }
 
 func (s *realSite) revoke(id string, host int) {
 	_, err := s.Nodes[host].Control.Revoke(s.t.Context(), api.RevokeRequest{ID: id, Timeout: api.Seconds(time.Second)})
-	must(s.t, api.ExceptVerdict(err)) // a node may be cut off
+	kit.Check(s.t, api.ExceptVerdict(err)) // a node may be cut off
 }

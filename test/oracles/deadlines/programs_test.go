@@ -5,7 +5,6 @@
 package deadlines
 
 import (
-	"crypto/tls"
 	"fmt"
 	"net"
 	"regexp"
@@ -43,8 +42,7 @@ func TestPsqlAtTheEndOfItsTime(t *testing.T) {
 			server.Addr, server.CA, allow, peers.Alice.PasswordFile(t), more)
 	}
 	d := sso.Deploy(t, service(until(time.Now().Add(9*time.Minute)), ""), "", "sessions: {max_auth_age: 1h}")
-	alice := sso.NewUser(t, d.Agent, "alice")
-	alice.MustLogin(t)
+	alice := sso.SignedIn(t, d.Agent, "alice")
 	if left := time.Until(d.OnlySession(t).Deadline); left > time.Hour {
 		t.Errorf("the session lasts for %v, which is beyond max_auth_age", left)
 	}
@@ -88,8 +86,7 @@ func TestPsqlAtTheEndOfItsTime(t *testing.T) {
 // without the process that has set them.
 func TestDeadlinesMoveAfterAnUpgrade(t *testing.T) {
 	t.Parallel()
-	l, err := net.Listen("tcp", "127.0.0.1:0")
-	must(t, err)
+	l := kit.Must(net.Listen("tcp", "127.0.0.1:0"))(t)
 	peers.Serve(t, l, sendTheTime)
 
 	c := harness.Config{Gateway: harness.SiteAddress(t), Extra: harness.OwnCluster(t)}
@@ -106,10 +103,8 @@ func TestDeadlinesMoveAfterAnUpgrade(t *testing.T) {
 	var streams []*realStream
 	var reading sync.WaitGroup
 	for _, service := range []string{"near", "far.web17"} {
-		conn, err := tls.Dial("tcp", agent.Gateway, alice.TLS(t, service, "curfew"))
-		must(t, err)
-		defer conn.Close()
-		must(t, conn.SetDeadline(time.Now().Add(3*harness.Timeout)))
+		conn := agent.Dial(t, alice, service, "curfew")
+		kit.Check(t, conn.SetDeadline(time.Now().Add(3*harness.Timeout)))
 
 		s := &realStream{conn: conn}
 		s.receive()

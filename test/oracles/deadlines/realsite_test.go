@@ -14,12 +14,12 @@ import (
 	"net"
 	"net/http"
 	"os"
-	"path/filepath"
 	"strings"
 	"testing"
 	"time"
 
 	"github.com/curfew-proxy/curfew/agent/api"
+	"github.com/curfew-proxy/curfew/test/kit"
 	"github.com/curfew-proxy/curfew/test/kit/fakeprovider"
 	"github.com/curfew-proxy/curfew/test/kit/harness"
 	"github.com/curfew-proxy/curfew/test/kit/netfault"
@@ -52,11 +52,11 @@ func startRealSite(t *testing.T) *realSite {
 
 	for i, host := range s.Net.Hosts {
 		l, err := host.Listen(clockServer)
-		must(t, err)
+		kit.Check(t, err)
 		peers.Serve(t, l, sendTheTime)
 
 		l, err = host.Listen(engineAddr)
-		must(t, err)
+		kit.Check(t, err)
 		server := &http.Server{Handler: s}
 		go server.Serve(l)
 		t.Cleanup(func() { server.Close() })
@@ -105,13 +105,11 @@ sessions: {absolute_timeout: %s, idle_timeout: %s}
 
 func (s *realSite) dial(user string, host int, service string) net.Conn {
 	if _, known := s.keys[user]; !known {
-		key, err := selfsigned.Client()
-		must(s.t, err)
+		key := kit.Must(selfsigned.Client())(s.t)
 		s.keys[user] = key
 	}
 
-	tcp, err := s.Net.Hosts[host].Dial("", gateway, harness.Timeout)
-	must(s.t, err)
+	tcp := kit.Must(s.Net.Hosts[host].Dial("", gateway, harness.Timeout))(s.t)
 	return tls.Client(tcp, &tls.Config{ServerName: service, InsecureSkipVerify: true,
 		Certificates: []tls.Certificate{s.keys[user]}})
 }
@@ -181,16 +179,16 @@ func (s *realSite) reload(next settings) {
 	for i, n := range s.Nodes {
 		n.Configure(s.t, s.config(i, next))
 		if !s.stopped[i] {
-			n.MustCurfew(s.t, "reload", "--run", filepath.Join(n.Dir, "run"))
+			n.Reload(s.t)
 		}
 	}
 }
 
 func (s *realSite) setNetwork(host int, connected bool) {
 	if !connected {
-		must(s.t, netfault.Split(s.Net, host))
+		kit.Check(s.t, netfault.Split(s.Net, host))
 	} else if s.cutOff[host] {
-		must(s.t, netfault.Unite(s.Net, host))
+		kit.Check(s.t, netfault.Unite(s.Net, host))
 	}
 	s.cutOff[host] = !connected
 }
@@ -213,7 +211,7 @@ func (s *realSite) stop(host int, orderly bool) {
 func (s *realSite) start(host int, rebooted bool) {
 	n := s.Nodes[host]
 	if rebooted {
-		must(s.t, os.RemoveAll(filepath.Join(n.Dir, "run")))
+		kit.Check(s.t, os.RemoveAll(n.RunDir()))
 	}
 
 	n.Launch(s.t)

@@ -6,8 +6,6 @@ package deadlines
 
 import (
 	"net/netip"
-	"os"
-	"path/filepath"
 	"reflect"
 	"testing"
 	"time"
@@ -24,18 +22,16 @@ const guide = "docs/guides/timeouts.md"
 
 // recipe loads the configuration under a heading of the guide.
 func recipe(t *testing.T, heading, more string) *config.Config {
-	path := filepath.Join(t.TempDir(), "curfew.yaml")
-	must(t, os.WriteFile(path, []byte(kit.ManualBlocks(t, guide, heading, "yaml")[0]+more), 0o600))
+	path := kit.TempFile(t, "curfew.yaml", kit.ManualBlocks(t, guide, heading, "yaml")[0]+more)
 
 	c, err := config.Load(path, config.Hooks{Rules: rulecheck.Rules{}, SkipFiles: true,
 		Warn: func(p *config.Problem) { t.Error(p) }})
-	must(t, err)
+	kit.Check(t, err)
 	return c
 }
 
 func TestRulesOfTheGuideEndWhenItSays(t *testing.T) {
-	berlin, err := time.LoadLocation("Europe/Berlin")
-	must(t, err)
+	berlin := kit.Must(time.LoadLocation("Europe/Berlin"))(t)
 	staff := session.Identity{Groups: []string{"staff", "dba"}}
 
 	for _, c := range []struct {
@@ -54,9 +50,9 @@ func TestRulesOfTheGuideEndWhenItSays(t *testing.T) {
 		{"Production for an hour", 1, staff, "2030-03-29 09:12:00", "Fri 10:12"},
 	} {
 		rule, err := authz.Compile(recipe(t, c.heading, "").Services[c.service].Allow)
-		must(t, err)
+		kit.Check(t, err)
 		c.user.AuthTime, err = time.ParseInLocation(time.DateTime, c.now, berlin)
-		must(t, err)
+		kit.Check(t, err)
 
 		in := authz.Input{Session: &session.Session{Identity: c.user}, Now: c.user.AuthTime}
 		got := "no end"
@@ -78,7 +74,7 @@ func TestIdleRecipeAsksForThePassword(t *testing.T) {
 	rules := authz.NewAuthorizer(authz.AuthorizerConfig{Clock: hostclock.Clock{}, Agent: authz.NoAgent{}})
 	use, err := rules.Prepare(authz.Policy{
 		Rules: map[string]authz.Rule{s.Name: {Allow: s.Allow, Require: session.Requirement(s.Require)}}})
-	must(t, err)
+	kit.Check(t, err)
 	use()
 
 	if err := rules.CheckRules(user, s.Name, netip.AddrPort{}); session.ReasonOf(err) != session.ReasonStepUp {

@@ -16,18 +16,12 @@ import (
 
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/agent/host/rundir"
+	"github.com/curfew-proxy/curfew/test/kit"
 	"github.com/curfew-proxy/curfew/test/kit/harness"
 	"github.com/curfew-proxy/curfew/test/kit/probe"
 )
 
 func TestMain(m *testing.M) { harness.Main(m) }
-
-func must(t *testing.T, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
-}
 
 // link is a client's connection to an echo server.
 type link struct{ net.Conn }
@@ -36,8 +30,7 @@ type link struct{ net.Conn }
 func dial(t *testing.T, a *harness.Agent, creds harness.Credentials, service, source string) link {
 	t.Helper()
 	dialer := net.Dialer{LocalAddr: &net.TCPAddr{IP: net.ParseIP(source)}}
-	tcp, err := dialer.Dial("tcp", a.Gateway)
-	must(t, err)
+	tcp := kit.Must(dialer.Dial("tcp", a.Gateway))(t)
 	return secure(t, tcp, creds, service)
 }
 
@@ -59,14 +52,13 @@ func (l link) works(t *testing.T) bool {
 
 func explain(t *testing.T, a *harness.Agent, q api.ExplainQuery) api.Explanation {
 	t.Helper()
-	e, err := a.Control.Explain(t.Context(), q)
-	must(t, err)
+	e := kit.Must(a.Control.Explain(t.Context(), q))(t)
 	return e
 }
 
 func reload(t *testing.T, a *harness.Agent, args ...string) harness.Result {
 	t.Helper()
-	return a.Curfew(t, append([]string{"reload", "--run", a.Dir + "/run"}, args...)...)
+	return a.Curfew(t, append([]string{"reload", "--run", a.RunDir()}, args...)...)
 }
 
 func reloadCuts(t *testing.T, a *harness.Agent, args ...string) *api.ReloadCuts {

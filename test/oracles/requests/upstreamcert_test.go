@@ -4,7 +4,6 @@ package requests
 
 import (
 	"bufio"
-	"crypto/tls"
 	"encoding/pem"
 	"fmt"
 	"net/http"
@@ -28,9 +27,7 @@ func TestUpstreamIsCheckedByItsAuthority(t *testing.T) {
 
 	ca := filepath.Join(t.TempDir(), "ca.pem")
 	certificate := pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: app.Certificate().Raw})
-	if err := os.WriteFile(ca, certificate, 0o644); err != nil {
-		t.Fatal(err)
-	}
+	kit.Check(t, os.WriteFile(ca, certificate, 0o644))
 	stranger := selfsigned.NewAuthority(t).File("ca.pem")
 
 	services := []struct {
@@ -59,11 +56,7 @@ func TestUpstreamIsCheckedByItsAuthority(t *testing.T) {
 	for _, s := range services {
 		t.Run(s.name, func(t *testing.T) {
 			host := s.name + ".curfew.test"
-			conn, err := tls.Dial("tcp", agent.Gateway, keys.TLS(t, host))
-			if err != nil {
-				t.Fatal(err)
-			}
-			defer conn.Close()
+			conn := agent.Dial(t, keys, host)
 
 			_ = conn.SetDeadline(time.Now().Add(harness.Timeout)) // fails on a closed socket only
 			fmt.Fprintf(conn, "GET / HTTP/1.1\r\nHost: %s\r\n\r\n", host)

@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/curfew-proxy/curfew/test/kit"
 	"github.com/curfew-proxy/curfew/test/kit/harness"
 )
 
@@ -45,7 +46,7 @@ func TestBadWeek(t *testing.T) {
 func (w *world) connectVeteran() {
 	var err error
 	w.veteran, err = w.login(w.newSubject(), "")
-	must(w.t, err)
+	kit.Check(w.t, err)
 	defer w.balancer.chooseOnly(w.t, w.schedule.elder)()
 	w.connectAll(w.veteran)
 	w.waitMoving()
@@ -122,8 +123,7 @@ func (w *world) prepareUsers() {
 // readClockError asks how well the nodes know each other's clocks. On a busy host, that takes some seconds to settle.
 func (w *world) readClockError() (largest time.Duration) {
 	for _, n := range w.nodes {
-		info, err := n.Control.Nodes(w.t.Context())
-		must(w.t, err)
+		info := kit.Must(n.Control.Nodes(w.t.Context()))(w.t)
 		for _, other := range info.Nodes {
 			largest = max(largest, other.ClockError.Duration())
 		}

@@ -100,7 +100,7 @@ func (d *day) sleepUntilTheSessionHasExpired() {
 }
 
 func (d *day) setTimeout(from, to string) {
-	reconfigure(d.t, d.site, "absolute_timeout: "+from, "absolute_timeout: "+to)
+	d.site.Reconfigure(d.t, "absolute_timeout: "+from, "absolute_timeout: "+to)
 }
 
 // atSite runs the commands of f in the site's network, because the provider is on its loopback.
@@ -114,7 +114,7 @@ func (l *laptop) atSite(f func()) {
 // client returns a program for the local port of a service.
 func (d *day) client(program, service string, args ...string) *exec.Cmd {
 	host, port, err := net.SplitHostPort(d.ports[service])
-	must(d.t, err)
+	kit.Check(d.t, err)
 
 	for i := range args {
 		args[i] = strings.NewReplacer("{host}", host, "{port}", port).Replace(args[i])
@@ -137,16 +137,14 @@ func (d *day) openPrompt(program *exec.Cmd) *prompt {
 	line := "stty -echo cols 200 rows 50; exec " + strings.Join(program.Args, " ")
 	cmd := d.command("script", "--quiet", "--command", line, os.DevNull)
 	cmd.Env = append(cmd.Env, "TERM=dumb", "PAGER=cat")
-	keys, err := cmd.StdinPipe()
-	must(d.t, err)
+	keys := kit.Must(cmd.StdinPipe())(d.t)
 	return &prompt{d.t, d.start(cmd), keys}
 }
 
 // enter types a line, and returns a function that returns the output since then.
 func (p *prompt) enter(line string) (output func() string) {
 	before := len(p.Output())
-	_, err := fmt.Fprintln(p.keys, line)
-	must(p.t, err)
+	kit.Must(fmt.Fprintln(p.keys, line))(p.t)
 	return func() string { return p.Output()[before:] }
 }
 

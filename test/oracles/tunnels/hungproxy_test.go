@@ -11,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/curfew-proxy/curfew/test/kit"
 	"github.com/curfew-proxy/curfew/test/kit/harness"
 	"github.com/curfew-proxy/curfew/test/kit/netfault"
 	"github.com/curfew-proxy/curfew/test/kit/peers"
@@ -27,25 +28,24 @@ func TestProgramsSeeTheEndWhileTheProxyHangs(t *testing.T) {
 	up, ports := l.startUp()
 
 	piped, keyboard := l.shell("curfew connect --stdio echo | { cat; echo the end; }")
-	_, err := io.WriteString(keyboard, "hello\n")
-	must(t, err)
+	kit.Must(io.WriteString(keyboard, "hello\n"))(t)
 	command, _ := l.shell("curfew connect echo -- " +
 		"bash -c 'exec 3<>/dev/tcp/{host}/{port}; echo hello >&3; cat <&3; echo the end'")
-	awaitOutput(t, piped, "hello")
-	awaitOutput(t, command, "hello")
+	harness.WaitText(t, "hello", piped.Output)
+	harness.WaitText(t, "hello", command.Output)
 	conn := l.open(ports["echo"])
 	probe.MustWork(t, conn)
 
 	harness.Signal(t, proxy, syscall.SIGSTOP)
-	awaitOutput(t, piped, "the end")
-	awaitOutput(t, command, "the end")
+	harness.WaitText(t, "the end", piped.Output)
+	harness.WaitText(t, "the end", command.Output)
 	if _, err := probe.ReadToEnd(t, conn); !errors.Is(err, syscall.ECONNRESET) {
 		t.Errorf("want a reset, got %v", err)
 	}
 
 	harness.Signal(t, proxy, syscall.SIGCONT)
 	for _, client := range []*peers.Process{up, piped, command} {
-		awaitOutput(t, client, "run `curfew login`")
+		harness.WaitText(t, "run `curfew login`", client.Output)
 	}
 }
 
@@ -59,9 +59,8 @@ func TestAFarUserGetsTheReasonBeforeTheEnd(t *testing.T) {
 	l := newLaptop(t, site, netfault.NewLine(t, 800*time.Millisecond))
 
 	program, keyboard := l.shell("curfew connect --stdio wiki 2>~/reason | cat - ~/reason")
-	_, err := io.WriteString(keyboard, "GET / HTTP/1.1\r\nHost: wiki.test\r\n\r\n")
-	must(t, err)
+	kit.Must(io.WriteString(keyboard, "GET / HTTP/1.1\r\nHost: wiki.test\r\n\r\n"))(t)
 
 	killConnection(t, site, "far away")
-	awaitOutput(t, program, "far away")
+	harness.WaitText(t, "far away", program.Output)
 }

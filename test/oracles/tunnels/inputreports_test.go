@@ -3,7 +3,6 @@
 package tunnels
 
 import (
-	"crypto/tls"
 	"fmt"
 	"net/http"
 	"strings"
@@ -13,9 +12,9 @@ import (
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/agent/control"
 	"github.com/curfew-proxy/curfew/internal/tunnel/tunnelhello"
+	"github.com/curfew-proxy/curfew/test/kit"
 	"github.com/curfew-proxy/curfew/test/kit/harness"
 	"github.com/curfew-proxy/curfew/test/kit/peers"
-	"github.com/curfew-proxy/curfew/test/kit/probe"
 )
 
 func TestWhichReportsOfInputCount(t *testing.T) {
@@ -29,8 +28,7 @@ func TestWhichReportsOfInputCount(t *testing.T) {
 	client := &http.Client{Transport: &http.Transport{TLSClientConfig: l.tlsConfig(harness.SiteIP(t))}}
 	defer client.CloseIdleConnections()
 	idleLeft := func() api.Seconds {
-		shown, err := site.Control.Session(t.Context(), l.session.ID.String())
-		must(t, err)
+		shown := kit.Must(site.Control.Session(t.Context(), l.session.ID.String()))(t)
 		return shown.IdleLeft
 	}
 
@@ -51,8 +49,8 @@ func TestWhichReportsOfInputCount(t *testing.T) {
 		before := idleLeft()
 		report := fmt.Sprintf(`{"service": %q, "age_seconds": %v}`, c.service, c.age)
 		answer, err := client.Post("https://"+site.Gateway+api.PathInput, "application/json", strings.NewReader(report))
-		must(t, err)
-		must(t, answer.Body.Close())
+		kit.Check(t, err)
+		kit.Check(t, answer.Body.Close())
 
 		if after := idleLeft(); answer.StatusCode != c.status || (after > before) != c.counts {
 			t.Errorf("%s: %s; the time left goes from %v to %v", report, answer.Status, before, after)
@@ -71,14 +69,10 @@ func TestWhichMarkedTunnelsAreWatched(t *testing.T) {
 	_, machine := site.CreateSession(t, "backup", time.Hour)
 
 	open := func(with harness.Credentials) {
-		conn, err := tls.Dial("tcp", site.Gateway, with.TLS(t, "echo", "curfew", tunnelhello.Watched(0)))
-		must(t, err)
-		t.Cleanup(func() { _ = conn.Close() })
-		probe.MustWork(t, conn)
+		site.Connect(t, with, "echo", "curfew", tunnelhello.Watched(0))
 	}
 	expectWatched := func(want int, when string) {
-		list, err := site.Control.Connections(t.Context(), control.ConnectionFilter{})
-		must(t, err)
+		list := kit.Must(site.Control.Connections(t.Context(), control.ConnectionFilter{}))(t)
 
 		watched := 0
 		for _, c := range list {
@@ -92,13 +86,13 @@ func TestWhichMarkedTunnelsAreWatched(t *testing.T) {
 	}
 
 	open(person)
-	reconfigure(t, site, "idle_counts: client", "idle_counts: person")
+	site.Reconfigure(t, "idle_counts: client", "idle_counts: person")
 	expectWatched(0, "after the reload")
 
 	open(machine)
 	expectWatched(0, "with a machine's tunnel")
 
 	open(person)
-	reconfigure(t, site, "idle_counts: person", "idle_counts: client")
+	site.Reconfigure(t, "idle_counts: person", "idle_counts: client")
 	expectWatched(1, "after a new tunnel and the way back")
 }

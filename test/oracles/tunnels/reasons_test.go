@@ -25,16 +25,6 @@ import (
 	"github.com/curfew-proxy/curfew/test/kit/probe"
 )
 
-func awaitOutput(t *testing.T, p *peers.Process, text string) {
-	t.Helper()
-	harness.Eventually(t, text, func() error {
-		if !strings.Contains(p.Output(), text) {
-			return fmt.Errorf("%v has printed: %s", p.Args, p.Output())
-		}
-		return nil
-	})
-}
-
 // killConnection ends the only connection of a node.
 func killConnection(t *testing.T, node *harness.Agent, reason string) {
 	t.Helper()
@@ -42,7 +32,7 @@ func killConnection(t *testing.T, node *harness.Agent, reason string) {
 	count := func() int {
 		var err error
 		open, err = node.Control.Connections(t.Context(), control.ConnectionFilter{})
-		must(t, err)
+		kit.Check(t, err)
 		return len(open)
 	}
 
@@ -79,24 +69,23 @@ func TestUsersLearnWhyAConnectionHasEnded(t *testing.T) {
 	const killed = "an operator has ended this connection: "
 
 	ssh := l.start(l.ssh(server, "box", "while echo tick; do sleep 1; done"))
-	awaitOutput(t, ssh, "tick")
+	harness.WaitText(t, "tick", ssh.Output)
 	killConnection(t, host, "a shell")
-	awaitOutput(t, ssh, killed+"a shell")
+	harness.WaitText(t, killed+"a shell", ssh.Output)
 
 	// The tunnel of a web application gets only a reset.
 	l.start(l.command("curl", "-s", "--noproxy", "*", "http://"+ports["wiki"]))
 	killConnection(t, host, "a request")
-	awaitOutput(t, up, killed+"a request")
+	harness.WaitText(t, killed+"a request", up.Output)
 
 	// Behind a load balancer, the question can arrive at another node.
-	tunnel, err := tls.Dial("tcp", host.Gateway, l.tlsConfig("echo", "curfew"))
-	must(t, err)
+	tunnel := kit.Must(tls.Dial("tcp", host.Gateway, l.tlsConfig("echo", "curfew")))(t)
 	defer tunnel.Close()
 	killConnection(t, host, "elsewhere")
 	asker := http.Client{Transport: &http.Transport{TLSClientConfig: l.tlsConfig(""), DisableKeepAlives: true}}
 	question, _ := json.Marshal(api.TunnelEndRequest{Tunnel: session.TunnelIDOf(tunnel.ConnectionState()), AllNodes: true})
 	answer, err := asker.Post("https://"+gateway.Gateway+api.PathTunnelEnd, "application/json", bytes.NewReader(question))
-	must(t, err)
+	kit.Check(t, err)
 	defer answer.Body.Close()
 	if text, _ := io.ReadAll(answer.Body); !strings.Contains(string(text), killed+"elsewhere") {
 		t.Errorf("another node answers: %s", text)
@@ -107,7 +96,7 @@ func TestUsersLearnWhyAConnectionHasEnded(t *testing.T) {
 	probe.MustWork(t, l.open(ports["echo"]))
 	host.MustCurfew(t, "upgrade")
 	killConnection(t, host, "in an old process")
-	awaitOutput(t, up, killed+"in an old process")
+	harness.WaitText(t, killed+"in an old process", up.Output)
 }
 
 func TestAClosedServiceKeepsItsPortAndSaysWhenItOpens(t *testing.T) {
@@ -146,9 +135,8 @@ func TestAClosedServiceKeepsItsPortAndSaysWhenItOpens(t *testing.T) {
 		t.Errorf("the status is %+v, and the ports are %v", status, ports)
 	}
 
-	config, err := os.ReadFile(host.ConfigPath())
-	must(t, err)
-	must(t, os.WriteFile(host.ConfigPath(), bytes.ReplaceAll(config, []byte("2999-06"), []byte("1999-06")), 0o600))
+	config := kit.Must(os.ReadFile(host.ConfigPath()))(t)
+	kit.Check(t, os.WriteFile(host.ConfigPath(), bytes.ReplaceAll(config, []byte("2999-06"), []byte("1999-06")), 0o600))
 	host.MustCurfew(t, "reload")
 	l.expect(l.ssh(server, "ssh://"+ports["box"], "echo good morning"), 0, "good morning")
 }
@@ -190,11 +178,9 @@ func TestRefusedCommandExitsWithFour(t *testing.T) {
 		{"cache", `echo ready; read line; echo PING | curl -s telnet://{host}:{port}; true`},
 	} {
 		cmd := l.curfew("connect", row[0], "--", "sh", "-c", row[1])
-		keyboard, err := cmd.StdinPipe()
-		must(t, err)
-		output, err := cmd.StdoutPipe()
-		must(t, err)
-		must(t, cmd.Start())
+		keyboard := kit.Must(cmd.StdinPipe())(t)
+		output := kit.Must(cmd.StdoutPipe())(t)
+		kit.Check(t, cmd.Start())
 		t.Cleanup(func() { _ = cmd.Process.Kill() })
 
 		for lines := bufio.NewScanner(output); lines.Text() != "ready"; {
@@ -208,7 +194,7 @@ func TestRefusedCommandExitsWithFour(t *testing.T) {
 
 	site.MustCurfew(t, "kill", "--subject", "alice")
 	for i, want := range []int{0, 4, 4, 4, 4} {
-		must(t, keyboards[i].Close())
+		kit.Check(t, keyboards[i].Close())
 		if code := exitCode(commands[i]); code != want {
 			t.Errorf("%v has ended with %d, want %d", commands[i], code, want)
 		}
@@ -227,17 +213,17 @@ func TestRefusedCommandGoesOnAfterASignIn(t *testing.T) {
 	cmd := l.curfew("connect", "wiki", "--", "sh", "-c",
 		`echo ready; while read line; do curl -sS --noproxy "*" http://{host}:{port}; done`)
 	keyboard, err := cmd.StdinPipe()
-	must(t, err)
+	kit.Check(t, err)
 	job := l.start(cmd)
-	awaitOutput(t, job, "ready")
+	harness.WaitText(t, "ready", job.Output)
 
 	site.MustCurfew(t, "kill", "--subject", "alice")
 	_, err = io.WriteString(keyboard, "\n")
-	must(t, err)
-	awaitOutput(t, job, "connection to wiki: your session has ended")
+	kit.Check(t, err)
+	harness.WaitText(t, "connection to wiki: your session has ended", job.Output)
 
 	l.login(site)
 	_, err = io.WriteString(keyboard, "\n")
-	must(t, err)
-	awaitOutput(t, job, "the page")
+	kit.Check(t, err)
+	harness.WaitText(t, "the page", job.Output)
 }

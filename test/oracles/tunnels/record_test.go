@@ -33,8 +33,7 @@ func BenchmarkRecord(b *testing.B) {
 	if *recordFlag == "" {
 		b.Skip("it needs the flag -record")
 	}
-	wanted, err := regexp.Compile(*recordFlag)
-	must(b, err)
+	wanted := kit.Must(regexp.Compile(*recordFlag))(b)
 
 	r := &recorder{TB: b, wanted: wanted, ca: selfsigned.NewAuthority(b)}
 	r.ca.Issue(b, "server")
@@ -98,19 +97,11 @@ func (r *recorder) record(name, server, line string) {
 	recording := &recording{name: name, began: time.Now()}
 	r.recordings = append(r.recordings, recording)
 
-	address := r.serve(func(client net.Conn) { relay(client, server, recording.addConnection()) })
+	address := peers.StartServer(r, func(client net.Conn) { relay(client, server, recording.addConnection()) })
 	if strings.HasSuffix(name, "-far") {
 		address = peers.SlowLine(r, address, 600*time.Millisecond)
 	}
 	r.run(address, line)
-}
-
-func (r *recorder) serve(handle func(net.Conn)) (address string) {
-	listener, err := net.Listen("tcp", "127.0.0.1:0")
-	must(r, err)
-
-	peers.Serve(r, listener, handle)
-	return listener.Addr().String()
 }
 
 // relay connects a client with a server, and notes the size of each read. Those from the server are negative.
@@ -163,5 +154,5 @@ func (r *recording) addConnection() (note func(size int)) {
 func (r *recording) save(t testing.TB) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	must(t, os.WriteFile(kit.Source(t, "proxy/testdata/traffic")+"/"+r.name+".txt", r.lines, 0o644))
+	kit.Check(t, os.WriteFile(kit.Source(t, "proxy/testdata/traffic")+"/"+r.name+".txt", r.lines, 0o644))
 }

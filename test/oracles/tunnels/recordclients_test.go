@@ -120,7 +120,7 @@ func recordNATS(r *recorder) {
 
 func recordMongoDB(r *recorder) {
 	server, _ := startServer(r, condaPrograms+"/mongod", "--port PORT --dbpath . --nounixsocket --quiet --replSet one")
-	must(r, r.command(server, "$CLIENT mongo_initiate").Run())
+	kit.Check(r, r.command(server, "$CLIENT mongo_initiate").Run())
 	kit.Eventually(r, "MongoDB has a primary", func() bool {
 		return r.command(server, "echo | $CLIENT mongo_insert rare").Run() == nil
 	})
@@ -158,7 +158,7 @@ func recordDesktops(r *recorder) {
 }
 
 func recordScripts(r *recorder) {
-	server := r.serve(serveSlowly)
+	server := peers.StartServer(r, serveSlowly)
 
 	r.record("used-script-slow-answers", server, "$CLIENT script whole 'next job'")
 	r.record("used-script-pieces", server, "$CLIENT script pieces 'next job'")

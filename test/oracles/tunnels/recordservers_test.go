@@ -17,14 +17,14 @@ import (
 
 	"github.com/coder/websocket"
 
+	"github.com/curfew-proxy/curfew/test/kit"
 	"github.com/curfew-proxy/curfew/test/kit/peers"
 )
 
 // This file starts the servers of BenchmarkRecord.
 
 func (r *recorder) tlsConfig(version uint16) *tls.Config {
-	pair, err := tls.LoadX509KeyPair(r.ca.File("server.pem"), r.ca.File("server.key"))
-	must(r, err)
+	pair := kit.Must(tls.LoadX509KeyPair(r.ca.File("server.pem"), r.ca.File("server.key")))(r)
 
 	return &tls.Config{Certificates: []tls.Certificate{pair}, MaxVersion: version, NextProtos: []string{"h2", "http/1.1"}}
 }
@@ -32,7 +32,7 @@ func (r *recorder) tlsConfig(version uint16) *tls.Config {
 // withTLS returns an address at which a server speaks TLS.
 func (r *recorder) withTLS(server string, version uint16) string {
 	config := r.tlsConfig(version)
-	return r.serve(func(client net.Conn) { relay(tls.Server(client, config), server, func(int) {}) })
+	return peers.StartServer(r, func(client net.Conn) { relay(tls.Server(client, config), server, func(int) {}) })
 }
 
 // runServer starts a line of bash that listens on $PORT, and returns its address.
@@ -81,7 +81,7 @@ func (r *recorder) startRDP(desktop string) string {
 	_, port, _ := strings.Cut(desktop, ":")
 	config := fmt.Appendf(nil, xrdpConfig, r.ca.File("server.pem"), r.ca.File("server.key"), port)
 	file := r.TempDir() + "/xrdp.ini"
-	must(r, os.WriteFile(file, config, 0o600))
+	kit.Check(r, os.WriteFile(file, config, 0o600))
 
 	return r.runServer("xrdp --nodaemon --port tcp://127.0.0.1:$PORT --config " + file)
 }

@@ -5,7 +5,6 @@ package tunnels
 import (
 	"fmt"
 	"net"
-	"os"
 	"os/exec"
 	"strings"
 	"syscall"
@@ -68,7 +67,7 @@ func newWorkstation(t *testing.T, site *harness.Agent) *workstation {
 	_, port, _ := net.SplitHostPort(site.Gateway)
 	w := &workstation{line: netfault.NewLine(t, 0), agent: agentName + ":" + port}
 	var holder *peers.Process
-	must(t, w.line.Far.Do(func() error {
+	kit.Check(t, w.line.Far.Do(func() error {
 		holder = peers.Start(t, exec.Command("unshare", "--mount", "--propagation", "private", "sh", "-c", workstationSetup,
 			"sh", site.Program, harness.Demo(t), usualHosts, harness.SiteIP(t)))
 		return nil
@@ -84,8 +83,7 @@ func newWorkstation(t *testing.T, site *harness.Agent) *workstation {
 
 // serveAgentName runs a DNS server at the site.
 func serveAgentName(t *testing.T) {
-	conn, err := net.ListenPacket("udp", harness.SiteIP(t)+":53")
-	must(t, err)
+	conn := kit.Must(net.ListenPacket("udp", harness.SiteIP(t)+":53"))(t)
 	site := &dnsmessage.AResource{A: [4]byte(net.ParseIP(harness.SiteIP(t)).To4())}
 
 	go func() {
@@ -130,7 +128,7 @@ func runToEnd(t testing.TB, cmd *exec.Cmd) (output string, code int) {
 	cmd.Stderr = &out
 	cmd.WaitDelay = time.Second
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
-	must(t, cmd.Start())
+	kit.Check(t, cmd.Start())
 
 	code = exitCode(cmd)
 	if code < 0 {
@@ -169,9 +167,7 @@ func (w *workstation) up(t testing.TB, uid int) *peers.Process {
 func (w *workstation) path(name string) string { return fmt.Sprintf("/proc/%d/root%s", w.pid, name) }
 
 func (w *workstation) hosts(t testing.TB) string {
-	content, err := os.ReadFile(w.path("/etc/hosts"))
-	must(t, err)
-	return string(content)
+	return kit.ReadFile(t, w.path("/etc/hosts"))
 }
 
 // resolve replaces the name in host:port as the hosts file says.
@@ -202,8 +198,7 @@ func (w *workstation) dial(uid int, dialer net.Dialer, address string) (conn *ne
 // open returns a connection of a user that lasts until the end of the test.
 func (w *workstation) open(t testing.TB, uid int, address string) *net.TCPConn {
 	t.Helper()
-	conn, err := w.dial(uid, net.Dialer{}, w.resolve(t, address))
-	must(t, err)
+	conn := kit.Must(w.dial(uid, net.Dialer{}, w.resolve(t, address)))(t)
 	t.Cleanup(func() { conn.Close() })
 	return conn
 }

@@ -17,18 +17,12 @@ import (
 	"github.com/curfew-proxy/curfew/test/kit/probe"
 )
 
-func connectAt(t *testing.T, n *harness.Node, files harness.Credentials) (net.Conn, error) {
-	t.Helper()
-	tcp := must(n.Host.Dial("", fmt.Sprintf("%s:%d", n.Addr, harness.ServicePort), harness.Timeout))(t)
-	return handshake(t, tcp, files.TLS(t, ""))
-}
-
 // killEverywhere connects through each node, and kills the session at one.
 func killEverywhere(t *testing.T, c *harness.Cluster, at *harness.Node, user string, files harness.Credentials) {
 	t.Helper()
 	var conns []net.Conn
 	for _, n := range c.Nodes {
-		conns = append(conns, must(connectAt(t, n, files))(t))
+		conns = append(conns, n.Echo(t, files))
 	}
 	kill, result := at.KillJSON(t, "--subject", user, "--wait", harness.Timeout.String())
 	if result.Code != 0 || len(kill.Nodes) != len(c.Nodes) {
@@ -43,7 +37,7 @@ func killEverywhere(t *testing.T, c *harness.Cluster, at *harness.Node, user str
 func refusedEverywhere(t *testing.T, c *harness.Cluster, files harness.Credentials) {
 	t.Helper()
 	for _, n := range c.Nodes {
-		if _, err := connectAt(t, n, files); !probe.IsEnd(t, err) {
+		if _, err := n.TryEcho(t, files); !probe.IsEnd(t, err) {
 			t.Errorf("%s accepts a killed session", n.Program)
 		}
 	}
@@ -79,7 +73,7 @@ func TestClusterOfOldAndNewNodes(t *testing.T) {
 func mustTakeMaintenance(t *testing.T, c *harness.Cluster) {
 	t.Helper()
 	s, files := c.Nodes[1].CreateSession(t, "worker", time.Hour)
-	conn := must(connectAt(t, c.Nodes[1], files))(t)
+	conn := c.Nodes[1].Echo(t, files)
 
 	harness.Eventually(t, "the records of the upgraded members", func() error {
 		return contains(c.Nodes[0].Curfew(t, "kill", "--all", "--spare-processes", "--dry-run").Stdout, "would end")
@@ -88,31 +82,39 @@ func mustTakeMaintenance(t *testing.T, c *harness.Cluster) {
 
 	probe.MustBeCut(t, conn)
 	refusedEverywhere(t, c, files)
-	check(t, contains(c.Nodes[1].Curfew(t, "sessions", "show", s.ID.String()).Stdout, "maintenance"))
+	kit.Check(t, contains(c.Nodes[1].Curfew(t, "sessions", "show", s.ID.String()).Stdout, "maintenance"))
 }
 
 // The steps are those of docs/reference/releases.md.
 func TestUpgradeOfTheFirstCluster(t *testing.T) {
 	kit.Long(t)
 	t.Parallel()
-	old := first.program(t)
-	c := harness.StartCluster(t, harness.ClusterConfig{Nodes: 3, Programs: []string{old, old, old}})
-	_, killed := c.Nodes[2].CreateSession(t, "batch/7", time.Hour)
-	c.Nodes[0].MustCurfew(t, "kill", "--subject", "batch/7", "--wait", harness.Timeout.String())
-	_, live := c.Nodes[1].CreateSession(t, subject, time.Hour)
-	shared := gatewayKey(must(connectAt(t, c.Nodes[0], live))(t))
-	for _, i := range []int{2, 1, 0} {
-		c.Nodes[i].Stop(t)
+	sample := first.sample(t)
+	states := []string{filepath.Join(sample, "authority"), filepath.Join(sample, "member"),
+		copyDir(t, filepath.Join(sample, "member"))}
+	shared := kit.Must(tls.LoadX509KeyPair(states[0]+"/agent-cert.pem", states[0]+"/agent-key.pem"))(t).
+		Leaf.RawSubjectPublicKeyInfo
+	revive(t, states...)
+
+	c := harness.StartCluster(t, harness.ClusterConfig{Nodes: len(states)})
+	_, killed := c.Nodes[0].CreateSession(t, "for-its-key", time.Hour)
+	_, live := c.Nodes[0].CreateSession(t, "for-its-key", time.Hour)
+	for i, n := range c.Nodes {
+		giveKey(t, states[i], "batch/7", killed)
+		giveKey(t, states[i], "at-the-member", live)
+		replaceState(t, n.Agent, states[i])
+		kit.Check(t, os.RemoveAll(n.RunDir()))
+		kit.Check(t, os.RemoveAll(filepath.Join(n.Dir, "audit")))
 	}
 	for _, n := range c.Nodes { // no node begins a cluster of its own
 		n.Program, n.Args = harness.Binary(t), nil
 		n.Launch(t)
 		n.WaitExit(t)
-		check(t, contains(n.Log(), "was in a cluster of the first release"))
+		kit.Check(t, contains(n.Log(), "was in a cluster of the first release"))
 	}
 
 	dir := filepath.Join(c.Nodes[0].State(), "cluster")
-	check(t, os.Rename(dir, dir+".old"))
+	kit.Check(t, os.Rename(dir, dir+".old"))
 	c.Nodes[0].Launch(t)
 	c.Nodes[0].Found(t)
 	token := c.Token(t, "--uses", "2")
@@ -128,12 +130,12 @@ func TestUpgradeOfTheFirstCluster(t *testing.T) {
 	_, fresh := c.Nodes[0].CreateSession(t, "for-its-ca", time.Hour)
 	live.CA, killed.CA = fresh.CA, fresh.CA
 	for _, n := range c.Nodes {
-		if bytes.Equal(gatewayKey(must(connectAt(t, n, live))(t)), shared) {
+		if bytes.Equal(gatewayKey(n.Echo(t, live)), shared) {
 			t.Error("a gateway has the shared key")
 		}
 	}
 	refusedEverywhere(t, c, killed)
-	killEverywhere(t, c, c.Nodes[2], subject, live)
+	killEverywhere(t, c, c.Nodes[2], "at-the-member", live)
 }
 
 func gatewayKey(conn net.Conn) []byte {

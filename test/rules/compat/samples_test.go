@@ -15,6 +15,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/curfew-proxy/curfew/test/kit"
 	"github.com/curfew-proxy/curfew/test/kit/harness"
 	"github.com/curfew-proxy/curfew/test/kit/peers"
 )
@@ -24,7 +25,12 @@ var update = flag.Bool("update", false, "add what is new to the lists in testdat
 // sample unpacks what the release has stored. README.md lists the directories.
 func (r release) sample(t *testing.T) string {
 	t.Helper()
-	archive := must(zip.OpenReader(r.samplePath()))(t)
+	return unzip(t, r.samplePath())
+}
+
+func unzip(t *testing.T, path string) string {
+	t.Helper()
+	archive := kit.Must(zip.OpenReader(path))(t)
 	defer archive.Close()
 	return unpack(t, archive)
 }
@@ -37,8 +43,8 @@ func copyDir(t *testing.T, dir string) string { return unpack(t, os.DirFS(dir)) 
 func unpack(t *testing.T, files fs.FS) string {
 	t.Helper()
 	dir := t.TempDir()
-	check(t, os.CopyFS(dir, files))
-	check(t, filepath.WalkDir(dir, func(path string, d fs.DirEntry, err error) error {
+	kit.Check(t, os.CopyFS(dir, files))
+	kit.Check(t, filepath.WalkDir(dir, func(path string, d fs.DirEntry, err error) error {
 		if err == nil && d.IsDir() {
 			return os.Chmod(path, 0o700)
 		}
@@ -50,7 +56,7 @@ func unpack(t *testing.T, files fs.FS) string {
 // It is not parallel, so it runs before the tests that read samples.
 func TestEachReleaseHasASample(t *testing.T) {
 	for _, r := range releases {
-		if _, err := os.Stat(r.samplePath()); err != nil && *update {
+		if _, err := os.Stat(r.samplePath()); err != nil && *update && slices.Contains(live, r) {
 			r.record(t)
 		} else if err != nil {
 			t.Errorf("%v; run: go test ./test/rules/compat -update", err)
@@ -67,55 +73,38 @@ func (r release) record(t *testing.T) {
 	single, authority := startSite(t, harness.Config{Program: r.program(t), Name: "sample"}), node("sample-1")
 	token := strings.TrimSpace(authority.MustCurfew(t, "cluster", "token", "--uses", "3").Stdout)
 	member, removed := node("sample-2", "--join", token), node("sample-3", "--join", token)
-	single.use(t, r)
-	d, _ := authority.use(t, r)
+	single.use(t)
+	d := authority.use(t)
 	member.CreateSession(t, "at-the-member", time.Hour)
 	authority.MustCurfew(t, "cluster", "remove", removed.Name)
-	dirs := map[string]string{"single": single.State(), "authority": authority.State(), "member": member.State(),
-		"run": filepath.Join(authority.Dir, "run"), "client": d.home()}
-	if r != first {
-		d.localPort(t, "up", "--foreground")
-		d.run(t, 0, "down")
-		dirs["audit"] = filepath.Join(authority.Dir, "audit")
-	}
-	if slices.Contains(sinceThird, r) {
-		dirs["locks"] = r.recordLocks(t)
-	}
-	if slices.Contains(sinceFourth, r) {
-		dirs["ends"] = r.recordEnds(t)
-		dirs["estate"] = r.recordEstate(t)
-	}
-	if slices.Contains(sinceFifth, r) {
-		dirs["evidence"] = r.recordEvidence(t)
-		dirs["addresses"] = r.recordAddresses(t)
-	}
-	if slices.Contains(sinceSixth, r) {
-		dirs["endorsed"] = r.recordEndorsed(t)
-	}
-	if slices.Contains(sinceSeventh, r) {
-		dirs["laptop"] = r.recordLaptop(t)
-	}
-	if slices.Contains(sinceEighth, r) {
-		dirs["history"] = r.recordHistory(t)
+	d.localPort(t, "up", "--foreground")
+	d.run(t, 0, "down")
+
+	dirs := map[string]string{
+		"single": single.State(), "authority": authority.State(), "member": member.State(),
+		"run": authority.RunDir(), "audit": filepath.Join(authority.Dir, "audit"), "client": d.home(),
+		"locks": r.recordLocks(t), "ends": r.recordEnds(t), "estate": r.recordEstate(t),
+		"evidence": r.recordEvidence(t), "addresses": r.recordAddresses(t), "endorsed": r.recordEndorsed(t),
+		"laptop": r.recordLaptop(t), "history": r.recordHistory(t),
 	}
 	for _, s := range []*site{single, authority, member, removed} {
 		s.Stop(t)
 	}
 	all := t.TempDir()
 	for name, dir := range dirs {
-		check(t, os.CopyFS(filepath.Join(all, name), os.DirFS(dir)))
+		kit.Check(t, os.CopyFS(filepath.Join(all, name), os.DirFS(dir)))
 	}
-	file := must(os.Create(r.samplePath()))(t)
+	file := kit.Must(os.Create(r.samplePath()))(t)
 	archive := zip.NewWriter(file)
-	check(t, archive.AddFS(os.DirFS(all)))
-	check(t, archive.Close())
-	check(t, file.Close())
+	kit.Check(t, archive.AddFS(os.DirFS(all)))
+	kit.Check(t, archive.Close())
+	kit.Check(t, file.Close())
 }
 
 // recordAddresses returns what the release installs in /etc. It runs in namespaces with their own /etc, /run and rules.
 func (r release) recordAddresses(t *testing.T) string {
 	etc := t.TempDir()
-	check(t, os.WriteFile(filepath.Join(etc, "hosts"), []byte("127.0.0.1 localhost\n"), 0o644))
+	kit.Check(t, os.WriteFile(filepath.Join(etc, "hosts"), []byte("127.0.0.1 localhost\n"), 0o644))
 
 	const script = `mount --bind "$1" /etc; mount -t tmpfs run /run; ip link set lo up; "$0" addresses --apply --user 1000`
 	cmd := exec.Command("unshare", "--mount", "--net", "sh", "-ec", script, r.program(t), etc)

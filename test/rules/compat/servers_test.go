@@ -5,7 +5,6 @@ package compat
 import (
 	"fmt"
 	"net"
-	"os"
 	"regexp"
 	"strings"
 	"testing"
@@ -18,7 +17,7 @@ import (
 
 // greeter starts a server that says a word.
 func greeter(t *testing.T, word string) string {
-	l := must(net.Listen("tcp", "127.0.0.1:0"))(t)
+	l := kit.Must(net.Listen("tcp", "127.0.0.1:0"))(t)
 	peers.Serve(t, l, func(c net.Conn) { fmt.Fprint(c, word) })
 	return l.Addr().String()
 }
@@ -61,20 +60,20 @@ func TestUserOfStagingNeverReachesProduction(t *testing.T) {
 		d := newDesk(t, now, staging)
 		d.login(t)
 		moved := d.listen(t, "moved")
-		reconfigure(t, production, atStaging, atProduction)
+		production.Reconfigure(t, atStaging, atProduction)
 
 		staging.MustCurfew(t, "drain")
 		hears(t, moved(), "staging")
 		_, port := d.start(t, `\bdb\s\D*(127\.0\.0\.1:\d+)\D`, "up", "--foreground")
-		hears(t, must(net.Dial("tcp", port))(t), "staging")
+		hears(t, kit.Must(net.Dial("tcp", port))(t), "staging")
 		for _, dial := range db {
 			hears(t, dial(), "staging")
 		}
 
 		// The sessions would end a few seconds after the last node with their provider has gone.
-		_, providers, _ := strings.Cut(readText(t, staging.ConfigPath()), "\nproviders:")
+		_, providers, _ := strings.Cut(kit.ReadFile(t, staging.ConfigPath()), "\nproviders:")
 		providers, _, _ = strings.Cut(providers, "\n")
-		reconfigure(t, production, "\nservices:", "\nproviders:"+providers+"\nservices:")
+		production.Reconfigure(t, "\nservices:", "\nproviders:"+providers+"\nservices:")
 
 		staging.MustCurfew(t, "cluster", "promote", production.Name)
 		staging.Stop(t)
@@ -84,8 +83,8 @@ func TestUserOfStagingNeverReachesProduction(t *testing.T) {
 		}
 
 		production.MustCurfew(t, "cluster", "remove", staging.Name)
-		check(t, contains(d.run(t, 1, "connect", "--stdio", "db").Stderr, "another server than before"))
-		check(t, contains(d.run(t, 0, "connect", "--stdio", "shared").Stdout, "shared"))
+		kit.Check(t, contains(d.run(t, 1, "connect", "--stdio", "db").Stderr, "another server than before"))
+		kit.Check(t, contains(d.run(t, 0, "connect", "--stdio", "shared").Stdout, "shared"))
 	})
 }
 
@@ -106,18 +105,10 @@ func TestUpgradeNamesServicesWithDifferentUpstreams(t *testing.T) {
 		replace(harness.Binary(t))
 		for _, command := range []string{"upgrade", "services", "status"} {
 			result := staging.Curfew(t, command)
-			check(t, contains(result.Stdout+result.Stderr, "service db: clients do not fail over"))
+			kit.Check(t, contains(result.Stdout+result.Stderr, "service db: clients do not fail over"))
 		}
 		hears(t, db(), "staging")
 	})
-}
-
-// reconfigure replaces a text in the configuration of a node.
-func reconfigure(t *testing.T, node *harness.Agent, from, to string) {
-	t.Helper()
-	config := strings.Replace(readText(t, node.ConfigPath()), from, to, 1)
-	check(t, os.WriteFile(node.ConfigPath(), []byte(config), 0o600))
-	node.MustCurfew(t, "reload")
 }
 
 func TestTunnelStaysWithStagingWhenAReplicaChanges(t *testing.T) {
@@ -139,14 +130,14 @@ func TestTunnelStaysWithStagingWhenAReplicaChanges(t *testing.T) {
 	d := newDesk(t, now, gateway)
 	d.login(t)
 	db := d.listen(t, "db")
-	reconfigure(t, first, atStaging, greeter(t, "production"))
+	first.Reconfigure(t, atStaging, greeter(t, "production"))
 	hears(t, db(), "staging")
-	check(t, contains(d.run(t, 0, "connect", "--stdio", "db").Stdout, "staging"))
+	kit.Check(t, contains(d.run(t, 0, "connect", "--stdio", "db").Stdout, "staging"))
 
 	// A change at the last node of a server costs no connection.
-	reconfigure(t, second, atStaging, greeter(t, "moved"))
+	second.Reconfigure(t, atStaging, greeter(t, "moved"))
 	hears(t, db(), "moved")
-	reconfigure(t, second, "name: db,", "name: db, replica_group: staging,")
+	second.Reconfigure(t, "name: db,", "name: db, replica_group: staging,")
 	hears(t, db(), "moved")
 }
 
@@ -166,24 +157,24 @@ func TestUserChoosesWhenStagingGetsOrLosesItsService(t *testing.T) {
 	db := d.listen(t, "db")
 	hears(t, db(), "production")
 
-	reconfigure(t, staging.Agent, "name: spare,", "name: db,")
+	staging.Reconfigure(t, "name: spare,", "name: db,")
 	refusal := d.run(t, 1, connect...).Stderr
 	for _, want := range []string{"db." + staging.Name, "db." + production.Name, remedy} {
-		check(t, contains(refusal, want))
+		kit.Check(t, contains(refusal, want))
 	}
 	hears(t, db(), "")
 
 	printedLogin := strings.Fields(regexp.MustCompile("login [^`]+").FindString(refusal))
 	d.signIn(t, printedLogin...)
-	check(t, contains(d.run(t, 0, connect...).Stdout, "staging"))
+	kit.Check(t, contains(d.run(t, 0, connect...).Stdout, "staging"))
 
 	up, port := d.start(t, `\bdb is at (127\.0\.0\.1:\d+)\D`, "up", "--foreground")
-	reconfigure(t, staging.Agent, "name: db,", "name: spare,")
-	hears(t, must(net.Dial("tcp", port))(t), "")
+	staging.Reconfigure(t, "name: db,", "name: spare,")
+	hears(t, kit.Must(net.Dial("tcp", port))(t), "")
 	for _, want := range []string{"no longer offered by " + staging.Name, remedy} {
 		harness.Eventually(t, "the reason", func() error { return contains(up.Output(), want) })
 	}
 
 	d.signIn(t, printedLogin...)
-	check(t, contains(d.run(t, 0, connect...).Stdout, "production"))
+	kit.Check(t, contains(d.run(t, 0, connect...).Stdout, "production"))
 }

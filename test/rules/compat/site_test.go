@@ -19,6 +19,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/curfew-proxy/curfew/test/kit"
 	"github.com/curfew-proxy/curfew/test/kit/fakeprovider"
 	"github.com/curfew-proxy/curfew/test/kit/harness"
 	"github.com/curfew-proxy/curfew/test/kit/peers"
@@ -39,6 +40,10 @@ type site struct {
 
 func startSite(t *testing.T, c harness.Config) *site {
 	t.Helper()
+	return startSiteWith(t, c, startProvider(t))
+}
+
+func startProvider(t *testing.T) *fakeprovider.Provider {
 	p := fakeprovider.Start(t)
 	var issued atomic.Int64
 	p.Token = func(w http.ResponseWriter, r *http.Request) { // the code is the nonce: see browse
@@ -49,9 +54,23 @@ func startSite(t *testing.T, c harness.Config) *site {
 			c["auth_time"], c["sid"] = time.Now().Unix(), "sid-1"
 		}))
 	}
+	return p
+}
+
+func startSiteWith(t *testing.T, c harness.Config, p *fakeprovider.Provider) *site {
+	t.Helper()
+	var echo string
+	if c.Host == nil {
+		echo = peers.StartEcho(t)
+	} else {
+		l := kit.Must(c.Host.Listen("127.0.0.1:9001"))(t)
+		peers.Serve(t, l, peers.Echo)
+		echo = l.Addr().String()
+	}
+
 	c.Extra += fmt.Sprintf("bind_address: {enabled: true}\nproviders: [{name: corp, issuer: %q, client_id: %s}]",
 		p.URL, fakeprovider.ClientID)
-	c.Services += fmt.Sprintf("  - {name: echo, upstream: %q, allow: 'true'}\n", peers.StartEcho(t))
+	c.Services += fmt.Sprintf("  - {name: echo, upstream: %q, allow: 'true'}\n", echo)
 	s := &site{harness.Start(t, c), p}
 	harness.Eventually(t, "the provider", func() error {
 		_, body := s.Do(t, harness.Request{Method: "GET", Path: "/v1/info"})
@@ -86,18 +105,6 @@ func (s *site) logOutAtProvider(t *testing.T, user string) {
 	if status != http.StatusOK {
 		t.Fatalf("logout: %d %s", status, body)
 	}
-}
-
-// connect opens a connection as psql would, with the files of a session.
-func (s *site) connect(t *testing.T, files harness.Credentials) (net.Conn, error) {
-	t.Helper()
-	return handshake(t, must(net.Dial("tcp", s.Gateway))(t), files.TLS(t, "echo"))
-}
-
-func handshake(t *testing.T, tcp net.Conn, config *tls.Config) (net.Conn, error) {
-	t.Cleanup(func() { tcp.Close() })
-	conn := tls.Client(tcp, config)
-	return conn, probe.Echo(conn)
 }
 
 // desk is a computer with the curfew program.
@@ -160,7 +167,7 @@ func (d *desk) beginSignIn(t *testing.T, args ...string) (finish func()) {
 		case <-time.After(harness.Timeout):
 			t.Fatalf("%v hangs", args)
 		}
-		check(t, contains(p.Output(), "signed in as"))
+		kit.Check(t, contains(p.Output(), "signed in as"))
 	}
 }
 
@@ -175,7 +182,7 @@ func browse(t *testing.T, page string) (answer func()) {
 	t.Helper()
 	var q url.Values // of the request to the provider that waits for an answer
 	browser := http.Client{
-		Jar: must(cookiejar.New(nil))(t), Timeout: harness.Timeout,
+		Jar: kit.Must(cookiejar.New(nil))(t), Timeout: harness.Timeout,
 		Transport: &http.Transport{TLSClientConfig: &tls.Config{InsecureSkipVerify: true}, DisableKeepAlives: true},
 		CheckRedirect: func(r *http.Request, _ []*http.Request) error {
 			if r.URL.Path != "/auth" {
@@ -185,12 +192,12 @@ func browse(t *testing.T, page string) (answer func()) {
 			return http.ErrUseLastResponse
 		},
 	}
-	must(browser.Get(page))(t).Body.Close()
+	kit.Must(browser.Get(page))(t).Body.Close()
 	return func() {
 		for q != nil {
 			callback := q.Get("redirect_uri") + "?" + url.Values{"state": q["state"], "code": q["nonce"]}.Encode()
 			q = nil
-			must(browser.Get(callback))(t).Body.Close()
+			kit.Must(browser.Get(callback))(t).Body.Close()
 		}
 	}
 }
@@ -199,8 +206,7 @@ func browse(t *testing.T, page string) (answer func()) {
 func (d *desk) localPort(t *testing.T, args ...string) net.Conn {
 	t.Helper()
 	_, addr := d.start(t, `echo\D*(127\.0\.0\.1:\d+)\D`, args...)
-	conn := must(net.Dial("tcp", addr))(t)
-	t.Cleanup(func() { conn.Close() })
+	conn := d.Dial(t, addr)
 	probe.MustWork(t, conn)
 	return conn
 }
@@ -209,6 +215,6 @@ func decode(t *testing.T, text []byte) (value any) {
 	t.Helper()
 	d := json.NewDecoder(bytes.NewReader(text))
 	d.UseNumber()
-	check(t, d.Decode(&value))
+	kit.Check(t, d.Decode(&value))
 	return value
 }

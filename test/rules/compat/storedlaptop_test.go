@@ -4,7 +4,6 @@ package compat
 
 import (
 	"fmt"
-	"os"
 	"os/exec"
 	"path/filepath"
 	"slices"
@@ -20,9 +19,9 @@ import (
 func useKubernetesAndSSH(t *testing.T, program string) string {
 	dir := t.TempDir()
 	token := filepath.Join(dir, "kube.token")
-	check(t, os.WriteFile(token, []byte("sample"), 0o600))
+	kit.WriteFile(t, token, "sample")
 	authority := filepath.Join(dir, "shell.authority")
-	check(t, exec.Command(program, "authority", "create", authority).Run())
+	kit.Check(t, exec.Command(program, "authority", "create", authority).Run())
 
 	kube := fmt.Sprintf("  - {name: kube, protocol: http, upstream: '127.0.0.1:9', upstream_tls: {}, allow: 'true', "+
 		"kubernetes: {token_file: %q}}\n", token)
@@ -53,7 +52,7 @@ func TestStoredKubeconfigKeepsItsPlace(t *testing.T) {
 	each(t, sinceSeventh, func(t *testing.T, r release) {
 		kubeconfigIn := func(home string) any {
 			user := openClient(t, home)
-			text := readText(t, user.Store.Path("kubeconfig-kube"))
+			text := kit.ReadFile(t, user.Store.Path("kubeconfig-kube"))
 			return decode(t, []byte(strings.ReplaceAll(text, user.Named().Label(), "AGENT")))
 		}
 		stored := kubeconfigIn(filepath.Join(r.sample(t), "laptop"))

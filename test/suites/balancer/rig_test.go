@@ -10,13 +10,13 @@ import (
 	"io"
 	"net"
 	"net/http"
-	"os"
 	"os/exec"
 	"path/filepath"
 	"strings"
 	"testing"
 	"time"
 
+	"github.com/curfew-proxy/curfew/test/kit"
 	"github.com/curfew-proxy/curfew/test/kit/harness"
 	"github.com/curfew-proxy/curfew/test/kit/peers"
 	"github.com/curfew-proxy/curfew/test/kit/probe"
@@ -54,9 +54,7 @@ func haproxy(t *testing.T, sections string) (statsURL string) {
 	config := "global\n maxconn 200\n nbthread 1\n max-spread-checks 500ms\ndefaults\n mode tcp\n source " + balancerIP +
 		"\n timeout connect 30s\n timeout check 30s\n timeout client 1h\n timeout server 1h\n" + sections +
 		"listen stats\n mode http\n bind " + stats + "\n stats uri /\n"
-	if err := os.WriteFile(file, []byte(config), 0o600); err != nil {
-		t.Fatal(err)
-	}
+	kit.WriteFile(t, file, config)
 	peers.Start(t, exec.Command(peers.Find(t, "haproxy", "/usr/sbin/haproxy"), "-db", "-f", file)).WaitDial(t, stats)
 	return "http://" + stats + "/;csv"
 }
@@ -72,10 +70,7 @@ func front(t *testing.T, to, options string) string {
 
 func dial(t *testing.T, from, to string) net.Conn {
 	t.Helper()
-	c, err := tryDial(t, from, to)
-	if err != nil {
-		t.Fatal(err)
-	}
+	c := kit.Must(tryDial(t, from, to))(t)
 	return c
 }
 
@@ -120,10 +115,7 @@ func get(t *testing.T, from, to, url string, config *tls.Config) string {
 			c := tls.Client(tcp, config)
 			return c, c.Handshake()
 		}}
-	req, err := http.NewRequest(http.MethodGet, url, nil)
-	if err != nil {
-		t.Fatal(err)
-	}
+	req := kit.Must(http.NewRequest(http.MethodGet, url, nil))(t)
 	resp, err := transport.RoundTrip(req)
 	if err != nil {
 		return err.Error()
@@ -131,17 +123,6 @@ func get(t *testing.T, from, to, url string, config *tls.Config) string {
 	defer resp.Body.Close()
 	body, _ := io.ReadAll(resp.Body) // a part fails the comparison
 	return strings.TrimSpace(fmt.Sprint(resp.StatusCode, " ", string(body)))
-}
-
-// await waits until a text contains want.
-func await(t *testing.T, want string, text func() string) {
-	t.Helper()
-	harness.Eventually(t, want, func() error {
-		if have := text(); !strings.Contains(have, want) {
-			return fmt.Errorf("have: %s", have)
-		}
-		return nil
-	})
 }
 
 func trail(t *testing.T, a *harness.Agent) func() string {

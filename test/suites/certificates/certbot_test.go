@@ -39,7 +39,7 @@ func startPebble(t *testing.T) *pebble {
 	management := free()
 	config := fmt.Sprintf(`{"pebble": {"listenAddress": %q, "managementListenAddress": %q, "httpPort": 80,
 		"certificate": "tls.crt", "privateKey": "tls.key"}}`, p.address, management)
-	must(t, os.WriteFile(filepath.Join(p.dir, "pebble.json"), []byte(config), 0o600))
+	kit.WriteFile(t, filepath.Join(p.dir, "pebble.json"), config)
 	cmd := exec.Command(peers.Find(t, "pebble"), "-config", "pebble.json", "-dnsserver", dns)
 	cmd.Dir = p.dir
 	cmd.Env = []string{"PEBBLE_VA_NOSLEEP=1", "PEBBLE_WFE_NONCEREJECT=0", "PEBBLE_AUTHZREUSE=0"}
@@ -88,18 +88,16 @@ func TestCertbotRecipe(t *testing.T) {
 	config.Extra = tls
 	agent.Configure(t, config)
 
-	dryRun := agent.MustCurfew(t, "reload", "--dry-run", "--run", agent.Dir+"/run")
+	dryRun := agent.MustCurfew(t, "reload", "--dry-run", "--run", agent.RunDir())
 	_, shown, _ := strings.Cut(block("console"), "\n")
 	if got := dryRun.Stderr + dryRun.Stdout; !kit.IsShown(shown, got, regexp.MustCompile(`^$`)) {
 		t.Errorf("the guide shows another dry run than:\n%s", got)
 	}
 	mustWarn(t, agent, "a copy of the old ca.pem", "upgrade")
-	must(t, daily())
+	kit.Check(t, daily())
 
-	first, err := agent.Control.Status(t.Context())
-	must(t, err)
-	root, err := os.ReadFile(p.root)
-	must(t, err)
+	first := kit.Must(agent.Control.Status(t.Context()))(t)
+	root := kit.Must(os.ReadFile(p.root))(t)
 	if *first.AuthorityFingerprint != api.FingerprintOf(selfsigned.Parse(t, root)...) || len(first.Problems) > 0 {
 		t.Errorf("the status lacks the root's fingerprint, or has problems: %+v", first)
 	}
@@ -112,19 +110,18 @@ func TestCertbotRecipe(t *testing.T) {
 		}
 		return err
 	})
-	must(t, daily())
-	must(t, onHoliday())
+	kit.Check(t, daily())
+	kit.Check(t, onHoliday())
 }
 
 // readableCopy returns a copy of a file that the user of the proxy process can read.
 func readableCopy(t *testing.T, path string) string {
-	text, err := os.ReadFile(path)
-	must(t, err)
+	text := kit.Must(os.ReadFile(path))(t)
 	f, err := os.CreateTemp("", "curfew-roots")
-	must(t, err)
+	kit.Check(t, err)
 	t.Cleanup(func() { os.Remove(f.Name()) })
 
 	_, err = f.Write(text)
-	must(t, errors.Join(err, f.Chmod(0o644), f.Close()))
+	kit.Check(t, errors.Join(err, f.Chmod(0o644), f.Close()))
 	return f.Name()
 }

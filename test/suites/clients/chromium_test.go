@@ -10,6 +10,7 @@ import (
 
 	"github.com/chromedp/chromedp"
 
+	"github.com/curfew-proxy/curfew/test/kit"
 	"github.com/curfew-proxy/curfew/test/kit/chromium"
 	"github.com/curfew-proxy/curfew/test/kit/harness"
 )
@@ -32,9 +33,6 @@ func (d *desk) browse(t *testing.T) string {
 // must runs an action in the browser, and returns its result.
 func must[T any](ctx context.Context, t *testing.T, action chromedp.Action[T]) T {
 	t.Helper()
-	result, err := chromedp.Run(ctx, action)
-	if err != nil {
-		t.Fatal(err)
-	}
+	result := kit.Must(chromedp.Run(ctx, action))(t)
 	return result
 }

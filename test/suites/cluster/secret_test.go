@@ -34,10 +34,7 @@ func newSecretRig(t *testing.T, service string) secretRig {
 		r.file, r.nodes[0].Addr, r.nodes[1].Addr, r.nodes[2].Addr)
 	for _, n := range r.nodes {
 		n.Stop(t)
-		text, err := os.ReadFile(n.ConfigPath())
-		if err != nil {
-			t.Fatal(err)
-		}
+		text := kit.Must(os.ReadFile(n.ConfigPath()))(t)
 		putFile(t, n.ConfigPath(), strings.Replace(string(text), "cluster: {", keys, 1))
 	}
 	return r
@@ -45,9 +42,7 @@ func newSecretRig(t *testing.T, service string) secretRig {
 
 func putFile(t *testing.T, path, text string) {
 	t.Helper()
-	if err := os.WriteFile(path, []byte(text), 0o600); err != nil {
-		t.Fatal(err)
-	}
+	kit.WriteFile(t, path, text)
 }
 
 func (r secretRig) newSecret(t *testing.T) { putFile(t, r.file, rand.Text()+rand.Text()) }
@@ -82,9 +77,7 @@ func (r secretRig) form(t *testing.T, start ...*node) (id string) {
 func (n *node) emptyVolume(t *testing.T) {
 	t.Helper()
 	for _, path := range []string{n.State(), n.State() + ".mark"} {
-		if err := os.RemoveAll(path); err != nil {
-			t.Fatal(err)
-		}
+		kit.Check(t, os.RemoveAll(path))
 	}
 }
 

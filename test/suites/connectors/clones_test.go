@@ -11,28 +11,26 @@ import (
 	"syscall"
 	"testing"
 
+	"github.com/curfew-proxy/curfew/test/kit"
 	"github.com/curfew-proxy/curfew/test/kit/harness"
 	"github.com/curfew-proxy/curfew/test/kit/peers"
 )
 
 // cloneOf returns a connector on a copy of another one's disk. It reaches no server, so a user who gets to it fails.
 func cloneOf(t *testing.T, original *harness.Connector, hostname, machineID string) *harness.Connector {
-	dir, err := os.MkdirTemp("", "curfew-test-")
-	must(t, err)
+	dir := kit.Must(os.MkdirTemp("", "curfew-test-"))(t)
 	t.Cleanup(func() { os.RemoveAll(dir) })
-	must(t, exec.Command("cp", "-a", original.Dir+"/.", dir).Run())
+	kit.Check(t, exec.Command("cp", "-a", original.Dir+"/.", dir).Run())
 
 	// On a copy of the whole disk, the directory keeps its inode.
 	var home map[string]any
 	path := filepath.Join(dir, "home.json")
-	body, err := os.ReadFile(path)
-	must(t, err)
-	must(t, json.Unmarshal(body, &home))
-	info, err := os.Stat(dir)
-	must(t, err)
+	body := kit.Must(os.ReadFile(path))(t)
+	kit.Check(t, json.Unmarshal(body, &home))
+	info := kit.Must(os.Stat(dir))(t)
 	home["inode"] = info.Sys().(*syscall.Stat_t).Ino
 	body, _ = json.Marshal(home)
-	must(t, os.WriteFile(path, body, 0))
+	kit.Check(t, os.WriteFile(path, body, 0))
 
 	return &harness.Connector{Token: original.Token, Allow: []string{"127.0.0.1:1"}, Dir: dir,
 		Hostname: hostname, MachineID: machineID}
@@ -49,7 +47,7 @@ func TestACloneGetsNoConnectionOfItsOriginal(t *testing.T) {
 	reachesOriginal := func() {
 		t.Helper()
 		for range 12 {
-			must(t, m.try("echo.web1"))
+			kit.Check(t, m.try("echo.web1"))
 		}
 	}
 
@@ -63,21 +61,21 @@ func TestACloneGetsNoConnectionOfItsOriginal(t *testing.T) {
 
 	t.Log("the member refuses a clone that has kept all IDs")
 	twin := cloneOf(t, original, "web1", "one").Start(t)
-	prints(t, twin.Process, "another running connector has the key of this one")
-	m.says("two hosts had the key of connector web1", "status")
-	m.says("two hosts had the key of connector web1", "audit", "--action", "cluster")
+	harness.WaitText(t, "another running connector has the key of this one", twin.Process.Output)
+	m.WaitOutput(t, "two hosts had the key of connector web1", "status")
+	m.WaitOutput(t, "two hosts had the key of connector web1", "audit", "--action", "cluster")
 	reachesOriginal()
 
 	t.Log("that clone does not take over when the original stops")
 	stop(t, original)
-	m.says("away, seen", "connectors", "web1")
+	m.WaitOutput(t, "away, seen", "connectors", "web1")
 	if strings.Contains(twin.Output(), "msg=connected") {
 		t.Errorf("the clone says: %s", twin.Output())
 	}
 
 	t.Log("a clone with only a new name boots first, and gives way to the original")
 	early := cloneOf(t, original, "web3", "one").Start(t)
-	prints(t, early.Process, "msg=connected")
+	harness.WaitText(t, "msg=connected", early.Process.Output)
 	original.Start(t)
 	m.WaitConnector(t, "web1", "web3")
 	reachesOriginal()
@@ -90,8 +88,8 @@ func TestAConnectorCanMoveOrBeRenamed(t *testing.T) {
 	c := m.connect("a", harness.Connector{Allow: []string{up}, Hostname: "old", MachineID: "one"})
 	restart := func() {
 		t.Helper()
-		prints(t, c.Start(t).Process, "msg=connected")
-		must(t, m.try("echo.a"))
+		harness.WaitText(t, "msg=connected", c.Start(t).Process.Output)
+		kit.Check(t, m.try("echo.a"))
 		stop(t, c)
 	}
 
@@ -101,15 +99,15 @@ func TestAConnectorCanMoveOrBeRenamed(t *testing.T) {
 
 	t.Log("a backup replaces its directory")
 	backup := c.Dir + ".backup"
-	must(t, exec.Command("cp", "-a", c.Dir, backup).Run())
-	must(t, os.RemoveAll(c.Dir))
-	must(t, os.Rename(backup, c.Dir))
+	kit.Check(t, exec.Command("cp", "-a", c.Dir, backup).Run())
+	kit.Check(t, os.RemoveAll(c.Dir))
+	kit.Check(t, os.Rename(backup, c.Dir))
 	restart()
 
 	c.MachineID = "two"
 	note := filepath.Join(c.Dir, "home.json")
 	failsWith(t, c.Start(t), "rm "+note)
-	must(t, os.Remove(note))
+	kit.Check(t, os.Remove(note))
 	restart()
 }
 
@@ -128,20 +126,20 @@ func TestARebuiltHostGetsItsNameBack(t *testing.T) {
 	second.WaitConnector(t, "web1")
 
 	rebuilt := host(replacing)
-	prints(t, rebuilt.Process, "belongs to a host that is still connected")
+	harness.WaitText(t, "belongs to a host that is still connected", rebuilt.Process.Output)
 	stop(t, rebuilt)
-	must(t, second.try("echo.web1"))
+	kit.Check(t, second.try("echo.web1"))
 
 	stop(t, old)
-	first.says("away, seen", "connectors")
+	first.WaitOutput(t, "away, seen", "connectors")
 	failsWith(t, host(first.ConnectorToken(t, "web*", "--label", "env=prod")), "belongs to another host")
 	failsWith(t, host(first.ConnectorToken(t, "web*", "--label", "env=dev", "--replace")), "has other labels")
 
-	prints(t, rebuilt.Start(t).Process, "msg=connected")
+	harness.WaitText(t, "msg=connected", rebuilt.Start(t).Process.Output)
 	for _, m := range []*member{first, second} {
 		harness.Eventually(t, "the rebuilt host", func() error { return m.try("echo.web1") })
 	}
-	first.says("gives its name to another host", "audit")
+	first.WaitOutput(t, "gives its name to another host", "audit")
 	failsWith(t, old.Start(t), "was removed")
 }
 
@@ -154,5 +152,5 @@ func TestWrappedTokensAndCapitalsWork(t *testing.T) {
 	wrapped := token[:60] + "\r\n  " + token[60:120] + " " + token[120:]
 	(&harness.Connector{Token: wrapped, Allow: []string{strings.ToUpper(up)}}).Start(t)
 	m.WaitConnector(t, "a")
-	must(t, m.try("echo.a"))
+	kit.Check(t, m.try("echo.a"))
 }

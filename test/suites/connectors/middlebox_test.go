@@ -39,8 +39,7 @@ func newRemoteSite(t *testing.T, idle time.Duration) *remoteSite {
 	proxy := peers.StartSquid(t, harness.SiteAddress(t), idle)
 
 	up := harness.SiteAddress(t)
-	l, err := net.Listen("tcp", up)
-	must(t, err)
+	l := kit.Must(net.Listen("tcp", up))(t)
 	peers.Serve(t, l, peers.Echo)
 
 	c := harness.Config{Services: service("echo", up), Gateway: gateway, URL: "https://" + balancer, Host: s.gatewayLine.Far,
@@ -92,7 +91,7 @@ func TestConnectorsReturnAfterAPowerCutThatAMiddleboxHides(t *testing.T) {
 	_, s.alice = s.CreateSession(t, "alice", time.Hour)
 	s.awaitUse()
 	for _, c := range s.connectors {
-		prints(t, c.Process, "fallen silent")
+		harness.WaitText(t, "fallen silent", c.Process.Output)
 	}
 }
 
@@ -155,5 +154,5 @@ func TestABurstOfUsersGetsThrough(t *testing.T) {
 	for range 60 {
 		users.Go(func() error { return m.try("echo.a") })
 	}
-	must(t, users.Wait())
+	kit.Check(t, users.Wait())
 }

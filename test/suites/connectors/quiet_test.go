@@ -3,12 +3,12 @@
 package connectors
 
 import (
+	"crypto/tls"
 	"fmt"
 	"maps"
 	"net"
 	"net/http"
 	"net/http/httptest"
-	"path/filepath"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -22,7 +22,6 @@ import (
 	"github.com/curfew-proxy/curfew/test/kit/harness"
 	"github.com/curfew-proxy/curfew/test/kit/peers"
 	"github.com/curfew-proxy/curfew/test/kit/probe"
-	"github.com/curfew-proxy/curfew/test/kit/released"
 )
 
 // middleboxIdle is the idle timeout of the middleboxes. It leaves a busy machine time for a keep-alive.
@@ -49,8 +48,7 @@ func startQuietUpstreams(t *testing.T) quietUpstreams {
 	app := httptest.NewServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) { wait() }))
 	t.Cleanup(app.Close)
 
-	l, err := net.Listen("tcp", "127.0.0.1:0")
-	must(t, err)
+	l := kit.Must(net.Listen("tcp", "127.0.0.1:0"))(t)
 	peers.Serve(t, l, func(c net.Conn) {
 		wait()
 		peers.Echo(c)
@@ -61,7 +59,7 @@ func startQuietUpstreams(t *testing.T) quietUpstreams {
 // dialledSockets returns the cookies of the open sockets that the connectors' host has to the middleboxes.
 func (s *remoteSite) dialledSockets(upstream string) map[[2]uint32]bool {
 	var sockets []*netlink.Socket
-	must(s.t, s.connectorLine.Far.Do(func() (err error) {
+	kit.Check(s.t, s.connectorLine.Far.Do(func() (err error) {
 		sockets, err = netlink.SocketDiagTCP(unix.AF_INET)
 		return err
 	}))
@@ -76,11 +74,10 @@ func (s *remoteSite) dialledSockets(upstream string) map[[2]uint32]bool {
 	return open
 }
 
-// The released connector is the control: it gets no keep-alives, so the middlebox cuts its connection.
+// A user's plain connection through the balancer is the control: it gets no keep-alives, so the balancer cuts it.
 func TestQuietConnectionsAndSparesOutliveAMiddleboxsIdleTimeout(t *testing.T) {
 	kit.Long(t)
 	t.Parallel()
-	old := filepath.Join(released.Source(t, "8a8cc5f2a5486a427028428f3b227e190f9886fb"), "curfew")
 	s := newRemoteSite(t, middleboxIdle)
 	allow := s.connectors["balanced"].Allow
 
@@ -96,12 +93,15 @@ func TestQuietConnectionsAndSparesOutliveAMiddleboxsIdleTimeout(t *testing.T) {
 		return len(before) >= want
 	})
 
-	s.connect("old", harness.Connector{Allow: allow, Host: s.connectorLine.Far, Program: old})
+	// The control has a connector of its own, because it uses up a spare.
+	s.connect("control", harness.Connector{Allow: allow, Host: s.connectorLine.Far})
+	balancer := strings.TrimPrefix(s.config.URL, "https://")
 	began := time.Now()
-	control := s.open("echo.old")
+	control := tls.Client(harness.Dial(t, balancer), s.alice.TLS(t, "echo.control", "curfew"))
+	probe.MustWork(t, control)
 	probe.MustEnd(t, control)
 	if took := time.Since(began); took < middleboxIdle/2 {
-		t.Fatalf("the released connector has lost its connection after %v", took)
+		t.Fatalf("the control was cut after %v", took)
 	}
 
 	for name, conn := range open {
@@ -128,23 +128,20 @@ func TestAnOldProcessKeepsQuietConnectionsOpen(t *testing.T) {
 	proxy := peers.StartSquid(t, squid, middleboxIdle)
 	m.connect("a", harness.Connector{Allow: []string{up, quiet.late, quiet.app}, Env: []string{proxy}})
 
-	halfClosed, err := m.dial(m.alice, "late.a")
-	must(t, err)
+	halfClosed := kit.Must(m.dial(m.alice, "late.a"))(t)
 	fmt.Fprint(halfClosed, "request")
-	must(t, halfClosed.CloseWrite())
+	kit.Check(t, halfClosed.CloseWrite())
 
-	request, err := m.dial(m.alice, "app-a.test")
-	must(t, err)
+	request := kit.Must(m.dial(m.alice, "app-a.test"))(t)
 	fmt.Fprint(request, "GET / HTTP/1.1\r\nHost: app-a.test\r\nConnection: close\r\n\r\n")
 
 	open := m.open("echo.a")
 	kit.Eventually(t, "both requests", func() bool { return quiet.waiting.Load() == 2 })
-	m.order("upgrade")
+	m.Upgrade(t)
 
-	control, err := net.Dial("tcp", squid)
-	must(t, err)
+	control := kit.Must(net.Dial("tcp", squid))(t)
 	defer control.Close()
-	must(t, control.SetDeadline(time.Now().Add(kit.Patience)))
+	kit.Check(t, control.SetDeadline(time.Now().Add(kit.Patience)))
 	fmt.Fprintf(control, "CONNECT %s HTTP/1.1\r\n\r\n", up)
 	if got, err := probe.ReadToEnd(t, control); err != nil || !strings.HasPrefix(string(got), "HTTP/1.1 200") {
 		t.Fatalf("the middlebox has not cut the control: %q, %v", got, err)

@@ -20,6 +20,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/curfew-proxy/curfew/agent/api"
+	"github.com/curfew-proxy/curfew/test/kit"
 	"github.com/curfew-proxy/curfew/test/kit/harness"
 	"github.com/curfew-proxy/curfew/test/kit/peers"
 	"github.com/curfew-proxy/curfew/test/kit/probe"
@@ -30,8 +31,7 @@ func (m *member) get(host, path string) string {
 	transport := &http.Transport{TLSClientConfig: m.alice.TLS(m.t, host), DisableKeepAlives: true}
 	req, _ := http.NewRequest(http.MethodGet, "https://"+m.Gateway+path, nil)
 	req.Host = host
-	resp, err := transport.RoundTrip(req)
-	must(m.t, err)
+	resp := kit.Must(transport.RoundTrip(req))(m.t)
 	defer resp.Body.Close()
 	body, _ := io.ReadAll(resp.Body)
 	return string(body)
@@ -78,49 +78,47 @@ func TestLabelsAndPolicyChooseTheHosts(t *testing.T) {
 	}
 
 	a, b := m.open("prod.a"), m.open("prod.b")
-	m.says("prod.b", "connections", "--service", "prod")
-	m.says("prod.b", "audit", "--service", "prod.b")
-	m.says("no node or connector", "connections", "--service", "prod.d")
-	m.says("no node", "audit", "--service", "prod", "--node", "d")
+	m.WaitOutput(t, "prod.b", "connections", "--service", "prod")
+	m.WaitOutput(t, "prod.b", "audit", "--service", "prod.b")
+	m.WaitOutput(t, "no node or connector", "connections", "--service", "prod.d")
+	m.WaitOutput(t, "no node", "audit", "--service", "prod", "--node", "d")
 	if out := m.MustCurfew(t, "connections", "--service", "prod.a").Stdout; strings.Contains(out, "prod.b") {
 		t.Error(out)
 	}
 	m.config.Services = service("prod", up, "connectors: {owner: alice}")
 	m.Configure(t, m.config)
-	m.order("reload")
+	m.Reload(t)
 	probe.MustEnd(t, b)
 	probe.MustWork(t, a)
 }
 
 func TestAConnectorReachesOnlyWhatItAllows(t *testing.T) {
 	t.Parallel()
-	dir, err := os.MkdirTemp("", "curfew-test-")
-	must(t, err)
+	dir := kit.Must(os.MkdirTemp("", "curfew-test-"))(t)
 	defer os.RemoveAll(dir)
 	path := filepath.Join(dir, "app.sock")
-	l, err := net.Listen("unix", path)
-	must(t, err)
+	l := kit.Must(net.Listen("unix", path))(t)
 	peers.Serve(t, l, peers.Echo)
-	must(t, os.Chmod(dir, 0o755))
-	must(t, os.Chmod(path, 0o666))
+	kit.Check(t, os.Chmod(dir, 0o755))
+	kit.Check(t, os.Chmod(path, 0o666))
 	m := newSite(t, service("socket", path)+service("other", peers.StartEcho(t))+service("brief", path, "idle_timeout: 1s"))
 	m.connect("a", allowing(path))
 	var burst errgroup.Group // of more connections than there are spares
 	for range 20 {
 		burst.Go(func() error { return m.try("socket.a") })
 	}
-	must(t, burst.Wait())
+	kit.Check(t, burst.Wait())
 	if !m.refuses("other.a") {
 		t.Error("the member has reached an address that the connector does not list")
 	}
-	m.says("the connector does not allow", "audit", "--service", "other")
+	m.WaitOutput(t, "the connector does not allow", "audit", "--service", "other")
 	checks, err := m.Control.Checks(t.Context())
 	if text := fmt.Sprint(checks); !strings.Contains(text, "socket.a true") || !strings.Contains(text, "other.a false") {
 		t.Errorf("doctor: %s, %v", text, err)
 	}
 	_, err = m.dial(m.alice, "brief.a")
-	must(t, err)
-	m.says("service-idle", "audit", "--service", "brief.a")
+	kit.Check(t, err)
+	m.WaitOutput(t, "service-idle", "audit", "--service", "brief.a")
 }
 
 func TestUsersReadThatAConnectorIsAway(t *testing.T) {
@@ -137,9 +135,8 @@ func TestUsersReadThatAConnectorIsAway(t *testing.T) {
 	}
 	stop(t, c)
 	m.lists("cache.a(away) wiki.a(away)")
-	m.says("away, seen", "connectors")
-	conn, err := m.dial(m.alice, "cache.a")
-	must(t, err)
+	m.WaitOutput(t, "away, seen", "connectors")
+	conn := kit.Must(m.dial(m.alice, "cache.a"))(t)
 	fmt.Fprint(conn, "PING\r\n")
 	line, _ := bufio.NewReader(conn).ReadString('\n')
 	if page := m.get(host, "/a"); !strings.Contains(line, "cache.a is away") || !strings.Contains(page, "is away") {
@@ -156,25 +153,25 @@ func TestConnectorsWithOneNameStandIn(t *testing.T) {
 	m := newSite(t, service("echo", up))
 	hung, useless, good := m.connect("a", allowing(up)), m.connect("a", allowing("127.0.0.1:1")), m.connect("a", allowing(up))
 	for _, c := range []*harness.Connector{hung, useless, good} {
-		prints(t, c.Process, "connected")
+		harness.WaitText(t, "connected", c.Process.Output)
 	}
 	harness.Signal(t, hung.PID(), syscall.SIGSTOP)
 	for range 20 {
-		must(t, m.try("echo.a"))
+		kit.Check(t, m.try("echo.a"))
 	}
 }
 
 func TestAConnectorIsForgottenAndCanReturn(t *testing.T) {
 	t.Parallel()
 	up, offset := peers.StartEcho(t), filepath.Join(t.TempDir(), "offset")
-	setClock := func(d time.Duration) { must(t, os.WriteFile(offset, []byte(d.String()), 0o600)) }
+	setClock := func(d time.Duration) { kit.Check(t, os.WriteFile(offset, []byte(d.String()), 0o600)) }
 	setClock(-8 * 24 * time.Hour) // so the connector's certificate is due
 	c := harness.Config{Services: service("echo", up), Extra: harness.OwnCluster(t),
 		Wrapper: []string{"sh", "-c", `CURFEW_TEST_WALL_OFFSET=$(cat "$0") exec "$@"`, offset}}
 	m := &member{Agent: harness.Start(t, c), t: t}
 	connector := m.connect("a", allowing(up))
 	stop(t, connector)
-	m.says("away", "connectors")
+	m.WaitOutput(t, "away", "connectors")
 	m.Stop(t)
 	setClock(0)
 	m.Run(t)

@@ -9,7 +9,6 @@ import (
 	"fmt"
 	"net"
 	"os/exec"
-	"path/filepath"
 	"strings"
 	"testing"
 	"time"
@@ -21,13 +20,6 @@ import (
 )
 
 func TestMain(m *testing.M) { harness.Main(m) }
-
-func must(t testing.TB, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
-}
 
 // service returns a line of the configuration, for all connectors and all users. More has further keys.
 func service(name, upstream string, more ...string) string {
@@ -77,11 +69,6 @@ func (m *member) connect(name string, c harness.Connector, tokenArgs ...string) 
 
 func allowing(upstreams ...string) harness.Connector { return harness.Connector{Allow: upstreams} }
 
-// order runs reload or upgrade.
-func (m *member) order(command string) {
-	m.MustCurfew(m.t, command, "--run", filepath.Join(m.Dir, "run"))
-}
-
 // dial opens a tunnel that lasts until the end of the test.
 func (m *member) dial(user harness.Credentials, service string) (*tls.Conn, error) {
 	conn, err := tls.Dial("tcp", m.Gateway, user.TLS(m.t, service, "curfew"))
@@ -95,8 +82,7 @@ func (m *member) dial(user harness.Credentials, service string) (*tls.Conn, erro
 // open returns a working connection of alice to an echo service.
 func (m *member) open(service string) *tls.Conn {
 	m.t.Helper()
-	conn, err := m.dial(m.alice, service)
-	must(m.t, err)
+	conn := kit.Must(m.dial(m.alice, service))(m.t)
 	probe.MustWork(m.t, conn)
 	return conn
 }
@@ -125,7 +111,7 @@ func (m *member) signInToExpire(subject string) (keys harness.Credentials, expir
 	issuer := harness.NewIssuer(m.t)
 	m.config.Extra += issuer.YAML()
 	m.Configure(m.t, m.config)
-	m.order("reload")
+	m.Reload(m.t)
 
 	laptop := m.NewLaptop(m.t)
 	laptop.SignInWithToken(m.t, m.Gateway, issuer.Token(m.t, subject, nil))
@@ -144,22 +130,6 @@ func (m *member) psql(user harness.Credentials, service, login, script string) *
 			service, host, port, user.Cert, user.Key, login))
 	cmd.Stdin = strings.NewReader(script)
 	return cmd
-}
-
-// says waits until a command prints a text.
-func (m *member) says(text string, args ...string) {
-	m.t.Helper()
-	harness.Eventually(m.t, text, func() error {
-		if r := m.Curfew(m.t, args...); !strings.Contains(r.Stdout+r.Stderr, text) {
-			return fmt.Errorf("%+v", r)
-		}
-		return nil
-	})
-}
-
-func prints(t testing.TB, p *peers.Process, text string) {
-	t.Helper()
-	kit.Eventually(t, text, func() bool { return strings.Contains(p.Output(), text) })
 }
 
 func exits(t testing.TB, p *peers.Process) {
@@ -181,6 +151,6 @@ func failsWith(t testing.TB, c *harness.Connector, text string) {
 }
 
 func stop(t testing.TB, c *harness.Connector) {
-	must(t, c.Cmd.Process.Kill())
+	kit.Check(t, c.Cmd.Process.Kill())
 	exits(t, c.Process)
 }

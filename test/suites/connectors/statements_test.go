@@ -82,7 +82,7 @@ func TestStatementsOfACrashedConnector(t *testing.T) {
 	var busy []*peers.Process
 	for _, name := range []string{"plain.near", "tls.near", "plain.far", "tls.far"} {
 		busy = append(busy, db.start(m, m.alice, name), db.start(m, bob, name))
-		prints(t, peers.Start(t, m.psql(carol, name, aliceLogin, `SELECT 'idle' \watch 600`)), "idle")
+		harness.WaitText(t, "idle", peers.Start(t, m.psql(carol, name, aliceLogin, `SELECT 'idle' \watch 600`)).Output)
 	}
 	db.want(8)
 
@@ -94,9 +94,9 @@ func TestStatementsOfACrashedConnector(t *testing.T) {
 	}
 	m.logs("statements may still run", 8)
 	m.killLeaves("carol", 0)
-	m.order("upgrade")
+	m.Upgrade(t)
 	m.killLeaves("bob", 4)
-	m.says("may-run", "audit", "--action", "statement")
+	m.WaitOutput(t, "may-run", "audit", "--action", "statement")
 
 	for _, c := range connectors {
 		c.Start(t)
@@ -115,7 +115,7 @@ func TestALostStatementTakesNoPlaceAndOutlastsARemoval(t *testing.T) {
 	db.want(1)
 	stop(t, lost)
 	m.logs("statements may still run", 1)
-	prints(t, m.connect("a", allowing(db.Addr)).Process, "connected")
+	harness.WaitText(t, "connected", m.connect("a", allowing(db.Addr)).Process.Output)
 	db.start(m, m.alice, "db.a")
 	db.want(2)
 
@@ -151,8 +151,8 @@ func TestACancelWaitsUntilItsConnectorReachesTheServer(t *testing.T) {
 	db.want(1)
 	stop(t, c)
 	c.Allow = []string{"127.0.0.1:1"}
-	prints(t, c.Start(t).Process, "upstream not reached")
-	m.says("may-run", "audit", "--action", "statement")
+	harness.WaitText(t, "upstream not reached", c.Start(t).Process.Output)
+	m.WaitOutput(t, "may-run", "audit", "--action", "statement")
 	stop(t, c)
 	c.Allow = []string{db.Addr}
 	c.Start(t)
@@ -162,8 +162,7 @@ func TestACancelWaitsUntilItsConnectorReachesTheServer(t *testing.T) {
 // The server resets the connection and the first cancel, and is then gone.
 func TestAServerThatIsDownHoldsNoConnection(t *testing.T) {
 	t.Parallel()
-	l, err := net.Listen("tcp", fmt.Sprint("127.0.0.1:", peers.FreePort(t)))
-	must(t, err)
+	l := kit.Must(net.Listen("tcp", fmt.Sprint("127.0.0.1:", peers.FreePort(t))))(t)
 	var served atomic.Int32
 	peers.Serve(t, l, func(server net.Conn) {
 		_, _ = server.Read(make([]byte, 1)) // the unread rest makes the close a reset
@@ -173,8 +172,7 @@ func TestAServerThatIsDownHoldsNoConnection(t *testing.T) {
 	})
 	m := newSite(t, service("cache", l.Addr().String(), "protocol: redis"))
 	m.connect("a", allowing(l.Addr().String()))
-	conn, err := m.dial(m.alice, "cache.a")
-	must(t, err)
+	conn := kit.Must(m.dial(m.alice, "cache.a"))(t)
 	_, _ = io.WriteString(conn, "*3\r\n$5\r\nBLPOP\r\n$4\r\njobs\r\n$1\r\n0\r\n")
 	m.logs("statements may still run", 1)
 	m.waitUnlisted("alice")
@@ -183,8 +181,7 @@ func TestAServerThatIsDownHoldsNoConnection(t *testing.T) {
 // The member waits for the end of a script whose client has gone. Only the server may tell it that end.
 func TestAScriptWhoseClientHasGone(t *testing.T) {
 	t.Parallel()
-	l, err := net.Listen("tcp", "127.0.0.1:0")
-	must(t, err)
+	l := kit.Must(net.Listen("tcp", "127.0.0.1:0"))(t)
 	begun, orphaned, finish := make(chan bool, 2), make(chan bool, 2), make(chan bool)
 	defer close(finish)
 	peers.Serve(t, l, func(server net.Conn) {
@@ -199,8 +196,7 @@ func TestAScriptWhoseClientHasGone(t *testing.T) {
 	connector := m.connect("a", m.behindAProxy(l.Addr().String()))
 	m.connect("b", allowing(l.Addr().String()))
 	abandon := func(user harness.Credentials, service string, n int) {
-		conn, err := m.dial(user, service)
-		must(t, err)
+		conn := kit.Must(m.dial(user, service))(t)
 		_, _ = io.WriteString(conn, "*3\r\n$4\r\nEVAL\r\n$4\r\nslow\r\n$1\r\n0\r\n")
 		kit.Eventually(t, "the script begins", func() bool { return len(begun) == n })
 		conn.NetConn().Close()
@@ -212,7 +208,7 @@ func TestAScriptWhoseClientHasGone(t *testing.T) {
 
 	abandon(m.alice, "cache.a", 2)
 	stop(t, connector)
-	m.says("away", "connectors")
+	m.WaitOutput(t, "away", "connectors")
 	m.killLeaves("alice", 1)
 }
 
@@ -225,8 +221,7 @@ func TestAProxyClosesWhileAnAnswerIsAwaited(t *testing.T) {
 		query   = "Q\x00\x00\x00\x09slow\x00"
 	)
 
-	l, err := net.Listen("tcp", "127.0.0.1:0")
-	must(t, err)
+	l := kit.Must(net.Listen("tcp", "127.0.0.1:0"))(t)
 	var begun atomic.Bool
 	peers.Serve(t, l, func(server net.Conn) {
 		request := make([]byte, 1000)
@@ -243,11 +238,11 @@ func TestAProxyClosesWhileAnAnswerIsAwaited(t *testing.T) {
 	m := newSite(t, service("db", l.Addr().String(), "protocol: postgres"))
 	m.connect("a", m.behindAProxy(l.Addr().String()))
 	conn, err := m.dial(m.alice, "db.a")
-	must(t, err)
+	kit.Check(t, err)
 
 	_, _ = io.WriteString(conn, startup)
 	_, err = io.ReadFull(conn, make([]byte, len(welcome)))
-	must(t, err)
+	kit.Check(t, err)
 	_, _ = io.WriteString(conn, query)
 	kit.Eventually(t, "the statement begins", begun.Load)
 

@@ -28,10 +28,10 @@ import (
 func keyOf(t testing.TB, c *harness.Connector) tls.Certificate {
 	var state struct{ Key, Certificate []byte }
 	body, err := os.ReadFile(filepath.Join(c.Dir, "connector.json"))
-	must(t, errors.Join(err, json.Unmarshal(body, &state)))
+	kit.Check(t, errors.Join(err, json.Unmarshal(body, &state)))
 	key, keyErr := x509.ParseECPrivateKey(state.Key)
 	leaf, err := x509.ParseCertificate(state.Certificate)
-	must(t, errors.Join(keyErr, err))
+	kit.Check(t, errors.Join(keyErr, err))
 	return tls.Certificate{Certificate: [][]byte{leaf.Raw}, PrivateKey: key, Leaf: leaf}
 }
 
@@ -42,10 +42,9 @@ func thiefsTLS(key tls.Certificate, serverName string, protocols ...string) *tls
 
 // greet sends a Hello as a thief. The connection lasts until the end of the test.
 func (m *member) greet(key tls.Certificate, hello dialout.Hello) (_ *tls.Conn, w dialout.Welcome) {
-	conn, err := tls.Dial("tcp", m.Gateway, thiefsTLS(key, "", dialout.ALPN))
-	must(m.t, err)
+	conn := kit.Must(tls.Dial("tcp", m.Gateway, thiefsTLS(key, "", dialout.ALPN)))(m.t)
 	m.t.Cleanup(func() { conn.Close() })
-	must(m.t, errors.Join(conn.SetDeadline(time.Now().Add(kit.Patience)), dialout.Send(conn, hello),
+	kit.Check(m.t, errors.Join(conn.SetDeadline(time.Now().Add(kit.Patience)), dialout.Send(conn, hello),
 		dialout.Receive(conn, dialout.MaxFromMember, &w)))
 	return conn, w
 }
@@ -61,8 +60,7 @@ func TestAStolenKeyOpensNoSessionAndNoOtherHost(t *testing.T) {
 		"POST " + api.PathAdmin + "v1/sessions", "POST " + api.PathAdmin + "v1/kill"} {
 		method, path, _ := strings.Cut(route, " ")
 		req, _ := http.NewRequest(method, "https://"+m.Gateway+path, strings.NewReader(`{"all": true}`))
-		resp, err := web.Do(req)
-		must(t, err)
+		resp := kit.Must(web.Do(req))(t)
 		body, _ := io.ReadAll(resp.Body)
 		resp.Body.Close()
 		if resp.StatusCode != http.StatusUnauthorized && !strings.Contains(string(body), api.CodeUnknownKey) {
@@ -81,7 +79,7 @@ func TestAStolenKeyOpensNoSessionAndNoOtherHost(t *testing.T) {
 	if welcome.Error != "" {
 		t.Fatalf("the key gets no spare: %+v", welcome)
 	}
-	must(t, dialout.Send(chatty, dialout.Answer{}))
+	kit.Check(t, dialout.Send(chatty, dialout.Answer{}))
 	_, _ = probe.ReadToEnd(t, chatty) // a spare may not send without a request
 	refused := 0
 	for range 300 {
@@ -92,7 +90,7 @@ func TestAStolenKeyOpensNoSessionAndNoOtherHost(t *testing.T) {
 	if refused == 0 {
 		t.Error("one name has got 300 spares")
 	}
-	must(t, m.try("echo.b"))
+	kit.Check(t, m.try("echo.b"))
 }
 
 func TestATokenGivesOnlyItsNamesAndLabels(t *testing.T) {
@@ -115,12 +113,11 @@ func TestATokenGivesOnlyItsNamesAndLabels(t *testing.T) {
 	if !strings.Contains(w.Error, "the token is for the name web*") {
 		t.Errorf("another name: %+v", w)
 	}
-	forged, err := dialout.ParseToken(fleet)
-	must(t, err)
+	forged := kit.Must(dialout.ParseToken(fleet))(t)
 	forged.Grant.Labels["env"] = "prod"
 	failsWith(t, join(forged.Text(), "web4"), "damaged")
 
-	m.says("nor the ID of one", "cluster", "withdraw", strings.Repeat("0", 32))
+	m.WaitOutput(t, "nor the ID of one", "cluster", "withdraw", strings.Repeat("0", 32))
 	m.MustCurfew(t, "cluster", "withdraw", forged.Grant.ID)
 	failsWith(t, join(fleet, "web5"), "withdrawn")
 	conn := m.open("echo.web1")
@@ -131,7 +128,7 @@ func TestATokenGivesOnlyItsNamesAndLabels(t *testing.T) {
 		t.Errorf("the connectors of the token go on: %+v", w)
 	}
 	failsWith(t, web2, "was removed")
-	m.says("No connector wbe1 is listed", "cluster", "remove", "--connector", "wbe1")
+	m.WaitOutput(t, "No connector wbe1 is listed", "cluster", "remove", "--connector", "wbe1")
 }
 
 func TestRemovalEndsAConnectorEverywhere(t *testing.T) {
@@ -163,7 +160,7 @@ func TestRemovalEndsAConnectorEverywhere(t *testing.T) {
 			}
 		}
 	}
-	first.says("connector-removed", "audit", "--service", "echo.a")
+	first.WaitOutput(t, "connector-removed", "audit", "--service", "echo.a")
 
 	second.Kill(t)
 	if r := first.Curfew(t, "cluster", "remove", "b"); r.Code != 3 || !strings.Contains(r.Stderr, second.Name) {

@@ -6,7 +6,6 @@ package dashboard
 
 import (
 	"crypto/rand"
-	"crypto/tls"
 	"fmt"
 	"slices"
 	"strings"
@@ -40,11 +39,7 @@ func BenchmarkDashboard(b *testing.B) {
 	createSessions(b, agent, manySessions)
 	_, credentials := agent.CreateSession(b, "alice", time.Hour)
 	for range someConnections {
-		c, err := tls.Dial("tcp", agent.Gateway, credentials.TLS(b, "orders-db"))
-		if err != nil {
-			b.Fatal(err)
-		}
-		defer c.Close()
+		agent.Dial(b, credentials, "orders-db")
 	}
 	page := openDashboard(b, agent)
 	for b.Loop() {
@@ -108,10 +103,7 @@ func cpuShare(t testing.TB, agent *harness.Agent, busy bool) float64 {
 	for time.Since(began) < measuredFor { // the measurement needs a fixed time
 		if busy {
 			_, credentials := agent.CreateSession(t, "mallory", time.Hour)
-			c, err := tls.Dial("tcp", agent.Gateway, credentials.TLS(t, "orders-db"))
-			if err != nil {
-				t.Fatal(err)
-			}
+			c := agent.Dial(t, credentials, "orders-db")
 			agent.KillJSON(t, "--subject", "mallory")
 			_ = c.Close() // the kill may have closed it
 		}

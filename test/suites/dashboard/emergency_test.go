@@ -5,7 +5,6 @@
 package dashboard
 
 import (
-	"crypto/tls"
 	"fmt"
 	"regexp"
 	"strings"
@@ -34,11 +33,7 @@ func TestDashboardInAnEmergency(t *testing.T) {
 	}
 	for _, name := range []string{"bob", "bob", "mallory" + override + "x", strings.Repeat("long", 30) + "@example.com"} {
 		_, credentials := agent.CreateSession(t, name, time.Hour, append(groups, "--group", "a"+override)...)
-		c, err := tls.Dial("tcp", agent.Gateway, credentials.TLS(t, "orders-db"))
-		if err != nil {
-			t.Fatal(err)
-		}
-		t.Cleanup(func() { c.Close() })
+		agent.Dial(t, credentials, "orders-db")
 	}
 	agent.MustCurfew(t, "lock", "--group", "guests"+override, "--reason", "שלום "+override+"gone")
 	b := openDashboard(t, agent)

@@ -5,11 +5,7 @@
 package dashboard
 
 import (
-	"bytes"
-	"crypto/tls"
-	"errors"
 	"fmt"
-	"os"
 	"testing"
 	"time"
 
@@ -46,21 +42,10 @@ admins: [{allow: 'identity.subject == "nobody"', roles: [view]}]
 	o.Shows(t, "#grants", holder, "INC-42", "carol@example.com", "in 1 h 5")
 	o.look(t, "giver")
 
-	c, err := tls.Dial("tcp", agent.Gateway, credentials.TLS(t, "orders-db"))
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer c.Close()
-
-	probe.MustWork(t, c)
+	c := agent.Connect(t, credentials, "orders-db")
 
 	// She gets the role view.
-	text, err := os.ReadFile(agent.ConfigPath())
-	text = bytes.Replace(text, []byte(`== "nobody"`), []byte(`== "carol"`), 1)
-	if err := errors.Join(err, os.WriteFile(agent.ConfigPath(), text, 0o600)); err != nil {
-		t.Fatal(err)
-	}
-	agent.MustCurfew(t, "reload")
+	agent.Reconfigure(t, `== "nobody"`, `== "carol"`)
 	o.Do(t, chromedp.Reload(), chromedp.WaitVisible(chromedp.CSS("#sessions tr")))
 	o.open(t, "accesses")
 	o.Shows(t, "#accesses", "by the grant prod")

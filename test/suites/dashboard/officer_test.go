@@ -5,7 +5,6 @@
 package dashboard
 
 import (
-	"crypto/tls"
 	"flag"
 	"fmt"
 	"strings"
@@ -18,7 +17,6 @@ import (
 	"github.com/curfew-proxy/curfew/test/kit"
 	"github.com/curfew-proxy/curfew/test/kit/harness"
 	"github.com/curfew-proxy/curfew/test/kit/peers"
-	"github.com/curfew-proxy/curfew/test/kit/probe"
 	"github.com/curfew-proxy/curfew/test/kit/sso"
 )
 
@@ -90,13 +88,7 @@ func TestDashboardForASecurityOfficer(t *testing.T) {
 func (o *office) connect(t *testing.T, node *harness.Agent, user, group string) {
 	t.Helper()
 	_, credentials := node.CreateSession(t, user, time.Hour, "--group", group)
-	c, err := tls.Dial("tcp", node.Gateway, credentials.TLS(t, "orders-db"))
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { c.Close() })
-
-	probe.MustWork(t, c)
+	node.Connect(t, credentials, "orders-db")
 }
 
 // open goes to a view.
@@ -203,9 +195,7 @@ func (o *office) testConnectors(t *testing.T) {
 	(&harness.Connector{Token: token, Name: "web17", Allow: []string{o.echo}}).Start(t)
 	gone := (&harness.Connector{Token: token, Name: "web18", Allow: []string{o.echo}}).Start(t)
 	o.first.WaitConnector(t, "web17", "web18")
-	if err := gone.Cmd.Process.Kill(); err != nil {
-		t.Fatal(err)
-	}
+	kit.Check(t, gone.Cmd.Process.Kill())
 
 	// The other node learns the version and the address from the first.
 	version := strings.Fields(o.first.MustCurfew(t, "version").Stdout)[1]

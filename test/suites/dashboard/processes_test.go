@@ -13,6 +13,7 @@ import (
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/internal/report/killreport"
 	"github.com/curfew-proxy/curfew/internal/session"
+	"github.com/curfew-proxy/curfew/test/kit"
 	"github.com/curfew-proxy/curfew/test/kit/sso"
 )
 
@@ -20,10 +21,7 @@ import (
 // agent tracks processes only in a virtual machine. The page gets the answer only if it asks for the agent's words.
 func fakeAnswer(t *testing.T, b *sso.Tab, prefix string, answer any) (restore func()) {
 	t.Helper()
-	encoded, err := json.Marshal(answer)
-	if err != nil {
-		t.Fatal(err)
-	}
+	encoded := kit.Must(json.Marshal(answer))(t)
 
 	b.Eval(t, fmt.Sprintf(`(() => {
 		window.realFetch ??= fetch;

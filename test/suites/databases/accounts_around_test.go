@@ -18,6 +18,7 @@ import (
 	"time"
 
 	"github.com/curfew-proxy/curfew/agent/api"
+	"github.com/curfew-proxy/curfew/test/kit"
 	"github.com/curfew-proxy/curfew/test/kit/harness"
 	"github.com/curfew-proxy/curfew/test/kit/peers"
 	"github.com/curfew-proxy/curfew/test/kit/probe"
@@ -41,7 +42,7 @@ func (f *accountFixture) wantNoWayAround(t *testing.T, account peers.Account, ke
 	for name, from := range map[string]string{
 		"cert.pem": filepath.Join(keys, "cert.pem"), "key.pem": filepath.Join(keys, "key.pem"), "ca.pem": f.db.CA,
 	} {
-		writeFile(t, withKeys.keyFile(name), readFile(t, from))
+		writeFile(t, withKeys.keyFile(name), kit.ReadFile(t, from))
 	}
 	statement := whoAmI[f.protocol]
 	noTLS := f.command(t, plain, statement)
@@ -116,28 +117,21 @@ func copyOfHome(t *testing.T, home string) string {
 		case entry.IsDir():
 			err = os.MkdirAll(filepath.Join(dir, path), 0o700)
 		case entry.Type().IsRegular() && !strings.HasPrefix(entry.Name(), ".new-"):
-			writeFile(t, filepath.Join(dir, path), readFile(t, filepath.Join(home, path)))
+			writeFile(t, filepath.Join(dir, path), kit.ReadFile(t, filepath.Join(home, path)))
 		}
 		return err
 	})
-	if err != nil {
-		t.Fatal(err)
-	}
+	kit.Check(t, err)
 	return dir
 }
 
 // testOlderClientIsRefused has the tunnel of a release that would open the port to all users of a computer.
 func testOlderClientIsRefused(t *testing.T, f *accountFixture) {
 	c := f.interns[0]
-	pair, err := tls.LoadX509KeyPair(c.keyFile("cert.pem"), c.keyFile("key.pem"))
-	if err != nil {
-		t.Fatal(err)
-	}
+	pair := kit.Must(tls.LoadX509KeyPair(c.keyFile("cert.pem"), c.keyFile("key.pem")))(t)
 	tunnel, err := tls.Dial("tcp", f.agent.Gateway, &tls.Config{Certificates: []tls.Certificate{pair},
 		ServerName: f.trusted.name, NextProtos: []string{"curfew"}, InsecureSkipVerify: true})
-	if err != nil {
-		t.Fatal(err)
-	}
+	kit.Check(t, err)
 	defer tunnel.Close()
 	_, _ = io.WriteString(tunnel, redisCommand("ACL WHOAMI")+redisCommand("QUIT")) // the read fails, too
 	if got, _ := probe.ReadToEnd(t, tunnel); !strings.Contains(string(got), "other users may reach this local port") {
@@ -152,16 +146,14 @@ func wantNoCertificateFor(t *testing.T, dir, account string) {
 		if err != nil || !entry.Type().IsRegular() {
 			return err
 		}
-		for block, rest := pem.Decode([]byte(readFile(t, path))); block != nil; block, rest = pem.Decode(rest) {
+		for block, rest := pem.Decode([]byte(kit.ReadFile(t, path))); block != nil; block, rest = pem.Decode(rest) {
 			if cert, err := x509.ParseCertificate(block.Bytes); err == nil && cert.Subject.CommonName == account {
 				t.Errorf("%s has a certificate for %s", path, account)
 			}
 		}
 		return nil
 	})
-	if err != nil {
-		t.Fatal(err)
-	}
+	kit.Check(t, err)
 }
 
 // wantFindings checks what "curfew doctor" says about accounts. The keys are SERVICE/NAME. An empty value stands for a

@@ -6,7 +6,6 @@ import (
 	"context"
 	"database/sql"
 	"encoding/json"
-	"errors"
 	"fmt"
 	"net"
 	"path/filepath"
@@ -19,6 +18,7 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 
 	"github.com/curfew-proxy/curfew/agent/api"
+	"github.com/curfew-proxy/curfew/test/kit"
 	"github.com/curfew-proxy/curfew/test/kit/harness"
 	"github.com/curfew-proxy/curfew/test/kit/peers"
 )
@@ -85,9 +85,7 @@ func askRESP3(t *testing.T, c *client) string {
 
 func askPgx(t *testing.T, c *client) string {
 	config, err := pgconn.ParseConfig(postgresDSN(c) + fmt.Sprintf(" password='%s'", c.account.Password))
-	if err != nil {
-		t.Fatal(err)
-	}
+	kit.Check(t, err)
 	config.LookupFunc = func(context.Context, string) ([]string, error) { return []string{c.host}, nil }
 	ctx, cancel := context.WithTimeout(t.Context(), harness.Timeout)
 	defer cancel()
@@ -123,10 +121,7 @@ func goDriver(t *testing.T, c *client) *sql.DB {
 		files := harness.Credentials{Cert: c.keyFile("cert.pem"), Key: c.keyFile("key.pem"), CA: c.keyFile("ca.pem")}
 		config.TLS = files.TLS(t, "")
 	}
-	connector, err := mysql.NewConnector(config)
-	if err != nil {
-		t.Fatal(err)
-	}
+	connector := kit.Must(mysql.NewConnector(config))(t)
 	db := sql.OpenDB(connector)
 	db.SetMaxIdleConns(0)
 	t.Cleanup(func() { db.Close() })
@@ -157,9 +152,7 @@ func askNode(t *testing.T, clients []*client) []string {
 	for _, c := range clients {
 		target, err := json.Marshal(map[string]string{"host": c.host, "port": c.port, "servername": c.serverName,
 			"keys": c.keys, "user": c.account.User, "password": c.account.Password})
-		if err != nil {
-			t.Fatal(err)
-		}
+		kit.Check(t, err)
 		args = append(args, string(target))
 	}
 	return answersOf(t, start(t, command(t, "node", args)), len(clients))
@@ -193,12 +186,7 @@ func testPersonIsNamed(t *testing.T, f *accountFixture) {
 	}
 	if f.protocol == "mysql" { // only the trail leads from the server's log to the person, so it must not sum up
 		id := c.mustRun(t, "SELECT connection_id()")
-		harness.Eventually(t, "a record of the second connection", func() error {
-			if out := c.agent.MustCurfew(t, "audit", "--session", c.session).Stdout; !strings.Contains(out, " "+id+" at") {
-				return errors.New(out)
-			}
-			return nil
-		})
+		harness.WaitText(t, " "+id+" at", func() string { return c.agent.MustCurfew(t, "audit", "--session", c.session).Stdout })
 	}
 	if statement := personAtServer[f.name]; statement != "" {
 		for _, c := range f.interns {

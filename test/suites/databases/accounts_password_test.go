@@ -10,6 +10,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/curfew-proxy/curfew/test/kit"
 	"github.com/curfew-proxy/curfew/test/kit/harness"
 	"github.com/curfew-proxy/curfew/test/kit/peers"
 )
@@ -106,10 +107,8 @@ func checkStoredPasswords(t *testing.T, f *fixture) {
 			t.Errorf("status after the repair: %+v", status)
 		}
 
-		if err := os.Remove(lateFile); err != nil {
-			t.Fatal(err)
-		}
-		a.MustCurfew(t, "reload", "--run", filepath.Join(a.Dir, "run"))
+		kit.Check(t, os.Remove(lateFile))
+		a.Reload(t)
 		wantDisabled()
 	})
 
@@ -197,12 +196,7 @@ func testCancelAsFollowsItsFile(t *testing.T, f *accountFixture) {
 	s.noCancelAs = false // the kill must now cancel
 	wantKillCancels(t, a.newClient(t, cell{ownPort, s}), func() {
 		writeFile(t, file, peers.Canceller.Password)
-		harness.Eventually(t, "the password to be in use", func() error {
-			if !strings.Contains(a.Log(), "passwords renewed") {
-				return errors.New("not in the log")
-			}
-			return nil
-		})
+		harness.WaitText(t, "passwords renewed", a.Log)
 	})
 }
 

@@ -6,7 +6,6 @@ import (
 	"database/sql"
 	"errors"
 	"fmt"
-	"path/filepath"
 	"strings"
 	"syscall"
 	"testing"
@@ -14,6 +13,7 @@ import (
 	"github.com/go-sql-driver/mysql"
 
 	"github.com/curfew-proxy/curfew/agent/api"
+	"github.com/curfew-proxy/curfew/test/kit"
 	"github.com/curfew-proxy/curfew/test/kit/harness"
 	"github.com/curfew-proxy/curfew/test/kit/peers"
 )
@@ -130,10 +130,7 @@ func testCancelUserCanOnlyEndThreads(t *testing.T, f *accountFixture) {
 	config.Addr = f.adminAddr
 	config.User = user.User
 	config.Passwd = user.Password
-	connector, err := mysql.NewConnector(config)
-	if err != nil {
-		t.Fatal(err)
-	}
+	connector := kit.Must(mysql.NewConnector(config))(t)
 	db := sql.OpenDB(connector)
 	defer db.Close()
 
@@ -152,16 +149,11 @@ func testCancelUserCanOnlyEndThreads(t *testing.T, f *accountFixture) {
 	}
 
 	// Other users can call the procedure if they have a global EXECUTE, as the administrator has.
-	bystander, err := db.Conn(t.Context())
-	if err != nil {
-		t.Fatal(err)
-	}
+	bystander := kit.Must(db.Conn(t.Context()))(t)
 	defer bystander.Close()
 
 	var id int
-	if err := bystander.QueryRowContext(t.Context(), "SELECT CONNECTION_ID()").Scan(&id); err != nil {
-		t.Fatal(err)
-	}
+	kit.Check(t, bystander.QueryRowContext(t.Context(), "SELECT CONNECTION_ID()").Scan(&id))
 	f.admin().run(t, fmt.Sprintf("CALL curfew_cancel.end_thread(%d)", id))
 	if _, err := bystander.ExecContext(t.Context(), "DO 1"); err != nil {
 		t.Errorf("the procedure has ended a thread for another caller: %v", err)
@@ -188,7 +180,7 @@ func testFailedCancelIsTriedAgain(t *testing.T, f *accountFixture) {
 	c := a.newOwner(t, s)
 	release := f.blockWrites(t)
 	f.beginProcedure(t, c)
-	a.MustCurfew(t, "upgrade", "--run", filepath.Join(a.Dir, "run"))
+	a.Upgrade(t)
 	s.accounts = readerAccount + ", {name: owner, allow: false}"
 	a.reload(t, s)
 	c.waitStatementRecord(t, "may-run")

@@ -227,18 +227,7 @@ services:
 // writeFile replaces a file in one step.
 func writeFile(t *testing.T, path, content string) {
 	t.Helper()
-	if err := errors.Join(os.WriteFile(path+".new", []byte(content), 0o600), os.Rename(path+".new", path)); err != nil {
-		t.Fatal(err)
-	}
-}
-
-func readFile(t *testing.T, path string) string {
-	t.Helper()
-	content, err := os.ReadFile(path)
-	if err != nil {
-		t.Fatal(err)
-	}
-	return string(content)
+	kit.Check(t, errors.Join(os.WriteFile(path+".new", []byte(content), 0o600), os.Rename(path+".new", path)))
 }
 
 // newStaffOnEachWay returns the clients of one session. The first uses the service's own port, the second a local one.

@@ -7,13 +7,12 @@ import (
 	"context"
 	"database/sql"
 	"errors"
-	"fmt"
-	"strings"
 	"testing"
 
 	_ "github.com/go-sql-driver/mysql"
 	_ "github.com/jackc/pgx/v5/stdlib"
 
+	"github.com/curfew-proxy/curfew/test/kit"
 	"github.com/curfew-proxy/curfew/test/kit/harness"
 	"github.com/curfew-proxy/curfew/test/kit/peers"
 )
@@ -35,9 +34,7 @@ func (f *fixture) connectObserver(t *testing.T) {
 	default:
 		return
 	}
-	if err != nil {
-		t.Fatal(err)
-	}
+	kit.Check(t, err)
 
 	t.Cleanup(func() { f.observer.Close() })
 }
@@ -65,10 +62,5 @@ func (f *fixture) ask(t *testing.T, statement string) string {
 func (f *fixture) waitAnswer(t *testing.T, statement, text string) {
 	t.Helper()
 
-	harness.Eventually(t, text, func() error {
-		if answer := f.ask(t, statement); !strings.Contains(answer, text) {
-			return fmt.Errorf("%s: %s", statement, answer)
-		}
-		return nil
-	})
+	harness.WaitText(t, text, func() string { return f.ask(t, statement) })
 }

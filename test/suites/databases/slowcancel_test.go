@@ -12,16 +12,14 @@ import (
 	"sync/atomic"
 	"testing"
 
+	"github.com/curfew-proxy/curfew/test/kit"
 	"github.com/curfew-proxy/curfew/test/kit/harness"
 	"github.com/curfew-proxy/curfew/test/kit/peers"
 )
 
 // startSilenceable returns an address that leads to a server. Connections that begin while silent is set get no answer.
 func startSilenceable(t *testing.T, server string, silent *atomic.Bool) string {
-	l, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
+	l := kit.Must(net.Listen("tcp", "127.0.0.1:0"))(t)
 
 	peers.Serve(t, l, func(client net.Conn) {
 		if silent.Load() {
@@ -51,7 +49,7 @@ func testUpgradeDuringASlowCancel(t *testing.T, f *fixture) {
 	operator := a.Operator()
 	kill := operator.Background(t, operator.Command(t, "kill", c.session, "--wait", "1m"))
 	write.finish(t)
-	a.MustCurfew(t, "upgrade", "--run", a.Dir+"/run")
+	a.Upgrade(t)
 
 	<-kill.Exited()
 	if !strings.Contains(kill.Output(), "1 statement may still run") {

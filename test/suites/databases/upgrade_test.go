@@ -5,7 +5,6 @@ package databases
 import (
 	"fmt"
 	"os"
-	"path/filepath"
 	"strings"
 	"testing"
 
@@ -22,20 +21,15 @@ func testKillAfterAnUpgrade(t *testing.T, f *fixture) {
 			s := service{name: "db", noCancelAs: true,
 				extra: fmt.Sprintf(", cancel_as: {user: %s, password_file: %q}", peers.Canceller.User, file)}
 			a := f.startAgent(t, harness.Config{}, s)
-			run := filepath.Join(a.Dir, "run")
+			run := a.RunDir()
 			c, release := a.newClient(t, cell{ownPort, s}), f.blockWrites(t)
 			p := c.beginWrite(t)
 			a.MustCurfew(t, "upgrade", "--run", run)
 
 			// Another file, because the agent would notice a change of the first one by itself.
-			config, err := os.ReadFile(a.ConfigPath())
-			if err != nil {
-				t.Fatal(err)
-			}
+			config := kit.Must(os.ReadFile(a.ConfigPath()))(t)
 			changed := strings.ReplaceAll(string(config), file, peers.Canceller.PasswordFile(t))
-			if err := os.WriteFile(a.ConfigPath(), []byte(changed), 0o600); err != nil {
-				t.Fatal(err)
-			}
+			kit.WriteFile(t, a.ConfigPath(), changed)
 
 			a.MustCurfew(t, reader, "--run", run)
 			if kill, res := a.KillJSON(t, c.session); res.Code != 0 || kill.StatementsCancelled != 1 {

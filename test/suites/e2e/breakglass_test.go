@@ -17,6 +17,7 @@ import (
 	"time"
 
 	"github.com/curfew-proxy/curfew/agent/api"
+	"github.com/curfew-proxy/curfew/test/kit"
 	"github.com/curfew-proxy/curfew/test/kit/harness"
 	"github.com/curfew-proxy/curfew/test/kit/probe"
 )
@@ -27,7 +28,7 @@ func TestBreakGlassKeepsTheReason(t *testing.T) {
 	r := newRig(t, "")
 	made, creds := r.CreateSession(t, "alice", time.Hour)
 	conn := mustConnect(t, r.addr, creds)
-	res := r.MustCurfew(t, "kill", "--local", "--subject", "alice", "--reason", "laptop stolen", "--run", filepath.Join(r.Dir, "run"))
+	res := r.MustCurfew(t, "kill", "--local", "--subject", "alice", "--reason", "laptop stolen", "--run", r.RunDir())
 	if strings.Contains(res.Stdout, "invalid") || !strings.Contains(res.Stdout, "ended on this host for alice,") {
 		t.Errorf("the report:\n%s", res.Stdout)
 	}
@@ -102,7 +103,7 @@ func TestBreakGlassWithAFrozenDisk(t *testing.T) {
 	conn := mustConnect(t, r.addr, creds)
 	thaw := freeze()
 	began := time.Now()
-	res := r.Curfew(t, "kill", "--local", "--all", "--run", filepath.Join(r.Dir, "run"))
+	res := r.Curfew(t, "kill", "--local", "--all", "--run", r.RunDir())
 	if res.Code == 0 || !strings.Contains(res.Stderr, "the agent has no note of it") {
 		t.Errorf("kill --local after %v: %+v", time.Since(began), res)
 	}
@@ -131,9 +132,7 @@ func mountDisk(t *testing.T, dir string) (freeze func() (thaw func())) {
 		}
 	}
 	image := filepath.Join(t.TempDir(), "disk")
-	if err := errors.Join(os.WriteFile(image, nil, 0o600), os.Truncate(image, 16<<20)); err != nil {
-		t.Fatal(err)
-	}
+	kit.Check(t, errors.Join(os.WriteFile(image, nil, 0o600), os.Truncate(image, 16<<20)))
 	run("mkfs.ext4", "-q", "-m", "0", image)
 	run("mount", "-o", "loop", image, dir)
 	t.Cleanup(func() {
@@ -141,9 +140,7 @@ func mountDisk(t *testing.T, dir string) (freeze func() (thaw func())) {
 			t.Error(err)
 		}
 	})
-	if err := errors.Join(os.Remove(filepath.Join(dir, "lost+found")), os.Chmod(dir, 0o700)); err != nil {
-		t.Fatal(err)
-	}
+	kit.Check(t, errors.Join(os.Remove(filepath.Join(dir, "lost+found")), os.Chmod(dir, 0o700)))
 	return func() func() {
 		run("fsfreeze", "--freeze", dir)
 		frozen := true

@@ -15,6 +15,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/curfew-proxy/curfew/test/kit"
 	"github.com/curfew-proxy/curfew/test/kit/harness"
 	"github.com/curfew-proxy/curfew/test/kit/peers"
 )
@@ -50,20 +51,13 @@ try:
     print("orderly end", flush=True)
 except OSError as e:
     print("cut:", e.errno, flush=True)'`))
-	harness.Eventually(t, "the upstream to listen", func() error {
-		if !strings.Contains(upstream.Output(), "listens") {
-			return errors.New(upstream.Output())
-		}
-		return nil
-	})
+	harness.WaitText(t, "listens", upstream.Output)
 	_, creds := a.CreateSession(t, "alice", time.Hour)
 	openssl := a.NewLaptop(t).Exec(t, "ip", "netns", "exec", ns, peers.Find(t, "openssl"),
 		"s_client", "-quiet", "-connect", "127.0.0.1:7000",
 		"-cert", creds.Cert, "-key", creds.Key, "-CAfile", creds.CA)
 	silence, speech, err := os.Pipe()
-	if err != nil {
-		t.Fatal(err)
-	}
+	kit.Check(t, err)
 	t.Cleanup(func() { silence.Close(); speech.Close() })
 	openssl.Stdin = silence
 	client := peers.Start(t, openssl)
@@ -76,15 +70,10 @@ except OSError as e:
 	// The kill must find the sockets itself. The enforcer's sweep could destroy them before they are counted.
 	harness.Signal(t, a.EnforcerPID(), syscall.SIGSTOP)
 	defer harness.Signal(t, a.EnforcerPID(), syscall.SIGCONT)
-	if k, res := a.KillJSON(t, "--local", "--all", "--run", filepath.Join(a.Dir, "run")); res.Code != 0 || !k.Verified || k.Destroyed+k.Gone != 1 {
+	if k, res := a.KillJSON(t, "--local", "--all", "--run", a.RunDir()); res.Code != 0 || !k.Verified || k.Destroyed+k.Gone != 1 {
 		t.Fatalf("kill --local from another namespace: %+v %+v", k, res)
 	}
-	harness.Eventually(t, "the upstream to be cut", func() error {
-		if !strings.Contains(upstream.Output(), fmt.Sprintf("cut: %d", syscall.ECONNRESET)) {
-			return fmt.Errorf("upstream: %s", upstream.Output())
-		}
-		return nil
-	})
+	harness.WaitText(t, fmt.Sprintf("cut: %d", syscall.ECONNRESET), upstream.Output)
 }
 
 // On a full disk sign-ins fail, but kills work. A restart does not bring killed sessions back.
@@ -105,9 +94,7 @@ func TestFullDisk(t *testing.T) {
 	_, creds := r.CreateSession(t, "alice", time.Hour)
 	conn := mustConnect(t, r.addr, creds)
 	filler, err := os.Create(filepath.Join(r.State(), "filler"))
-	if err != nil {
-		t.Fatal(err)
-	}
+	kit.Check(t, err)
 	defer filler.Close()
 	for block := make([]byte, 4096); err == nil; {
 		_, err = filler.Write(block)
@@ -156,18 +143,13 @@ func TestUserspaceEnforcement(t *testing.T) {
 func TestServiceManager(t *testing.T) {
 	t.Parallel()
 	path := filepath.Join(t.TempDir(), "notify")
-	socket, err := net.ListenUnixgram("unixgram", &net.UnixAddr{Name: path, Net: "unixgram"})
-	if err != nil {
-		t.Fatal(err)
-	}
+	socket := kit.Must(net.ListenUnixgram("unixgram", &net.UnixAddr{Name: path, Net: "unixgram"}))(t)
 	defer socket.Close()
 	expect := func(what string) {
 		t.Helper()
 		buf := make([]byte, 4096)
 		for {
-			if err := socket.SetReadDeadline(time.Now().Add(harness.Timeout)); err != nil {
-				t.Fatal(err)
-			}
+			kit.Check(t, socket.SetReadDeadline(time.Now().Add(harness.Timeout)))
 			n, err := socket.Read(buf)
 			if err != nil {
 				t.Fatalf("waiting for %s: %v", what, err)
@@ -194,10 +176,7 @@ func TestServiceManager(t *testing.T) {
 // The capabilities in packaging/curfew.service are enough to serve, to kill sessions and to remove all files at the end.
 func TestCapabilitiesOfTheUnitSuffice(t *testing.T) {
 	t.Parallel()
-	unit, err := os.ReadFile("../../../packaging/curfew.service")
-	if err != nil {
-		t.Fatal(err)
-	}
+	unit := kit.Must(os.ReadFile("../../../packaging/curfew.service"))(t)
 	_, set, found := strings.Cut(string(unit), "\nCapabilityBoundingSet=")
 	set, _, _ = strings.Cut(set, "\n")
 	if !found || set == "" {

@@ -45,22 +45,12 @@ func TestServiceLimit(t *testing.T) {
 	_, creds := a.CreateSession(t, "alice", time.Hour)
 
 	// An echo would race with the limit, so the log must show that the agent has admitted both connections.
-	conn, err := dialTLS(t, addr, creds)
-	if err != nil {
-		t.Fatal(err)
-	}
+	conn := kit.Must(dialTLS(t, addr, creds))(t)
 	mustAbort(t, conn)
 
-	if _, err := dialTLS(t, addr, creds); err != nil {
-		t.Fatal(err)
-	}
+	kit.Must(dialTLS(t, addr, creds))(t)
 	kit.Eventually(t, "the second connection", func() bool { return strings.Count(a.Log(), "connection opened") == 2 })
-	harness.Eventually(t, "the reason to be logged", func() error {
-		if !strings.Contains(a.Log(), "reason=service-limit") {
-			return errors.New("the log has no reason=service-limit")
-		}
-		return nil
-	})
+	harness.WaitText(t, "reason=service-limit", a.Log)
 }
 
 func TestKillEndsBothSides(t *testing.T) {
@@ -84,12 +74,7 @@ func TestKillEndsBothSides(t *testing.T) {
 		t.Errorf("another session's connection was harmed: %v", err)
 	}
 	mustRefuse(t, r.addr, alice)
-	harness.Eventually(t, "the refusal to be logged", func() error {
-		if !strings.Contains(r.Log(), "laptop stolen") {
-			return fmt.Errorf("the log has no reason")
-		}
-		return nil
-	})
+	harness.WaitText(t, "laptop stolen", r.Log)
 }
 
 func TestAbsoluteDeadline(t *testing.T) {
@@ -137,10 +122,7 @@ func TestIdleCounts(t *testing.T) {
 				chatter = 8 * time.Second // the session must live at least that long
 			}
 			cut := make(chan bool, 1)
-			l, err := net.Listen("tcp", "127.0.0.1:0")
-			if err != nil {
-				t.Fatal(err)
-			}
+			l := kit.Must(net.Listen("tcp", "127.0.0.1:0"))(t)
 			defer l.Close()
 			go func() {
 				conn, err := l.Accept()
@@ -161,9 +143,7 @@ func TestIdleCounts(t *testing.T) {
 			a := harness.Start(t, harness.Config{Services: service("chatter", addr, l.Addr().String(), ", idle_counts: "+counts)})
 			_, creds := a.CreateSession(t, "alice", time.Hour, "--idle", "3s")
 			conn, err := dialTLS(t, addr, creds)
-			if err != nil {
-				t.Fatal(err)
-			}
+			kit.Check(t, err)
 			_, err = probe.ReadToEnd(t, conn)
 			mustBeAlertOrReset(t, err)
 			if early := <-cut; early != (counts == "client") {
@@ -237,7 +217,7 @@ func TestProxyStopped(t *testing.T) {
 	expiring := mustConnect(t, r.addr, short)
 	harness.Signal(t, proxy, syscall.SIGSTOP)
 	mustAbort(t, expiring)
-	if res := r.Curfew(t, "kill", "--local", "--all", "--run", filepath.Join(r.Dir, "run")); res.Code != 0 {
+	if res := r.Curfew(t, "kill", "--local", "--all", "--run", r.RunDir()); res.Code != 0 {
 		t.Fatalf("kill --local: %+v", res)
 	}
 
@@ -272,7 +252,7 @@ func TestLocalKillWhileTheProxyIsDown(t *testing.T) {
 	r := newRig(t, "")
 	_, creds := r.CreateSession(t, "alice", time.Hour)
 	harness.Signal(t, r.ProxyPID(t), syscall.SIGSTOP)
-	if res := r.Curfew(t, "kill", "--local", "--subject", "alice", "--run", filepath.Join(r.Dir, "run")); res.Code != 0 {
+	if res := r.Curfew(t, "kill", "--local", "--subject", "alice", "--run", r.RunDir()); res.Code != 0 {
 		t.Fatalf("kill --local: %+v", res)
 	}
 	r.Kill(t) // neither process can read the record of the kill
@@ -305,24 +285,17 @@ func TestDamagedSessionFile(t *testing.T) {
 	_, creds := r.CreateSession(t, "alice", time.Hour)
 	r.Stop(t)
 	path := filepath.Join(r.State(), "sessions.db")
-	body, err := os.ReadFile(path)
-	if err != nil {
-		t.Fatal(err)
-	}
+	body := kit.Must(os.ReadFile(path))(t)
 	for i := range body[:len(body)/2] {
 		body[i] ^= 0x55
 	}
-	if err := os.WriteFile(path, body, 0o600); err != nil {
-		t.Fatal(err)
-	}
+	kit.Check(t, os.WriteFile(path, body, 0o600))
 	res := r.Curfew(t, "agent", "--config", r.ConfigPath())
 	if res.Code == 0 || !strings.Contains(res.Stderr, "the session file is damaged") || !strings.Contains(res.Stderr, "Move the file away") {
 		t.Fatalf("a damaged session file: status %d\n%s", res.Code, res.Stderr)
 	}
 	r.CheckNothingLeft(t)
-	if err := os.Remove(path); err != nil {
-		t.Fatal(err)
-	}
+	kit.Check(t, os.Remove(path))
 	r.Run(t)
 	mustRefuse(t, r.addr, creds)
 }
@@ -333,19 +306,13 @@ func TestKillAllSparesTheRest(t *testing.T) {
 	t.Parallel()
 	r := newRig(t, "")
 	other, err := net.Dial("tcp", r.echo.addr) // not through the agent
-	if err != nil {
-		t.Fatal(err)
-	}
+	kit.Check(t, err)
 	defer other.Close()
-	if err := probe.Echo(other); err != nil {
-		t.Fatal(err)
-	}
+	kit.Check(t, probe.Echo(other))
 	_, creds := r.CreateSession(t, "alice", time.Hour)
 	conn := mustConnect(t, r.addr, creds)
 	unauthenticated, err := net.Dial("tcp", r.Gateway) // a socket of the proxy process without a session
-	if err != nil {
-		t.Fatal(err)
-	}
+	kit.Check(t, err)
 	defer unauthenticated.Close()
 	if k, res := r.KillJSON(t, "--all"); res.Code != 0 || k.Destroyed+k.Gone != 1 {
 		t.Fatalf("%+v %+v", k, res)
@@ -355,7 +322,7 @@ func TestKillAllSparesTheRest(t *testing.T) {
 	if _, err := unauthenticated.Write([]byte("GET / HTTP/1.0\r\n\r\n")); err != nil {
 		t.Errorf("an untagged connection of the proxy was harmed: %v", err)
 	}
-	if res := r.Curfew(t, "kill", "--local", "--all", "--run", filepath.Join(r.Dir, "run")); res.Code == 3 {
+	if res := r.Curfew(t, "kill", "--local", "--all", "--run", r.RunDir()); res.Code == 3 {
 		t.Fatalf("kill --local: %+v", res)
 	}
 	if err := probe.Echo(other); err != nil {
@@ -391,7 +358,7 @@ func TestDrain(t *testing.T) {
 	r := newRig(t, "limits: {drain_timeout: 1s}")
 	r.Configure(t, harness.Config{Services: service("echo", r.addr, r.echo.addr, ""),
 		Extra: "limits: {drain_timeout: 10m}"})
-	if out := r.MustCurfew(t, "reload", "--run", r.Dir+"/run"); strings.Contains(out.Stdout+out.Stderr, "restart") {
+	if out := r.Reload(t); strings.Contains(out.Stdout+out.Stderr, "restart") {
 		t.Errorf("reload: %+v", out)
 	}
 	_, creds := r.CreateSession(t, "alice", time.Hour)

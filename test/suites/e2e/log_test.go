@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/curfew-proxy/curfew/test/kit"
 	"github.com/curfew-proxy/curfew/test/kit/harness"
 	"github.com/curfew-proxy/curfew/test/kit/peers"
 	"github.com/curfew-proxy/curfew/test/kit/probe"
@@ -19,13 +20,8 @@ import (
 func TestReaderOfTheLogFails(t *testing.T) {
 	t.Parallel()
 	pipe := filepath.Join(t.TempDir(), "log")
-	if err := syscall.Mkfifo(pipe, 0o600); err != nil {
-		t.Fatal(err)
-	}
-	reader, err := os.OpenFile(pipe, os.O_RDONLY|syscall.O_NONBLOCK, 0)
-	if err != nil {
-		t.Fatal(err)
-	}
+	kit.Check(t, syscall.Mkfifo(pipe, 0o600))
+	reader := kit.Must(os.OpenFile(pipe, os.O_RDONLY|syscall.O_NONBLOCK, 0))(t)
 	defer reader.Close()
 	r := &rig{echo: startEcho(t), addr: fmt.Sprintf("127.0.0.1:%d", peers.FreePort(t))}
 	r.Agent = harness.Start(t, harness.Config{Services: service("echo", r.addr, r.echo.addr, ""),
@@ -41,7 +37,7 @@ func TestReaderOfTheLogFails(t *testing.T) {
 
 	reader.Close()
 	r.Configure(t, harness.Config{Services: "  - nonsense\n"})
-	if res := r.Curfew(t, "reload", "--run", filepath.Join(r.Dir, "run")); res.Code == 0 { // the privileged process logs this
+	if res := r.Curfew(t, "reload", "--run", r.RunDir()); res.Code == 0 { // the privileged process logs this
 		t.Errorf("reload: %+v", res)
 	}
 	harness.Eventually(t, "the problem in the status", func() error {

@@ -12,7 +12,6 @@ import (
 	"io"
 	"net"
 	"os"
-	"path/filepath"
 	"strings"
 	"testing"
 	"time"
@@ -34,9 +33,7 @@ func TestUpstreamTLSBehindProxyHeader(t *testing.T) {
 	ca.Issue(t, "db.internal")
 	ca.Issue(t, "agent")
 	l, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
+	kit.Check(t, err)
 	defer l.Close()
 	type seen struct {
 		header []byte
@@ -45,9 +42,7 @@ func TestUpstreamTLSBehindProxyHeader(t *testing.T) {
 	}
 	got := make(chan seen, 1)
 	pair, err := tls.LoadX509KeyPair(ca.File("db.internal.pem"), ca.File("db.internal.key"))
-	if err != nil {
-		t.Fatal(err)
-	}
+	kit.Check(t, err)
 	roots := x509.NewCertPool()
 	roots.AddCert(ca.Certificate)
 	go func() {
@@ -112,10 +107,7 @@ func TestBoundAddress(t *testing.T) {
 		Clients: []oidc.Client{oidc.WebClient("curfew", "secret-of-the-test", "https://"+gateway+"/callback/idp")},
 		Users:   map[string]oidc.Claims{"alice": {"sub": "alice"}},
 	})
-	secret := filepath.Join(t.TempDir(), "secret")
-	if err := os.WriteFile(secret, []byte("secret-of-the-test"), 0o600); err != nil {
-		t.Fatal(err)
-	}
+	secret := kit.TempFile(t, "secret", "secret-of-the-test")
 	config := harness.Config{
 		Gateway:  gateway,
 		Services: fmt.Sprintf("  - {name: echo, plain_listen: [%q], upstream: %q, allow: 'true'}\n", plain, e.addr),
@@ -127,10 +119,7 @@ func TestBoundAddress(t *testing.T) {
 		t.Fatal("the plain listener accepted an unknown source address")
 	}
 	s := u.login(t, "--bind-address")
-	conn, err := net.Dial("tcp", plain)
-	if err != nil {
-		t.Fatal(err)
-	}
+	conn := kit.Must(net.Dial("tcp", plain))(t)
 	defer conn.Close()
 	if err := probe.Echo(conn); err != nil {
 		t.Fatalf("the plain listener refused the bound source address: %v\n%s", err, a.Log())
@@ -188,10 +177,7 @@ func TestNothingLeaks(t *testing.T) {
 	_, creds := r.CreateSession(t, "alice", time.Hour)
 	mustConnect(t, r.addr, creds).Close()
 	descriptors := func() int {
-		list, err := os.ReadDir(fmt.Sprintf("/proc/%d/fd", r.ProxyPID(t)))
-		if err != nil {
-			t.Fatal(err)
-		}
+		list := kit.Must(os.ReadDir(fmt.Sprintf("/proc/%d/fd", r.ProxyPID(t))))(t)
 		return len(list)
 	}
 	harness.Eventually(t, "the first connection to be gone", func() error { return connections(t, r, 0) })
@@ -203,10 +189,7 @@ func TestNothingLeaks(t *testing.T) {
 		}
 		conn.Close()
 		for _, garbage := range []string{"GET / HTTP/1.0\r\n\r\n", "\x16\x03\x01\x02\x00\x01", "\x00", ""} {
-			c, err := net.Dial("tcp", r.addr)
-			if err != nil {
-				t.Fatal(err)
-			}
+			c := kit.Must(net.Dial("tcp", r.addr))(t)
 			_, _ = c.Write([]byte(garbage)) // the agent may have closed the connection
 			c.Close()
 		}
@@ -225,15 +208,9 @@ func TestNothingLeaks(t *testing.T) {
 // connections returns an error unless the kernel's maps have this number of sockets.
 func connections(t *testing.T, r *rig, want int) error {
 	t.Helper()
-	pinned, err := bpf.OpenPinned(r.Name)
-	if err != nil {
-		t.Fatal(err)
-	}
+	pinned := kit.Must(bpf.OpenPinned(r.Name))(t)
 	defer pinned.Close()
-	sessions, err := pinned.Sessions()
-	if err != nil {
-		t.Fatal(err)
-	}
+	sessions := kit.Must(pinned.Sessions())(t)
 	have := 0
 	for _, s := range sessions {
 		have += s.Sockets

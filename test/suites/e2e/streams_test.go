@@ -8,7 +8,6 @@ import (
 	"fmt"
 	"net/http"
 	"net/http/httptest"
-	"os"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -16,6 +15,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/curfew-proxy/curfew/test/kit"
 	"github.com/curfew-proxy/curfew/test/kit/harness"
 	"github.com/curfew-proxy/curfew/test/kit/jwt"
 	"github.com/curfew-proxy/curfew/test/kit/peers"
@@ -153,9 +153,7 @@ func TestStreams(t *testing.T) {
 	t.Parallel()
 	tr, dir := newTransmitter(t), t.TempDir()
 	for name, text := range map[string]string{"token": strings.Repeat("t0ken-", 8), "access": "access"} {
-		if err := os.WriteFile(filepath.Join(dir, name), []byte(text), 0o600); err != nil {
-			t.Fatal(err)
-		}
+		kit.WriteFile(t, filepath.Join(dir, name), text)
 	}
 	e := startEcho(t)
 	agent := harness.Start(t, harness.Config{

@@ -20,7 +20,9 @@ import (
 
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/internal/tunnel/tunnelhello"
+	"github.com/curfew-proxy/curfew/test/kit"
 	"github.com/curfew-proxy/curfew/test/kit/harness"
+	"github.com/curfew-proxy/curfew/test/kit/peers"
 	"github.com/curfew-proxy/curfew/test/kit/probe"
 	"github.com/curfew-proxy/curfew/test/kit/selfsigned"
 	"github.com/curfew-proxy/curfew/test/kit/sso"
@@ -30,7 +32,7 @@ import (
 func (f *fleet) addNamed(t *testing.T, extra string) *harness.Node {
 	number := len(f.Nodes)
 	return f.add(t, extra, func() string {
-		upstream := serve(t, func(c net.Conn) { fmt.Fprint(c, "host ", number) })
+		upstream := peers.StartServer(t, func(c net.Conn) { fmt.Fprint(c, "host ", number) })
 		replica := strings.Replace(local("any", "tcp", upstream), "local: true", "replica_group: all", 1)
 		return local("own", "tcp", upstream) + replica
 	})
@@ -59,12 +61,10 @@ func TestClientPassesNodesThatCannotServe(t *testing.T) {
 		t.Errorf("the search lists other services: %s", r.Stdout)
 	}
 
-	_, err := gateway.Control.Drain(t.Context(), api.DrainRequest{})
-	must(t, err)
-	tcp, err := f.dial(gateway.Gateway)
-	must(t, err)
+	kit.Must(gateway.Control.Drain(t.Context(), api.DrainRequest{}))(t)
+	tcp := kit.Must(f.dial(gateway.Gateway))(t)
 	defer tcp.Close()
-	must(t, tcp.SetDeadline(time.Now().Add(harness.Timeout)))
+	kit.Check(t, tcp.SetDeadline(time.Now().Add(harness.Timeout)))
 	choosy := tls.Client(tcp, f.alice.Credentials(t).TLS(t, "any", tunnelhello.ByService, api.ALPNIfReady))
 	if !probe.IsEnd(t, choosy.Handshake()) {
 		t.Error("a node that drains takes a client that has a choice")
@@ -90,8 +90,7 @@ func TestClientPassesNodesThatCannotServe(t *testing.T) {
 // ownCertificate returns a tls section for the first host, and its certificate.
 func (f *fleet) ownCertificate(t *testing.T) (section string, cert []byte) {
 	own := selfsigned.Certificate(t, f.Net.Addr(0))
-	key, err := x509.MarshalPKCS8PrivateKey(own.PrivateKey)
-	must(t, err)
+	key := kit.Must(x509.MarshalPKCS8PrivateKey(own.PrivateKey))(t)
 	cert = pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: own.Certificate[0]})
 	return fmt.Sprintf("tls: {certificate: %s, key: %s}", sso.SecretFile(t, string(cert)),
 		sso.SecretFile(t, string(pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: key})))), cert
@@ -117,12 +116,11 @@ func TestCatalogCannotClaimAnotherAgent(t *testing.T) {
 	f.signIn(t, f.addNamed(t, ""), nil)
 	other := harness.Start(t, harness.Config{Host: f.Net.Hosts[1], Gateway: f.Net.Addr(1) + ":8443",
 		Services: local("any", "tcp", "127.0.0.1:1")})
-	status, err := other.Control.Status(t.Context())
-	must(t, err)
+	status := kit.Must(other.Control.Status(t.Context()))(t)
 	path := filepath.Join(filepath.Dir(f.alice.Credentials(t).CA), "cluster.json")
 	stored, err := os.ReadFile(path)
 	claim := fmt.Sprintf(`"nodes": [{"name": "x", "address": %q, "fingerprint": %q},`, other.Gateway, status.Fingerprint)
-	must(t, errors.Join(err, os.WriteFile(path, bytes.Replace(stored, []byte(`"nodes": [`), []byte(claim), 1), 0o600)))
+	kit.Check(t, errors.Join(err, os.WriteFile(path, bytes.Replace(stored, []byte(`"nodes": [`), []byte(claim), 1), 0o600)))
 	f.says(t, "you have never signed in", "connect", "--stdio", "any", "--agent", other.Gateway)
 }
 
@@ -133,8 +131,8 @@ func (f *fleet) signInSeparately(t *testing.T, host *harness.Node) {
 	earlier.Visit = f.alice.Visit
 	earlier.MustLogin(t)
 	dir := filepath.Dir(earlier.Credentials(t).CA)
-	must(t, os.Remove(filepath.Join(dir, "cluster.json")))
-	must(t, os.Rename(dir, filepath.Join(f.alice.Home, "curfew", filepath.Base(dir))))
+	kit.Check(t, os.Remove(filepath.Join(dir, "cluster.json")))
+	kit.Check(t, os.Rename(dir, filepath.Join(f.alice.Home, "curfew", filepath.Base(dir))))
 }
 
 func TestLogoutEndsTheSeparateSessionOfAHostThatIsOff(t *testing.T) {
@@ -172,7 +170,7 @@ func TestLogoutAsTheFirstCommandEndsASeparateSession(t *testing.T) {
 	section, cert := f.ownCertificate(t)
 	gateway, host := f.addNamed(t, section), f.addNamed(t, "")
 	f.signIn(t, gateway, cert)
-	must(t, os.Remove(filepath.Join(filepath.Dir(f.alice.Credentials(t).CA), "cluster.json")))
+	kit.Check(t, os.Remove(filepath.Join(filepath.Dir(f.alice.Credentials(t).CA), "cluster.json")))
 	f.signInSeparately(t, host)
 	if r := f.says(t, "also signed out", "logout"); r.Code != 0 {
 		t.Errorf("%+v", r)

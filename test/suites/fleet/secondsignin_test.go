@@ -8,7 +8,6 @@ import (
 	"io"
 	"net"
 	"os"
-	"path/filepath"
 	"strings"
 	"testing"
 
@@ -21,8 +20,7 @@ import (
 // shareProvider lets a node reach the provider, which listens on the loopback of the first host.
 func (f *fleet) shareProvider(t *testing.T, n *harness.Node) {
 	address := strings.TrimPrefix(f.issuer, "http://")
-	l, err := n.Host.Listen(address)
-	must(t, err)
+	l := kit.Must(n.Host.Listen(address))(t)
 
 	peers.Serve(t, l, func(c net.Conn) {
 		provider, err := f.Net.Hosts[0].Dial("", address, harness.Timeout)
@@ -42,7 +40,7 @@ func TestGuideOnASecondNodeForSignIns(t *testing.T) {
 	f := newFleet(t, 3)
 	f.redirects = []string{"https://" + f.Net.Addr(1) + ":8443/callback/corp"}
 	job := func() string {
-		return local("job", "tcp", serve(t, func(c net.Conn) { _, _ = io.WriteString(c, "done") }))
+		return local("job", "tcp", peers.StartServer(t, func(c net.Conn) { _, _ = io.WriteString(c, "done") }))
 	}
 	gw := f.add(t, "", job)
 	db1 := f.add(t, "", job)
@@ -53,10 +51,9 @@ func TestGuideOnASecondNodeForSignIns(t *testing.T) {
 	section := kit.ManualBlocks(t, "docs/guides/cluster.md", "A second node for sign-ins", "yaml")[0]
 	section = strings.NewReplacer("https://accounts.example.com", f.issuer,
 		"/etc/curfew/corp.secret", sso.SecretFile(t, "s3cret")).Replace(section)
-	config, err := os.ReadFile(db1.ConfigPath())
-	must(t, err)
-	must(t, os.WriteFile(db1.ConfigPath(), append([]byte(section), config...), 0o600))
-	r := db1.MustCurfew(t, "upgrade", "--run", filepath.Join(db1.Dir, "run"))
+	config := kit.Must(os.ReadFile(db1.ConfigPath()))(t)
+	kit.Check(t, os.WriteFile(db1.ConfigPath(), append([]byte(section), config...), 0o600))
+	r := db1.Upgrade(t)
 	if strings.Contains(r.Stdout+r.Stderr, "restart") {
 		t.Errorf("the upgrade is not enough: %+v", r)
 	}

@@ -69,7 +69,7 @@ func startOffice(t *testing.T) *office {
 
 	d := sso.Deploy(t, "  - {name: unused, upstream: '127.0.0.1:1', allow: 'false'}\n", "",
 		declared+harness.OwnCluster(t))
-	check(t, d.Provider.SetClaims("alice", oidc.Claims{"preferred_username": "boss"}))
+	kit.Check(t, d.Provider.SetClaims("alice", oidc.Claims{"preferred_username": "boss"}))
 	o.gateway = d.Agent
 
 	token := strings.TrimSpace(o.gateway.MustCurfew(t, "cluster", "token").Stdout)
@@ -77,15 +77,9 @@ func startOffice(t *testing.T) *office {
 		Args: []string{"--join", token}})
 	sso.WaitForText(t, "wiki", func() harness.Result { return o.gateway.Curfew(t, "services") })
 
-	o.alice = o.signIn(t, "alice")
-	o.carol = o.signIn(t, "carol")
+	o.alice = sso.SignedIn(t, o.gateway, "alice")
+	o.carol = sso.SignedIn(t, o.gateway, "carol")
 	return o
-}
-
-func (o *office) signIn(t *testing.T, name string) *sso.User {
-	u := sso.NewUser(t, o.gateway, name)
-	u.MustLogin(t)
-	return u
 }
 
 func (o *office) give(t *testing.T) (id string) {
@@ -113,8 +107,7 @@ func (o *office) start(t *testing.T, input, program string, args ...string) *pee
 		cmd = o.alice.Exec(t, peers.Find(t, program), args...)
 	}
 
-	stdin, err := cmd.StdinPipe()
-	check(t, err)
+	stdin := kit.Must(cmd.StdinPipe())(t)
 	fmt.Fprint(stdin, input)
 	return peers.Start(t, cmd)
 }

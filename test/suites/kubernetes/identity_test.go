@@ -28,7 +28,7 @@ func (l *laptop) whoami(service string) user {
 
 	var review struct{ Status struct{ UserInfo user } }
 	printed := l.succeeds("curfew connect " + service + " -- kubectl auth whoami -o json")
-	must(l.t, json.Unmarshal([]byte(printed), &review))
+	kit.Check(l.t, json.Unmarshal([]byte(printed), &review))
 	return review.Status.UserInfo
 }
 
@@ -72,7 +72,7 @@ func testGuide(t *testing.T, c *cluster) {
 }
 
 func testNames(t *testing.T, c *cluster) {
-	write(t, c.file("names.token"), c.newAccount(t, "names", anybody...))
+	kit.WriteFile(t, c.file("names.token"), c.newAccount(t, "names", anybody...))
 	issuer := harness.NewIssuer(t)
 	site := newSite(t, c.service(t, "kube.token", "names.token", "pass_groups", "#"), issuer.YAML())
 
@@ -113,7 +113,7 @@ func testRefusals(t *testing.T, c *cluster) {
 	l.kubectl("get configmap kept")
 
 	kit.Eventually(t, "the cluster's audit log has the person and the session", func() bool {
-		return slices.ContainsFunc(strings.Split(read(t, c.file("audit.log")), "\n"), func(line string) bool {
+		return slices.ContainsFunc(strings.Split(kit.ReadFile(t, c.file("audit.log")), "\n"), func(line string) bool {
 			var event struct{ ImpersonatedUser user }
 			_ = json.Unmarshal([]byte(line), &event) // the last line can be incomplete
 			who := event.ImpersonatedUser
@@ -139,16 +139,14 @@ func testRefusals(t *testing.T, c *cluster) {
 func expectRefusal(t testing.TB, name string, config *tls.Config, url string, header http.Header) string {
 	t.Helper()
 
-	request, err := http.NewRequestWithContext(t.Context(), http.MethodGet, url, nil)
-	must(t, err)
+	request := kit.Must(http.NewRequestWithContext(t.Context(), http.MethodGet, url, nil))(t)
 	request.Header = header
 	request.Host = header.Get("Host")
 
 	response, err := (&http.Transport{TLSClientConfig: config, DisableKeepAlives: true}).RoundTrip(request)
-	must(t, err)
+	kit.Check(t, err)
 	defer response.Body.Close()
-	body, err := io.ReadAll(response.Body)
-	must(t, err)
+	body := kit.Must(io.ReadAll(response.Body))(t)
 
 	var status struct{ Kind, Message string }
 	_ = json.Unmarshal(body, &status) // anything else fails below

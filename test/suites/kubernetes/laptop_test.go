@@ -12,6 +12,7 @@ import (
 	"sync/atomic"
 	"testing"
 
+	"github.com/curfew-proxy/curfew/test/kit"
 	"github.com/curfew-proxy/curfew/test/kit/peers"
 )
 
@@ -40,8 +41,7 @@ func testCommands(t *testing.T, c *cluster) {
 }
 
 func testJavaScriptLibrary(t *testing.T, c *cluster) {
-	dir, err := filepath.Abs("programs")
-	must(t, err)
+	dir := kit.Must(filepath.Abs("programs"))(t)
 	peers.InstallNPM(t, dir)
 	list := peers.Find(t, "node") + " " + filepath.Join(dir, "pods.mjs")
 
@@ -65,7 +65,7 @@ func testOwnKubeconfig(t *testing.T, c *cluster) {
 		"kubectl config set-credentials own --token hers && " +
 		"kubectl config set-context own --cluster own --user own && kubectl config use-context own")
 	path := filepath.Join(l.Home, ".kube/config")
-	before := read(t, path)
+	before := kit.ReadFile(t, path)
 	l.Env = append(l.Env, "KUBECONFIG="+path, "KUBERNETES_MASTER="+other.URL, "HELM_KUBEAPISERVER="+other.URL,
 		"HELM_KUBECONTEXT=own")
 
@@ -82,14 +82,14 @@ func testOwnKubeconfig(t *testing.T, c *cluster) {
 	l.succeeds("curfew logout")
 	l.fails(afterEnv+"kubectl get pods", "curfew login")
 
-	if after := read(t, path); after != before || strays.Load() > 0 {
+	if after := kit.ReadFile(t, path); after != before || strays.Load() > 0 {
 		t.Errorf("her own cluster got %d requests; her kubeconfig is:\n%s", strays.Load(), after)
 	}
 }
 
 // testMovedPort gives the port of an open shell's cluster to another service, whose token the cluster rejects.
 func testMovedPort(t *testing.T, c *cluster) {
-	write(t, c.file("other.token"), "of-another-cluster")
+	kit.WriteFile(t, c.file("other.token"), "of-another-cluster")
 	l := newLaptop(t, newSite(t, c.service(t)+c.service(t, "name: kube", "name: other", "kube.token", "other.token"), ""))
 	l.up()
 
@@ -110,8 +110,7 @@ func testClosedPort(t *testing.T, c *cluster) {
 	up := l.startUp()
 	variables := l.succeeds("curfew env kube")
 
-	write(t, site.ConfigPath(), strings.Replace(read(t, site.ConfigPath()), "name: kube", "name: renamed", 1))
-	site.MustCurfew(t, "reload")
+	site.Reconfigure(t, "name: kube", "name: renamed")
 	l.succeeds("curfew up")
 	up.await("its port is closed")
 
@@ -124,7 +123,7 @@ func testCommandsOfStatus(t *testing.T, c *cluster) {
 	l.up()
 
 	var status struct{ Ways []struct{ Line string } }
-	must(t, json.Unmarshal([]byte(l.succeeds("curfew status kube -o json")), &status))
+	kit.Check(t, json.Unmarshal([]byte(l.succeeds("curfew status kube -o json")), &status))
 	shown := l.succeeds("curfew status kube")
 	if all := l.succeeds("curfew status && curfew status -o json") + shown; strings.Contains(all, "kube.test") {
 		t.Errorf("it names a host that no browser can use:\n%s", all)
@@ -141,7 +140,7 @@ func testCommandsOfStatus(t *testing.T, c *cluster) {
 	if !strings.Contains(last, alice) || !strings.Contains(shown, "--context") {
 		t.Errorf("the saved context gives:\n%s", last)
 	}
-	if own := read(t, filepath.Join(l.Home, ".kube/config")); strings.Contains(own, "insecure") {
+	if own := kit.ReadFile(t, filepath.Join(l.Home, ".kube/config")); strings.Contains(own, "insecure") {
 		t.Errorf("the file with her credentials turns off a check:\n%s", own)
 	}
 	if current := l.succeeds("kubectl config current-context"); current != "own\n" {

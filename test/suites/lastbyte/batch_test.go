@@ -23,6 +23,7 @@ import (
 	"github.com/curfew-proxy/curfew/bpf"
 	"github.com/curfew-proxy/curfew/internal/demo/network"
 	"github.com/curfew-proxy/curfew/internal/session"
+	"github.com/curfew-proxy/curfew/test/kit"
 	"github.com/curfew-proxy/curfew/test/kit/harness"
 )
 
@@ -155,9 +156,7 @@ func (b *batch) sideBySide(rounds []*round, step func(*round) error) {
 			return nil
 		})
 	}
-	if err := steps.Wait(); err != nil {
-		b.t.Fatal(err)
-	}
+	kit.Check(b.t, steps.Wait())
 }
 
 // enter changes the state of the agent.
@@ -235,7 +234,7 @@ func (b *batch) kill(r *round) {
 	} else {
 		r.since = now()
 		var res harness.Result
-		k, res = b.agent.KillJSON(b.t, "--local", "--run", filepath.Join(b.agent.Dir, "run"), r.id.String())
+		k, res = b.agent.KillJSON(b.t, "--local", "--run", b.agent.RunDir(), r.id.String())
 		if res.Code != 0 && b.state != killed { // a dead proxy's sessions are no longer in the kernel
 			b.t.Fatalf("kill round %d (%v): %+v", r.number, r.class, res)
 		}
@@ -331,14 +330,8 @@ func (b *batch) probe(r *round) {
 
 func (f *fixture) gateStats() bpf.GateStats {
 	f.t.Helper()
-	p, err := bpf.OpenPinned(f.agent.Name)
-	if err != nil {
-		f.t.Fatal(err)
-	}
+	p := kit.Must(bpf.OpenPinned(f.agent.Name))(f.t)
 	defer p.Close()
-	s, err := p.GateStats()
-	if err != nil {
-		f.t.Fatal(err)
-	}
+	s := kit.Must(p.GateStats())(f.t)
 	return s
 }

@@ -21,6 +21,7 @@ import (
 
 	"github.com/curfew-proxy/curfew/bpf"
 	"github.com/curfew-proxy/curfew/internal/session"
+	"github.com/curfew-proxy/curfew/test/kit"
 	"github.com/curfew-proxy/curfew/test/kit/harness"
 )
 
@@ -63,7 +64,7 @@ func TestStalledPeersAreResetWhileTheAgentIsFrozen(t *testing.T) {
 		}
 	}
 	connect(time.Hour)
-	f.agent.MustCurfew(t, "upgrade", "--run", filepath.Join(f.agent.Dir, "run"))
+	f.agent.Upgrade(t)
 	connect(10 * time.Second) // their gate is shut when the fuse blows
 	for _, r := range rounds {
 		eventually(t, "full windows", func() error { return errors.Join(r.client.stalled(), r.upstream.stalled()) })
@@ -100,9 +101,7 @@ func (f *fixture) open(tr transport, ttl, idleTimeout time.Duration) *round {
 	f.rounds++
 
 	r.rand = rand.New(rand.NewPCG(r.number, 0))
-	if err := r.open(f, ttl, idleTimeout); err != nil {
-		f.t.Fatal(err)
-	}
+	kit.Check(f.t, r.open(f, ttl, idleTimeout))
 	f.t.Cleanup(r.client.stop)
 	f.t.Cleanup(r.upstream.stop)
 	return r
@@ -111,10 +110,7 @@ func (f *fixture) open(tr transport, ttl, idleTimeout time.Duration) *round {
 // freeze stops the privileged process, and freezes the cgroup of the proxy processes.
 func (f *fixture) freeze() (thaw func()) {
 	f.t.Helper()
-	cgroup, err := bpf.CgroupOf(f.agent.Name)
-	if err != nil {
-		f.t.Fatal(err)
-	}
+	cgroup := kit.Must(bpf.CgroupOf(f.agent.Name))(f.t)
 	setFrozen := func(value string) {
 		if err := os.WriteFile(filepath.Join(cgroup, "cgroup.freeze"), []byte(value), 0); err != nil {
 			f.t.Error(err)

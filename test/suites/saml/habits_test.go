@@ -14,6 +14,7 @@ import (
 	"testing"
 
 	"github.com/curfew-proxy/curfew/agent/api"
+	"github.com/curfew-proxy/curfew/test/kit"
 	"github.com/curfew-proxy/curfew/test/kit/harness"
 	"github.com/curfew-proxy/curfew/test/kit/peers"
 	"github.com/curfew-proxy/curfew/test/kit/simplesaml"
@@ -26,10 +27,7 @@ func startPostOnly(t *testing.T) (p *simplesaml.Provider, gateway, yaml string) 
 	p, yaml = startSAMLWith(t, simplesaml.Options{PostOnly: true,
 		Agents: []simplesaml.Agent{simplesaml.Registration("https://"+gateway, "staff")},
 		Users:  map[string]simplesaml.Attributes{"alice": {"displayName": {"Alice"}, "groups": {"dba", "staff"}}}}, nil)
-	resp, err := http.Get(p.Issuer)
-	if err != nil {
-		t.Fatal(err)
-	}
+	resp := kit.Must(http.Get(p.Issuer))(t)
 	defer resp.Body.Close()
 	if metadata, err := io.ReadAll(resp.Body); err != nil || strings.Contains(string(metadata), "HTTP-Redirect") {
 		t.Fatalf("%v: %s", err, metadata)
@@ -42,11 +40,8 @@ func TestSAMLProviderWithOnlyPOST(t *testing.T) {
 	p, gateway, yaml := startPostOnly(t)
 	agent := harness.Start(t, harness.Config{Gateway: gateway, Extra: yaml,
 		Services: fmt.Sprintf("  - {name: echo, upstream: %q, allow: 'true'}\n", peers.StartEcho(t))})
-	alice := sso.NewUser(t, agent, "alice")
-	alice.MustLogin(t)
-	if err := p.SignOut(t.Context(), alice.Browser); err != nil {
-		t.Fatal(err)
-	}
+	alice := sso.SignedIn(t, agent, "alice")
+	kit.Check(t, p.SignOut(t.Context(), alice.Browser))
 	if r := alice.Curfew(t, "status"); r.Code != 4 || !strings.Contains(r.Stderr, "the identity provider ended it") {
 		t.Errorf("status: %+v", r)
 	}
@@ -83,10 +78,10 @@ func TestOddGroupsInACluster(t *testing.T) {
 	if r := alice.Login(t, "-o", "json"); json.Unmarshal([]byte(r.Stdout), &s) != nil {
 		t.Fatalf("login: %+v", r)
 	}
-	if _, err := sso.Ask(t, second, alice.Credentials(t)); err != nil {
+	if _, err := second.TryEcho(t, alice.Credentials(t)); err != nil {
 		t.Fatalf("the rule does not match on another node: %v", err)
 	}
-	restartAll(t, c)
+	c.RestartAll(t)
 	got, err := first.Control.Session(t.Context(), s.ID.String())
 	if err != nil || !slices.Equal(got.Identity.Groups, odd) {
 		t.Errorf("after a restart: %q, %v", got.Identity.Groups, err)

@@ -13,6 +13,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/curfew-proxy/curfew/test/kit"
 	"github.com/curfew-proxy/curfew/test/kit/fakesaml"
 	"github.com/curfew-proxy/curfew/test/kit/harness"
 	"github.com/curfew-proxy/curfew/test/kit/simplesaml"
@@ -24,26 +25,10 @@ func configureFakeSAML(t *testing.T, idp *fakesaml.Provider) string {
 	certificate, key := simplesaml.KeyPair()
 	metadata := strings.ReplaceAll(string(idp.Metadata()), "SingleLogoutService", "OtherService")
 	for name, content := range map[string][]byte{"saml.crt": certificate, "saml.key": key, "idp.xml": []byte(metadata)} {
-		if err := os.WriteFile(filepath.Join(dir, name), content, 0o600); err != nil {
-			t.Fatal(err)
-		}
+		kit.Check(t, os.WriteFile(filepath.Join(dir, name), content, 0o600))
 	}
 	return fmt.Sprintf("providers:\n  - {name: fake, type: saml, issuer: %q, metadata_file: %[2]s/idp.xml, "+
 		"certificate: %[2]s/saml.crt, key: %[2]s/saml.key}\n", fakesaml.Issuer, dir)
-}
-
-// restartAll stops all nodes before it starts any, so that they know only what is on their disks.
-func restartAll(t *testing.T, c *harness.Cluster) {
-	for _, n := range c.Nodes {
-		n.Stop(t)
-	}
-	for _, n := range c.Nodes {
-		n.Args = nil // the token to join is used up
-		n.Launch(t)
-	}
-	for _, n := range c.Nodes {
-		n.WaitReady(t)
-	}
 }
 
 // A logout that one node has carried out is refused at the others, and after a restart.
@@ -66,6 +51,6 @@ func TestUsedLogoutIsRefusedEverywhere(t *testing.T) {
 	first.MustCurfew(t, "kill", "--subject", "bob", "--wait", harness.Timeout.String())
 	send(second, "_1", http.StatusBadRequest)
 	send(second, "_2", http.StatusOK)
-	restartAll(t, c)
+	c.RestartAll(t)
 	send(first, "_1", http.StatusBadRequest)
 }

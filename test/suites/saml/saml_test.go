@@ -19,6 +19,7 @@ import (
 	"github.com/chromedp/chromedp"
 
 	"github.com/curfew-proxy/curfew/internal/demo/network"
+	"github.com/curfew-proxy/curfew/test/kit"
 	"github.com/curfew-proxy/curfew/test/kit/harness"
 	"github.com/curfew-proxy/curfew/test/kit/peers"
 	"github.com/curfew-proxy/curfew/test/kit/simplesaml"
@@ -53,9 +54,7 @@ func startSAMLWith(t testing.TB, options simplesaml.Options, host *network.Host)
 		files["idp.xml"], metadata = fetchFrom(t, host, p.Issuer), "metadata_file: "+dir+"/idp.xml"
 	}
 	for name, content := range files {
-		if err := os.WriteFile(filepath.Join(dir, name), content, 0o600); err != nil {
-			t.Fatal(err)
-		}
+		kit.Check(t, os.WriteFile(filepath.Join(dir, name), content, 0o600))
 	}
 	return p, fmt.Sprintf("providers:\n  - {name: staff, type: saml, issuer: %q, %s, certificate: %s/saml.crt, key: %s/saml.key}\n", p.Issuer, metadata, dir, dir)
 }
@@ -66,15 +65,9 @@ func fetchFrom(t testing.TB, host *network.Host, url string) []byte {
 	client := http.Client{Transport: &http.Transport{DisableKeepAlives: true, DialContext: func(_ context.Context, _, to string) (net.Conn, error) {
 		return host.Dial("", to, harness.Timeout)
 	}}}
-	resp, err := client.Get(url)
-	if err != nil {
-		t.Fatal(err)
-	}
+	resp := kit.Must(client.Get(url))(t)
 	defer resp.Body.Close()
-	body, err := io.ReadAll(resp.Body)
-	if err != nil {
-		t.Fatal(err)
-	}
+	body := kit.Must(io.ReadAll(resp.Body))(t)
 	return body
 }
 
@@ -86,12 +79,9 @@ func TestSAMLProvider(t *testing.T) {
 	p, yaml := startSAML(t, gateway, nil, func(a *simplesaml.Agent) { a.Encrypt, a.PostLogout = true, true })
 	agent := harness.Start(t, harness.Config{Gateway: gateway, Extra: yaml,
 		Services: fmt.Sprintf("  - {name: db, protocol: postgres, upstream: %q, allow: '\"staff\" in identity.groups'}\n", peers.Postgres(t))})
-	alice := sso.NewUser(t, agent, "alice")
-	alice.MustLogin(t)
+	alice := sso.SignedIn(t, agent, "alice")
 	hers, began := alice.Psql(t), time.Now()
-	if err := p.SignOut(t.Context(), alice.Browser); err != nil {
-		t.Fatal(err)
-	}
+	kit.Check(t, p.SignOut(t.Context(), alice.Browser))
 	hers.MustEnd(t)
 	t.Logf("psql ended %v after the sign-out", hers.Ended.Sub(began).Round(time.Millisecond))
 	if r := alice.Curfew(t, "status"); r.Code != 4 || !strings.Contains(r.Stderr, "the identity provider ended it") {
@@ -134,9 +124,7 @@ func TestSAMLSingleSignOn(t *testing.T) {
 	for _, r := range running {
 		r.MustRun(t)
 	}
-	if err := p.SignOut(t.Context(), browser); err != nil {
-		t.Fatal(err)
-	}
+	kit.Check(t, p.SignOut(t.Context(), browser))
 	for _, r := range running {
 		r.MustEnd(t)
 	}
@@ -149,14 +137,11 @@ func TestSAMLProviderInACluster(t *testing.T) {
 	second := fmt.Sprintf("%s:%d", network.Addr(1), harness.GatewayPort)
 	p, yaml := startSAML(t, second, network.Hosts[0], nil)
 	var db string
-	if err := network.Hosts[0].Do(func() error { db = peers.PostgresAt(t, network.Addr(0)); return nil }); err != nil {
-		t.Fatal(err)
-	}
+	kit.Check(t, network.Hosts[0].Do(func() error { db = peers.PostgresAt(t, network.Addr(0)); return nil }))
 	c := harness.StartCluster(t, harness.ClusterConfig{Nodes: 3, Net: network, URL: "https://" + second, Extra: yaml,
 		Services: fmt.Sprintf("  - {name: db, protocol: postgres, listen: ['0.0.0.0:5432'], upstream: %q, allow: 'true'}\n", db)})
 	first := c.Nodes[0]
-	alice := sso.NewUser(t, first.Agent, "alice")
-	alice.MustLogin(t)
+	alice := sso.SignedIn(t, first.Agent, "alice")
 	if alice.Browser.Visited(second) == 0 || alice.Browser.Visited(first.Gateway) != 0 {
 		t.Errorf("the browser visited the second node %d times, the first %d times", alice.Browser.Visited(second), alice.Browser.Visited(first.Gateway))
 	}
@@ -171,9 +156,7 @@ func TestSAMLProviderInACluster(t *testing.T) {
 		q.MustRun(t)
 	}
 	began := time.Now()
-	if err := p.SignOut(t.Context(), alice.Browser); err != nil {
-		t.Fatal(err)
-	}
+	kit.Check(t, p.SignOut(t.Context(), alice.Browser))
 	for i, q := range queries {
 		q.MustEnd(t)
 		t.Logf("psql through node %d ended %v after the sign-out: %s", i+1, q.Ended.Sub(began).Round(time.Millisecond), q.Result.Stderr)

@@ -5,14 +5,13 @@
 package saml
 
 import (
-	"encoding/json"
 	"fmt"
-	"path/filepath"
 	"strings"
 	"testing"
 	"time"
 
 	"github.com/curfew-proxy/curfew/agent/api"
+	"github.com/curfew-proxy/curfew/test/kit"
 	"github.com/curfew-proxy/curfew/test/kit/harness"
 	"github.com/curfew-proxy/curfew/test/kit/peers"
 	"github.com/curfew-proxy/curfew/test/kit/probe"
@@ -48,10 +47,7 @@ func TestSAMLSession(t *testing.T) {
 func testSAMLDeadline(t *testing.T, alice *sso.User) {
 	check := func(r harness.Result) {
 		t.Helper()
-		var s api.Session
-		if err := json.Unmarshal([]byte(r.Stdout), &s); err != nil {
-			t.Fatalf("%v: %+v", err, r)
-		}
+		s := harness.Decode[api.Session](t, r)
 		if lasts := s.Deadline.Sub(s.Identity.AuthTime); lasts.Round(time.Minute) != simplesaml.SessionDuration {
 			t.Errorf("the session ends %v after the authentication, want %v", lasts, simplesaml.SessionDuration)
 		}
@@ -80,12 +76,8 @@ func testSAMLRequire(t *testing.T, alice *sso.User) {
 // Groups give roles. A kill cuts the connection, and the audit trail names both users.
 func testSAMLKill(t *testing.T, alice *sso.User) {
 	agent := alice.Agent
-	bob := sso.NewUser(t, agent, "bob")
-	bob.MustLogin(t)
-	open, err := bob.DialService(t, "echo", "before")
-	if err != nil {
-		t.Fatal(err)
-	}
+	bob := sso.SignedIn(t, agent, "bob")
+	open := kit.Must(bob.DialService(t, "echo", "before"))(t)
 	if r := bob.Curfew(t, "kill", "--agent", agent.Gateway, "--subject", "alice"); !strings.Contains(r.Stderr, "may not administer") {
 		t.Errorf("kill without a role: %+v", r)
 	}
@@ -108,12 +100,9 @@ func testSAMLReload(t *testing.T, alice *sso.User, cfg harness.Config) {
 	reload := func(replacements ...string) {
 		cfg.Extra = strings.NewReplacer(replacements...).Replace(cfg.Extra)
 		alice.Agent.Configure(t, cfg)
-		alice.Agent.MustCurfew(t, "reload", "--run", filepath.Join(alice.Agent.Dir, "run"))
+		alice.Agent.Reload(t)
 	}
-	open, err := alice.DialService(t, "echo", "before")
-	if err != nil {
-		t.Fatal(err)
-	}
+	open := kit.Must(alice.DialService(t, "echo", "before"))(t)
 	reload("type: saml", "type: saml, signed_assertions: true")
 	if err := probe.Exchange(open, "after"); err != nil {
 		t.Errorf("a changed setting ended a connection: %v", err)

@@ -20,9 +20,7 @@ import (
 func TestEveryNodeKnowsWhoEndedASession(t *testing.T) {
 	t.Parallel()
 	c := newClusterSite(t, "true", "", `admins: [{allow: '"security" in identity.groups', roles: [view, kill]}]`+"\n")
-	if _, err := sso.Ask(t, c.Nodes[1], c.creds); err != nil {
-		t.Fatal(err)
-	}
+	c.Nodes[1].Echo(t, c.creds)
 	carol := sso.NewUser(t, c.Nodes[0].Agent, "carol")
 	carol.WithoutRoot(t)
 	carol.MustLogin(t)

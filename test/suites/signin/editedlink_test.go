@@ -9,6 +9,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/curfew-proxy/curfew/test/kit"
 	"github.com/curfew-proxy/curfew/test/kit/harness"
 	"github.com/curfew-proxy/curfew/test/kit/oidc"
 	"github.com/curfew-proxy/curfew/test/kit/sso"
@@ -29,7 +30,7 @@ func editLinks(u *sso.User, edit func(query url.Values)) {
 			edited := page.URL.String()
 			page, err = browser.Walk(t.Context(), edited, func(to *url.URL) bool { return isRequest(to) && to.String() != edited })
 		}
-		must(t, err)
+		kit.Check(t, err)
 	}
 }
 
@@ -58,8 +59,7 @@ func TestASessionWithoutItsRefreshTokenEnds(t *testing.T) {
 	alice := optOut("alice")
 	sso.WaitForText(t, "1 session is not revalidated", func() harness.Result { return d.Agent.Curfew(t, "status") })
 
-	bob := sso.NewUser(t, d.Agent, "bob")
-	bob.MustLogin(t)
+	bob := sso.SignedIn(t, d.Agent, "bob")
 	mustEnd(alice)
 
 	// The agent remembers that without any session that has a token.

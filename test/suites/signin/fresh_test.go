@@ -14,6 +14,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/curfew-proxy/curfew/test/kit"
 	"github.com/curfew-proxy/curfew/test/kit/harness"
 	"github.com/curfew-proxy/curfew/test/kit/jwt"
 	"github.com/curfew-proxy/curfew/test/kit/oidc"
@@ -33,8 +34,7 @@ func TestCredentialChange(t *testing.T) {
 		"signals: [{name: idp, issuer: 'ISSUER', audience: curfew, jwks_uri: '%s', token_file: %s, credential_change: fresh}]\n", keys.URL, sso.SecretFile(t, token)))
 	agent := d.Agent
 
-	alice := sso.NewUser(t, agent, "alice")
-	alice.MustLogin(t)
+	alice := sso.SignedIn(t, agent, "alice")
 	browser := alice.Browser // keeps its cookies at the provider
 	walk := func(t testing.TB, link string, stop func(*url.URL) bool) oidc.Page {
 		t.Helper()
@@ -49,10 +49,7 @@ func TestCredentialChange(t *testing.T) {
 	if r := thief.Login(t); r.Code != 0 || browser.Passwords != 1 {
 		t.Fatalf("no silent sign-in through single sign-on, %d passwords: %+v", browser.Passwords, r)
 	}
-	stream, err := thief.DialService(t, "echo", "before")
-	if err != nil {
-		t.Fatal(err)
-	}
+	stream := kit.Must(thief.DialService(t, "echo", "before"))(t)
 	authenticated := time.Now().Unix()
 	harness.Eventually(t, "the next second", func() error {
 		if time.Now().Unix() > authenticated {

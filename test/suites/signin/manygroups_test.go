@@ -36,12 +36,11 @@ func TestSessionThatOutgrowsTheClusterEnds(t *testing.T) {
 	s.Cluster = harness.StartCluster(t, harness.ClusterConfig{Nodes: 2, Net: net, Allow: `"dba" in identity.groups`,
 		Extra: sso.ProviderYAML(t, s.provider.Issuer, ", revalidate: {every: 1s}", "")})
 
-	s.alice = sso.NewUser(t, s.Nodes[0].Agent, "alice")
-	s.alice.MustLogin(t)
+	s.alice = sso.SignedIn(t, s.Nodes[0].Agent, "alice")
 	s.creds = s.alice.Credentials(t)
 	streams := s.streams(t)
 
-	must(t, s.provider.SetClaims("alice", oidc.Claims{"groups": manyGroups(1500)}))
+	kit.Check(t, s.provider.SetClaims("alice", oidc.Claims{"groups": manyGroups(1500)}))
 	s.mustLoseAccess(t, streams)
 	for _, n := range s.Nodes {
 		if list := n.MustCurfew(t, "sessions", "list", "--all").Stdout; !strings.Contains(list, "too-many-groups") {

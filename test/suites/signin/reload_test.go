@@ -6,11 +6,11 @@ package signin
 
 import (
 	"fmt"
-	"os"
 	"strings"
 	"syscall"
 	"testing"
 
+	"github.com/curfew-proxy/curfew/test/kit"
 	"github.com/curfew-proxy/curfew/test/kit/harness"
 	"github.com/curfew-proxy/curfew/test/kit/oidc"
 	"github.com/curfew-proxy/curfew/test/kit/peers"
@@ -25,9 +25,7 @@ func TestProviderIsReloaded(t *testing.T) {
 	secret := sso.SecretFile(t, "wrong")
 	write := func(text string) {
 		t.Helper()
-		if err := os.WriteFile(secret, []byte(text), 0o600); err != nil {
-			t.Fatal(err)
-		}
+		kit.WriteFile(t, secret, text)
 	}
 	gateway := fmt.Sprintf("127.0.0.1:%d", peers.FreePort(t))
 	provider := oidc.Start(t, sso.ProviderOptions(gateway))
@@ -46,12 +44,9 @@ func TestProviderIsReloaded(t *testing.T) {
 	})
 	write("s3cret")
 	harness.Signal(t, agent.EnforcerPID(), syscall.SIGHUP)
-	logged(t, agent, "configuration reloaded")
+	agent.WaitLog(t, "configuration reloaded")
 	u.MustLogin(t)
-	open, err := u.DialService(t, "echo", "before")
-	if err != nil {
-		t.Fatal(err)
-	}
+	open := kit.Must(u.DialService(t, "echo", "before"))(t)
 	write("other")
 	harness.Signal(t, agent.EnforcerPID(), syscall.SIGHUP)
 	harness.Eventually(t, "the reload", func() error {

@@ -11,7 +11,6 @@ import (
 	"fmt"
 	"io"
 	"net/http"
-	"path/filepath"
 	"strings"
 	"syscall"
 	"testing"
@@ -21,6 +20,7 @@ import (
 	"github.com/jackc/pgx/v5/pgproto3"
 
 	"github.com/curfew-proxy/curfew/agent/api"
+	"github.com/curfew-proxy/curfew/test/kit"
 	"github.com/curfew-proxy/curfew/test/kit/harness"
 	"github.com/curfew-proxy/curfew/test/kit/probe"
 )
@@ -101,13 +101,12 @@ func TestClientCancelsAStatementInAnOldProcess(t *testing.T) {
 	busy := r.open(t, "transaction", n, alice).(*transaction)
 	twice(t, n)
 	slept := busy.sleep(t, r.open(t, "transaction", n, alice).(*transaction))
-	c, err := r.dial(n, dbPort)
-	must(t, err)
+	c := kit.Must(r.dial(n, dbPort))(t)
 	defer c.Close()
 	request, err := (&pgproto3.CancelRequest{ProcessID: busy.PID(), SecretKey: busy.SecretKey()}).Encode(nil)
-	must(t, err)
+	kit.Check(t, err)
 	_, err = c.Write(request)
-	must(t, err)
+	kit.Check(t, err)
 	if e, ok := errors.AsType[*pgconn.PgError](<-slept); !ok || e.Code != "57014" {
 		t.Errorf("the statement ends with %v", e)
 	}
@@ -129,19 +128,18 @@ func TestPolicyReachesOldProcesses(t *testing.T) {
 	mustUpgrade(t, n)
 	mustEnd(t, his)
 	mustEnd(t, admin)
-	must(t, secret.check())
+	kit.Check(t, secret.check())
 
 	c.Services = r.services("", `request.path == "/live"`)
 	n.Configure(t, c)
-	n.MustCurfew(t, "reload", "--run", filepath.Join(n.Dir, "run"))
+	n.Reload(t)
 	mustEnd(t, secret)
-	must(t, errors.Join(hers.check(), live.check()))
+	kit.Check(t, errors.Join(hers.check(), live.check()))
 }
 
 func (r *rig) openPath(t *testing.T, n *harness.Node, u *user, path string) client {
 	t.Helper()
-	c, err := r.websocket(n, u, path)
-	must(t, err)
+	c := kit.Must(r.websocket(n, u, path))(t)
 	t.Cleanup(func() { c.Close() })
 	return c
 }
@@ -156,8 +154,7 @@ func TestLimitsCountOldConnections(t *testing.T) {
 	alice := mustUser(t, n, "alice")
 	began, conn := time.Now(), r.open(t, "TLS 1.3", n, alice)
 	twice(t, n)
-	second, err := r.stream(n, alice, tls.VersionTLS13)
-	must(t, err)
+	second := kit.Must(r.stream(n, alice, tls.VersionTLS13))(t)
 	defer second.Close()
 	if !probe.IsEnd(t, second.check()) && time.Since(began) < 20*time.Second {
 		t.Error("max_connections does not count the old connection")
@@ -174,8 +171,7 @@ func TestActivityInAnOldProcessCounts(t *testing.T) {
 	const idle = 6 * time.Second
 	r := start(t, options{})
 	n := r.nodes[0]
-	alice, err := newUser(t.Context(), n, "alice", time.Hour, idle)
-	must(t, err)
+	alice := kit.Must(newUser(t.Context(), n, "alice", time.Hour, idle))(t)
 	l := newLoad(t, r)
 	conn := r.open(t, "TLS 1.3", n, alice)
 	l.repeat("an active connection", 100*time.Millisecond, func(int) error { return conn.check() })
@@ -183,7 +179,7 @@ func TestActivityInAnOldProcessCounts(t *testing.T) {
 	time.Sleep(2 * idle) // the time is the condition
 	l.stop()
 	last := time.Now()
-	must(t, conn.check())
+	kit.Check(t, conn.check())
 	if mustEnd(t, conn); time.Since(last) < idle-100*time.Millisecond {
 		t.Errorf("the connection has ended %v after its last use", time.Since(last))
 	}
@@ -210,7 +206,7 @@ func TestAgeOfOldProcessesIsLimited(t *testing.T) {
 	})
 	for _, r.config.Extra = range []string{"limits: {old_process_age: 1s}", ""} { // a script sets it back at once
 		n.Configure(t, r.config)
-		if out := n.MustCurfew(t, "reload", "--run", filepath.Join(n.Dir, "run")); strings.Contains(out.Stdout, "restart") {
+		if out := n.Reload(t); strings.Contains(out.Stdout, "restart") {
 			t.Errorf("reload: %+v", out)
 		}
 	}
@@ -226,13 +222,12 @@ func TestLocalKillEndsOldConnections(t *testing.T) {
 	alice, bob := mustUser(t, n, "alice"), mustUser(t, n, "bob")
 	hers, his := r.open(t, "TLS 1.3", n, alice), r.open(t, "TLS 1.3", n, bob)
 	twice(t, n)
-	n.MustCurfew(t, "kill", "--local", "--run", filepath.Join(n.Dir, "run"), "--subject", "alice")
+	n.MustCurfew(t, "kill", "--local", "--run", n.RunDir(), "--subject", "alice")
 	mustEnd(t, hers)
 	waitConnections(t, n, 1, 1)
 	mustUpgrade(t, n)
-	c, err := r.stream(n, alice, tls.VersionTLS13)
-	must(t, err)
-	must(t, errors.Join(isOver(c), c.Close(), his.check()))
+	c := kit.Must(r.stream(n, alice, tls.VersionTLS13))(t)
+	kit.Check(t, errors.Join(isOver(c), c.Close(), his.check()))
 }
 
 func TestStopWaitsForOldConnections(t *testing.T) {
@@ -250,7 +245,7 @@ func TestStopWaitsForOldConnections(t *testing.T) {
 		}
 		return nil
 	})
-	must(t, errors.Join(conn.check(), r.open(t, "TLS 1.3", n, alice).Close(), conn.Close()))
+	kit.Check(t, errors.Join(conn.check(), r.open(t, "TLS 1.3", n, alice).Close(), conn.Close()))
 	n.WaitExit(t)
 	n.CheckNothingLeft(t, processes...)
 }
@@ -265,14 +260,13 @@ func TestUnfinishedConnectionsGoOn(t *testing.T) {
 	get(t, web, webURL+"/")
 	get(t, gateway, "https://"+n.Gateway+api.PathSession)
 	r.open(t, "TLS 1.3", n, mustUser(t, n, "keeper"))
-	early, err := r.dial(n, streamPort)
-	must(t, err)
+	early := kit.Must(r.dial(n, streamPort))(t)
 	defer early.Close()
 	twice(t, n)
 
 	bob := mustUser(t, n, "bob")
 	his := &echoing{Conn: tls.Client(early, bob.tls("stream", 0))}
-	must(t, his.check())
+	kit.Check(t, his.check())
 	if status, _, closed := get(t, web, webURL+"/"); status != http.StatusOK || !closed {
 		t.Errorf("the web application: status %d, closed: %t", status, closed)
 	}
@@ -289,11 +283,9 @@ func TestUnfinishedConnectionsGoOn(t *testing.T) {
 func get(t *testing.T, c *http.Client, url string) (status int, body string, closed bool) {
 	t.Helper()
 	req, err := http.NewRequestWithContext(context.WithoutCancel(t.Context()), http.MethodGet, url, nil)
-	must(t, err)
-	resp, err := c.Do(req)
-	must(t, err)
+	kit.Check(t, err)
+	resp := kit.Must(c.Do(req))(t)
 	defer resp.Body.Close()
-	text, err := io.ReadAll(resp.Body)
-	must(t, err)
+	text := kit.Must(io.ReadAll(resp.Body))(t)
 	return resp.StatusCode, string(text), resp.Close
 }

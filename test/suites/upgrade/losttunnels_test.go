@@ -15,6 +15,7 @@ import (
 
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/internal/session"
+	"github.com/curfew-proxy/curfew/test/kit"
 	"github.com/curfew-proxy/curfew/test/kit/harness"
 	"github.com/curfew-proxy/curfew/test/kit/probe"
 )
@@ -31,8 +32,7 @@ func TestLostTunnelEndsInAnOldProcessOfAnotherNode(t *testing.T) {
 	dial := func(to *harness.Node) (net.Conn, error) { return r.net.Switch.Dial("", to.Gateway, harness.Timeout) }
 
 	open := func() *tls.Conn {
-		raw, err := dial(serving)
-		must(t, err)
+		raw := kit.Must(dial(serving))(t)
 		t.Cleanup(func() { raw.Close() })
 
 		config := alice.tls("stream", tls.VersionTLS13)
@@ -43,15 +43,14 @@ func TestLostTunnelEndsInAnOldProcessOfAnotherNode(t *testing.T) {
 	}
 	report := func(by *user, conn *tls.Conn) (status int) {
 		id := session.TunnelIDOf(conn.ConnectionState())
-		body, err := json.Marshal(api.LostTunnels{Tunnels: []session.TunnelID{id}, AllNodes: true})
-		must(t, err)
+		body := kit.Must(json.Marshal(api.LostTunnels{Tunnels: []session.TunnelID{id}, AllNodes: true}))(t)
 
 		client := http.Client{Transport: &http.Transport{DisableKeepAlives: true,
 			TLSClientConfig: by.tls("", tls.VersionTLS13),
 			DialContext:     func(context.Context, string, string) (net.Conn, error) { return dial(asked) }}}
 		answer, err := client.Post("https://"+asked.Gateway+api.PathLostTunnels, "application/json", bytes.NewReader(body))
-		must(t, err)
-		must(t, answer.Body.Close())
+		kit.Check(t, err)
+		kit.Check(t, answer.Body.Close())
 		return answer.StatusCode
 	}
 

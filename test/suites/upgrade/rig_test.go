@@ -8,7 +8,6 @@ package upgrade
 import (
 	"context"
 	"crypto/tls"
-	"encoding/json"
 	"fmt"
 	"io"
 	"net"
@@ -24,6 +23,7 @@ import (
 	"github.com/curfew-proxy/curfew/agent/host/rundir"
 	"github.com/curfew-proxy/curfew/internal/demo/network"
 	"github.com/curfew-proxy/curfew/internal/session"
+	"github.com/curfew-proxy/curfew/test/kit"
 	"github.com/curfew-proxy/curfew/test/kit/harness"
 	"github.com/curfew-proxy/curfew/test/kit/peers"
 	"github.com/curfew-proxy/curfew/test/kit/selfsigned"
@@ -94,8 +94,7 @@ func (r *rig) services(more, allowWeb string) string {
 func (r *rig) startUpstreams(t testing.TB, database bool) {
 	t.Helper()
 	listen := func() net.Listener {
-		l, err := r.net.Switch.Listen(r.net.SwitchAddr() + ":0")
-		must(t, err)
+		l := kit.Must(r.net.Switch.Listen(r.net.SwitchAddr() + ":0"))(t)
 		return l
 	}
 	echo, web := listen(), listen()
@@ -107,7 +106,7 @@ func (r *rig) startUpstreams(t testing.TB, database bool) {
 	go func() { _ = server.Serve(web) }() // until the end of the test
 	t.Cleanup(func() { server.Close() })
 	if database {
-		must(t, r.net.Switch.Do(func() error { r.db = peers.PostgresAt(t, r.net.SwitchAddr()); return nil }))
+		kit.Check(t, r.net.Switch.Do(func() error { r.db = peers.PostgresAt(t, r.net.SwitchAddr()); return nil }))
 	}
 }
 
@@ -122,18 +121,11 @@ func serveWeb(w http.ResponseWriter, r *http.Request) {
 	}
 }
 
-func must(t testing.TB, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
-}
-
 // link makes path lead to a program, in one step.
 func link(t testing.TB, program, path string) {
 	t.Helper()
-	must(t, os.Symlink(program, path+".new"))
-	must(t, os.Rename(path+".new", path))
+	kit.Check(t, os.Symlink(program, path+".new"))
+	kit.Check(t, os.Rename(path+".new", path))
 }
 
 // upgrade runs curfew upgrade with the good program, whatever the agent's link leads to.
@@ -141,11 +133,8 @@ func upgrade(t testing.TB, n *harness.Node) (rundir.UpgradeResult, harness.Resul
 	t.Helper()
 	command := *n.Agent
 	command.Program = harness.Binary(t)
-	run := command.Curfew(t, "upgrade", "--run", filepath.Join(n.Dir, "run"), "-o", "json")
-	var result rundir.UpgradeResult
-	if err := json.Unmarshal([]byte(run.Stdout), &result); err != nil {
-		t.Fatalf("upgrade: %+v", run)
-	}
+	run := command.Curfew(t, "upgrade", "--run", n.RunDir(), "-o", "json")
+	result := harness.Decode[rundir.UpgradeResult](t, run)
 	return result, run
 }
 
@@ -160,8 +149,7 @@ func mustUpgrade(t testing.TB, n *harness.Node) rundir.UpgradeResult {
 
 func status(t testing.TB, n *harness.Node) api.Status {
 	t.Helper()
-	s, err := n.Control.Status(t.Context())
-	must(t, err)
+	s := kit.Must(n.Control.Status(t.Context()))(t)
 	return s
 }
 
@@ -184,8 +172,7 @@ func newUser(ctx context.Context, n *harness.Node, name string, lifetime, idle t
 
 func mustUser(t testing.TB, n *harness.Node, name string) *user {
 	t.Helper()
-	u, err := newUser(t.Context(), n, name, time.Hour, 0)
-	must(t, err)
+	u := kit.Must(newUser(t.Context(), n, name, time.Hour, 0))(t)
 	return u
 }
 

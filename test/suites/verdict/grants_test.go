@@ -3,12 +3,11 @@
 package verdict
 
 import (
-	"bytes"
-	"os"
 	"strings"
 	"testing"
 
 	"github.com/curfew-proxy/curfew/agent/api"
+	"github.com/curfew-proxy/curfew/test/kit"
 	"github.com/curfew-proxy/curfew/test/kit/harness"
 )
 
@@ -19,14 +18,11 @@ func TestARevocationReportsTheStatementsOfARemovedNode(t *testing.T) {
 	s := startSite(t, harness.ClusterConfig{Nodes: 2, Services: service, Extra: "grants: [{name: prod, max: 1h}]\n"})
 	s.startDatabase(t)
 
-	config, err := os.ReadFile(s.front.ConfigPath())
-	check(t, err)
-	check(t, os.WriteFile(s.front.ConfigPath(), bytes.Replace(config, []byte(service), nil, 1), 0o600))
-	s.front.MustCurfew(t, "reload")
+	s.front.Reconfigure(t, service, "")
 
 	alice := s.signIn(t, "alice")
 	given, err := s.front.Control.Grant(t.Context(), api.GrantRequest{Who: "alice", Name: "prod", Reason: "INC-42"})
-	check(t, err)
+	kit.Check(t, err)
 	alice.beginStatement(t)
 
 	mustReport := func(when string) {

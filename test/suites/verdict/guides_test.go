@@ -60,11 +60,10 @@ func TestGuidesOnKills(t *testing.T) {
   - {name: archive, protocol: mysql, listen: [%[3]q], upstream: %[1]q, allow: 'true'}
 `, server, shop, archive, peers.Alice.PasswordFile(t)), "", "")
 	agent := d.Agent
-	check(t, d.Provider.SetClaims("alice", alicesClaims))
+	kit.Check(t, d.Provider.SetClaims("alice", alicesClaims))
 
 	work := func(service, label string) {
-		alice := sso.NewUser(t, agent, "alice")
-		alice.MustLogin(t)
+		alice := sso.SignedIn(t, agent, "alice")
 		db := openDatabase(t, service, func(c *mysql.Config) { c.TLS = alice.Credentials(t).TLS(t, "127.0.0.1") })
 		sleepAt(t, db, direct, label)
 	}

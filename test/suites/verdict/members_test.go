@@ -13,6 +13,7 @@ import (
 	"testing"
 
 	"github.com/curfew-proxy/curfew/agent/api"
+	"github.com/curfew-proxy/curfew/test/kit"
 	"github.com/curfew-proxy/curfew/test/kit/harness"
 	"github.com/curfew-proxy/curfew/test/kit/netfault"
 	"github.com/curfew-proxy/curfew/test/kit/released"
@@ -45,7 +46,7 @@ var members = []member{
 		except: map[string]finding{"explain": missing, "audit": missing, "drill": missing,
 			"sessions": nothing, "connections": nothing},
 	},
-	{name: "cut off", fault: func(t *testing.T, s *site) { check(t, netfault.Cut(s.Net, 1)) }, usually: missing},
+	{name: "cut off", fault: func(t *testing.T, s *site) { kit.Check(t, netfault.Cut(s.Net, 1)) }, usually: missing},
 	{
 		name: "removed", fault: removeBack, usually: shown, // it has reported its statements, and serves nobody
 		except: map[string]finding{"audit": missing, "drill": missing, "kill-connection": missing,
@@ -106,7 +107,7 @@ func (m member) setUpAgain(t *testing.T, s *site) (newIDIsLower bool) {
 	m.rebuild(t, s)
 
 	emptyDir(t, s.back.State())
-	emptyDir(t, filepath.Join(s.back.Dir, "run"))
+	emptyDir(t, s.back.RunDir())
 
 	s.back.Args = []string{"--join", s.Token(t)}
 	s.back.Run(t)
@@ -114,16 +115,14 @@ func (m member) setUpAgain(t *testing.T, s *site) (newIDIsLower bool) {
 }
 
 func emptyDir(t *testing.T, dir string) {
-	files, err := os.ReadDir(dir)
-	check(t, err)
+	files := kit.Must(os.ReadDir(dir))(t)
 	for _, f := range files {
-		check(t, os.RemoveAll(filepath.Join(dir, f.Name())))
+		kit.Check(t, os.RemoveAll(filepath.Join(dir, f.Name())))
 	}
 }
 
 func idOf(t *testing.T, n *harness.Node) string {
-	info, err := n.Control.Nodes(t.Context())
-	check(t, err)
+	info := kit.Must(n.Control.Nodes(t.Context()))(t)
 	return info.Nodes[slices.IndexFunc(info.Nodes, func(n api.NodeInfo) bool { return n.Self })].ID
 }
 
@@ -210,12 +209,7 @@ func TestTextsTellARebuiltHostFromItsPredecessor(t *testing.T) {
 	label := fmt.Sprintf("%s (%.8s)", s.back.Name, old)
 	says := func(n *harness.Node, command, want string) {
 		t.Helper()
-		harness.Eventually(t, command+" to say "+want, func() error {
-			if res := n.Curfew(t, strings.Fields(command)...); !strings.Contains(res.Stdout+res.Stderr, want) {
-				return fmt.Errorf("%+v", res)
-			}
-			return nil
-		})
+		n.WaitOutput(t, want, strings.Fields(command)...)
 	}
 
 	s.signIn(t, "alice")

@@ -12,13 +12,13 @@ import (
 	"net"
 	"net/http"
 	"net/http/httptest"
-	"os"
 	"path/filepath"
 	"testing"
 
 	"github.com/go-sql-driver/mysql"
 
 	"github.com/curfew-proxy/curfew/agent/control"
+	"github.com/curfew-proxy/curfew/test/kit"
 	"github.com/curfew-proxy/curfew/test/kit/harness"
 	"github.com/curfew-proxy/curfew/test/kit/jwt"
 	"github.com/curfew-proxy/curfew/test/kit/peers"
@@ -53,15 +53,14 @@ type site struct {
 func startSite(t *testing.T, c harness.ClusterConfig) *site {
 	s := &site{key: harness.NewIssuer(t)}
 	dir := t.TempDir()
-	check(t, os.WriteFile(filepath.Join(dir, "secret"), []byte(secret), 0o600))
+	kit.WriteFile(t, filepath.Join(dir, "secret"), secret)
 
 	c.Extra += s.key.YAML() + fmt.Sprintf(settings, issuer, dir)
 	s.Cluster = harness.StartCluster(t, c)
 	s.front = s.Nodes[0]
 	s.back = s.Nodes[1]
 
-	l, err := s.front.Host.Listen(keysAddress)
-	check(t, err)
+	l := kit.Must(s.front.Host.Listen(keysAddress))(t)
 	keys := &httptest.Server{Listener: l, Config: &http.Server{Handler: jwt.Serve(s.key.Key)}}
 	keys.Start()
 	t.Cleanup(keys.Close)
@@ -77,8 +76,7 @@ func (s *site) startDatabase(t *testing.T) {
 	address := peers.MariaDB(t)
 	s.database = openDatabase(t, address, func(*mysql.Config) {})
 
-	l, err := s.back.Host.Listen(serverAddress)
-	check(t, err)
+	l := kit.Must(s.back.Host.Listen(serverAddress))(t)
 	peers.Serve(t, l, func(agent net.Conn) {
 		server, err := net.Dial("tcp", address)
 		if err != nil {
@@ -99,8 +97,7 @@ func openDatabase(t *testing.T, address string, change func(*mysql.Config)) *sql
 	c.Logger = &mysql.NopLogger{}
 	change(c)
 
-	connector, err := mysql.NewConnector(c)
-	check(t, err)
+	connector := kit.Must(mysql.NewConnector(c))(t)
 	db := sql.OpenDB(connector)
 	t.Cleanup(func() { db.Close() })
 	return db
@@ -125,8 +122,7 @@ func (s *site) signIn(t *testing.T, name string) *user {
 // connect opens a connection to the service echo.
 func (u *user) connect(t *testing.T, n *harness.Node) (c net.Conn) {
 	harness.Eventually(t, "a connection of "+u.name, func() error {
-		raw, err := n.Host.Dial("", fmt.Sprintf("%s:%d", n.Addr, harness.ServicePort), harness.Timeout)
-		check(t, err)
+		raw := kit.Must(n.Host.Dial("", n.ServiceAddr(), harness.Timeout))(t)
 		t.Cleanup(func() { raw.Close() })
 
 		c = tls.Client(raw, u.tls)
@@ -170,11 +166,4 @@ func (u *user) noteConnection(t *testing.T, n *harness.Node) {
 		t.Fatalf("%s has no connection: %v", u.name, err)
 	}
 	u.connection = fmt.Sprint(list[0].ID)
-}
-
-func check(t *testing.T, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
 }

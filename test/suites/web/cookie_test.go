@@ -19,6 +19,7 @@ import (
 	"github.com/coder/websocket"
 
 	"github.com/curfew-proxy/curfew/agent/control"
+	"github.com/curfew-proxy/curfew/test/kit"
 	"github.com/curfew-proxy/curfew/test/kit/sso"
 )
 
@@ -82,10 +83,7 @@ func call[P, R any](t *testing.T, b *sso.Tab, command cdp.Command[P, R], paramet
 // lastActivity returns the time of the latest activity on any connection.
 func lastActivity(t *testing.T, d *sso.Deployment) (last time.Time) {
 	t.Helper()
-	list, err := d.Agent.Control.Connections(t.Context(), control.ConnectionFilter{})
-	if err != nil {
-		t.Fatal(err)
-	}
+	list := kit.Must(d.Agent.Control.Connections(t.Context(), control.ConnectionFilter{}))(t)
 
 	for _, c := range list {
 		if at := c.KnownActivity().Last; at.After(last) {

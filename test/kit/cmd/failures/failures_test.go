@@ -91,9 +91,7 @@ func TestSummaryOfAFailedBuild(t *testing.T) {
 		"go.mod":    "module " + module + "broken",
 		"a_test.go": "package broken\nvar _ = typo",
 	} {
-		if err := os.WriteFile(name, []byte(text), 0o600); err != nil {
-			t.Fatal(err)
-		}
+		kit.WriteFile(t, name, text)
 	}
 
 	events, _ := exec.Command("go", "test", "-json").Output() // it must fail
@@ -120,10 +118,7 @@ func TestSummaryHasAHangBesideAFailure(t *testing.T) {
 func summaryOf(t *testing.T, events []byte) string {
 	t.Helper()
 
-	failed, err := readFailures(bytes.NewReader(events))
-	if err != nil {
-		t.Fatal(err)
-	}
+	failed := kit.Must(readFailures(bytes.NewReader(events)))(t)
 
 	var summary strings.Builder
 	summarize(&summary, "go test", failed)
