@@ -27,6 +27,7 @@ import (
 	"github.com/curfew-proxy/curfew/gossip/mesh"
 	"github.com/curfew-proxy/curfew/internal/session"
 	"github.com/curfew-proxy/curfew/internal/session/store"
+	"github.com/curfew-proxy/curfew/test/kit"
 	"github.com/curfew-proxy/curfew/test/kit/fakekill"
 	"github.com/curfew-proxy/curfew/test/kit/fakenode"
 	"github.com/curfew-proxy/curfew/test/kit/faketable"
@@ -103,11 +104,11 @@ func (h *simHost) stop(orderly bool) {
 
 	if orderly {
 		p.table.PublishActivity()
-		must(h.site.t, p.members.Leave(2*time.Second))
+		kit.Check(h.site.t, p.members.Leave(2*time.Second))
 	}
 	p.cancel()
 	p.parts.Wait()
-	must(h.site.t, errors.Join(p.members.Close(), p.carrier.Close(), p.store.Close()))
+	kit.Check(h.site.t, errors.Join(p.members.Close(), p.carrier.Close(), p.store.Close()))
 }
 
 func (p *process) openTable() {
@@ -116,7 +117,7 @@ func (p *process) openTable() {
 
 	var err error
 	p.store, err = store.Open(store.Config{Dir: h.dir, BootID: bootID, Clock: h})
-	must(h.site.t, err)
+	kit.Check(h.site.t, err)
 
 	p.timebase = cluster.NewTimebase(h.name, bootID, h)
 	hooks := &faketable.Hooks{
@@ -135,25 +136,25 @@ func (p *process) openTable() {
 	}
 	p.table, err = session.NewTable(session.TableConfig{Clock: h, Store: p.store, Cutoffs: p.store, Timebase: p.timebase,
 		Observer: hooks, Peers: hooks})
-	must(h.site.t, err)
+	kit.Check(h.site.t, err)
 	p.table.SetIdleGrace(idleGrace)
 }
 
 func (p *process) restoreSessions() {
 	t := p.host.site.t
 	cutoffs, err := p.store.LoadCutoffs()
-	must(t, err)
+	kit.Check(t, err)
 	for _, c := range cutoffs {
 		p.table.RestoreCutoff(c)
 	}
 
 	sessions, err := p.store.Load()
-	must(t, err)
+	kit.Check(t, err)
 	for _, s := range sessions {
 		if s.Ended == nil {
 			p.timebase.Adopt(s.Origin, time.Duration(s.Until)-time.Duration(s.Ends), 10*time.Millisecond)
 		}
-		must(t, p.table.Restore(s))
+		kit.Check(t, p.table.Restore(s))
 	}
 }
 
@@ -197,7 +198,7 @@ func (p *process) usePolicy() {
 	}
 
 	use, err := p.authorizer.Prepare(policy)
-	must(p.host.site.t, err)
+	kit.Check(p.host.site.t, err)
 	use()
 }
 
@@ -214,16 +215,16 @@ func (p *process) joinCluster() {
 
 	var err error
 	p.carrier, err = h.site.net.Node(h.name, h.addr.String())
-	must(h.site.t, err)
+	kit.Check(h.site.t, err)
 
 	p.members, err = gossip.New(gossip.Config{Name: h.name, Advertise: h.addr, Carrier: p.carrier, Handler: p, Log: quiet,
 		Remembered: others, Remember: func([]mesh.Peer) {}, Changed: func() { p.engine.MembersChanged() },
 		Meta: func() []byte { return nil }, Removed: func(string) bool { return false }})
-	must(h.site.t, err)
+	kit.Check(h.site.t, err)
 
 	p.engine, err = replication.New(replication.Config{Clock: h, Timebase: p.timebase, Table: p.table, Log: quiet,
 		Network: p.members, Membership: p, Peers: names, Host: fakenode.Host{}})
-	must(h.site.t, err)
+	kit.Check(h.site.t, err)
 }
 
 // Receive, Gossiped and Serve implement gossip.Handler.

@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"github.com/curfew-proxy/curfew/internal/session"
+	"github.com/curfew-proxy/curfew/test/kit"
 	"github.com/curfew-proxy/curfew/test/kit/memnet"
 	"github.com/curfew-proxy/curfew/test/kit/peers"
 )
@@ -34,16 +35,9 @@ type simulation struct {
 // unusedSocket must be called outside of simulated time.
 func unusedSocket(t *testing.T) *net.TCPConn {
 	c, err := net.Dial("tcp", peers.StartEcho(t))
-	must(t, err)
+	kit.Check(t, err)
 	t.Cleanup(func() { c.Close() })
 	return c.(*net.TCPConn)
-}
-
-func must(t testing.TB, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
 }
 
 func startSimulation(t *testing.T, seed uint64, socket *net.TCPConn) *simulation {
@@ -56,7 +50,7 @@ func startSimulation(t *testing.T, seed uint64, socket *net.TCPConn) *simulation
 	for i := range hosts {
 		s.hosts[i] = &simHost{site: s, name: fmt.Sprint("host", i), dir: t.TempDir(),
 			addr: netip.AddrPortFrom(netip.AddrFrom4([4]byte{10, 0, 0, byte(i + 1)}), 7946)}
-		must(t, os.Chmod(s.hosts[i].dir, 0o700))
+		kit.Check(t, os.Chmod(s.hosts[i].dir, 0o700))
 	}
 	for i := range hosts {
 		s.start(i, true)

@@ -21,7 +21,7 @@ func (l lists) add(name string, words ...string) { l[name] = append(l[name], str
 func listPath(name string) string { return filepath.Join("testdata", name+".txt") }
 
 func stored(t *testing.T, name string) []string {
-	return strings.FieldsFunc(string(must(os.ReadFile(listPath(name)))(t)), func(r rune) bool { return r == '\n' })
+	return strings.FieldsFunc(string(kit.Must(os.ReadFile(listPath(name)))(t)), func(r rune) bool { return r == '\n' })
 }
 
 // without returns the entries of a that b lacks. An entry that a has twice must be in b twice.
@@ -51,7 +51,7 @@ func listsOf(t *testing.T, source, program string) lists {
 
 // addMetrics reads the reference page. A test of agent/audit/metrics holds that page against the code.
 func (l lists) addMetrics(t *testing.T, source string) {
-	page := must(os.ReadFile(filepath.Join(source, "docs/reference/metrics.md")))(t)
+	page := kit.Must(os.ReadFile(filepath.Join(source, "docs/reference/metrics.md")))(t)
 	for line := range strings.Lines(strings.NewReplacer("`", "", " ", "").Replace(string(page))) {
 		if cells := strings.Split(line, "|"); strings.HasPrefix(line, "|curfew_") {
 			l.add("metrics", cells[1], cells[2])
@@ -76,7 +76,7 @@ func TestListsOnlyGrow(t *testing.T) {
 		added := without(now[name], released)
 		if *update {
 			all := slices.Sorted(slices.Values(append(released, added...)))
-			check(t, os.WriteFile(listPath(name), []byte(strings.Join(all, "\n")+"\n"), 0o644))
+			kit.Check(t, os.WriteFile(listPath(name), []byte(strings.Join(all, "\n")+"\n"), 0o644))
 		} else if len(added) > 0 && len(gone) == 0 {
 			t.Errorf("%s: %q will stay for good; if that is meant, run: go test ./test/rules/compat -run Lists -update", name, added)
 		}

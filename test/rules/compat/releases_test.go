@@ -92,21 +92,3 @@ func (r release) program(t *testing.T) string {
 }
 
 var tool = released.Tool
-
-func check(t *testing.T, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
-}
-
-// must takes both results of a call: must(os.ReadFile(path))(t).
-func must[T any](value T, err error) func(*testing.T) T {
-	return func(t *testing.T) T {
-		t.Helper()
-		kit.Check(t, err)
-		return value
-	}
-}
-
-func reconfigure(t *testing.T, a *harness.Agent, old, text string) { a.Reconfigure(t, old, text) }

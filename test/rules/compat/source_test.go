@@ -15,6 +15,8 @@ import (
 	"testing"
 
 	"golang.org/x/tools/go/packages"
+
+	"github.com/curfew-proxy/curfew/test/kit"
 )
 
 // addSource adds the lists that come from Go source. The program of that source must be built, so that no module has to
@@ -23,7 +25,7 @@ func (l lists) addSource(t *testing.T, dir string) {
 	config := &packages.Config{Dir: dir, Mode: packages.LoadSyntax, Env: append(os.Environ(), "CGO_ENABLED=0")}
 	patterns := []string{"./agent/...", "./bpf/...", "./cmd/...", "./gossip/...", "./internal/...", "./proxy/..."}
 
-	all := must(packages.Load(config, patterns...))(t)
+	all := kit.Must(packages.Load(config, patterns...))(t)
 	for _, p := range all {
 		if len(p.Errors) > 0 {
 			t.Fatal(p.Errors)

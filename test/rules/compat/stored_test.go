@@ -28,6 +28,7 @@ import (
 	"github.com/curfew-proxy/curfew/internal/session/store"
 	"github.com/curfew-proxy/curfew/internal/trust/pki"
 	"github.com/curfew-proxy/curfew/internal/util/counter"
+	"github.com/curfew-proxy/curfew/test/kit"
 	"github.com/curfew-proxy/curfew/test/kit/fakeprovider"
 )
 
@@ -40,17 +41,17 @@ func (lateClock) Wall() time.Time         { return time.Now() }
 
 func openStore(t *testing.T, dir, bootID string) *store.Store {
 	t.Helper()
-	check(t, os.Chmod(dir, 0o700))
-	return must(store.Open(store.Config{Dir: dir, BootID: bootID, Clock: lateClock{}}))(t)
+	kit.Check(t, os.Chmod(dir, 0o700))
+	return kit.Must(store.Open(store.Config{Dir: dir, BootID: bootID, Clock: lateClock{}}))(t)
 }
 
 // entries reads the sessions and cutoffs of a session file without package store.
 func entries(t *testing.T, dir string) (byKey map[string]any, bootID string) {
 	t.Helper()
-	db := must(bbolt.Open(filepath.Join(dir, store.FileName), 0, &bbolt.Options{ReadOnly: true}))(t)
+	db := kit.Must(bbolt.Open(filepath.Join(dir, store.FileName), 0, &bbolt.Options{ReadOnly: true}))(t)
 	defer db.Close()
 	byKey = map[string]any{}
-	check(t, db.View(func(tx *bbolt.Tx) error {
+	kit.Check(t, db.View(func(tx *bbolt.Tx) error {
 		return tx.ForEach(func(name []byte, b *bbolt.Bucket) error {
 			if slices.Contains([]string{"meta", "tokens", "directory"}, string(name)) {
 				return nil
@@ -71,17 +72,17 @@ func checkSessionFile(t *testing.T, dir string) {
 	before, bootID := entries(t, dir)
 	again := t.TempDir()
 	from, to := openStore(t, dir, bootID), openStore(t, again, bootID)
-	sessions, cutoffs := must(from.Load())(t), must(from.LoadCutoffs())(t)
+	sessions, cutoffs := kit.Must(from.Load())(t), kit.Must(from.LoadCutoffs())(t)
 	if len(sessions) < 3 || len(cutoffs) == 0 {
 		t.Errorf("only %d sessions and %d cutoffs", len(sessions), len(cutoffs))
 	}
-	check(t, to.Save(sessions...))
+	kit.Check(t, to.Save(sessions...))
 	for _, c := range cutoffs {
-		check(t, to.SaveCutoff(c))
+		kit.Check(t, to.SaveCutoff(c))
 		from.DeleteCutoffSoon(c)
 	}
-	check(t, from.Close())
-	check(t, to.Close())
+	kit.Check(t, from.Close())
+	kit.Check(t, to.Close())
 	after, _ := entries(t, again)
 	keeps(t, store.FileName, before, after, "last_active", "learned") // these are computed from the clock
 	if left, _ := entries(t, dir); len(left) != len(sessions) {
@@ -107,10 +108,10 @@ func TestStoredJournal(t *testing.T) {
 			sum := crc32.Checksum(id[:], crc32.MakeTable(crc32.Castagnoli))
 			slots = binary.BigEndian.AppendUint32(append(slots, id[:]...), sum)
 		}
-		check(t, os.WriteFile(filepath.Join(dir, "ended.journal"), slots, 0o600))
+		kit.Check(t, os.WriteFile(filepath.Join(dir, "ended.journal"), slots, 0o600))
 		disk := openStore(t, dir, "a later boot")
 		defer disk.Close()
-		sessions := must(disk.Load())(t)
+		sessions := kit.Must(disk.Load())(t)
 		for _, id := range ids {
 			if !slices.ContainsFunc(sessions, func(s session.Session) bool { return s.ID == id && s.Ended != nil }) {
 				t.Errorf("the end of %v is lost", id)
@@ -135,8 +136,8 @@ func TestStoredTokens(t *testing.T) {
 				t.Error(counts)
 			}
 		}()
-		tokens := must(tokenstore.New(tokenstore.Config{
-			Disk: disk, Key: must(rundir.TokenKey(filepath.Join(sample, "run"), tokenstore.KeySize))(t), Sessions: allLive{},
+		tokens := kit.Must(tokenstore.New(tokenstore.Config{
+			Disk: disk, Key: kit.Must(rundir.TokenKey(filepath.Join(sample, "run"), tokenstore.KeySize))(t), Sessions: allLive{},
 			Log: slog.New(slog.NewTextHandler(t.Output(), nil)), Counts: counts, People: noPeople{},
 			Find: func(r openid.Registration) tokenstore.Provider {
 				if r.Provider != "corp" || r.ClientID != fakeprovider.ClientID || r.Issuer == "" {
@@ -145,41 +146,41 @@ func TestStoredTokens(t *testing.T) {
 				return provider
 			},
 		}))(t)
-		must(tokens.Load())(t)
+		kit.Must(tokens.Load())(t)
 		ids := tokens.SessionsOf(provider)
 		if len(ids) == 0 {
 			t.Fatal("no tokens")
 		}
 		grant, _ := tokens.Take(ids[0])
-		check(t, contains(string(grant.Tokens.Refresh), "refresh-token-"))
-		check(t, contains(string(grant.Tokens.Access), "access-token-"))
-		check(t, contains(string(grant.Tokens.IDToken), "eyJ"))
+		kit.Check(t, contains(string(grant.Tokens.Refresh), "refresh-token-"))
+		kit.Check(t, contains(string(grant.Tokens.Access), "access-token-"))
+		kit.Check(t, contains(string(grant.Tokens.IDToken), "eyJ"))
 	})
 }
 
 func readJSON(t *testing.T, path ...string) any {
 	t.Helper()
-	return decode(t, must(os.ReadFile(filepath.Join(path...)))(t))
+	return decode(t, kit.Must(os.ReadFile(filepath.Join(path...)))(t))
 }
 
-func asJSON(t *testing.T, value any) any { return decode(t, must(json.Marshal(value))(t)) }
+func asJSON(t *testing.T, value any) any { return decode(t, kit.Must(json.Marshal(value))(t)) }
 
 func TestStoredClusterIdentity(t *testing.T) {
 	each(t, sinceSecond, func(t *testing.T, r release) {
 		sample := r.sample(t)
-		recorded := must(trail.Verify(filepath.Join(sample, "audit"), nil))(t).Until
+		recorded := kit.Must(trail.Verify(filepath.Join(sample, "audit"), nil))(t).Until
 		open := func(name string) *pki.Identity {
-			return must(pki.Open(pki.Config{Dir: filepath.Join(sample, name, "cluster"),
+			return kit.Must(pki.Open(pki.Config{Dir: filepath.Join(sample, name, "cluster"),
 				Hosts: func() []string { return nil }, Now: func() time.Time { return recorded }}))(t)
 		}
 		authority, member := open("authority"), open("member")
-		if id := must(authority.Verify([]*x509.Certificate{must(member.Certificate())(t).Leaf}))(t); id != member.ID() {
+		if id := kit.Must(authority.Verify([]*x509.Certificate{kit.Must(member.Certificate())(t).Leaf}))(t); id != member.ID() {
 			t.Errorf("the member is %s, want %s", id, member.ID())
 		}
 		for name, identity := range map[string]*pki.Identity{"authority": authority, "member": member} {
 			before := readJSON(t, sample, name, "cluster", "identity.json")
-			check(t, os.Remove(filepath.Join(sample, name, "cluster", "identity.json")))
-			check(t, identity.TakeRootKey(must(authority.RootKey())(t))) // writes the file with a new certificate
+			kit.Check(t, os.Remove(filepath.Join(sample, name, "cluster", "identity.json")))
+			kit.Check(t, identity.TakeRootKey(kit.Must(authority.RootKey())(t))) // writes the file with a new certificate
 			keeps(t, name, before, readJSON(t, sample, name, "cluster", "identity.json"), "certificate")
 			stored := readJSON(t, sample, name, "cluster", "removed.json").([]any)[0].(map[string]any)
 			removal, _ := identity.Removal(stored["node"].(string))
@@ -192,33 +193,33 @@ func TestStoredAuditTrail(t *testing.T) {
 	each(t, sinceSecond, func(t *testing.T, r release) {
 		dir := filepath.Join(r.sample(t), "audit")
 		var stored []any
-		for line := range bytes.Lines(must(os.ReadFile(filepath.Join(dir, "audit-000000000001.jsonl")))(t)) {
+		for line := range bytes.Lines(kit.Must(os.ReadFile(filepath.Join(dir, "audit-000000000001.jsonl")))(t)) {
 			stored = append(stored, decode(t, line).(map[string]any)["record"])
 		}
-		records := must(trail.Follow(dir, 0).Next(api.MaxAuditRecords))(t)
+		records := kit.Must(trail.Follow(dir, 0).Next(api.MaxAuditRecords))(t)
 		keeps(t, "records", stored, asJSON(t, records))
 
-		w := must(trail.Open(trail.Config{Dir: dir, Keep: time.Hour, MaxSize: 1 << 30, GID: os.Getegid()}))(t)
-		check(t, w.Append(false, []byte(`{"action":"policy"}`)))
-		check(t, w.Close())
-		if report := must(trail.Verify(dir, nil))(t); len(stored) < 5 || int(report.Last) != len(stored)+1 {
+		w := kit.Must(trail.Open(trail.Config{Dir: dir, Keep: time.Hour, MaxSize: 1 << 30, GID: os.Getegid()}))(t)
+		kit.Check(t, w.Append(false, []byte(`{"action":"policy"}`)))
+		kit.Check(t, w.Close())
+		if report := kit.Must(trail.Verify(dir, nil))(t); len(stored) < 5 || int(report.Last) != len(stored)+1 {
 			t.Errorf("%+v after %d stored records", report, len(stored))
 		}
 	})
 }
 
 func openClient(t *testing.T, home string) *client.Agent {
-	return must(client.Connect(t.Context(), client.Config{Home: home, Agent: must(client.CurrentAgent(home))(t)}))(t)
+	return kit.Must(client.Connect(t.Context(), client.Config{Home: home, Agent: kit.Must(client.CurrentAgent(home))(t)}))(t)
 }
 
 func TestStoredClientDirectory(t *testing.T) {
 	each(t, releases, func(t *testing.T, r release) {
 		home := filepath.Join(r.sample(t), "client")
 		agent := openClient(t, home)
-		must(agent.Store.LoadKey())(t)
+		kit.Must(agent.Store.LoadKey())(t)
 		keeps(t, "agent", readJSON(t, agent.Store.Path("agent.json")),
 			asJSON(t, map[string]any{"address": agent.Address, "trust": agent.Trust}))
-		keeps(t, "session", readJSON(t, agent.Store.Path("session.json")), asJSON(t, must(agent.Store.LoadSession())(t)))
+		keeps(t, "session", readJSON(t, agent.Store.Path("session.json")), asJSON(t, kit.Must(agent.Store.LoadSession())(t)))
 	})
 }
 

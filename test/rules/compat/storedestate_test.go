@@ -19,6 +19,7 @@ import (
 	"github.com/curfew-proxy/curfew/internal/trust/authority"
 	"github.com/curfew-proxy/curfew/internal/trust/pki"
 	"github.com/curfew-proxy/curfew/internal/tunnel/dialout"
+	"github.com/curfew-proxy/curfew/test/kit"
 	"github.com/curfew-proxy/curfew/test/kit/harness"
 )
 
@@ -37,7 +38,7 @@ func (r release) recordEnds(t *testing.T) string {
 			return err
 		})
 	}
-	check(t, creating.Wait())
+	kit.Check(t, creating.Wait())
 
 	s.MustCurfew(t, "kill", "--group", "jobs", "--reason", `runner "stolen"`)
 	s.Kill(t)
@@ -48,17 +49,17 @@ func TestStoredListsOfEnds(t *testing.T) {
 	each(t, sinceFourth, func(t *testing.T, r release) {
 		dir := filepath.Join(r.sample(t), "ends")
 		var list map[string]any
-		db := must(bbolt.Open(filepath.Join(dir, store.FileName), 0, &bbolt.Options{ReadOnly: true}))(t)
-		check(t, db.View(func(tx *bbolt.Tx) error {
+		db := kit.Must(bbolt.Open(filepath.Join(dir, store.FileName), 0, &bbolt.Options{ReadOnly: true}))(t)
+		kit.Check(t, db.View(func(tx *bbolt.Tx) error {
 			_, entry := tx.Bucket([]byte("end-lists")).Cursor().First()
 			list = decode(t, entry[4:]).(map[string]any) // after the checksum
 			return nil
 		}))
-		check(t, db.Close())
+		kit.Check(t, db.Close())
 
 		disk := openStore(t, dir, "a later boot")
 		defer disk.Close()
-		sessions := must(disk.Load())(t)
+		sessions := kit.Must(disk.Load())(t)
 		if len(sessions) != largeOrder {
 			t.Errorf("%d sessions, want %d", len(sessions), largeOrder)
 		}
@@ -82,29 +83,24 @@ func (r release) recordEstate(t *testing.T) string {
 		"services.json":   e.MustCurfew(t, "services", "own.", "-o", "json").Stdout,
 		"connectors.json": e.MustCurfew(t, "connectors", "-o", "json").Stdout,
 	} {
-		check(t, os.WriteFile(filepath.Join(dir, name), []byte(content), 0o600))
+		kit.Check(t, os.WriteFile(filepath.Join(dir, name), []byte(content), 0o600))
 	}
 
 	host.Stop(t)
 	e.Stop(t) // before the connector, because an agent forgets one that has been away for a day
 	e.web1.kill(t)
-	must(tool(e.Dir, "cp", "-r", "state", "state.mark", e.authority, dir))(t)
-	check(t, os.CopyFS(filepath.Join(dir, "connector"), os.DirFS(e.web1.dir)))
+	kit.Must(tool(e.Dir, "cp", "-r", "state", "state.mark", e.authority, dir))(t)
+	kit.Check(t, os.CopyFS(filepath.Join(dir, "connector"), os.DirFS(e.web1.dir)))
 	return dir
-}
-
-func readText(t *testing.T, path ...string) string {
-	t.Helper()
-	return string(must(os.ReadFile(filepath.Join(path...)))(t))
 }
 
 // restartWithState gives an agent the state and the mark in a directory.
 func restartWithState(t *testing.T, a *harness.Agent, dir string) {
 	t.Helper()
 	a.Stop(t)
-	check(t, os.RemoveAll(a.State()))
-	check(t, exec.Command("cp", "-r", dir+"/state", dir+"/state.mark", a.Dir).Run())
-	check(t, exec.Command("chown", "-R", "nobody", a.State()).Run())
+	kit.Check(t, os.RemoveAll(a.State()))
+	kit.Check(t, exec.Command("cp", "-r", dir+"/state", dir+"/state.mark", a.Dir).Run())
+	kit.Check(t, exec.Command("chown", "-R", "nobody", a.State()).Run())
 	a.Run(t)
 }
 
@@ -112,7 +108,7 @@ func restartWithState(t *testing.T, a *harness.Agent, dir string) {
 func TestStoredRecordsAndListOfConnectors(t *testing.T) {
 	each(t, sinceFourth, func(t *testing.T, r release) {
 		sample := filepath.Join(r.sample(t), "estate")
-		check(t, os.Remove(filepath.Join(sample, "state", "cluster", "home.json"))) // the node moves to this host
+		kit.Check(t, os.Remove(filepath.Join(sample, "state", "cluster", "home.json"))) // the node moves to this host
 		a := harness.Start(t, harness.Config{Extra: harness.OwnCluster(t),
 			Services: "  - {name: cache, upstream: '127.0.0.1:9', connectors: {env: prod}, allow: 'true'}\n"})
 		restartWithState(t, a, sample)
@@ -122,30 +118,30 @@ func TestStoredRecordsAndListOfConnectors(t *testing.T) {
 
 		connectors := readJSON(t, sample, "connectors.json")
 		delete(connectors.([]any)[0].(map[string]any), "nodes") // it was connected then
-		keeps(t, "connectors", connectors, asJSON(t, must(a.Control.Connectors(t.Context()))(t)))
+		keeps(t, "connectors", connectors, asJSON(t, kit.Must(a.Control.Connectors(t.Context()))(t)))
 	})
 }
 
 func TestStoredAuthorityOfAService(t *testing.T) {
 	each(t, sinceFourth, func(t *testing.T, r release) {
 		sample := filepath.Join(r.sample(t), "estate")
-		file := readText(t, sample, "shell.authority")
-		opened := must(authority.Parse([]byte(file)))(t)
-		check(t, contains(file, opened.Certificate()))
-		check(t, contains(opened.SSHKey(), readText(t, sample, "signer.pub")))
+		file := kit.ReadFile(t, sample, "shell.authority")
+		opened := kit.Must(authority.Parse([]byte(file)))(t)
+		kit.Check(t, contains(file, opened.Certificate()))
+		kit.Check(t, contains(opened.SSHKey(), kit.ReadFile(t, sample, "signer.pub")))
 	})
 }
 
 func TestStoredTokenOfConnectors(t *testing.T) {
 	each(t, sinceFourth, func(t *testing.T, r release) {
 		sample := filepath.Join(r.sample(t), "estate")
-		text := readText(t, sample, "token")
-		token := must(dialout.ParseToken(text))(t)
-		check(t, contains(token.Text(), text))
+		text := kit.ReadFile(t, sample, "token")
+		token := kit.Must(dialout.ParseToken(text))(t)
+		kit.Check(t, contains(token.Text(), text))
 
 		lastMoment := time.Unix(token.Grant.Expires, 0)
-		node := must(pki.Open(pki.Config{Dir: filepath.Join(sample, "state", "cluster"),
+		node := kit.Must(pki.Open(pki.Config{Dir: filepath.Join(sample, "state", "cluster"),
 			Hosts: func() []string { return nil }, Now: func() time.Time { return lastMoment }}))(t)
-		must(must(dialout.AuthorityOf(node))(t).Redeem(text, lastMoment))(t)
+		kit.Must(kit.Must(dialout.AuthorityOf(node))(t).Redeem(text, lastMoment))(t)
 	})
 }

@@ -22,18 +22,18 @@ const remoteSSH = "  - {name: %s, protocol: ssh, upstream: 'ssh.invalid:22', all
 // setTimes sets a time in a JSON file, wherever it occurs.
 func setTimes(t *testing.T, file, field string, at time.Time) {
 	stamp := fmt.Sprintf("%q:%q", field, at.Format(time.RFC3339))
-	changed := regexp.MustCompile(`"`+field+`":"[^"]+"`).ReplaceAllString(readText(t, file), stamp)
-	check(t, os.WriteFile(file, []byte(changed), 0o600))
+	changed := regexp.MustCompile(`"`+field+`":"[^"]+"`).ReplaceAllString(kit.ReadFile(t, file), stamp)
+	kit.Check(t, os.WriteFile(file, []byte(changed), 0o600))
 }
 
 // recordHistory returns a directory with the state of an agent that lost an SSH service and gave up on a statement.
 func (r release) recordHistory(t *testing.T) string {
 	s := startWithStatement(t, harness.Config{Program: r.program(t), Services: fmt.Sprintf(remoteSSH, "former")})
-	reconfigure(t, s.Agent, "name: former", "name: shell")
+	s.Reconfigure(t, "name: former", "name: shell")
 
 	s.Stop(t)
 	list := filepath.Join(s.State(), "statements")
-	setTimes(t, must(filepath.Glob(filepath.Join(list, "*.json")))(t)[0], "until", time.Now())
+	setTimes(t, kit.Must(filepath.Glob(filepath.Join(list, "*.json")))(t)[0], "until", time.Now())
 	s.Run(t)
 	kit.Eventually(t, "the note of the expired statement", func() bool {
 		_, err := os.Stat(filepath.Join(list, "forgotten"))
@@ -42,7 +42,7 @@ func (r release) recordHistory(t *testing.T) string {
 
 	s.Stop(t)
 	dir := t.TempDir()
-	must(tool(s.Dir, "cp", "-r", "state", "state.mark", dir))(t)
+	kit.Must(tool(s.Dir, "cp", "-r", "state", "state.mark", dir))(t)
 	return dir
 }
 

@@ -14,6 +14,7 @@ import (
 	"go.etcd.io/bbolt"
 
 	"github.com/curfew-proxy/curfew/internal/session/store"
+	"github.com/curfew-proxy/curfew/test/kit"
 	"github.com/curfew-proxy/curfew/test/kit/harness"
 )
 
@@ -51,10 +52,10 @@ func (r release) recordLocks(t *testing.T) string {
 	stays := decode(t, provision(t, a, "POST", "Users", `{"userName":"stays","active":true}`)).(map[string]any)
 	provision(t, a, "POST", "Groups", `{"displayName":"staff","members":[{"value":"`+stays["id"].(string)+`"}]}`)
 	for name, content := range listings(t, a) {
-		check(t, os.WriteFile(filepath.Join(dir, name), content, 0o600))
+		kit.Check(t, os.WriteFile(filepath.Join(dir, name), content, 0o600))
 	}
 	a.Stop(t)
-	must(tool(a.Dir, "cp", "-r", "state", "state.mark", dir))(t)
+	kit.Must(tool(a.Dir, "cp", "-r", "state", "state.mark", dir))(t)
 	return dir
 }
 
@@ -62,9 +63,9 @@ func TestStoredLocksAndProvisionedUsers(t *testing.T) {
 	each(t, sinceThird, func(t *testing.T, r release) {
 		sample, a := filepath.Join(r.sample(t), "locks"), startProvisioned(t, harness.Binary(t))
 		a.Stop(t)
-		check(t, os.RemoveAll(a.State()))
-		check(t, exec.Command("cp", "-r", sample+"/state", sample+"/state.mark", a.Dir).Run())
-		check(t, exec.Command("chown", "-R", "nobody", a.State()).Run())
+		kit.Check(t, os.RemoveAll(a.State()))
+		kit.Check(t, exec.Command("cp", "-r", sample+"/state", sample+"/state.mark", a.Dir).Run())
+		kit.Check(t, exec.Command("chown", "-R", "nobody", a.State()).Run())
 		a.Run(t)
 		for name, content := range listings(t, a) {
 			keeps(t, name, readJSON(t, sample, name), decode(t, content), "location", "$ref") // they have the port
@@ -84,14 +85,14 @@ func TestStoredMark(t *testing.T) {
 	each(t, sinceThird, func(t *testing.T, r release) {
 		sample := r.sample(t)
 		for dir, want := range map[string]bool{filepath.Join(sample, "locks", "state"): false, t.TempDir(): true} {
-			mark := must(os.OpenFile(filepath.Join(sample, "locks", "state.mark"), os.O_RDWR, 0))(t)
-			check(t, os.Chmod(dir, 0o700))
-			disk := must(store.Open(store.Config{Dir: dir, BootID: "a later boot", Clock: lateClock{}, Mark: mark}))(t)
+			mark := kit.Must(os.OpenFile(filepath.Join(sample, "locks", "state.mark"), os.O_RDWR, 0))(t)
+			kit.Check(t, os.Chmod(dir, 0o700))
+			disk := kit.Must(store.Open(store.Config{Dir: dir, BootID: "a later boot", Clock: lateClock{}, Mark: mark}))(t)
 			if disk.Restored() != want {
 				t.Errorf("%s counts as restored: %v, want %v", dir, disk.Restored(), want)
 			}
-			check(t, disk.Close())
-			check(t, mark.Close())
+			kit.Check(t, disk.Close())
+			kit.Check(t, mark.Close())
 		}
 	})
 }
@@ -100,21 +101,21 @@ func TestStoredMark(t *testing.T) {
 func TestStoredJournalOfCutoffs(t *testing.T) {
 	each(t, sinceThird, func(t *testing.T, r release) {
 		state, empty := filepath.Join(r.sample(t), "locks", "state"), t.TempDir()
-		db := must(bbolt.Open(filepath.Join(state, store.FileName), 0, &bbolt.Options{ReadOnly: true}))(t)
+		db := kit.Must(bbolt.Open(filepath.Join(state, store.FileName), 0, &bbolt.Options{ReadOnly: true}))(t)
 		var journal []byte
-		check(t, db.View(func(tx *bbolt.Tx) error {
+		kit.Check(t, db.View(func(tx *bbolt.Tx) error {
 			return tx.Bucket([]byte("cutoffs")).ForEach(func(_, entry []byte) error {
 				journal = slices.Concat(journal, binary.BigEndian.AppendUint32(nil, uint32(len(entry))), entry)
 				return nil
 			})
 		}))
-		check(t, db.Close())
-		check(t, os.WriteFile(filepath.Join(empty, "cutoffs.journal"), journal, 0o600))
+		kit.Check(t, db.Close())
+		kit.Check(t, os.WriteFile(filepath.Join(empty, "cutoffs.journal"), journal, 0o600))
 		want, bootID := entries(t, state)
 		disk := openStore(t, empty, bootID)
-		if got := must(disk.LoadCutoffs())(t); len(got) != len(want) || len(got) < 4 {
+		if got := kit.Must(disk.LoadCutoffs())(t); len(got) != len(want) || len(got) < 4 {
 			t.Errorf("%d cutoffs, want %d", len(got), len(want))
 		}
-		check(t, disk.Close())
+		kit.Check(t, disk.Close())
 	})
 }

@@ -12,6 +12,7 @@ import (
 
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/internal/client"
+	"github.com/curfew-proxy/curfew/test/kit"
 	"github.com/curfew-proxy/curfew/test/kit/harness"
 	"github.com/curfew-proxy/curfew/test/kit/peers"
 	"github.com/curfew-proxy/curfew/test/kit/probe"
@@ -25,17 +26,17 @@ func selfMade(t *testing.T) harness.Config {
 // pinned returns a function that sends a request as a user who has compared the agent's present fingerprint.
 func pinned(t *testing.T, agent *harness.Agent) (ask func() error) {
 	address, err := client.ParseAddress(agent.Gateway)
-	must(t, err)
+	kit.Check(t, err)
 	config := client.Config{Home: t.TempDir(), Agent: address,
 		Confirm: func(api.Fingerprint) (bool, error) { return true, nil }}
 
 	ask = func() error {
 		user, err := client.Connect(t.Context(), config)
-		must(t, err)
+		kit.Check(t, err)
 		_, err = user.Info(t.Context())
 		return err
 	}
-	must(t, ask())
+	kit.Check(t, ask())
 	return ask
 }
 
@@ -64,8 +65,8 @@ func TestMemberNeedsTheEndorsementOfAnAuthority(t *testing.T) {
 		dir := t.TempDir()
 		overwrite(t, dir, ca.For(t, host))
 		text, err := os.ReadFile(agent.ConfigPath())
-		must(t, err)
-		must(t, os.WriteFile(agent.ConfigPath(), append(text, "tls: "+pairIn(dir)...), 0o600))
+		kit.Check(t, err)
+		kit.Check(t, os.WriteFile(agent.ConfigPath(), append(text, "tls: "+pairIn(dir)...), 0o600))
 	}
 
 	mustWarn(t, member, "give it to an authority first", "reload", "--dry-run")
@@ -97,7 +98,7 @@ func TestAddressWithoutAPort(t *testing.T) {
 		home := t.TempDir()
 		_, err := client.Connect(t.Context(), client.Config{Home: home, Agent: find(home, "https://"+ip, port),
 			Confirm: func(api.Fingerprint) (bool, error) { return true, nil }})
-		must(t, err)
+		kit.Check(t, err)
 		return agent, home
 	}
 

@@ -15,6 +15,7 @@ import (
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/internal/client"
 	"github.com/curfew-proxy/curfew/internal/tunnel/tunnelhello"
+	"github.com/curfew-proxy/curfew/test/kit"
 	"github.com/curfew-proxy/curfew/test/kit/harness"
 	"github.com/curfew-proxy/curfew/test/kit/selfsigned"
 )
@@ -39,9 +40,9 @@ func TestHalfARenewalChangesNothing(t *testing.T) {
 	t.Parallel()
 	r := start(t, overwrite, "")
 	next := r.ca.For(t, host)
-	must(t, os.WriteFile(filepath.Join(r.dir, "tls.key"), next.Key, 0o600))
+	kit.Check(t, os.WriteFile(filepath.Join(r.dir, "tls.key"), next.Key, 0o600))
 	r.awaitOutput("status", "the old certificate stays in use", true)
-	must(t, r.shows("", r.first))
+	kit.Check(t, r.shows("", r.first))
 	overwrite(t, r.dir, next)
 	r.await("", next)
 	r.awaitOutput("status", "the old certificate stays in use", false)
@@ -54,7 +55,7 @@ func TestRenewalLeavesTheConfigurationAlone(t *testing.T) {
 	r.config.Services = strings.Replace(r.config.Services, "'true'", "'false'", 1)
 	r.Configure(t, r.config)
 	r.await("", r.renew())
-	must(t, os.WriteFile(r.ConfigPath(), []byte("services: [{"), 0o600))
+	kit.Check(t, os.WriteFile(r.ConfigPath(), []byte("services: [{"), 0o600))
 	r.await("", r.renew())
 	stillWorks()
 	r.hold()
@@ -69,13 +70,13 @@ func TestRenewalFollowsAReload(t *testing.T) {
 	r.config.Extra = "tls: " + pairIn(r.dir)
 	r.Configure(t, r.config)
 	r.MustCurfew(t, "reload", "--run", filepath.Join(r.Dir, "run"))
-	must(t, r.shows("", moved))
+	kit.Check(t, r.shows("", moved))
 	r.await("", r.renew())
 }
 
 // crash ends the proxy process, and waits for the next one. That cannot get its certificate from the files.
 func (r *rig) crash() {
-	must(r.t, os.Remove(filepath.Join(r.dir, "tls.key")))
+	kit.Check(r.t, os.Remove(filepath.Join(r.dir, "tls.key")))
 	pid := r.ProxyPID(r.t) // waits until old processes have ended
 	harness.Signal(r.t, pid, syscall.SIGKILL)
 	harness.Eventually(r.t, "another proxy process", func() error {
@@ -90,7 +91,7 @@ func (r *rig) crash() {
 // settle waits until the privileged process has the answer to the last renewal. It carries out one thing at a time, so
 // a reload that it refuses comes after that.
 func (r *rig) settle() {
-	must(r.t, os.WriteFile(r.ConfigPath(), []byte("{"), 0o600))
+	kit.Check(r.t, os.WriteFile(r.ConfigPath(), []byte("{"), 0o600))
 	r.Curfew(r.t, "reload", "--run", filepath.Join(r.Dir, "run"))
 	r.Configure(r.t, r.config)
 }
@@ -102,7 +103,7 @@ func TestRenewalOutlastsACrash(t *testing.T) {
 	r.await("", next)
 	r.settle()
 	r.crash()
-	must(t, r.shows("", next))
+	kit.Check(t, r.shows("", next))
 	r.await("", r.renew())
 }
 
@@ -113,28 +114,28 @@ func TestRenewalsGoOnAfterAnUpgrade(t *testing.T) {
 	r.await("", before)
 	r.MustCurfew(t, "upgrade", "--run", filepath.Join(r.Dir, "run"))
 	r.crash()
-	must(t, r.shows("", before))
+	kit.Check(t, r.shows("", before))
 	after := r.renew()
 	r.await("", after)
 	r.settle()
 	r.crash()
-	must(t, r.shows("", after))
+	kit.Check(t, r.shows("", after))
 }
 
 func TestClientsKnowTheAgentAfterARenewal(t *testing.T) {
 	t.Parallel()
 	r := start(t, certbot, "")
 	status, err := r.Control.Status(t.Context())
-	must(t, err)
+	kit.Check(t, err)
 	r.awaitOutput("status", api.FingerprintOf(selfsigned.Parse(t, r.first.Root)...).String(), true)
 	addr, err := client.ParseAddress(r.Gateway)
-	must(t, err)
+	kit.Check(t, err)
 	ask := func(home string, given *api.Fingerprint) {
 		t.Helper()
 		a, err := client.Connect(t.Context(), client.Config{Home: home, Agent: addr, Fingerprint: given})
-		must(t, err)
+		kit.Check(t, err)
 		_, err = a.Info(t.Context())
-		must(t, err)
+		kit.Check(t, err)
 	}
 	alice := t.TempDir()
 	ask(alice, &status.Fingerprint)
@@ -149,18 +150,18 @@ func TestSeveralCertificates(t *testing.T) {
 	apps := public.For(t, "*.apps.test", "echo")
 	kubelet(t, dir, apps)
 	r := start(t, overwrite, "certificates: ["+pairIn(dir)+"]")
-	must(t, r.shows("wiki.apps.test", apps))
-	must(t, r.shows("", r.first))
-	must(t, r.shows("echo", r.first, tunnelhello.ByService))
+	kit.Check(t, r.shows("wiki.apps.test", apps))
+	kit.Check(t, r.shows("", r.first))
+	kit.Check(t, r.shows("echo", r.first, tunnelhello.ByService))
 	_, files := r.CreateSession(t, "alice", harness.Timeout)
 	bundle, err := os.ReadFile(files.CA)
 	if err != nil || string(bundle) != string(selfsigned.Chain(r.first.Intermediate, r.first.Root)) {
 		t.Errorf("ca.pem has other authorities than the gateway's: %v\n%s", err, bundle)
 	}
 
-	must(t, os.Remove(filepath.Join(r.dir, "tls.key"))) // one broken pair does not hold up the others
+	kit.Check(t, os.Remove(filepath.Join(r.dir, "tls.key"))) // one broken pair does not hold up the others
 	apps = public.For(t, "*.apps.test")
 	kubelet(t, dir, apps)
 	r.await("wiki.apps.test", apps)
-	must(t, r.shows("", r.first))
+	kit.Check(t, r.shows("", r.first))
 }

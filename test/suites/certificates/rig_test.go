@@ -27,13 +27,6 @@ func TestMain(m *testing.M) { harness.Main(m) }
 
 const host = "127.0.0.1"
 
-func must(t *testing.T, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
-}
-
 // layout writes tls.crt and tls.key in a directory as some tool does.
 type layout func(t *testing.T, dir string, made selfsigned.Issued)
 

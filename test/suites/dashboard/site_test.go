@@ -83,8 +83,8 @@ func startSite(t *testing.T, ago time.Duration) *site {
 			"groups": []string{p.group}}
 
 		address := &netlink.Addr{IPNet: netlink.NewIPNet(net.ParseIP(p.address))}
-		must(t, netlink.AddrAdd(loopback, address))
-		t.Cleanup(func() { must(t, netlink.AddrDel(loopback, address)) })
+		kit.Check(t, netlink.AddrAdd(loopback, address))
+		t.Cleanup(func() { kit.Check(t, netlink.AddrDel(loopback, address)) })
 	}
 
 	s.provider = oidc.Start(t, options)
@@ -101,16 +101,9 @@ func startSite(t *testing.T, ago time.Duration) *site {
 	return s
 }
 
-func must(t *testing.T, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
-}
-
 func (s *site) setClock(t *testing.T, ago time.Duration) {
 	s.ago = ago
-	must(t, os.WriteFile(s.offsetFile, []byte((-ago).String()), 0o600))
+	kit.Check(t, os.WriteFile(s.offsetFile, []byte((-ago).String()), 0o600))
 }
 
 // skipTo restarts the first node at a later time. Audit records have the host's time in spite of the offset, so the
@@ -121,7 +114,7 @@ func (s *site) skipTo(t *testing.T, ago time.Duration) {
 
 	dir := filepath.Join(first.Dir, "audit")
 	records, err := trail.Follow(dir, uint64(len(s.past))).Next(1000)
-	must(t, err)
+	kit.Check(t, err)
 	for _, record := range records {
 		record.Time = record.Time.Add(-s.ago)
 		s.past = append(s.past, record)
@@ -152,18 +145,18 @@ func (s *site) sample(name, action string, ago time.Duration, reason string, gra
 
 func replaceTrail(t *testing.T, dir string, records []api.AuditRecord) {
 	info, err := os.Stat(dir)
-	must(t, err)
-	must(t, os.RemoveAll(dir))
+	kit.Check(t, err)
+	kit.Check(t, os.RemoveAll(dir))
 
 	group := int(info.Sys().(*syscall.Stat_t).Gid)
 	writer, err := trail.Open(trail.Config{Dir: dir, GID: group, Keep: 24 * time.Hour, MaxSize: 1 << 30})
-	must(t, err)
-	defer func() { must(t, writer.Close()) }()
+	kit.Check(t, err)
+	defer func() { kit.Check(t, writer.Close()) }()
 
 	for _, record := range records {
 		line, err := json.Marshal(record)
-		must(t, err)
-		must(t, writer.Append(true, line))
+		kit.Check(t, err)
+		kit.Check(t, writer.Append(true, line))
 	}
 }
 
@@ -182,7 +175,7 @@ var loopback = &netlink.Device{LinkAttrs: netlink.LinkAttrs{Name: "lo", Index: 1
 // Chromium work only on that address, so people cannot have hosts of their own.
 func (s *site) sendFrom(t *testing.T, name string) (restore func()) {
 	setSource := func(address string) {
-		must(t, netlink.RouteReplace(&netlink.Route{
+		kit.Check(t, netlink.RouteReplace(&netlink.Route{
 			Table: syscall.RT_TABLE_LOCAL, Type: syscall.RTN_LOCAL, Scope: netlink.SCOPE_HOST, LinkIndex: loopback.Index,
 			Dst: netlink.NewIPNet(net.IPv4(127, 0, 0, 1)), Src: net.ParseIP(address),
 		}))
@@ -219,7 +212,7 @@ func (s *site) grant(t *testing.T, name, reason string) string {
 	output := s.order(t, "grant", name+"@example.com", "prod", "--for", "4h", "--reason", reason, "-o", "json")
 
 	var given api.GrantResult
-	must(t, json.Unmarshal([]byte(output), &given))
+	kit.Check(t, json.Unmarshal([]byte(output), &given))
 	return fmt.Sprintf("prod (%s)", given.Grant.ID)
 }
 
@@ -227,7 +220,7 @@ func (s *site) dial(t *testing.T, name, node, service string) *tls.Conn {
 	p := s.people[name]
 	dialer := &net.Dialer{LocalAddr: &net.TCPAddr{IP: net.ParseIP(p.address)}}
 	conn, err := tls.DialWithDialer(dialer, "tcp", s.nodes[node].Gateway, p.user.Credentials(t).TLS(t, service))
-	must(t, err)
+	kit.Check(t, err)
 	return conn
 }
 
@@ -237,7 +230,7 @@ func (s *site) tryInVain(t *testing.T, name, service string) {
 	defer conn.Close()
 
 	greeting, _ := messagesFor(t, service, 0)
-	must(t, conn.SetDeadline(time.Now().Add(harness.Timeout)))
+	kit.Check(t, conn.SetDeadline(time.Now().Add(harness.Timeout)))
 	_, _ = conn.Write(greeting) // the refusal may come first
 
 	if _, err := io.ReadAll(conn); errors.Is(err, os.ErrDeadlineExceeded) {
@@ -256,10 +249,10 @@ func (s *site) connect(t *testing.T, name, node, service string, size int) {
 	})
 
 	greeting, request := messagesFor(t, service, size)
-	must(t, conn.SetReadDeadline(time.Now().Add(harness.Timeout)))
+	kit.Check(t, conn.SetReadDeadline(time.Now().Add(harness.Timeout)))
 	_, writeErr := conn.Write(greeting)
 	_, readErr := conn.Read(make([]byte, 1))
-	must(t, errors.Join(writeErr, readErr, conn.SetReadDeadline(time.Time{})))
+	kit.Check(t, errors.Join(writeErr, readErr, conn.SetReadDeadline(time.Time{})))
 
 	running.Go(func() { _, _ = io.Copy(io.Discard, conn) }) // until the end of the connection
 	running.Go(func() {
@@ -278,11 +271,11 @@ func messagesFor(t *testing.T, service string, size int) (greeting, request []by
 		startup := pgproto3.StartupMessage{ProtocolVersion: pgproto3.ProtocolVersion30,
 			Parameters: map[string]string{"user": "postgres"}}
 		greeting, err := startup.Encode(nil)
-		must(t, err)
+		kit.Check(t, err)
 
 		query := pgproto3.Query{String: fmt.Sprintf("SELECT repeat('x', %d)", size)}
 		request, err := query.Encode(nil)
-		must(t, err)
+		kit.Check(t, err)
 		return greeting, request
 	case "cache":
 		return []byte("*1\r\n$4\r\nPING\r\n"),
