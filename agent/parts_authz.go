@@ -140,7 +140,8 @@ type rememberingPolicy struct {
 // Authorize implements proxy.Policy.
 func (p rememberingPolicy) Authorize(s session.Session, service string, source netip.AddrPort) (string, error) {
 	decision, err := p.Authorizer.Authorize(s, service, source)
-	if name := applicationName(p.config.Load(), service); err == nil && name != "" && !slices.Contains(s.Applications, name) {
+	name := applicationName(p.config.Load(), service)
+	if err == nil && name != "" && !slices.Contains(s.Applications, name) {
 		p.table.NoteApplication(s.ID, name)
 	}
 	return decision, err

@@ -143,7 +143,8 @@ func (p clusterSessions) Reconsider(ctx context.Context, who session.Match) ([]s
 }
 
 // Outcome waits until the connections of sessions that another node has killed are destroyed here.
-func (p clusterSessions) Outcome(ctx context.Context, endings []replication.EndedSession) (out replication.Outcome, err error) {
+func (p clusterSessions) Outcome(ctx context.Context,
+	endings []replication.EndedSession) (out replication.Outcome, err error) {
 	out.Verified = true
 	var errs []error
 	for _, e := range endings {

@@ -55,7 +55,8 @@ func (p operator) Kill(ctx context.Context, req api.KillRequest, by api.Caller) 
 	return p.orders.Kill(ctx, req, by)
 }
 
-func (p operator) CreateSession(_ context.Context, req api.CreateSessionRequest, by api.Caller) (api.CreateSessionResult, error) {
+func (p operator) CreateSession(_ context.Context, req api.CreateSessionRequest,
+	by api.Caller) (api.CreateSessionResult, error) {
 	s, err := p.registry.CreateByOperator(req, by)
 	if err != nil {
 		return api.CreateSessionResult{}, err

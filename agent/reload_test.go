@@ -73,8 +73,9 @@ func TestProviderIsRemoved(t *testing.T) {
 				t.Fatal(err)
 			}
 			p.revoker = revocation.New(revocation.Config{Table: table, Clock: hostclock.Clock{}, Log: log,
-				Orders:  fakekill.Executor(kill.Config{Table: table, Clock: hostclock.Clock{}}),
-				Issuers: func() map[string]time.Duration { return providerIssuers(p.config.Load()) }})
+				Orders:    fakekill.Executor(kill.Config{Table: table, Clock: hostclock.Clock{}}),
+				Providers: func() revocation.Providers { return fakekill.Providers{} },
+				Issuers:   func() map[string]time.Duration { return providerIssuers(p.config.Load()) }})
 			made := map[string]session.ID{}
 			for i, s := range []session.Session{
 				{Facts: session.Facts{Method: session.MethodBrowser}, Identity: session.Identity{Issuer: corp.Issuer, Subject: "held"}},

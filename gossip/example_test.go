@@ -22,6 +22,7 @@ import (
 
 	"github.com/curfew-proxy/curfew/gossip"
 	"github.com/curfew-proxy/curfew/gossip/mesh"
+	"github.com/curfew-proxy/curfew/test/kit/fakemesh"
 )
 
 // Two nodes find each other through a seed, and one asks the other a question.
@@ -37,7 +38,7 @@ func Example() {
 			Listen:   netip.MustParseAddrPort("127.0.0.1:0"),
 			Trust:    trust{root: root.Leaf, own: issue(name, root)},
 			ResetKey: sha256.Sum256([]byte(rand.Text())), // an agent keeps this secret across restarts
-			Refused:  func(reason string) { log.Print(reason) },
+			Observer: fakemesh.Observer{},
 			Log:      slog.New(slog.DiscardHandler),
 		}))
 

@@ -13,13 +13,14 @@ import (
 
 	"github.com/curfew-proxy/curfew/gossip/mesh"
 	"github.com/curfew-proxy/curfew/internal/util/wait"
+	"github.com/curfew-proxy/curfew/test/kit/fakemesh"
 )
 
 // runMesh runs a mesh without a Cluster, until the test ends or the mesh is closed.
 func runMesh(t *testing.T, name string, trust mesh.Trust) *mesh.Mesh {
 	t.Helper()
 	m, err := mesh.New(mesh.Config{Name: name, Listen: netip.MustParseAddrPort("127.0.0.1:0"), Trust: trust,
-		Refused: func(string) {}, ResetKey: [32]byte{1}, Log: slog.New(slog.DiscardHandler)})
+		Observer: fakemesh.Observer{}, ResetKey: [32]byte{1}, Log: slog.New(slog.DiscardHandler)})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -18,6 +18,7 @@ import (
 	"time"
 
 	"github.com/curfew-proxy/curfew/gossip/mesh"
+	"github.com/curfew-proxy/curfew/test/kit/fakemesh"
 )
 
 var (
@@ -68,7 +69,7 @@ func (a authority) Verify(chain []*x509.Certificate) (string, error) {
 // startReal starts a node with a real mesh. Its certificate can have another name: proved.
 func startReal(t *testing.T, a authority, serial int64, name, proved string, seeds ...string) *node {
 	t.Helper()
-	m, err := mesh.New(mesh.Config{Name: proved, Listen: netip.MustParseAddrPort("127.0.0.1:0"), Trust: a.issue(t, proved, serial), Refused: func(string) {},
+	m, err := mesh.New(mesh.Config{Name: proved, Listen: netip.MustParseAddrPort("127.0.0.1:0"), Trust: a.issue(t, proved, serial), Observer: fakemesh.Observer{},
 		ResetKey: [32]byte{1, byte(serial)}, Log: slog.New(slog.DiscardHandler)})
 	if err != nil {
 		t.Fatal(err)

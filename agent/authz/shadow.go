@@ -12,8 +12,8 @@ import (
 // shadow returns an Authorizer without a policy that reads the sessions and certificates of a. It logs and counts
 // nothing, and gives the ends of connections to setDeadline instead of carrying them out.
 func (a *Authorizer) shadow(setDeadline func(*session.Connection, session.ConnectionEnd)) *Authorizer {
-	b := NewAuthorizer(AuthorizerConfig{Table: a.Table, Clock: a.Clock, Agent: shadowAgent{live: a.Agent, setDeadline: setDeadline},
-		Log: slog.New(slog.DiscardHandler)})
+	b := NewAuthorizer(AuthorizerConfig{Table: a.Table, Clock: a.Clock, Log: slog.New(slog.DiscardHandler),
+		Agent: shadowAgent{live: a.Agent, setDeadline: setDeadline}})
 	b.issued = a.issued
 	return b
 }

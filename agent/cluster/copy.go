@@ -21,7 +21,7 @@ import (
 
 // A node is its key. If two hosts have the same key, one acknowledges a kill while the other goes on serving. There are
 // two defences. A node notes where its key is, and does not start with a copy. And if two processes with one key do run,
-// the other nodes refuse the one that they met later: see mesh.Config.Duplicate.
+// the other nodes refuse the one that they met later: see mesh.Observer.Duplicate.
 
 // homeFile, in Config.Dir, says where the key belongs.
 const homeFile = keyhome.File
@@ -111,8 +111,8 @@ func (n engineHost) BecameReady() {
 	n.noteServing(true)
 }
 
-// noteDuplicate is mesh.Config.Duplicate.
-func (n *Node) noteDuplicate(by string) {
+// Duplicate is mesh.Observer.Duplicate.
+func (n meshObserver) Duplicate(by string) {
 	if n.duplicate() != nil {
 		return
 	}

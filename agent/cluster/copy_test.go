@@ -15,7 +15,7 @@ func TestRemovalUndoesAnAccusation(t *testing.T) {
 		victim, stolen := r.nodes[1], r.nodes[2]
 		r.wait("all nodes to be ready",
 			func() bool { return victim.Ready() == nil && r.nodes[0].engine.Majority().Reachable == 3 })
-		victim.noteDuplicate(string(stolen.self()))
+		meshObserver{victim}.Duplicate(string(stolen.self()))
 		if victim.Ready() == nil || victim.Admit("db") == nil {
 			t.Error("a duplicate serves")
 		}

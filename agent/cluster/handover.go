@@ -92,7 +92,7 @@ func (n *Node) Resume(advertised netip.AddrPort, s Standing) error {
 
 	n.advertised, n.inherited, n.rejoined = advertised, s, make(chan struct{})
 	if s.DuplicateBy != "" {
-		n.noteDuplicate(s.DuplicateBy)
+		meshObserver{n}.Duplicate(s.DuplicateBy)
 	}
 	return n.open()
 }

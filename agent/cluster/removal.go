@@ -81,8 +81,8 @@ func (n engineHost) TakeDocument(from string, d replication.Document) error {
 	return nil
 }
 
-// refused is mesh.Config.Refused: another node refuses this one.
-func (n *Node) refused(reason string) {
+// Refused is mesh.Observer.Refused: another node refuses this one.
+func (n meshObserver) Refused(reason string) {
 	if err := n.learnRemovals([]byte(reason)); err != nil {
 		n.cfg.Log.Warn("another node refuses this one without a valid reason", "error", err)
 	}

@@ -75,8 +75,8 @@ type place struct {
 	name, addr string
 }
 
-// noteUntrusted is mesh.Config.Untrusted.
-func (n *Node) noteUntrusted(id string, chain []*x509.Certificate) {
+// Untrusted is mesh.Observer.Untrusted.
+func (n meshObserver) Untrusted(id string, chain []*x509.Certificate) {
 	if n.cfg.Size > 0 || !n.cfg.Identity.IsOfSecondCluster(chain) {
 		return
 	}
@@ -87,8 +87,8 @@ func (n *Node) noteUntrusted(id string, chain []*x509.Certificate) {
 	}
 }
 
-// noteDistrust is mesh.Config.DistrustedBy.
-func (n *Node) noteDistrust(from netip.Addr) {
+// DistrustedBy is mesh.Observer.DistrustedBy.
+func (n meshObserver) DistrustedBy(from netip.Addr) {
 	if n.cfg.Size == 0 && n.cfg.Identity.IsFounder() && !n.cfg.Identity.Status().Expired {
 		n.callers.add(from.WithZone(""))
 	}

@@ -49,7 +49,8 @@ func (nobody) Relayed(proxy.Relayed) {}
 const logoutPath = "/logout"
 
 func newServer(handler http.HandlerFunc) *Server {
-	return New(Config{Addr: &net.TCPAddr{}, Handler: handler, Log: slog.New(slog.DiscardHandler),
+	return New(Config{Addr: &net.TCPAddr{}, Misdirected: func(string) bool { return false },
+		Handler: handler, Log: slog.New(slog.DiscardHandler),
 		Revokes: func(r *http.Request) bool { return r.URL.Path == logoutPath }})
 }
 

@@ -36,7 +36,7 @@ type Config struct {
 	// Revokes reports whether a request can end sessions: such requests have slots of their own, and only they
 	// may come over TLS 1.2.
 	Revokes func(*http.Request) bool
-	// Misdirected reports whether a Host header names a host that other connections serve. It may be nil.
+	// Misdirected reports whether a Host header names a host that other connections serve.
 	Misdirected func(host string) bool
 	Log         *slog.Logger
 	HealthCheck HealthCheck // may be nil
@@ -80,7 +80,7 @@ func (s *Server) checkHost(w http.ResponseWriter, r *http.Request) {
 	if s.retired.Load() {
 		w.Header().Set("Connection", "close")
 	}
-	misdirected := s.Misdirected != nil && s.Misdirected(r.Host)
+	misdirected := s.Misdirected(r.Host)
 	if (!misdirected || r.TLS != nil && r.TLS.ServerName == "") && s.HealthCheck.answer(w, r) {
 		return
 	}

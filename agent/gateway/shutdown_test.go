@@ -27,7 +27,8 @@ func TestOnlyRevocationsDelayAStop(t *testing.T) {
 	cert := selfsigned.Certificate(t, "agent.test")
 	for path, want := range map[string]time.Duration{"/events": shutdownStep, "/kill": shutdownTimeout} {
 		synctest.Test(t, func(t *testing.T) {
-			s := New(Config{Addr: &net.TCPAddr{}, Log: slog.New(slog.DiscardHandler),
+			s := New(Config{Addr: &net.TCPAddr{}, Misdirected: func(string) bool { return false },
+				Log:     slog.New(slog.DiscardHandler),
 				Revokes: func(r *http.Request) bool { return r.URL.Path == "/kill" },
 				Handler: http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) { <-r.Context().Done() })})
 			near, far := net.Pipe()

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/curfew-proxy/curfew/test/kit"
+	"github.com/curfew-proxy/curfew/test/kit/fakemesh"
 )
 
 // Of two processes with one key, the later one is refused and told so. A restart is no duplicate.
@@ -16,7 +17,7 @@ func TestSecondProcessWithAKeyIsRefused(t *testing.T) {
 	a, key := start(t, ca.member(t, "a", time.Hour)), ca.member(t, "b", time.Hour)
 	var told [3]atomic.Bool
 	run := func(i int) *node {
-		return start(t, key, func(c *Config) { c.Duplicate = func(by string) { told[i].Store(by == "a") } })
+		return start(t, key, func(c *Config) { c.Observer = duplicates{byA: &told[i]} })
 	}
 	before := run(0)
 	exchange(t, before, a, "before the restart")
@@ -37,3 +38,11 @@ func TestSecondProcessWithAKeyIsRefused(t *testing.T) {
 		t.Errorf("the original was refused, or the clone was not counted: %d", a.counts.Of(EventDuplicate))
 	}
 }
+
+// duplicates notes whether the node "a" has refused this one as a duplicate.
+type duplicates struct {
+	fakemesh.Observer
+	byA *atomic.Bool
+}
+
+func (d duplicates) Duplicate(by string) { d.byA.Store(by == "a") }

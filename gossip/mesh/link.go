@@ -196,9 +196,9 @@ func (m *Mesh) register(l *link) error {
 		switch name, err := m.verify(l.chain); {
 		case err != nil: // ignore removed nodes
 		case cause.ErrorCode == codeRemoved:
-			m.cfg.Refused(cause.ErrorMessage)
-		case m.cfg.Duplicate != nil:
-			m.cfg.Duplicate(name)
+			m.cfg.Observer.Refused(cause.ErrorMessage)
+		default:
+			m.cfg.Observer.Duplicate(name)
 		}
 	})
 	return nil

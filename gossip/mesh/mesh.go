@@ -60,8 +60,21 @@ type Refusal interface {
 	CloseReason() string // at most 500 bytes
 }
 
-// Config configures a Mesh. Only Join, Duplicate, Untrusted and DistrustedBy are optional. The functions are
-// called from many goroutines.
+// Observer hears why links fail. Its methods are called from many goroutines, and must not block.
+type Observer interface {
+	// Refused gets the reason if another node refuses this one. The reason is not verified.
+	Refused(reason string)
+	// Duplicate gets the name of a node that refuses this one because another running process has this one's name. The
+	// claim is not verified.
+	Duplicate(by string)
+	// Untrusted is called if Trust refuses the certificates that were shown at the address of a peer.
+	Untrusted(peer string, chain []*x509.Certificate)
+	// DistrustedBy is called if a host has dialed for a link, and has refused this node's certificate. Any stranger
+	// can cause that, with any address.
+	DistrustedBy(netip.Addr)
+}
+
+// Config configures a Mesh. Only Join and Counts are optional.
 type Config struct {
 	Name   string // of this node, as in its certificate
 	Listen netip.AddrPort
@@ -71,17 +84,8 @@ type Config struct {
 	ResetKey [32]byte
 	// Join serves a node without a certificate until ctx is done. conn is closed when Join returns. If Join is nil, no node can
 	// join here.
-	Join func(ctx context.Context, conn *JoinConn)
-	// Refused is called with the reason if another node refuses this one. The reason is not verified.
-	Refused func(reason string)
-	// Duplicate is called with the name of a node that refuses this one because another running process has this one's
-	// name. The claim is not verified.
-	Duplicate func(by string)
-	// Untrusted is called if Trust refuses the certificates that were shown at the address of a peer. It must not block.
-	Untrusted func(peer string, chain []*x509.Certificate)
-	// DistrustedBy is called if a host has dialled for a link, and has refused this node's certificate. Any stranger
-	// can cause that, with any address.
-	DistrustedBy func(netip.Addr)
+	Join     func(ctx context.Context, conn *JoinConn)
+	Observer Observer
 
 	Log    *slog.Logger
 	Counts *counter.Set

@@ -20,6 +20,7 @@ import (
 
 	"github.com/curfew-proxy/curfew/internal/util/counter"
 	"github.com/curfew-proxy/curfew/test/kit"
+	"github.com/curfew-proxy/curfew/test/kit/fakemesh"
 )
 
 // authority is a certificate authority for tests. It trusts its own certificates, except denied ones.
@@ -145,7 +146,7 @@ func start(t testing.TB, trust *member, options ...option) *node {
 	n := &node{}
 	cfg := Config{
 		Name: own.Leaf.Subject.CommonName, Listen: netip.MustParseAddrPort("127.0.0.1:0"), Trust: trust,
-		Refused: func(string) {}, Log: slog.New(slog.DiscardHandler), Counts: &counter.Set{},
+		Observer: fakemesh.Observer{}, Log: slog.New(slog.DiscardHandler), Counts: &counter.Set{},
 	}
 	copy(cfg.ResetKey[:], cfg.Name) // the same after a restart
 	for _, o := range options {

@@ -16,9 +16,9 @@ import (
 // codeBadCertificate is the TLS alert bad_certificate as a code of QUIC (RFC 9001, section 4.8).
 const codeBadCertificate quic.TransportErrorCode = 0x12a
 
-// reportUntrusted makes a dial of the peer want call Config.Untrusted.
+// reportUntrusted makes a dial of the peer want call Observer.Untrusted.
 func (m *Mesh) reportUntrusted(conf *tls.Config, want string) *tls.Config {
-	if m.cfg.Untrusted == nil || want == "" {
+	if want == "" {
 		return conf
 	}
 
@@ -26,21 +26,21 @@ func (m *Mesh) reportUntrusted(conf *tls.Config, want string) *tls.Config {
 	conf.VerifyConnection = func(state tls.ConnectionState) error {
 		err := verify(state)
 		if err != nil {
-			m.cfg.Untrusted(want, state.PeerCertificates)
+			m.cfg.Observer.Untrusted(want, state.PeerCertificates)
 		}
 		return err
 	}
 	return conf
 }
 
-// reportDistrust calls Config.DistrustedBy if cause, the end of an incoming attempt, is such an alert.
+// reportDistrust calls Observer.DistrustedBy if cause, the end of an incoming attempt, is such an alert.
 func (m *Mesh) reportDistrust(a *attempt, from net.Addr, cause error) {
 	alert, ok := errors.AsType[*quic.TransportError](cause)
 	if !ok || !alert.Remote || alert.ErrorCode != codeBadCertificate {
 		return
 	}
 
-	if udp, ok := from.(*net.UDPAddr); ok && m.cfg.DistrustedBy != nil && a.wantsLink.Load() {
-		m.cfg.DistrustedBy(udp.AddrPort().Addr().Unmap())
+	if udp, ok := from.(*net.UDPAddr); ok && a.wantsLink.Load() {
+		m.cfg.Observer.DistrustedBy(udp.AddrPort().Addr().Unmap())
 	}
 }

@@ -8,7 +8,6 @@ import (
 	"cmp"
 	"context"
 	"maps"
-	"slices"
 	"time"
 
 	"github.com/curfew-proxy/curfew/agent/kill"
@@ -23,20 +22,6 @@ type Providers interface {
 	Timeouts() []time.Duration
 	// Retired reports whether origin is no longer a member, and no member has the issuer.
 	Retired(origin, issuer string) bool
-}
-
-// sameProviders implements Providers with Config.Issuers.
-type sameProviders map[string]time.Duration
-
-func (p sameProviders) Timeout(_, issuer string) time.Duration { return p[issuer] }
-func (p sameProviders) Timeouts() []time.Duration              { return slices.Collect(maps.Values(p)) }
-func (sameProviders) Retired(_, _ string) bool                 { return false }
-
-func (r *Revoker) providers() Providers {
-	if r.Providers == nil {
-		return sameProviders(r.Issuers())
-	}
-	return r.Providers()
 }
 
 // EndOfProvider is EndOrphaned for the sessions of one issuer.
@@ -61,7 +46,7 @@ func (r *Revoker) Orphans(issuer string, issuers map[string]time.Duration) []ses
 }
 
 func (r *Revoker) orphanedWith(issuers map[string]time.Duration, which func(*session.Session) bool) (list []session.ID) {
-	all := r.providers()
+	all := r.Providers()
 	for _, s := range r.sessions(func(s *session.Session) bool {
 		_, configured := issuers[s.Identity.Issuer]
 		return (s.Method == session.MethodBrowser || s.Method == session.MethodDevice) && !configured && which(s) &&
@@ -100,7 +85,7 @@ func (r *Revoker) Run(ctx context.Context) error {
 		since = map[session.ID]session.Instant{}
 		for _, s := range r.overdue(now, known) {
 			since[s.ID] = cmp.Or(before[s.ID], now)
-			if r.HasTokens != nil && r.HasTokens(s.ID) && now.Sub(since[s.ID]) < lastAttempt {
+			if r.HasTokens(s.ID) && now.Sub(since[s.ID]) < lastAttempt {
 				continue
 			}
 			end := session.End{Reason: session.ReasonUnvalidated, By: s.Identity.Issuer, Message: "no node has asked the provider about it", At: r.Clock.Wall()}
@@ -117,7 +102,7 @@ func (r *Revoker) Run(ctx context.Context) error {
 func (r *Revoker) awaitCheck(ctx context.Context) bool {
 	for began := time.Now(); ; {
 		shortest := overdueChecks * time.Minute
-		for _, limit := range r.providers().Timeouts() {
+		for _, limit := range r.Providers().Timeouts() {
 			if limit > 0 {
 				shortest = min(shortest, limit)
 			}
@@ -149,7 +134,7 @@ func (l limit) longest() time.Duration { return l.timeout + l.timeout/overdueChe
 // overdue returns the live sessions whose provider's last answer is older than it may be. It updates known, and
 // lifts the suspensions that a changed timeout no longer calls for.
 func (r *Revoker) overdue(now session.Instant, known limits) []session.Session {
-	all, before := r.providers(), maps.Clone(known)
+	all, before := r.Providers(), maps.Clone(known)
 	clear(known)
 	if len(all.Timeouts()) == 0 && !r.Table.HasOverdue() {
 		return nil // without a look at all sessions

@@ -24,9 +24,8 @@ func TestOverdue(t *testing.T) {
 		t.Fatal(err)
 	}
 	orders := fakekill.Executor(kill.Config{Table: table, Clock: clock})
-	r := New(Config{Table: table, Clock: clock, Orders: orders, Issuers: func() map[string]time.Duration {
-		return map[string]time.Duration{"https://idp": time.Minute, "https://other": 0}
-	}})
+	r := New(Config{Table: table, Clock: clock, Orders: orders, HasTokens: func(session.ID) bool { return false },
+		Providers: func() Providers { return fakekill.Providers{"https://idp": time.Minute, "https://other": 0} }})
 	at := session.OriginTime(clock.Boot().Add(-61 * time.Second))
 	for i, s := range []session.Session{
 		{Identity: session.Identity{Issuer: "https://idp", Subject: "asked about"}, Validated: 1, Born: at},

@@ -44,7 +44,7 @@ type Config struct {
 	// Issuers returns the issuers of the configured providers, and how long after a provider's last answer its sessions end; zero:
 	// they do not.
 	Issuers func() map[string]time.Duration
-	// Providers returns the providers of all nodes. Nil: all nodes have Issuers. ProvidersChanged is optional, too.
+	// Providers returns the providers of all nodes. ProvidersChanged gets a value when they may have changed.
 	Providers        func() Providers
 	ProvidersChanged <-chan struct{}
 	// Orders carries out, proves and records the orders.

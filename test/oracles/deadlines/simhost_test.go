@@ -81,8 +81,8 @@ func (h *simHost) start(rebooted bool) {
 
 	revoker := revocation.New(revocation.Config{Table: p.table, Clock: h, Log: quiet, HasTokens: p.hasTokens,
 		Orders: fakekill.Executor(kill.Config{Table: p.table, Clock: h}),
-		Issuers: func() map[string]time.Duration {
-			return map[string]time.Duration{simulatedIssuer: simulated.every + simulated.grace}
+		Providers: func() revocation.Providers {
+			return fakekill.Providers{simulatedIssuer: simulated.every + simulated.grace}
 		}})
 	for _, run := range []func(context.Context) error{p.store.Run, p.table.Run, p.engine.Run, p.members.Run,
 		p.terminator.Run, p.authorizer.Run, revoker.Run, p.revalidate} {
