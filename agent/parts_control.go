@@ -12,6 +12,7 @@ import (
 	"github.com/curfew-proxy/curfew/agent/authz/explain"
 	"github.com/curfew-proxy/curfew/agent/authz/grants"
 	"github.com/curfew-proxy/curfew/agent/control/server"
+	"github.com/curfew-proxy/curfew/agent/daemon/handover"
 	"github.com/curfew-proxy/curfew/agent/health/doctor"
 	"github.com/curfew-proxy/curfew/agent/health/drill"
 	"github.com/curfew-proxy/curfew/agent/kill/signals"
@@ -38,6 +39,9 @@ func (p *proxyProcess) setUpControl() error {
 		Trials: &doctor.Trials{Settings: p.config, Clock: p.clock, SignIn: p.signIn, Registry: p.registry,
 			Authorizer: p.authorizer, SCIM: p.scim, Fleet: p.fleet, Revalidation: p.revalidation},
 	})
+
+	// Not in serveControl: the old process of an upgrade forwards the requests that it held as soon as this one runs.
+	p.controlHandler = p.handover.Handler(handover.Control, p.control.AsRoot())
 	return nil
 }
 

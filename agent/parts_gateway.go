@@ -174,7 +174,7 @@ func (p *proxyProcess) serveControl(ctx context.Context) error {
 	if err != nil {
 		return fmt.Errorf("control socket: %w", err)
 	}
-	return p.control.Serve(ctx, p.handover.Listener(l), p.handover.Handler(handover.Control, p.control.AsRoot()))
+	return p.control.Serve(ctx, p.handover.Listener(l), p.controlHandler)
 }
 
 // declines is proxy.Config.Declines. The old process of an upgrade no longer knows the state of the node.

@@ -158,6 +158,7 @@ type listeningParts struct {
 	pages    *identity.Applications
 	proxy    *proxy.Proxy
 
+	controlHandler http.Handler
 	metricsSocket  *net.TCPListener // or nil
 	metricsHandler http.Handler
 }

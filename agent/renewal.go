@@ -73,7 +73,7 @@ func (p *proxyProcess) renewPasswords(old, next *settings.Proxy) error {
 func (p *proxyProcess) recordRenewal(path string, pair servercert.Pair) {
 	var one servercert.Source
 	if one.Set(pair.Certificate, pair.Key) != nil {
-		return // certificates.prepare has checked it
+		return // Prepare has checked it
 	}
 	leaf := one.Chain()[0]
 	key, end := api.FingerprintOf(leaf).String(), leaf.NotAfter.UTC().Format(time.RFC3339)

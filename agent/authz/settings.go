@@ -13,7 +13,7 @@ import (
 	"github.com/curfew-proxy/curfew/internal/session"
 )
 
-// policy translates the rules and the policy engines of the services for package
+// PolicyOf returns the rules and the policy engines of a configuration.
 func PolicyOf(r *settings.Proxy) Policy {
 	p := Policy{Rules: map[string]Rule{}, Node: r.Name, Web: map[string]bool{}}
 	for _, a := range r.Admins {

@@ -18,7 +18,7 @@ import (
 // maxRevocations leaves room for the removals of nodes.
 const maxRevocations = 18_000
 
-// SignConnector calls Config.SignConnector at an authority, which can be this node.
+// SignConnector calls Connectors.Sign at an authority, which can be this node.
 func (n *Node) SignConnector(ctx context.Context, request []byte) ([]byte, error) {
 	if n.cfg.Identity.Status().Authority {
 		return n.signConnector(ctx, n.self(), request)
@@ -73,10 +73,6 @@ func (n *Node) revoke(id, name string) error {
 		return err
 	}
 	return nil
-}
-
-func (n *Node) revoked() {
-	n.parts.ApplyRemovals()
 }
 
 // describeRevocation returns the text for the removal of a connector or a token, and "" for that of a node.

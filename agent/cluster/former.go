@@ -273,7 +273,7 @@ func (n *Node) takeStopReport(ctx context.Context, conn peekedConn) {
 	}
 
 	if _, warns := n.warningAbout(id); warns && n.parts.HasLeftovers(leftovers) {
-		n.standing.NoteLastWord(id, leftovers)
+		n.standing.NoteLastKnownState(id, leftovers)
 		return // the node reports again
 	}
 	if n.believeStopped(ctx, id, id) == nil {

@@ -84,7 +84,7 @@ func (n *Node) signedInAt(id string, match session.Match) bool {
 	return len(n.cfg.Table.SelectIDs(session.Selector{Where: where})) > 0
 }
 
-// FindSessions implements revocation.KillCluster: it asks the other nodes for the sessions that a request matches there, and returns
+// FindSessions asks the other nodes for the sessions that a request matches there, and returns
 // the IDs of the nodes that did not answer. It asks only if this node may not know all of them: no other node knows which services a
 // session is connected to, and the groups of a new session may not have arrived yet. It also asks if this node found none.
 func (n *Node) FindSessions(ctx context.Context, req api.KillRequest, end session.End, foundHere int) (ids []session.ID, silent []string) {
@@ -100,7 +100,7 @@ func (n *Node) FindSessions(ctx context.Context, req api.KillRequest, end sessio
 	return n.engine.Resolve(ctx, body)
 }
 
-// Announce is revocation.KillerConfig.Announce: see replication.Engine.Announce. It does nothing for a nil Node.
+// Announce is replication.Engine.Announce. It does nothing for a nil Node.
 func (n *Node) Announce(endings []session.Ending) (done func()) {
 	if n == nil {
 		return func() {}

@@ -90,7 +90,7 @@ func (n meshObserver) Refused(reason string) {
 
 // answerRemovals answers confirm.AskToRemove.
 func (n *Node) answerRemovals(_ context.Context, _ roster.ID, data []byte) (fanout.Nothing, error) {
-	defer n.revoked() // also if anti-entropy has brought the removal a moment ago
+	defer n.parts.ApplyRemovals() // also if anti-entropy has brought the removal a moment ago
 	return fanout.Nothing{}, n.learnRemovals(data)
 }
 
@@ -98,7 +98,7 @@ func (n *Node) answerRemovals(_ context.Context, _ roster.ID, data []byte) (fano
 func (n *Node) learnRemovals(data []byte) error {
 	news, err := n.cfg.Identity.AcceptRemovals(data)
 	if len(news) > 0 {
-		n.revoked()
+		n.parts.ApplyRemovals()
 	}
 	for _, r := range news {
 		if r.IsNote() {

@@ -117,7 +117,7 @@ func (n *Node) expel(ctx context.Context, wait time.Duration, ids ...roster.ID) 
 			n.standing.Forget(id)
 		}
 	}
-	n.revoked()
+	n.parts.ApplyRemovals()
 
 	res := n.removedHere(unstored)
 	n.engine.MembersChanged()
@@ -172,7 +172,7 @@ func (n *Node) reset(ctx context.Context) (api.KillResult, error) {
 		return api.KillResult{}, err
 	}
 
-	n.revoked()
+	n.parts.ApplyRemovals()
 	n.Publish()
 	return n.removedHere(nil), n.gossip.Update()
 }

@@ -60,7 +60,7 @@ type Monitor struct{ Config }
 // New returns a Monitor.
 func New(c Config) *Monitor { return &Monitor{c} }
 
-// State implements metrics.Sources.
+// State implements metrics.Source.
 func (m *Monitor) State() (ready bool, problems map[string]uint64) {
 	list, ready := m.Problems()
 

@@ -108,7 +108,7 @@ func (all answers) sorted() []answer {
 	return slices.SortedFunc(maps.Values(all), func(a, b answer) int { return roster.Compare(a.from, b.from) })
 }
 
-// indexOf returns the place of a member in a result, or -1. Only a revocation.Killer does not know its node's ID.
+// indexOf returns the place of a member in a result, or -1.
 func indexOf(nodes []api.KilledNode, m roster.Member) int {
 	return slices.IndexFunc(nodes, func(n api.KilledNode) bool {
 		if m.ID == "" {

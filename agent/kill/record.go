@@ -36,8 +36,6 @@ func (r *run) conclude(failure error) Result {
 	foundConnection := r.Params.Connection != 0 && r.result.Matched() // so no removed node has it
 	if !foundConnection {
 		r.result.RemovedMayServe = r.Members.RemovedMayServe()
-	}
-	if !foundConnection {
 		r.result.SecondCluster = r.Members.SecondCluster()
 	}
 	r.result.TCPServices = sortedSet(r.result.TCPServices, r.cutTCPServices())

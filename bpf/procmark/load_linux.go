@@ -28,7 +28,7 @@ var iterators = []string{"list", "unmark", "survey", "spread"}
 type Marks struct {
 	maps marksMaps
 
-	mu    sync.RWMutex // only Renew changes the fields below, and maps.Accounts
+	mu    sync.RWMutex // only Renew changes the fields below
 	trap  *ebpf.Program
 	links map[string]link.Link // by the name of the pin; after Open, only the iterators
 }
@@ -124,15 +124,23 @@ func (m *Marks) pin(dir string) error {
 
 // Open opens the pins of an instance, whose agent need not run. It loads no program. The error is os.ErrNotExist if the
 // instance has no pins. See bpffs.Find for pids. The caller must call Close.
-func Open(instance string, pids ...int) (_ *Marks, err error) {
+func Open(instance string, pids ...int) (*Marks, error) {
 	root, err := bpffs.Find(pids...)
 	if err != nil {
 		return nil, err
 	}
-	dir := filepath.Join(root, pinRoot, instance)
+	return openPins(filepath.Join(root, pinRoot, instance))
+}
 
+// errSomePins must not be os.ErrNotExist, because there may be marked processes that a kill has to report.
+var errSomePins = errors.New("the kernel has the programs of an earlier release (hint: restart the agent)")
+
+func openPins(dir string) (_ *Marks, err error) {
 	m := &Marks{links: map[string]link.Link{}}
 	defer func() {
+		if _, listErr := os.Stat(filepath.Join(dir, "list")); listErr == nil && errors.Is(err, os.ErrNotExist) {
+			err = errSomePins
+		}
 		if err != nil {
 			err = errors.Join(fmt.Errorf("open the marks of processes: %w", err), m.Close())
 		}

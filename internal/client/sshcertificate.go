@@ -106,7 +106,8 @@ func (a *Agent) SSHCertificateAs(ctx context.Context, service, host, account str
 		return api.SSHCertificate{}, err
 	}
 
-	return newTunnel(signedIn, api.Service{Name: service}, io.Discard).sshCertificate(ctx, host, account)
+	withAccounts := api.Service{Name: service, Accounts: &[]string{}}
+	return newTunnel(signedIn, withAccounts, io.Discard).sshCertificate(ctx, host, account)
 }
 
 // AskEarly starts a request to a service's node, while the caller still looks the service up. The caller must then call
@@ -148,7 +149,7 @@ func (t *Tunnel) sshCertificate(ctx context.Context, host, account string) (cert
 	switch {
 	case err == nil:
 		return cert, t.agent.saveSSHCertificate(host, account, cert)
-	case e != nil && e.Code == api.CodeNoAccounts:
+	case e != nil && (e.Code == api.CodeNoAccounts || t.settings.Accounts == nil):
 		_ = os.Remove(t.agent.Store.Path(sshAccountsFile(host))) // earlier accounts would hide the user's own keys
 		return cert, ErrNoAccounts
 	}

@@ -17,8 +17,8 @@ var (
 	ErrDown    = errors.New("the node is down")
 )
 
-// Reply has the answer of one member, or in Err the reason why there is none. If Err is set, exactly one of Stopped,
-// TooOld and Silent is true.
+// Reply has the answer of one member, or in Err the reason why there is none. If Err is set, either Stopped or
+// Silent is true.
 type Reply[A any] struct {
 	roster.Member
 	Answer A

@@ -33,7 +33,7 @@ type quorum struct {
 	mu    sync.Mutex
 	self  string
 	known map[string]bool // without this node
-	first bool            // Have at the start, which is not reported to OnMajority
+	first bool            // Have at the start, which is not reported to Host.MajorityChanged
 	now   Majority
 
 	counted map[string]bool // known at the last count
@@ -115,7 +115,7 @@ func (q *quorum) get() Majority {
 	return q.now
 }
 
-// quorumLoop counts the nodes that answer, and calls OnMajority for each change, until ctx is done.
+// quorumLoop counts the nodes that answer, and calls Host.MajorityChanged for each change, until ctx is done.
 func (e *Engine) quorumLoop(ctx context.Context) {
 	reported := e.quorum.first
 	last := e.cfg.Clock.Boot()

@@ -49,15 +49,15 @@ func (w *lastKnown) keepRecord(r Record) {
 		heard: time.Now()}
 }
 
-// NoteLastWord keeps the leftovers that a removed node has reported.
-func (k *Keeper) NoteLastWord(id roster.ID, leftovers []byte) {
+// NoteLastKnownState keeps the leftovers that a removed node has reported.
+func (k *Keeper) NoteLastKnownState(id roster.ID, leftovers []byte) {
 	k.lastKnown.mu.Lock()
 	defer k.lastKnown.mu.Unlock()
 	k.lastKnown.byID[id] = LastKnownState{Leftovers: leftovers, heard: time.Now()}
 }
 
-// ExpireLastWords forgets those that are older than KeepLastWord.
-func (k *Keeper) ExpireLastWords() {
+// ExpireLastKnownStates forgets those that are older than KeepLastKnownState.
+func (k *Keeper) ExpireLastKnownStates() {
 	k.lastKnown.mu.Lock()
 	defer k.lastKnown.mu.Unlock()
 	maps.DeleteFunc(k.lastKnown.byID, func(_ roster.ID, w LastKnownState) bool { return time.Since(w.heard) > KeepLastKnownState })

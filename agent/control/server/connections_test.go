@@ -4,9 +4,13 @@ package server
 
 import (
 	"context"
+	"encoding/json"
 	"fmt"
+	"slices"
+	"strings"
 	"testing"
 
+	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/agent/cluster/fanout"
 	"github.com/curfew-proxy/curfew/agent/cluster/fanout/fanouttest"
 	"github.com/curfew-proxy/curfew/agent/cluster/roster"
@@ -42,8 +46,22 @@ func TestConnectionsOfAllNodes(t *testing.T) {
 }
 
 func TestAnswerAboutConnectionsFits(t *testing.T) {
-	found := connectionQuery{}.run(&fake{})
-	if !askAboutConnections.Shorten(&found) || len(found.Connections) != 2 || found.Total != 3 {
-		t.Errorf("%+v", found)
+	var cluster fanouttest.Cluster
+	newTest(Config{View: crowded{&fake{}}, Fanout: cluster.Add("2", "node2")})
+
+	answer, err := fanout.Raw{Kind: fanout.KindConnections}.AskOne(t.Context(), cluster.Add("1", "node1"), "2", []byte("{}"))
+	var found connectionAnswer
+	if err != nil || len(answer) > fanout.MaxAnswer || json.Unmarshal(answer, &found) != nil {
+		t.Fatalf("%d bytes: %v", len(answer), err)
 	}
+	if len(found.Connections) != 2 || found.Total != 3 {
+		t.Errorf("%d of %d connections", len(found.Connections), found.Total)
+	}
+}
+
+// crowded has three connections, of which only two fit into an answer.
+type crowded struct{ *fake }
+
+func (crowded) Connections() []api.ConnectionInfo {
+	return slices.Repeat([]api.ConnectionInfo{{Subject: strings.Repeat("x", fanout.MaxAnswer/3)}}, 3)
 }

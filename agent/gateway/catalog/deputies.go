@@ -9,7 +9,7 @@ import (
 	"github.com/curfew-proxy/curfew/agent/api"
 )
 
-// Deputies implements cluster.Deputies.List. Members with this node's url are the best, because users reach that one.
+// Deputies implements cluster.SignIns. Members with this node's url are the best, because users reach that one.
 func (c *Catalog) Deputies() []string {
 	var sameURL, others, nearlyFull []string
 	for _, m := range c.members[1:] {

@@ -182,7 +182,7 @@ func (c *Manager) Prepare(next *settings.Proxy) (use func(), err error) {
 // Shown returns what the gateway shows to clients.
 func (c *Manager) Shown() succession.Gateway { return gatewayOf(&c.Gateway, c.config.Load()) }
 
-// WouldShow is shown for another configuration, once all of its keys apply.
+// WouldShow is Shown for another configuration, once all of its keys apply.
 func (c *Manager) WouldShow(next *settings.Proxy) succession.Gateway {
 	var source servercert.Source
 	if use, err := source.PrepareAll(next.Certificates().Pairs, next.GatewayHost()); err == nil {

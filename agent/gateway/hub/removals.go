@@ -13,7 +13,7 @@ import (
 	"github.com/curfew-proxy/curfew/internal/tunnel/dialout"
 )
 
-// ApplyRemovals drops the connectors that were removed, or belong to an earlier root. It returns after Config.Publish.
+// ApplyRemovals drops the connectors that were removed, or belong to an earlier root. It returns after Agent.PublishConnectors.
 func (h *Hub) ApplyRemovals() {
 	h.publishing.Lock()
 	last, ofNodes, cluster := map[string]pki.Removal{}, map[string]bool{}, h.cfg.Identity.Cluster()

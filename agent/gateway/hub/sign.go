@@ -65,7 +65,7 @@ func (h *Hub) askAuthority(ctx context.Context, r signRequest, w *dialout.Welcom
 	return nil
 }
 
-// Sign is cluster.Config.SignConnector. After an error, another authority may still sign.
+// Sign implements cluster.Connectors. After an error, another authority may still sign.
 func (h *Hub) Sign(request []byte) ([]byte, error) {
 	var r signRequest
 	authority, err := dialout.AuthorityOf(h.cfg.Identity)

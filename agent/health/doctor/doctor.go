@@ -42,7 +42,7 @@ type Doctor struct{ Config }
 // New returns a Doctor.
 func New(c Config) *Doctor { return &Doctor{c} }
 
-// Checks is server.Config.Checks.
+// Checks implements server.Node.
 func (d *Doctor) Checks(ctx context.Context) []api.Check {
 	accounts := make(chan []api.Check)
 	go func() { accounts <- d.checkAccounts(ctx) }()

@@ -47,14 +47,14 @@ func (o Observer) Adopted(c *session.Connection) {
 	}
 }
 
-// ConnectionClosed is terminator.Config.Closed.
+// ConnectionClosed implements terminator.Observer.
 func (o Observer) ConnectionClosed(c *session.Connection, reason session.Reason, err error, ended *session.End) {
 	if c.Service != session.DrillService {
 		o.Recorder.ConnectionClosed(c, reason, err, ended)
 	}
 }
 
-// SessionEnded is terminator.Config.Ended.
+// SessionEnded implements terminator.Observer.
 func (o Observer) SessionEnded(out terminator.Outcome) {
 	if out.Ending.Session.Method != session.MethodDrill {
 		o.Recorder.SessionEnded(out)

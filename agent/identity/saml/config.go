@@ -29,7 +29,7 @@ type Config struct {
 	Certificate, Key []byte
 
 	Attributes Attributes
-	// TrustUnverifiedEmail counts all addresses as vouched for: see session.Identity.Vouched.
+	// TrustUnverifiedEmail counts all addresses as vouched for: see session.Identity.Verified.
 	TrustUnverifiedEmail bool
 	// SignedAssertions requires a signature of the assertion itself. By default, one of the whole answer is enough.
 	SignedAssertions bool

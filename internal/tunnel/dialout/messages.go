@@ -90,7 +90,7 @@ type Welcome struct {
 	Removals    []pki.Removal `json:"removals,omitempty"`    // of Hello.Members, and of the connector itself
 	Connectors  int           `json:"connectors,omitempty"`  // how many the member knows
 
-	ProbeEvery time.Duration `json:"probe_every,omitempty"` // the longest silence on the spare; zero: no limit
+	ProbeEvery time.Duration `json:"probe_every,omitempty"` // the longest silence on the spare
 	Duplicate  bool          `json:"duplicate,omitempty"`   // with Error: another running connector has this key
 }
 

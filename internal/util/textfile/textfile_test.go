@@ -4,6 +4,7 @@ package textfile
 
 import (
 	"bytes"
+	"math/rand/v2"
 	"testing"
 	"unicode/utf8"
 )
@@ -54,4 +55,18 @@ func FuzzDecode(f *testing.F) {
 			t.Errorf("%q is neither unchanged nor UTF-8", got)
 		}
 	})
+}
+
+func TestBinarySecretsStayOrAreRefused(t *testing.T) {
+	random := rand.NewChaCha8([32]byte{})
+	for _, start := range []string{"", "\x00", "a\x00", "\xff\xfe", "\xfe\xff", Mark} {
+		for range 200 {
+			secret := make([]byte, 32)
+			_, _ = random.Read(secret) // it never fails
+			copy(secret, start)
+			if got, err := DecodeKey(secret); err == nil && !bytes.Equal(got, secret) {
+				t.Fatalf("%x became %x", secret, got)
+			}
+		}
+	}
 }

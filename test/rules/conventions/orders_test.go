@@ -16,7 +16,7 @@ import (
 // endsSessions matches the full names of the methods that end sessions, or decide whether all nodes have an end.
 var endsSessions = regexp.MustCompile(`/(agent|agent/kill|internal)/(` +
 	`session\.Table\)\.(End|EndAll|EndNow|EndInUse|Raise|RaiseAndTell|RaiseInParts)|` +
-	`(cluster\.Node|revocation\.Cluster)\)\.(Raise|Enforce)|` +
+	`(cluster\.Node|revocation\.Cluster)\)\.(Enforce)|` +
 	`(identity/registry\.Registry|identity\.Sessions)\)\.End)$`)
 
 // mayEndSessions has the files below agent/ that use such a method, and why.
@@ -34,6 +34,7 @@ func TestSessionsEndOnlyThroughOrders(t *testing.T) {
 	}
 	config := &loader.Config{Dir: root, Mode: loader.LoadSyntax}
 	list, err := loader.Load(config, ".", "./control/server", "./kill/scim", "./kill/revocation", "./kill/signals", "./identity",
+		"./gateway/fleet", "./gateway/certificates", "./authz/sshaccounts", "./health",
 		"./identity/providerlogout")
 	if err != nil || loader.PrintErrors(list) > 0 {
 		t.Fatal(err)

@@ -26,7 +26,7 @@ function row(n) {
   const gone = n.state === "left" || n.state === "removed";
   const clock = n.self ? "this node" : n.clock_error_seconds ? `within ${(n.clock_error_seconds * 1000).toFixed(1)} ms` : "–";
   const expires = n.certificate_expires ? moment(n.certificate_expires) : "–";
-  const layers = n.state === "alive" && !n.enforcement ? "an earlier release does not tell" : n.layers?.join(", ");
+  const layers = n.layers?.join(", ");
   const problems = (n.problems ?? []).map((p) => problemItem({ ...p, hint: p.hint && `On that host: ${p.hint}` }));
   return element("tr", {},
     element("td", {}, n.name, element("small", {}, [n.address, n.role, n.version].filter(Boolean).join(" · "))),
