@@ -7,7 +7,9 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"unicode"
 
+	"github.com/curfew-proxy/curfew/internal/util/display"
 	"github.com/curfew-proxy/curfew/internal/util/listing"
 )
 
@@ -112,10 +114,5 @@ func excerpt(lines []string, line, column int) string {
 
 // printable replaces control characters, which could change a terminal.
 func printable(s string) string {
-	return strings.Map(func(r rune) rune {
-		if r != '\t' && (r < 0x20 || r >= 0x7f && r < 0xa0) {
-			return '\uFFFD'
-		}
-		return r
-	}, s)
+	return display.Replace(s, '\uFFFD', func(r rune) bool { return r != '\t' && unicode.IsControl(r) })
 }

@@ -11,6 +11,7 @@ import (
 	"github.com/curfew-proxy/curfew/internal/report/endtext"
 	"github.com/curfew-proxy/curfew/internal/report/page"
 	"github.com/curfew-proxy/curfew/internal/session"
+	"github.com/curfew-proxy/curfew/internal/util/display"
 	"github.com/curfew-proxy/curfew/internal/util/listing"
 )
 
@@ -30,9 +31,9 @@ func (h *Handler) home(w http.ResponseWriter, r *http.Request) {
 
 func (h *Handler) describeHome(content *page.Home, r *http.Request, v *cookieSession) {
 	status := h.statusOf(v)
-	content.User, content.Left, content.SignOut = v.Identity.Label(), span(status.DeadlineLeft.Duration()), pathSignOut
+	content.User, content.Left, content.SignOut = v.Identity.Label(), display.Countdown(status.DeadlineLeft.Duration()), pathSignOut
 	if v.IdleTimeout > 0 {
-		content.Idle = span(v.IdleTimeout)
+		content.Idle = display.Countdown(v.IdleTimeout)
 	}
 	if content.Extend = SignInPath("/"); !status.Extendable {
 		content.Extend, content.Notice = "", "all sessions end at that time of day, so yours cannot be extended"

@@ -3,13 +3,13 @@
 package identity
 
 import (
-	"fmt"
 	"net/http"
 	"time"
 
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/internal/report/page"
 	"github.com/curfew-proxy/curfew/internal/session"
+	"github.com/curfew-proxy/curfew/internal/util/display"
 )
 
 // pollInterval is how often the script of a page asks for the status, unless the session's times are short.
@@ -73,18 +73,6 @@ func (h *Handler) done(w http.ResponseWriter, _ *http.Request, v *cookieSession)
 		return
 	}
 	page.Write(w, http.StatusOK, "You are signed in as "+v.Identity.Label(),
-		"your session ends in "+span(v.until.Sub(h.cfg.Clock.Boot())),
+		"your session ends in "+display.Countdown(v.until.Sub(h.cfg.Clock.Boot())),
 		"pages that are still open now act under this name; close this tab to return to them")
-}
-
-// span writes a duration as the script of the bar does.
-func span(d time.Duration) string {
-	switch s := int(max(0, d).Round(time.Second) / time.Second); {
-	case s < 60:
-		return fmt.Sprintf("%d s", s)
-	case s < 3600:
-		return fmt.Sprintf("%d min", s/60)
-	default:
-		return fmt.Sprintf("%d h %d min", s/3600, s%3600/60)
-	}
 }

@@ -16,6 +16,7 @@ import (
 	"github.com/curfew-proxy/curfew/agent/host/hostclock"
 	"github.com/curfew-proxy/curfew/internal/client"
 	"github.com/curfew-proxy/curfew/internal/session"
+	"github.com/curfew-proxy/curfew/internal/util/display"
 	"github.com/curfew-proxy/curfew/internal/util/wait"
 )
 
@@ -123,7 +124,7 @@ func (p *player) awaitDeadline(ctx context.Context, r *Result, v visit) error {
 	r.Upstream = lateness(atService)
 
 	p.say("  time is up: %d of %d streams have ended at both ends, within %s",
-		r.Destroyed, r.Streams, short(max(atClients.max, atService.max)))
+		r.Destroyed, r.Streams, display.Milliseconds(max(atClients.max, atService.max)))
 	p.say("  %s", p.describeData(r))
 	return nil
 }

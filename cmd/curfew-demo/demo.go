@@ -186,10 +186,3 @@ func size(bytes uint64) string {
 		return fmt.Sprintf("%.1f MiB", float64(bytes)/(1<<20))
 	}
 }
-
-func short(d time.Duration) string {
-	if d < 10*time.Millisecond {
-		return fmt.Sprintf("%.2f ms", d.Seconds()*1000)
-	}
-	return fmt.Sprintf("%.0f ms", d.Seconds()*1000)
-}

@@ -21,7 +21,7 @@ import (
 
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/cmd/curfew/cli"
-	"github.com/curfew-proxy/curfew/internal/report/text"
+	"github.com/curfew-proxy/curfew/internal/util/display"
 	"github.com/curfew-proxy/curfew/internal/util/shell"
 )
 
@@ -180,7 +180,7 @@ func shellWords(t *testing.T, program, line string) []string {
 
 func TestHintsKeepTheirValues(t *testing.T) {
 	values := []string{"auth0|123", "-x", "", `O'Neil "Jo"`, "$HOME `id` \\", "idp!sp!id", "{a,b}", "a\u00a0b\u200c", "~", "#"}
-	line := text.Clean(shell.Args(values...))
+	line := display.Clean(shell.Args(values...))
 	for _, program := range []string{"sh", "bash"} {
 		if got := shellWords(t, program, line); got[0] != "--" || !slices.Equal(got[1:], values) {
 			t.Errorf("%s reads %q from %s", program, got, line)

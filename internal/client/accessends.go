@@ -14,8 +14,8 @@ import (
 	"time"
 
 	"github.com/curfew-proxy/curfew/agent/api"
-	"github.com/curfew-proxy/curfew/internal/report/text"
 	"github.com/curfew-proxy/curfew/internal/session"
+	"github.com/curfew-proxy/curfew/internal/util/display"
 	"github.com/curfew-proxy/curfew/internal/util/listing"
 )
 
@@ -75,7 +75,7 @@ func GroupEnds(ends []api.AccessEnd) (groups []api.AccessEnd) {
 	}
 
 	for i := range groups {
-		groups[i].Service = text.Clean(listing.FirstFew(names[i], ", "))
+		groups[i].Service = display.Clean(listing.FirstFew(names[i], ", "))
 	}
 	return groups
 }
@@ -155,12 +155,12 @@ func (w *accessWatcher) check(ends []api.AccessEnd, complete bool, warn func(str
 }
 
 func accessWarning(end api.AccessEnd) string {
-	warning := "your access to " + end.Service + " ends in " + roughly(end.Left.Duration()) + " with its connections"
+	warning := "your access to " + end.Service + " ends in " + display.Roughly(end.Left.Duration()) + " with its connections"
 	if end.Extendable {
 		return warning + "; `curfew extend` renews it, and nothing is cut"
 	}
 	if end.Grant != "" {
-		return warning + "; if you get the grant " + text.Clean(end.Grant) + " again before that, nothing is cut"
+		return warning + "; if you get the grant " + display.Clean(end.Grant) + " again before that, nothing is cut"
 	}
 	return warning + ", because policy allows it only until then"
 }

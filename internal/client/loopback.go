@@ -10,13 +10,12 @@ import (
 	"net"
 	"net/http"
 	"net/url"
-	"strings"
 	"time"
-	"unicode"
 
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/internal/report/page"
 	"github.com/curfew-proxy/curfew/internal/session"
+	"github.com/curfew-proxy/curfew/internal/util/display"
 )
 
 const (
@@ -130,11 +129,4 @@ func refusal(q url.Values) error {
 }
 
 // clean removes characters that could change the terminal, and limits the length.
-func clean(s string) string {
-	return strings.Map(func(r rune) rune {
-		if unicode.IsPrint(r) {
-			return r
-		}
-		return -1
-	}, s[:min(len(s), 512)])
-}
+func clean(s string) string { return display.Printable(s[:min(len(s), 512)], display.Remove) }

@@ -4,11 +4,11 @@ package client
 
 import (
 	"context"
-	"fmt"
 	"time"
 
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/internal/session"
+	"github.com/curfew-proxy/curfew/internal/util/display"
 )
 
 // warnBefore has the times before the end of a session at which users are warned, longest first.
@@ -35,7 +35,7 @@ type Warning struct {
 
 // String returns a sentence for the user.
 func (w Warning) String() string {
-	left := roughly(w.Left)
+	left := display.Roughly(w.Left)
 	if w.Unconfirmed {
 		return "your session ends in " + left + " with its connections, because the provider has not confirmed it; " +
 			"`curfew extend` renews it, and nothing is cut"
@@ -109,15 +109,4 @@ func (w *watcher) check(sess api.Session, warn func(Warning)) time.Duration {
 		next = min(next, max(confirmed-warnBefore[0], min(confirmed/4, time.Minute)))
 	}
 	return max(next, minWatch)
-}
-
-// roughly writes the time until an end in minutes, or in seconds if it is near.
-func roughly(left time.Duration) string {
-	if n := int(left.Round(time.Minute) / time.Minute); n > 1 {
-		return fmt.Sprintf("%d minutes", n)
-	}
-	if left < 45*time.Second {
-		return fmt.Sprintf("%d seconds", int(left/time.Second))
-	}
-	return "1 minute"
 }

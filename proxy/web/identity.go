@@ -11,6 +11,7 @@ import (
 	"unicode/utf8"
 
 	"github.com/curfew-proxy/curfew/internal/session"
+	"github.com/curfew-proxy/curfew/internal/util/display"
 	"github.com/curfew-proxy/curfew/internal/util/lazy"
 )
 
@@ -60,12 +61,7 @@ func (a *Application) encode(text string) string {
 	case text != strings.TrimSpace(text): // servers remove the spaces, and could see another user
 		return ""
 	}
-	return strings.Map(func(c rune) rune {
-		if unicode.IsControl(c) {
-			return ' '
-		}
-		return c
-	}, text)
+	return display.Replace(text, ' ', unicode.IsControl)
 }
 
 // encodeGroups returns a list with commas. It percent-encodes what could make an application read the name of another

@@ -18,11 +18,11 @@ import (
 	"fmt"
 	"path/filepath"
 	"strings"
-	"unicode"
 
 	"github.com/curfew-proxy/curfew/agent/config"
 	"github.com/curfew-proxy/curfew/internal/service/servicename"
 	"github.com/curfew-proxy/curfew/internal/session"
+	"github.com/curfew-proxy/curfew/internal/util/display"
 )
 
 // SocketPath returns the path of the server's socket.
@@ -128,10 +128,5 @@ func decode(message []byte) (r Request, err error) {
 // text returns a field as one printable line.
 func text(field []byte) string {
 	field, _, _ = bytes.Cut(field, []byte{0})
-	return strings.Map(func(c rune) rune {
-		if !unicode.IsPrint(c) {
-			return '?'
-		}
-		return c
-	}, strings.ToValidUTF8(string(field), "?"))
+	return display.Printable(strings.ToValidUTF8(string(field), "?"), '?')
 }

@@ -6,12 +6,11 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"strings"
 	"time"
-	"unicode"
 
 	"github.com/curfew-proxy/curfew/internal/session"
 	"github.com/curfew-proxy/curfew/internal/trust/jose"
+	"github.com/curfew-proxy/curfew/internal/util/display"
 	"github.com/curfew-proxy/curfew/internal/util/listing"
 )
 
@@ -103,12 +102,7 @@ func boolean(raw json.RawMessage) (bool, error) {
 
 // printable replaces characters that could change a terminal, and limits the length.
 func printable(s string) string {
-	s = strings.Map(func(r rune) rune {
-		if unicode.IsPrint(r) {
-			return r
-		}
-		return ' '
-	}, s)
+	s = display.Printable(s, ' ')
 	if len(s) > maxReason {
 		s = listing.Prefix(s, maxReason) + "…"
 	}

@@ -10,7 +10,6 @@ import (
 	"net/netip"
 	"slices"
 	"strings"
-	"time"
 
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/agent/authz"
@@ -24,6 +23,7 @@ import (
 	"github.com/curfew-proxy/curfew/agent/kill/scim"
 	"github.com/curfew-proxy/curfew/internal/net/outage"
 	"github.com/curfew-proxy/curfew/internal/session"
+	"github.com/curfew-proxy/curfew/internal/util/display"
 	"github.com/curfew-proxy/curfew/internal/util/lazy"
 	"github.com/curfew-proxy/curfew/internal/util/listing"
 )
@@ -257,19 +257,19 @@ func (r *trialReport) disabledUser() api.Check {
 	case r.HasRefreshToken && r.RefreshError == nil && every > 0:
 		outage := min(cmp.Or(openid.Revalidation(r.provider.Revalidate).Timeout(), longest), longest)
 		c = untestedDisabling(fmt.Sprintf("if the provider refuses the refresh, keeps access for up to %s, "+
-			"or %s while the provider does not answer", span(min(every, longest)), span(outage)))
+			"or %s while the provider does not answer", display.Setting(min(every, longest)), display.Setting(outage)))
 		if r.advice.Caveat != "" {
 			c.Hint = r.advice.Caveat + "; " + c.Hint
 		}
 	case r.provisioned:
 		c = untestedDisabling("keeps access until the directory sends the deactivation by SCIM")
 	case r.hasSender:
-		c.Detail = "may keep access for up to " + span(longest) + ": no user from SCIM matches this one"
+		c.Detail = "may keep access for up to " + display.Setting(longest) + ": no user from SCIM matches this one"
 		c.Hint = "provision the user, and check user_name and external_id; this trial cannot test signals"
 	case r.HasRefreshToken && every > 0: // all sessions end early
 		c.Detail, c.Hint = "is not told apart from others, because no refresh works", "correct the refresh"
 	default:
-		c.Detail, c.Hint = "keeps access for up to "+span(longest), r.refreshHint
+		c.Detail, c.Hint = "keeps access for up to "+display.Setting(longest), r.refreshHint
 	}
 	return c
 }
@@ -279,16 +279,4 @@ func untestedDisabling(expected string) api.Check {
 	return api.Check{Name: "disabled user", OK: true, Untested: true, Detail: "not tested; " + expected,
 		Hint: "to test it, sign in as a test user, disable that user at the provider, " +
 			"and wait for the session to leave this list: curfew sessions"}
-}
-
-// span formats a duration as in the configuration: 1h10m.
-func span(d time.Duration) string {
-	text := d.String()
-	if strings.HasSuffix(text, "m0s") {
-		text = strings.TrimSuffix(text, "0s")
-	}
-	if strings.HasSuffix(text, "h0m") {
-		text = strings.TrimSuffix(text, "0m")
-	}
-	return text
 }

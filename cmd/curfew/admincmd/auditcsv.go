@@ -6,7 +6,7 @@ import (
 	"encoding/csv"
 	"io"
 
-	"github.com/curfew-proxy/curfew/internal/report/text"
+	"github.com/curfew-proxy/curfew/internal/util/display"
 	"github.com/curfew-proxy/curfew/internal/util/lazy"
 )
 
@@ -41,7 +41,7 @@ var (
 
 // spreadsheetText returns a cell that a spreadsheet shows as text. It has no line break, and is safe for terminals.
 func spreadsheetText(s string) string {
-	s = formulaAfterSemicolon().ReplaceAllString(text.Clean(s), ";'$1")
+	s = formulaAfterSemicolon().ReplaceAllString(display.Clean(s), ";'$1")
 	if notPlainText().MatchString(s) {
 		return "'" + s
 	}

@@ -13,8 +13,8 @@ import (
 
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/cmd/curfew/cli"
-	"github.com/curfew-proxy/curfew/internal/report/text"
 	"github.com/curfew-proxy/curfew/internal/session"
+	"github.com/curfew-proxy/curfew/internal/util/display"
 )
 
 const periodHelp = cli.SinceHelp + `
@@ -102,7 +102,7 @@ func runSearch[T any](ctx context.Context, a *app, q api.AuditSearch, fetch page
 		a.suggestNames(ctx, q.Subject)
 	}
 	if pages.count == 0 && q.Session != "" {
-		fmt.Fprintln(a.Err, "hint: --session takes the ID of a session; for a user, give --subject", text.Clean(q.Session))
+		fmt.Fprintln(a.Err, "hint: --session takes the ID of a session; for a user, give --subject", display.Clean(q.Session))
 	}
 	return err
 }
@@ -180,11 +180,11 @@ func (a *app) reportNotices(status api.SearchStatus) error {
 		switch {
 		case n.Kind == api.NoticeSilent:
 		case n.Incomplete && failure == nil:
-			failure = cli.Hint(errors.New(text.Clean(n.Text)), "%s", text.Clean(n.Hint))
+			failure = cli.Hint(errors.New(display.Clean(n.Text)), "%s", display.Clean(n.Hint))
 		default:
 			a.Warnf("%s", n.Text)
 			if n.Hint != "" {
-				fmt.Fprintln(a.Err, "hint:", text.Clean(n.Hint))
+				fmt.Fprintln(a.Err, "hint:", display.Clean(n.Hint))
 			}
 		}
 	}

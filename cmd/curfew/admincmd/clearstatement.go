@@ -14,7 +14,7 @@ import (
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/cmd/curfew/cli"
 	"github.com/curfew-proxy/curfew/internal/report/killreport"
-	"github.com/curfew-proxy/curfew/internal/report/text"
+	"github.com/curfew-proxy/curfew/internal/util/display"
 )
 
 func (a *app) newClearStatementCmd() *cobra.Command {
@@ -62,7 +62,7 @@ func (a *app) clearStatements(ctx context.Context, req api.ClearRequest) error {
 		}
 	} else {
 		for _, s := range res.Cleared {
-			fmt.Fprintln(a.Out, "cleared:", text.Clean(killreport.NameStatement(s)))
+			fmt.Fprintln(a.Out, "cleared:", display.Clean(killreport.NameStatement(s)))
 		}
 	}
 	return notCleared(req, res)
@@ -82,7 +82,7 @@ func notCleared(req api.ClearRequest, res api.ClearResult) error {
 
 	err := fmt.Errorf("no statement was found for connection %s", strings.Join(missing, ", "))
 	if len(res.Silent) > 0 {
-		return cli.Hint(fmt.Errorf("%w; silent or too old: %s", err, text.Clean(strings.Join(res.Silent, ", "))),
+		return cli.Hint(fmt.Errorf("%w; silent or too old: %s", err, display.Clean(strings.Join(res.Silent, ", "))),
 			"repeat the command when they answer; see: curfew nodes")
 	}
 	return cli.Hint(err, "it may have ended, so repeat the kill; if its node is stopped, start that first")

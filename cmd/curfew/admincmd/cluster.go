@@ -18,6 +18,7 @@ import (
 	"github.com/curfew-proxy/curfew/cmd/curfew/cli"
 	"github.com/curfew-proxy/curfew/internal/report/killreport"
 	"github.com/curfew-proxy/curfew/internal/report/text"
+	"github.com/curfew-proxy/curfew/internal/util/display"
 	"github.com/curfew-proxy/curfew/internal/util/shell"
 )
 
@@ -194,7 +195,7 @@ have stopped the node's agent for good, or switched its host off.`,
 		Example: `  curfew cluster confirm-stopped node3`,
 		Args:    cobra.ExactArgs(1),
 		RunE: func(c *cobra.Command, args []string) error {
-			return a.changeCluster(c, api.ClusterChange{Stopped: args[0]}, text.Clean(args[0])+" counts as stopped")
+			return a.changeCluster(c, api.ClusterChange{Stopped: args[0]}, display.Clean(args[0])+" counts as stopped")
 		},
 	}
 }
@@ -209,7 +210,7 @@ other nodes in.`,
 		Example: `  curfew cluster promote node2`,
 		Args:    cobra.ExactArgs(1),
 		RunE: func(c *cobra.Command, args []string) error {
-			return a.changeCluster(c, api.ClusterChange{Promote: args[0]}, text.Clean(args[0])+" is an authority")
+			return a.changeCluster(c, api.ClusterChange{Promote: args[0]}, display.Clean(args[0])+" is an authority")
 		},
 	}
 }
@@ -231,7 +232,7 @@ Clients that know the gateway by its fingerprint ask their users to confirm the 
 			if list, _ := a.client().Connectors(c.Context()); len(list) > 0 { // the reset reports any error
 				fmt.Fprintln(a.Err, "These connectors will trust the old root until you restart them with a new token:")
 				for _, k := range list {
-					fmt.Fprintln(a.Err, " ", text.Clean(k.Name))
+					fmt.Fprintln(a.Err, " ", display.Clean(k.Name))
 				}
 			}
 			if nodes, err := a.client().Nodes(c.Context()); err == nil && (!nodes.Ready || !nodes.Majority) {

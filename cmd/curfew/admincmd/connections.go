@@ -16,6 +16,7 @@ import (
 	"github.com/curfew-proxy/curfew/cmd/curfew/cli"
 	"github.com/curfew-proxy/curfew/internal/report/text"
 	"github.com/curfew-proxy/curfew/internal/service/servicename"
+	"github.com/curfew-proxy/curfew/internal/util/display"
 )
 
 func (a *app) newConnectionsCmd() *cobra.Command {
@@ -73,7 +74,7 @@ var connectionColumns = []string{"SESSION", "WHO", "SERVICE", "FROM", "TO", "OPE
 
 func connectionCells(c api.ConnectionInfo, names cli.Namesakes) []string {
 	return []string{c.Session.Short(), names.User(c), c.Service, c.Source.String(),
-		cli.Address(c.Upstream.Tuple.Remote), text.Ago(c.Opened), text.Activity(c.KnownActivity()),
+		cli.Address(c.Upstream.Tuple.Remote), display.Ago(c.Opened), text.Activity(c.KnownActivity()),
 		text.Bytes(c.BytesFromClient), text.Bytes(c.BytesFromUpstream), strconv.FormatUint(c.ID, 10)}
 }
 

@@ -14,6 +14,7 @@ import (
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/cmd/curfew/cli"
 	"github.com/curfew-proxy/curfew/internal/report/text"
+	"github.com/curfew-proxy/curfew/internal/util/display"
 )
 
 // listLocal reads the kernel's map without the agent. It is nil if the platform does not support that: see kill_linux.go.
@@ -56,7 +57,7 @@ func printKernelMap(out io.Writer, m api.KernelMap, now time.Time) error {
 	for _, s := range m.Sessions {
 		left := "passed"
 		if s.Deadline.After(now) {
-			left = "in " + text.Span(s.Deadline.Sub(now))
+			left = "in " + display.Span(s.Deadline.Sub(now))
 		}
 
 		user := s.Subject
@@ -66,7 +67,7 @@ func printKernelMap(out io.Writer, m api.KernelMap, now time.Time) error {
 
 		// The proxy process writes the label, and strangers can choose their subject.
 		fmt.Fprintf(w, "session %s of %s, deadline %s (%s)\n",
-			s.ID.Short(), text.Clean(user), s.Deadline.Local().Format(time.DateTime), left)
+			s.ID.Short(), display.Clean(user), s.Deadline.Local().Format(time.DateTime), left)
 		printSockets(s.Sockets)
 	}
 	if len(m.Orphans) > 0 {

@@ -13,8 +13,8 @@ import (
 
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/cmd/curfew/cli"
-	"github.com/curfew-proxy/curfew/internal/report/text"
 	"github.com/curfew-proxy/curfew/internal/tunnel/dialout"
+	"github.com/curfew-proxy/curfew/internal/util/display"
 	"github.com/curfew-proxy/curfew/internal/util/listing"
 	"github.com/curfew-proxy/curfew/internal/util/shell"
 )
@@ -57,7 +57,7 @@ func connectorCells(k api.ConnectorInfo) []string {
 		state = "away"
 	}
 	if !k.AwaySince.IsZero() {
-		state += ", seen " + text.Ago(k.AwaySince)
+		state += ", seen " + display.Ago(k.AwaySince)
 	}
 
 	address := ""
@@ -99,7 +99,7 @@ func connectorCommand(upstreams *[]string) string {
 
 	command := "curfew connector --join TOKEN"
 	for _, upstream := range *upstreams {
-		command += " --allow " + shell.Quote(text.Clean(upstream))
+		command += " --allow " + shell.Quote(display.Clean(upstream))
 	}
 	return command
 }
@@ -141,10 +141,10 @@ func (a *app) removeConnector(ctx context.Context, name string, listed api.Conne
 	req := api.ConnectorRevocation{Name: name, Timeout: api.Seconds(wait)}
 	if listed.Name == "" {
 		return a.revokeConnector(ctx, req,
-			"No connector "+text.Clean(name)+" is listed; any earlier certificate of that name is now refused")
+			"No connector "+display.Clean(name)+" is listed; any earlier certificate of that name is now refused")
 	}
 	return a.revokeConnector(ctx, req,
-		"Connector "+text.Clean(name)+" is removed; if its token was stolen, too, see: curfew cluster withdraw --help")
+		"Connector "+display.Clean(name)+" is removed; if its token was stolen, too, see: curfew cluster withdraw --help")
 }
 
 func (a *app) revokeConnector(ctx context.Context, req api.ConnectorRevocation, done string) error {

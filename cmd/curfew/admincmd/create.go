@@ -14,7 +14,7 @@ import (
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/cmd/curfew/cli"
 	"github.com/curfew-proxy/curfew/internal/client"
-	"github.com/curfew-proxy/curfew/internal/report/text"
+	"github.com/curfew-proxy/curfew/internal/util/display"
 )
 
 // createFlags are the flags of sessions create.
@@ -121,9 +121,9 @@ func (a *app) printCreated(res api.CreateSessionResult, subject string, paths []
 		return a.PrintJSON(res.Session)
 	}
 	s := res.Session
-	fmt.Fprintf(a.Out, "session %s of %s %s\n", s.ID.Short(), text.Clean(subject),
+	fmt.Fprintf(a.Out, "session %s of %s %s\n", s.ID.Short(), display.Clean(subject),
 		cli.Limits{Idle: s.IdleTimeout.Duration(), Left: s.Left.Duration(), Deadline: s.Deadline})
-	fmt.Fprintf(a.Out, "gateway %s\n", text.Clean(res.Gateway))
+	fmt.Fprintf(a.Out, "gateway %s\n", display.Clean(res.Gateway))
 	for _, path := range paths {
 		fmt.Fprintf(a.Out, "wrote %s\n", path)
 	}

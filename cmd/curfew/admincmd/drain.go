@@ -13,6 +13,7 @@ import (
 	"github.com/curfew-proxy/curfew/agent/control"
 	"github.com/curfew-proxy/curfew/cmd/curfew/cli"
 	"github.com/curfew-proxy/curfew/internal/report/text"
+	"github.com/curfew-proxy/curfew/internal/util/display"
 	"github.com/curfew-proxy/curfew/internal/util/wait"
 )
 
@@ -74,7 +75,7 @@ func (a *app) drain(ctx context.Context, o drainOptions) error {
 	}
 	if !a.JSON() {
 		fmt.Fprintf(a.Out, "node %s drains since %s; %s\n",
-			text.Clean(r.Node), cli.When(r.Drain.Since), a.Aim("put it back with: curfew drain --undo"))
+			display.Clean(r.Node), cli.When(r.Drain.Since), a.Aim("put it back with: curfew drain --undo"))
 	}
 	if o.wait {
 		r.Connections, err = a.awaitDrained(ctx, o.timeout)
@@ -127,7 +128,7 @@ func (a *app) printDrain(r drainReport) error {
 	case a.JSON():
 		return a.PrintJSON(r)
 	case r.Drain == nil:
-		fmt.Fprintf(a.Out, "node %s does not drain\n", text.Clean(r.Node))
+		fmt.Fprintf(a.Out, "node %s does not drain\n", display.Clean(r.Node))
 	case len(r.Connections) == 0:
 		fmt.Fprintln(a.Out, "no connection is left")
 	default:

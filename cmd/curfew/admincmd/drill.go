@@ -16,6 +16,7 @@ import (
 	"github.com/curfew-proxy/curfew/cmd/curfew/cli"
 	"github.com/curfew-proxy/curfew/internal/report/killreport"
 	"github.com/curfew-proxy/curfew/internal/report/text"
+	"github.com/curfew-proxy/curfew/internal/util/display"
 	"github.com/curfew-proxy/curfew/internal/util/listing"
 )
 
@@ -69,7 +70,7 @@ func (a *app) drillWords(res api.DrillResult) killreport.VerdictText {
 
 	where := cmp.Or(killreport.OnOnlyMember(res.OnlyMember), " on "+text.Count(inState[api.DrillPassed], "node"))
 	words := killreport.VerdictText{Doubt: "The drill has FAILED", Repeat: a.repeat()}
-	words.Done = "The drill has passed" + where + ", in " + killreport.Took(res.Took.Duration())
+	words.Done = "The drill has passed" + where + ", in " + display.Took(res.Took.Duration())
 	if n := inState[api.DrillStopped]; n > 0 {
 		words.After = "It has not tested " + text.Count(n, "stopped node") + "."
 	}

@@ -11,6 +11,7 @@ import (
 
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/internal/report/text"
+	"github.com/curfew-proxy/curfew/internal/util/display"
 )
 
 func (a *app) newEventsCmd() *cobra.Command {
@@ -59,7 +60,7 @@ func (a *app) printEvent(ev api.Event) error {
 	fmt.Fprintf(&b, "%s %-20s", ev.Time.Local().Format("15:04:05.000"), ev.Type)
 	fact := func(name, value string) {
 		if value != "" {
-			fmt.Fprintf(&b, " %s=%s", name, text.Clean(value))
+			fmt.Fprintf(&b, " %s=%s", name, display.Clean(value))
 		}
 	}
 	if !ev.Session.IsZero() {
@@ -78,7 +79,7 @@ func (a *app) printEvent(ev api.Event) error {
 	}
 	// The text of an error can begin with the reason.
 	if detail := strings.TrimPrefix(strings.TrimPrefix(ev.Detail, string(ev.Reason)), ": "); detail != "" {
-		b.WriteString(" " + text.Clean(detail))
+		b.WriteString(" " + display.Clean(detail))
 	}
 	_, err := fmt.Fprintln(a.Out, b.String())
 	return err

@@ -10,7 +10,7 @@ import (
 	"slices"
 
 	"github.com/curfew-proxy/curfew/agent/api"
-	"github.com/curfew-proxy/curfew/internal/report/text"
+	"github.com/curfew-proxy/curfew/internal/util/display"
 	"github.com/curfew-proxy/curfew/internal/util/listing"
 )
 
@@ -24,6 +24,6 @@ func printWaysAround(w io.Writer, e *api.Explanation) {
 
 	fmt.Fprintln(w)
 	for _, known := range slices.Sorted(maps.Keys(nodes)) {
-		fmt.Fprintln(w, text.Clean("way around Curfew on "+listing.FirstFew(nodes[known], ", ")+": "+known))
+		fmt.Fprintln(w, display.Clean("way around Curfew on "+listing.FirstFew(nodes[known], ", ")+": "+known))
 	}
 }

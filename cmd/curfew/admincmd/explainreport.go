@@ -14,6 +14,7 @@ import (
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/cmd/curfew/cli"
 	"github.com/curfew-proxy/curfew/internal/report/text"
+	"github.com/curfew-proxy/curfew/internal/util/display"
 	"github.com/curfew-proxy/curfew/internal/util/listing"
 )
 
@@ -54,13 +55,13 @@ func printExplanation(w io.Writer, e *api.Explanation) error {
 
 	var b strings.Builder
 	headline := cmp.Or(headlines[e.Answer], "it is not known whether %s may connect to %s")
-	fmt.Fprintln(&b, text.Clean(fmt.Sprintf(headline, e.Subject, e.Service)+circumstances(e)))
+	fmt.Fprintln(&b, display.Clean(fmt.Sprintf(headline, e.Subject, e.Service)+circumstances(e)))
 	for _, block := range blocks {
-		fmt.Fprintf(&b, "\nnode:     %s\n%s", text.Clean(listing.FirstFew(nodes[block], ", ")), block)
+		fmt.Fprintf(&b, "\nnode:     %s\n%s", display.Clean(listing.FirstFew(nodes[block], ", ")), block)
 	}
 	for _, n := range e.Nodes {
 		if len(n.Access)+n.Omitted == 0 {
-			fmt.Fprintf(&b, "\n%s knows nobody with that name\n", text.Clean(n.Node))
+			fmt.Fprintf(&b, "\n%s knows nobody with that name\n", display.Clean(n.Node))
 		}
 	}
 
@@ -83,7 +84,7 @@ func describeAccess(a *api.SessionAccess) string {
 	var b strings.Builder
 	field := func(name, value string) {
 		if value != "" {
-			fmt.Fprintf(&b, "%-9s %s\n", name, text.Clean(value))
+			fmt.Fprintf(&b, "%-9s %s\n", name, display.Clean(value))
 		}
 	}
 
@@ -141,18 +142,18 @@ func describeConditions(b *strings.Builder, list []api.Condition, indent string)
 			line = c.Kind + ": " + line
 		}
 
-		line = text.Clean(line)
+		line = display.Clean(line)
 		if c.Refuses && !slices.ContainsFunc(c.Parts, func(part api.Condition) bool { return part.Refuses }) {
 			line += "   <-- refuses"
 		}
-		fmt.Fprintf(b, "  %-5s  %s%s\n", text.Clean(cmp.Or(resultWords[c.Result], c.Result)), indent, line)
+		fmt.Fprintf(b, "  %-5s  %s%s\n", display.Clean(cmp.Or(resultWords[c.Result], c.Result)), indent, line)
 
 		below := strings.Repeat(" ", 13) + indent
 		if c.Detail != "" && len(c.Parts) == 0 {
-			fmt.Fprintln(b, below+text.Clean(c.Detail))
+			fmt.Fprintln(b, below+display.Clean(c.Detail))
 		}
 		for _, v := range c.Values {
-			fmt.Fprintln(b, below+text.Clean(v.Name+" = "+v.Value))
+			fmt.Fprintln(b, below+display.Clean(v.Name+" = "+v.Value))
 		}
 		describeConditions(b, c.Parts, indent+"  ")
 	}
@@ -209,7 +210,7 @@ func printPeople(w io.Writer, e *api.Explanation) error {
 		}
 	}
 	for _, count := range slices.Sorted(maps.Keys(refusing)) {
-		fmt.Fprintf(w, "refused on %s: %s with a live session\n", text.Clean(listing.FirstFew(refusing[count], ", ")),
+		fmt.Fprintf(w, "refused on %s: %s with a live session\n", display.Clean(listing.FirstFew(refusing[count], ", ")),
 			text.Count(count, "other user"))
 	}
 

@@ -12,7 +12,7 @@ import (
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/cmd/curfew/cli"
 	"github.com/curfew-proxy/curfew/internal/report/killreport"
-	"github.com/curfew-proxy/curfew/internal/report/text"
+	"github.com/curfew-proxy/curfew/internal/util/display"
 	"github.com/curfew-proxy/curfew/internal/util/listing"
 )
 
@@ -73,12 +73,12 @@ func (a *app) printGranted(res api.GrantResult) error {
 	}
 
 	end := cli.Limits{Deadline: g.Until, Left: g.Left.Duration()}
-	fmt.Fprintln(a.Out, text.Clean(fmt.Sprintf("%s has the grant %s, which %s", killreport.Holder(g), g.Name, end)))
+	fmt.Fprintln(a.Out, display.Clean(fmt.Sprintf("%s has the grant %s, which %s", killreport.Holder(g), g.Name, end)))
 	if len(res.Services) > 0 {
-		fmt.Fprintln(a.Out, "rules that read it:", text.Clean(listing.FirstFew(res.Services, ", ")))
+		fmt.Fprintln(a.Out, "rules that read it:", display.Clean(listing.FirstFew(res.Services, ", ")))
 	}
 
-	_, err := fmt.Fprintln(a.Out, text.Clean(a.Aim("to end it earlier: "+res.Revoke.Command())))
+	_, err := fmt.Fprintln(a.Out, display.Clean(a.Aim("to end it earlier: "+res.Revoke.Command())))
 	return err
 }
 
@@ -102,7 +102,7 @@ and those that you may give. The audit trail has earlier ones.`,
 
 			t := cli.NewTable(a.Out, "ID", "WHO", "GRANT", "ENDS", "BY", "REASON")
 			for _, g := range list {
-				t.Row(g.ID, killreport.Holder(g), g.Name, text.In(g.Left.Duration()), g.By, g.Reason)
+				t.Row(g.ID, killreport.Holder(g), g.Name, display.In(g.Left.Duration()), g.By, g.Reason)
 			}
 			return t.Flush()
 		},

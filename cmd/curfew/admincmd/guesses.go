@@ -17,7 +17,7 @@ import (
 
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/cmd/curfew/cli"
-	"github.com/curfew-proxy/curfew/internal/report/text"
+	"github.com/curfew-proxy/curfew/internal/util/display"
 	"github.com/curfew-proxy/curfew/internal/util/listing"
 	"github.com/curfew-proxy/curfew/internal/util/shell"
 )
@@ -136,6 +136,6 @@ func (a *app) suggestNames(ctx context.Context, name string) {
 		return
 	}
 	if near, _ := a.client().Near(ctx, name); len(near) > 0 { // suggestions are optional
-		fmt.Fprintf(a.Err, "hint: did you mean: %s\n", text.Clean(strings.Join(near, ", ")))
+		fmt.Fprintf(a.Err, "hint: did you mean: %s\n", display.Clean(strings.Join(near, ", ")))
 	}
 }

@@ -14,7 +14,7 @@ import (
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/cmd/curfew/cli"
 	"github.com/curfew-proxy/curfew/internal/report/killreport"
-	"github.com/curfew-proxy/curfew/internal/report/text"
+	"github.com/curfew-proxy/curfew/internal/util/display"
 	"github.com/curfew-proxy/curfew/internal/util/shell"
 )
 
@@ -172,9 +172,9 @@ any name. A lock without them holds for its name or group.`,
 			for _, l := range list {
 				ends := "when lifted"
 				if !l.Expires.IsZero() {
-					ends = text.In(time.Until(l.Expires))
+					ends = display.In(time.Until(l.Expires))
 				}
-				t.Row(l.ID, names.Target(&l), lockedSubjects(&l, names), text.Ago(l.Created), ends, l.By, l.Reason)
+				t.Row(l.ID, names.Target(&l), lockedSubjects(&l, names), display.Ago(l.Created), ends, l.By, l.Reason)
 			}
 			return t.Flush()
 		},
@@ -196,7 +196,7 @@ func (a *app) printLock(l *api.Lock) {
 	if !l.Expires.IsZero() {
 		until = " until " + cli.When(l.Expires)
 	}
-	fmt.Fprintln(a.Out, text.Clean("locked "+lockedWho(l)+until+a.Aim("; to lift the lock: curfew unlock "+l.ID)))
+	fmt.Fprintln(a.Out, display.Clean("locked "+lockedWho(l)+until+a.Aim("; to lift the lock: curfew unlock "+l.ID)))
 }
 
 // lockedWho returns the target of a lock, with its subjects if they differ from that.

@@ -14,7 +14,7 @@ import (
 
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/cmd/curfew/cli"
-	"github.com/curfew-proxy/curfew/internal/report/text"
+	"github.com/curfew-proxy/curfew/internal/util/display"
 	"github.com/curfew-proxy/curfew/internal/util/shell"
 )
 
@@ -82,7 +82,7 @@ func (a *app) printNodes(info api.ClusterInfo, links bool) error {
 			majority += "; strict services refuse: " + strings.Join(info.Suspended, ", ")
 		}
 	}
-	fmt.Fprintf(a.Out, "cluster %s: %s\n", text.Clean(info.ID[:min(shortID, len(info.ID))]), text.Clean(majority))
+	fmt.Fprintf(a.Out, "cluster %s: %s\n", display.Clean(info.ID[:min(shortID, len(info.ID))]), display.Clean(majority))
 	fmt.Fprintf(a.Out, "last drill: %s\n", cli.DescribeDrill(info.Drill))
 	for _, n := range info.Nodes {
 		for _, p := range n.Problems {
@@ -90,7 +90,7 @@ func (a *app) printNodes(info api.ClusterInfo, links bool) error {
 		}
 	}
 	for _, w := range info.Warnings {
-		fmt.Fprintf(a.Out, "warning: %s\n", text.Clean(a.Aim(w)))
+		fmt.Fprintf(a.Out, "warning: %s\n", display.Clean(a.Aim(w)))
 	}
 	return nil
 }
@@ -138,7 +138,7 @@ func nodeState(n api.NodeInfo) string {
 	case n.Since.IsZero():
 		return n.State
 	}
-	return n.State + " " + text.Age(time.Since(n.Since))
+	return n.State + " " + display.Age(time.Since(n.Since))
 }
 
 // shortID is the number of digits of an ID that are shown.
@@ -148,14 +148,14 @@ func orNone(d api.Seconds) string {
 	if d == 0 {
 		return ""
 	}
-	return text.Precise(d.Duration())
+	return display.Precise(d.Duration())
 }
 
 func within(d api.Seconds) string {
 	if d == 0 {
 		return ""
 	}
-	return "±" + text.Precise(d.Duration())
+	return "±" + display.Precise(d.Duration())
 }
 
 func ahead(n api.NodeInfo) string {
@@ -164,16 +164,16 @@ func ahead(n api.NodeInfo) string {
 	}
 	d := n.WallOffset.Duration()
 	if d < 0 {
-		return "-" + text.Precise(-d)
+		return "-" + display.Precise(-d)
 	}
-	return "+" + text.Precise(d)
+	return "+" + display.Precise(d)
 }
 
 func compared(n api.NodeInfo) string {
 	if n.Self {
 		return ""
 	}
-	return text.Ago(n.Compared)
+	return display.Ago(n.Compared)
 }
 
 // uniqueName returns the name of a node, or its short ID if another member has that name.

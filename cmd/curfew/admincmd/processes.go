@@ -14,7 +14,7 @@ import (
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/cmd/curfew/cli"
 	"github.com/curfew-proxy/curfew/internal/report/killreport"
-	"github.com/curfew-proxy/curfew/internal/report/text"
+	"github.com/curfew-proxy/curfew/internal/util/display"
 )
 
 func (a *app) newProcessesCmd() *cobra.Command {
@@ -85,7 +85,7 @@ func (a *app) printProcesses(list []api.Process) error {
 	t := cli.NewTable(a.Out, header...)
 	for _, p := range list {
 		cells := []string{p.User + names.Suffix(p.User, p.Issuer), p.Node, p.Service, p.Session.Short(), strconv.Itoa(p.PID),
-			p.Program, p.UnixUser, text.Ago(p.Started), killreport.SharedProcesses(p)}
+			p.Program, p.UnixUser, display.Ago(p.Started), killreport.SharedProcesses(p)}
 		t.Row(cells[:len(header)]...)
 	}
 	return t.Flush()
@@ -93,7 +93,7 @@ func (a *app) printProcesses(list []api.Process) error {
 
 // explainProcesses says on standard error why a list is empty, and what it leaves out.
 func (a *app) explainProcesses(ctx context.Context, q api.ProcessQuery, list api.ProcessList) {
-	note := func(format string, args ...any) { fmt.Fprintln(a.Err, text.Clean(fmt.Sprintf(format, args...))) }
+	note := func(format string, args ...any) { fmt.Fprintln(a.Err, display.Clean(fmt.Sprintf(format, args...))) }
 	isEmpty := len(list.Processes) == 0
 
 	switch {

@@ -16,6 +16,7 @@ import (
 	"github.com/curfew-proxy/curfew/cmd/curfew/cli"
 	"github.com/curfew-proxy/curfew/internal/report/text"
 	"github.com/curfew-proxy/curfew/internal/session"
+	"github.com/curfew-proxy/curfew/internal/util/display"
 )
 
 func (a *app) newSessionsCmd() *cobra.Command {
@@ -85,14 +86,14 @@ func (a *app) listSessions(c *cobra.Command, f listFlags) error {
 	t := cli.NewTable(a.Out, "ID", "WHO", "METHOD", "CREATED", "ENDS", "IDLE", "CONNECTIONS", "SENT", "RECEIVED", "STATE")
 	names := cli.NamesakesInSessions(list)
 	for _, s := range list {
-		ends, idle := text.In(s.Left.Duration()), "-"
+		ends, idle := display.In(s.Left.Duration()), "-"
 		if s.IdleTimeout > 0 {
-			idle = text.In(s.IdleLeft.Duration())
+			idle = display.In(s.IdleLeft.Duration())
 		}
 		if s.State != api.StateLive {
 			ends, idle = "-", "-"
 		}
-		t.Row(s.ID.Short(), who(s.Identity, names), s.Method, text.Ago(s.Created), ends, idle,
+		t.Row(s.ID.Short(), who(s.Identity, names), s.Method, display.Ago(s.Created), ends, idle,
 			strconv.Itoa(s.Connections), text.Bytes(s.BytesFromClient), text.Bytes(s.BytesFromUpstream), stateText(s))
 	}
 	return t.Flush()
@@ -109,7 +110,7 @@ func who(user session.Identity, names cli.Namesakes) string {
 
 func stateText(s api.SessionInfo) string {
 	if s.Ended != nil {
-		return fmt.Sprintf("%s %s", s.Ended.Reason, text.Ago(s.Ended.At))
+		return fmt.Sprintf("%s %s", s.Ended.Reason, display.Ago(s.Ended.At))
 	}
 	return s.State
 }
@@ -198,9 +199,9 @@ func (a *app) printSession(s api.SessionInfo) {
 		lines = append(lines, [2]string{"creator", s.Creator.Label()})
 	}
 	if s.State == api.StateLive {
-		lines = append(lines, [2]string{"ends", text.In(s.Left.Duration())})
+		lines = append(lines, [2]string{"ends", display.In(s.Left.Duration())})
 		if s.IdleTimeout > 0 {
-			lines = append(lines, [2]string{"idle", fmt.Sprintf("ends %s without activity", text.In(s.IdleLeft.Duration()))})
+			lines = append(lines, [2]string{"idle", fmt.Sprintf("ends %s without activity", display.In(s.IdleLeft.Duration()))})
 		}
 	}
 	if e := s.Ended; e != nil {
@@ -209,7 +210,7 @@ func (a *app) printSession(s api.SessionInfo) {
 	lines = append(lines, [2]string{"sent", text.Bytes(s.BytesFromClient)}, [2]string{"received", text.Bytes(s.BytesFromUpstream)})
 	for _, l := range lines {
 		if l[1] != "" {
-			fmt.Fprintf(a.Out, "%-10s %s\n", l[0]+":", text.Clean(l[1]))
+			fmt.Fprintf(a.Out, "%-10s %s\n", l[0]+":", display.Clean(l[1]))
 		}
 	}
 }

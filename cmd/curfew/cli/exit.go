@@ -11,8 +11,8 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/curfew-proxy/curfew/agent/api"
-	"github.com/curfew-proxy/curfew/internal/report/text"
 	"github.com/curfew-proxy/curfew/internal/util/denial"
+	"github.com/curfew-proxy/curfew/internal/util/display"
 )
 
 // Exit codes. Scripts rely on them: they are part of the interface.
@@ -80,9 +80,9 @@ func (a *App) Report(err error) int {
 	if errors.Is(err, ErrQuiet) {
 		return code
 	}
-	fmt.Fprintf(a.Err, "error: %s\n", text.CleanLines(err.Error()))
+	fmt.Fprintf(a.Err, "error: %s\n", display.CleanLines(err.Error()))
 	if advice != "" {
-		fmt.Fprintf(a.Err, "hint: %s\n", text.CleanLines(a.Aim(advice)))
+		fmt.Fprintf(a.Err, "hint: %s\n", display.CleanLines(a.Aim(advice)))
 	}
 	return code
 }

@@ -7,7 +7,7 @@ import (
 	"net/netip"
 	"time"
 
-	"github.com/curfew-proxy/curfew/internal/report/text"
+	"github.com/curfew-proxy/curfew/internal/util/display"
 )
 
 // Limits says when a session ends.
@@ -23,14 +23,14 @@ func (l Limits) String() string {
 	if l.Left > 6*24*time.Hour { // a weekday would be ambiguous
 		day = "2006-01-02 15:04"
 	}
-	last := fmt.Sprintf("%s (%s)", l.Deadline.Local().Format(day), text.In(l.Left))
+	last := fmt.Sprintf("%s (%s)", l.Deadline.Local().Format(day), display.In(l.Left))
 	switch {
 	case l.Idle == 0 || max(l.Idle, l.IdleLeft) >= l.Left:
 		return "ends " + last
 	case l.IdleLeft > 0:
-		return fmt.Sprintf("ends %s unless it is used; at the latest %s", text.In(l.IdleLeft), last)
+		return fmt.Sprintf("ends %s unless it is used; at the latest %s", display.In(l.IdleLeft), last)
 	}
-	return fmt.Sprintf("ends after %s without activity; at the latest %s", text.Span(l.Idle), last)
+	return fmt.Sprintf("ends after %s without activity; at the latest %s", display.Span(l.Idle), last)
 }
 
 // Address formats an address, or returns "" for an unknown one.

@@ -9,6 +9,7 @@ import (
 
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/internal/report/text"
+	"github.com/curfew-proxy/curfew/internal/util/display"
 )
 
 // This file words the health of nodes and their services, and the last drill, for the commands and for
@@ -35,15 +36,15 @@ func DescribeDrill(d *api.LastDrill) string {
 	case d == nil:
 		return "none yet"
 	case d.Passed:
-		return fmt.Sprintf("passed on %s, %s", text.Count(d.Nodes, "node"), text.Ago(d.Time))
+		return fmt.Sprintf("passed on %s, %s", text.Count(d.Nodes, "node"), display.Ago(d.Time))
 	}
-	return fmt.Sprintf("FAILED %s: %s", text.Ago(d.Time), text.Clean(d.Failures))
+	return fmt.Sprintf("FAILED %s: %s", display.Ago(d.Time), display.Clean(d.Failures))
 }
 
 // PrintMemberProblem leaves the commands in the hint as they are, because they are for that member's host.
 func PrintMemberProblem(w io.Writer, p api.NodeProblem) {
-	fmt.Fprintf(w, "%-12s %s\n", "problem:", text.Clean(p.String()))
-	fmt.Fprintf(w, "%-12s hint for that host: %s\n", "", text.Clean(p.Hint))
+	fmt.Fprintf(w, "%-12s %s\n", "problem:", display.Clean(p.String()))
+	fmt.Fprintf(w, "%-12s hint for that host: %s\n", "", display.Clean(p.Hint))
 }
 
 // ServiceWarnings returns each warning once, because a service has the same one at all of its connectors.

@@ -11,6 +11,7 @@ import (
 	"text/tabwriter"
 
 	"github.com/curfew-proxy/curfew/internal/report/text"
+	"github.com/curfew-proxy/curfew/internal/util/display"
 )
 
 // JSON reports whether to print JSON.
@@ -39,7 +40,7 @@ func NewTable(w io.Writer, header ...string) *table {
 // Row adds a row. An empty cell shows as "-".
 func (t *table) Row(cells ...string) {
 	for i, c := range cells {
-		if cells[i] = text.Clean(c); cells[i] == "" {
+		if cells[i] = display.Clean(c); cells[i] == "" {
 			cells[i] = "-"
 		}
 	}
@@ -51,7 +52,7 @@ func (t *table) Flush() error { return t.tw.Flush() }
 
 // Warnf prints a warning, which does not change the exit code.
 func (a *App) Warnf(format string, args ...any) {
-	fmt.Fprintf(a.Err, "warning: %s\n", text.Clean(fmt.Sprintf(format, args...)))
+	fmt.Fprintf(a.Err, "warning: %s\n", display.Clean(fmt.Sprintf(format, args...)))
 }
 
 // SaysYes reads the answer to a question from standard input. Everything but "yes" means no.

@@ -7,7 +7,7 @@ import (
 	"strings"
 
 	"github.com/curfew-proxy/curfew/internal/report/killreport"
-	"github.com/curfew-proxy/curfew/internal/report/text"
+	"github.com/curfew-proxy/curfew/internal/util/display"
 )
 
 // ShowVerdict prints the end of an order's answer, and must be the last to print. It returns the verdict on a failure
@@ -44,13 +44,13 @@ func (a *App) ShowAboveVerdict(r killreport.Report) {
 		a.Warnf("%s", a.Aim(warning))
 	}
 	for _, hint := range r.Hints {
-		fmt.Fprintf(a.Err, "hint: %s\n", text.Clean(a.Aim(hint)))
+		fmt.Fprintf(a.Err, "hint: %s\n", display.Clean(a.Aim(hint)))
 	}
 }
 
 // Say prints a line of a report, unless it is empty or JSON takes its place.
 func (a *App) Say(line string) {
 	if line != "" && !a.JSON() {
-		fmt.Fprintln(a.Out, text.Clean(a.Aim(line)))
+		fmt.Fprintln(a.Out, display.Clean(a.Aim(line)))
 	}
 }

@@ -20,6 +20,7 @@ import (
 	"github.com/curfew-proxy/curfew/agent/identity/saml"
 	"github.com/curfew-proxy/curfew/cmd/curfew/cli"
 	"github.com/curfew-proxy/curfew/internal/report/text"
+	"github.com/curfew-proxy/curfew/internal/util/display"
 )
 
 // defaultConnectorConfig is the default path of a connector's configuration.
@@ -131,7 +132,7 @@ func (a *app) checkConfig(path string, hooks config.Hooks) error {
 	if err == nil {
 		for _, s := range c.Services {
 			for _, note := range s.Notes() {
-				fmt.Fprintf(a.Err, "note: service %s: %s\n", s.Name, text.Clean(note))
+				fmt.Fprintf(a.Err, "note: service %s: %s\n", s.Name, display.Clean(note))
 			}
 		}
 	}
@@ -170,7 +171,7 @@ func (a *app) reportConfig(path string, err error, summary func() string) error 
 			return err
 		}
 	} else if err != nil {
-		fmt.Fprintln(a.Err, text.CleanLines(err.Error()))
+		fmt.Fprintln(a.Err, display.CleanLines(err.Error()))
 	} else {
 		fmt.Fprintf(a.Out, "%s is right: %s\n", path, summary())
 	}

@@ -20,6 +20,7 @@ import (
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/agent/health/direct"
 	"github.com/curfew-proxy/curfew/internal/report/text"
+	"github.com/curfew-proxy/curfew/internal/util/display"
 )
 
 const (
@@ -91,7 +92,7 @@ func describeClients(clients []direct.Client, members []api.NodeInfo) string {
 
 	var parts []string
 	for _, s := range sources[:min(len(sources), maxSources)] {
-		parts = append(parts, fmt.Sprintf("%d from %s (quiet for %s)", count[s], nameClient(s, members), text.Age(quiet[s])))
+		parts = append(parts, fmt.Sprintf("%d from %s (quiet for %s)", count[s], nameClient(s, members), display.Age(quiet[s])))
 	}
 	if more := len(sources) - maxSources; more > 0 {
 		parts = append(parts, "and "+text.Count(more, "more source"))

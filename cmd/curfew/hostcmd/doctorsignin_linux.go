@@ -14,7 +14,7 @@ import (
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/cmd/curfew/cli"
 	"github.com/curfew-proxy/curfew/internal/client"
-	"github.com/curfew-proxy/curfew/internal/report/text"
+	"github.com/curfew-proxy/curfew/internal/util/display"
 	"github.com/curfew-proxy/curfew/internal/util/wait"
 )
 
@@ -31,7 +31,7 @@ func (a *app) trySignIn(ctx context.Context, provider string) error {
 	}
 	fmt.Fprintf(a.Err, "Open this in a browser, on any machine, and sign in at %s as an ordinary user.\n"+
 		"The provider should ask you a second time, after some seconds. No session is made.\n\n    %s\n\n",
-		text.Clean(t.Provider), t.URL)
+		display.Clean(t.Provider), t.URL)
 	if os.Getenv("BROWSER") != "" { // otherwise root's browser would start, or none on a server
 		_ = client.OpenBrowser(t.URL) // the link is printed
 	}
@@ -67,9 +67,9 @@ func (a *app) printTrial(t api.Trial) error {
 		} else if c.Untested {
 			works = "?"
 		}
-		fmt.Fprintf(a.Out, "%-4s %-20s %s\n", works, text.Clean(c.Name), text.Clean(c.Detail))
+		fmt.Fprintf(a.Out, "%-4s %-20s %s\n", works, display.Clean(c.Name), display.Clean(c.Detail))
 		if c.Hint != "" {
-			fmt.Fprintf(a.Out, "%-25s hint: %s\n", "", text.Clean(a.Aim(c.Hint)))
+			fmt.Fprintf(a.Out, "%-25s hint: %s\n", "", display.Clean(a.Aim(c.Hint)))
 		}
 	}
 	return nil

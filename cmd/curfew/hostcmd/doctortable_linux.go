@@ -9,7 +9,7 @@ import (
 
 	"github.com/curfew-proxy/curfew/agent"
 	"github.com/curfew-proxy/curfew/cmd/curfew/cli"
-	"github.com/curfew-proxy/curfew/internal/report/text"
+	"github.com/curfew-proxy/curfew/internal/util/display"
 	"github.com/curfew-proxy/curfew/internal/util/lazy"
 	"github.com/curfew-proxy/curfew/internal/util/listing"
 )
@@ -51,7 +51,7 @@ func (a *app) printFindings(list, warnings, notes []agent.Finding) error {
 	// To follow a hint, the administrator needs all names, which would make the first column too wide.
 	for _, g := range results {
 		if f := g.summary(); len(g) > 1 && f.Hint != "" {
-			fmt.Fprintf(a.Out, "\n%s:\n  %s\n", text.Clean(f.Name), text.Clean(strings.Join(g.items(), ", ")))
+			fmt.Fprintf(a.Out, "\n%s:\n  %s\n", display.Clean(f.Name), display.Clean(strings.Join(g.items(), ", ")))
 		}
 	}
 	return nil

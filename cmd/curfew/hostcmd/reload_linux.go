@@ -20,6 +20,7 @@ import (
 	"github.com/curfew-proxy/curfew/agent/host/rundir"
 	"github.com/curfew-proxy/curfew/cmd/curfew/cli"
 	"github.com/curfew-proxy/curfew/internal/report/text"
+	"github.com/curfew-proxy/curfew/internal/util/display"
 )
 
 // reloadTimeout is longer than the agent itself waits for its proxy process.
@@ -95,10 +96,10 @@ func (a *app) reload(ctx context.Context, run string, dryRun bool) error {
 	} else if result.Error == "" {
 		_, err = fmt.Fprintf(a.Out, "%s %s\n", result.Config, state)
 		for _, key := range result.Changed {
-			fmt.Fprintf(a.Out, "changed: %s\n", text.Clean(key))
+			fmt.Fprintf(a.Out, "changed: %s\n", display.Clean(key))
 		}
 		for _, key := range result.NeedsRestart {
-			fmt.Fprintf(a.Out, "needs a restart: %s\n", text.Clean(key))
+			fmt.Fprintf(a.Out, "needs a restart: %s\n", display.Clean(key))
 		}
 		if len(result.NeedsRestart) > 0 {
 			hint := result.RestartHint
@@ -108,7 +109,7 @@ func (a *app) reload(ctx context.Context, run string, dryRun bool) error {
 			a.hintUnusedKeys(hint)
 		}
 		for line := range strings.Lines(result.Advice) {
-			fmt.Fprintf(a.Out, "note: %s\n", text.Clean(a.Aim(strings.TrimSpace(line))))
+			fmt.Fprintf(a.Out, "note: %s\n", display.Clean(a.Aim(strings.TrimSpace(line))))
 		}
 		err = cmp.Or(err, a.printCuts(result.Cut, dryRun))
 		if dryRun {
@@ -131,7 +132,7 @@ func (a *app) hintUnusedKeys(ofAgent string) {
 	if cli.InPod() {
 		hint = api.HintRestartPods
 	}
-	fmt.Fprintln(a.Err, "hint:", text.Clean(a.Aim(hint)))
+	fmt.Fprintln(a.Err, "hint:", display.Clean(a.Aim(hint)))
 }
 
 // restartHintInStatus returns the agent's hint for the keys that are not in use now, or "".
@@ -201,11 +202,11 @@ func (a *app) printCuts(c *api.ReloadCuts, dryRun bool) error {
 	}
 	for _, e := range c.FailingEngines {
 		if e.Waiting {
-			fmt.Fprintf(a.Out, "the policy engine of %s has not answered all questions yet\n", text.Clean(e.Service))
+			fmt.Fprintf(a.Out, "the policy engine of %s has not answered all questions yet\n", display.Clean(e.Service))
 			continue
 		}
 		fmt.Fprintf(a.Out, "%s refuses new connections until its policy engine decides: %s\n",
-			text.Clean(e.Service), text.Clean(e.Error))
+			display.Clean(e.Service), display.Clean(e.Error))
 	}
 
 	if len(c.List) > 0 {

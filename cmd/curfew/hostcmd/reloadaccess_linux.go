@@ -9,6 +9,7 @@ import (
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/cmd/curfew/cli"
 	"github.com/curfew-proxy/curfew/internal/report/text"
+	"github.com/curfew-proxy/curfew/internal/util/display"
 	"github.com/curfew-proxy/curfew/internal/util/listing"
 )
 
@@ -50,7 +51,7 @@ func (a *app) printAccessChanges(c *api.AccessChanges) error {
 	}
 	if len(c.Unchecked) > 0 {
 		fmt.Fprintf(a.Out, "not checked for all users, because the time ran out: %s\n",
-			text.Clean(listing.FirstFew(c.Unchecked, ", ")))
+			display.Clean(listing.FirstFew(c.Unchecked, ", ")))
 	}
 	return nil
 }

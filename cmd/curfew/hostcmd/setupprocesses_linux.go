@@ -11,7 +11,7 @@ import (
 	"strings"
 
 	"github.com/curfew-proxy/curfew/agent/config"
-	"github.com/curfew-proxy/curfew/internal/report/text"
+	"github.com/curfew-proxy/curfew/internal/util/display"
 )
 
 // noProcesses is another way to answer config.ProcessesNever.
@@ -34,7 +34,7 @@ func (a *app) offerProcesses(ctx context.Context, s *setup, f *firstService, in 
 		return nil
 	}
 
-	fmt.Fprintf(a.Err, aboutProcesses, text.Clean(f.name))
+	fmt.Fprintf(a.Err, aboutProcesses, display.Clean(f.name))
 	q := question{flag: "service", text: "End people's processes", answer: &f.processes, fallback: config.EndOnKill,
 		check: func(_ context.Context, answer string) error { return checkProcessesAnswer(answer) }}
 	if err := a.put(ctx, s, q, in, true); err != nil {

@@ -11,7 +11,7 @@ import (
 
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/cmd/curfew/cli"
-	"github.com/curfew-proxy/curfew/internal/report/text"
+	"github.com/curfew-proxy/curfew/internal/util/display"
 )
 
 func (a *app) newStreamsCmd() *cobra.Command {
@@ -95,12 +95,12 @@ func (a *app) printStreams(req api.StreamsRequest, list []api.StreamInfo) error 
 		fmt.Fprintln(a.Out, "no streams")
 	}
 	for _, s := range list {
-		fmt.Fprintf(a.Out, "%s  %s to %s  %s\n", text.Clean(s.ID), s.Delivery, text.Clean(s.Endpoint), text.Clean(s.Status))
+		fmt.Fprintf(a.Out, "%s  %s to %s  %s\n", display.Clean(s.ID), s.Delivery, display.Clean(s.Endpoint), display.Clean(s.Status))
 		for _, e := range s.Events {
-			fmt.Fprintf(a.Out, "    %s\n", text.Clean(e))
+			fmt.Fprintf(a.Out, "    %s\n", display.Clean(e))
 		}
 		if s.Hint != "" {
-			fmt.Fprintln(a.Out, "hint:", text.Clean(a.Aim(s.Hint)))
+			fmt.Fprintln(a.Out, "hint:", display.Clean(a.Aim(s.Hint)))
 		}
 	}
 	return nil

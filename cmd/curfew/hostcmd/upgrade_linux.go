@@ -14,7 +14,7 @@ import (
 	"github.com/curfew-proxy/curfew/agent/control"
 	"github.com/curfew-proxy/curfew/agent/host/rundir"
 	"github.com/curfew-proxy/curfew/cmd/curfew/cli"
-	"github.com/curfew-proxy/curfew/internal/report/text"
+	"github.com/curfew-proxy/curfew/internal/util/display"
 )
 
 // upgradeTimeout is longer than all steps of the agent together may take.
@@ -56,10 +56,10 @@ func (a *app) upgrade(ctx context.Context, run string) error {
 	if a.JSON() {
 		err = a.PrintJSON(result)
 	} else if result.Outcome == rundir.Upgraded {
-		_, err = fmt.Fprintf(a.Out, "%s is in use: version %s, before it %s\n", text.Clean(result.Program),
-			text.Clean(result.To), text.Clean(result.From))
+		_, err = fmt.Fprintf(a.Out, "%s is in use: version %s, before it %s\n", display.Clean(result.Program),
+			display.Clean(result.To), display.Clean(result.From))
 		for _, key := range result.NeedsRestart {
-			fmt.Fprintf(a.Out, "needs a restart: %s\n", text.Clean(key))
+			fmt.Fprintf(a.Out, "needs a restart: %s\n", display.Clean(key))
 		}
 		if len(result.NeedsRestart) > 0 {
 			a.hintUnusedKeys(restartHintInStatus(ctx, run))

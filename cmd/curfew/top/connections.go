@@ -11,6 +11,7 @@ import (
 	"github.com/curfew-proxy/curfew/agent/control"
 	"github.com/curfew-proxy/curfew/cmd/curfew/cli"
 	"github.com/curfew-proxy/curfew/internal/report/text"
+	"github.com/curfew-proxy/curfew/internal/util/display"
 )
 
 // connectionID identifies a connection in a cluster.
@@ -49,7 +50,7 @@ func (m *model) connectionTable() *table {
 		}
 		r := m.connectionRates.perSecond[connectionID{c.Node, c.ID}]
 		cells := []string{who, c.Service, rate(r.in), rate(r.out),
-			text.Bytes(c.BytesFromClient + c.BytesFromUpstream), text.Ago(c.Opened), text.Activity(c.KnownActivity()),
+			text.Bytes(c.BytesFromClient + c.BytesFromUpstream), display.Ago(c.Opened), text.Activity(c.KnownActivity()),
 			c.Source.String()}
 		if inCluster {
 			cells = slices.Insert(cells, nodeColumn, c.Node)

@@ -12,6 +12,7 @@ import (
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/internal/report/killreport"
 	"github.com/curfew-proxy/curfew/internal/report/text"
+	"github.com/curfew-proxy/curfew/internal/util/display"
 )
 
 // dialog asks whether to end a session or a connection. Its default answer is no.
@@ -109,7 +110,7 @@ func (d *dialog) view(width int) string {
 	found := "Looking for connections..."
 	switch {
 	case d.err != nil:
-		found = text.Clean(d.err.Error())
+		found = display.Clean(d.err.Error())
 	case d.connection != nil:
 		found = fmt.Sprintf("This ends the connection from %s, and cancels its statement. The session goes on.",
 			d.connection.Source)
@@ -140,8 +141,8 @@ func (d *dialog) view(width int) string {
 		reminder = warning.Render("Nothing has ended yet. Press ctrl+k.")
 	}
 	return question.Width(width).Render(strings.Join([]string{
-		bold.Render("End " + what + " of " + text.Clean(d.name()) + "?"), "", found, "",
-		"Reason: " + text.Clean(d.reason) + "█", reminder,
+		bold.Render("End " + what + " of " + display.Clean(d.name()) + "?"), "", found, "",
+		"Reason: " + display.Clean(d.reason) + "█", reminder,
 		bad.Render("ctrl+k") + " ends " + what + "    esc: do nothing",
 		keys,
 	}, "\n"))
@@ -155,14 +156,14 @@ func describeProcesses(found api.KillResult) string {
 	var b strings.Builder
 	report := killreport.OfProcesses(found)
 	if summary := report.Summary(); summary != "" {
-		b.WriteString("\n" + text.Clean(summary))
+		b.WriteString("\n" + display.Clean(summary))
 	}
 	for _, line := range report.Lines(maxPrograms) {
-		b.WriteString("\n  " + text.Clean(line))
+		b.WriteString("\n  " + display.Clean(line))
 	}
 
 	if line := killreport.Unseen(found); line != "" {
-		b.WriteString("\n" + text.Clean(line))
+		b.WriteString("\n" + display.Clean(line))
 	}
 	return b.String()
 }

@@ -12,7 +12,7 @@ import (
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/cmd/curfew/cli"
 	"github.com/curfew-proxy/curfew/internal/report/killreport"
-	"github.com/curfew-proxy/curfew/internal/report/text"
+	"github.com/curfew-proxy/curfew/internal/util/display"
 )
 
 func (m *model) lockTable() *table {
@@ -26,9 +26,9 @@ func (m *model) lockTable() *table {
 		}
 		ends := "when lifted"
 		if !l.Expires.IsZero() {
-			ends = text.In(time.Until(l.Expires))
+			ends = display.In(time.Until(l.Expires))
 		}
-		t.add(plain, who, text.Ago(l.Created), ends, l.By, l.Reason)
+		t.add(plain, who, display.Ago(l.Created), ends, l.By, l.Reason)
 	}
 	t.total = len(t.rows)
 	return t
@@ -69,8 +69,8 @@ func (m *model) pressInUnlock(key tea.KeyPressMsg) tea.Cmd {
 
 func unlockView(l *api.Lock, width int) string {
 	return question.Width(width).Render(strings.Join([]string{
-		bold.Render("Lift the lock on " + text.Clean(l.Target()) + "?"), "",
-		text.Clean(fmt.Sprintf("Made by %s %s: %s", l.By, text.Ago(l.Created), l.Reason)), "",
+		bold.Render("Lift the lock on " + display.Clean(l.Target()) + "?"), "",
+		display.Clean(fmt.Sprintf("Made by %s %s: %s", l.By, display.Ago(l.Created), l.Reason)), "",
 		bad.Render("ctrl+u") + " lifts the lock    any other key: do nothing",
 	}, "\n"))
 }

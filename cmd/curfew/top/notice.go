@@ -11,7 +11,7 @@ import (
 
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/internal/report/killreport"
-	"github.com/curfew-proxy/curfew/internal/report/text"
+	"github.com/curfew-proxy/curfew/internal/util/display"
 	"github.com/curfew-proxy/curfew/internal/util/shell"
 )
 
@@ -34,7 +34,7 @@ func (n notice) lines(width, height int) []string {
 	var lines []string
 	add := func(style lipgloss.Style, lead string, texts ...string) {
 		for _, line := range slices.DeleteFunc(slices.Clone(texts), func(s string) bool { return s == "" }) {
-			wrapped := style.Width(width).PaddingLeft(1).Render(lead + commandsApart(text.Clean(line)))
+			wrapped := style.Width(width).PaddingLeft(1).Render(lead + commandsApart(display.Clean(line)))
 			lines = append(lines, strings.Split(wrapped, "\n")...)
 		}
 	}

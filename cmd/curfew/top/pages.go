@@ -11,6 +11,7 @@ import (
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/cmd/curfew/cli"
 	"github.com/curfew-proxy/curfew/internal/report/text"
+	"github.com/curfew-proxy/curfew/internal/util/display"
 	"github.com/curfew-proxy/curfew/internal/util/lazy"
 )
 
@@ -57,7 +58,7 @@ func timeLeft(s *api.SessionInfo) string {
 	if whole > 0 {
 		full = min(width, int(width*left/whole)+1)
 	}
-	return strings.Repeat("█", full) + strings.Repeat("░", width-full) + fmt.Sprintf(" %6s%s", text.Span(left), note)
+	return strings.Repeat("█", full) + strings.Repeat("░", width-full) + fmt.Sprintf(" %6s%s", display.Span(left), note)
 }
 
 func rate(perSecond uint64) string {

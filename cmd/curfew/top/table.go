@@ -9,7 +9,7 @@ import (
 
 	"charm.land/lipgloss/v2"
 
-	"github.com/curfew-proxy/curfew/internal/report/text"
+	"github.com/curfew-proxy/curfew/internal/util/display"
 )
 
 // table is the content of a page.
@@ -84,7 +84,7 @@ func (t *table) render(r row) string {
 	var b strings.Builder
 	for i, cell := range r.cells[:shown] {
 		width := cmp.Or(t.columns[i].width, minWidth+spare)
-		if cell = text.Clean(cell); lipgloss.Width(cell) > width {
+		if cell = display.Clean(cell); lipgloss.Width(cell) > width {
 			cell = strings.TrimRight(plain.MaxWidth(width-1).Render(cell), " ") + "…"
 		}
 		b.WriteString(" " + cell + strings.Repeat(" ", width-lipgloss.Width(cell)))

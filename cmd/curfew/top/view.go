@@ -14,6 +14,7 @@ import (
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/cmd/curfew/cli"
 	"github.com/curfew-proxy/curfew/internal/report/text"
+	"github.com/curfew-proxy/curfew/internal/util/display"
 )
 
 // shownEvents is how many events are below the table.
@@ -76,7 +77,7 @@ func (m *model) state() string {
 	nodes := fmt.Sprintf("%d of %d nodes enforcing", enforcing, members)
 	switch {
 	case m.err != nil:
-		return bad.Render("no answer: " + text.Clean(m.err.Error()))
+		return bad.Render("no answer: " + display.Clean(m.err.Error()))
 	case m.status.Enforcement != "kernel":
 		return warning.Render("enforcing in user space only")
 	case len(m.status.Layers) > 0 && !slices.Contains(m.status.Layers, "gate"):
@@ -93,7 +94,7 @@ func (m *model) state() string {
 const maxMemberProblems = 3
 
 func (m *model) header() []string {
-	title := fmt.Sprintf(" %s · %s · %s", bold.Render("curfew top"), text.Clean(m.status.Node), m.state())
+	title := fmt.Sprintf(" %s · %s · %s", bold.Render("curfew top"), display.Clean(m.status.Node), m.state())
 	now := time.Now().Format(time.TimeOnly)
 	var in, out uint64
 	for _, r := range m.sessionRates.perSecond {
@@ -103,7 +104,7 @@ func (m *model) header() []string {
 		bold.Render(fmt.Sprint(m.status.Sessions)), bold.Render(fmt.Sprint(m.connectionCount())), text.Bytes(in), text.Bytes(out))
 	if kills := m.status.Kills; len(kills) > 0 {
 		k := kills[len(kills)-1]
-		figures += "   last kill " + text.Precise(k.Took.Duration())
+		figures += "   last kill " + display.Precise(k.Took.Duration())
 		if !k.Verified {
 			figures += bad.Render(" NOT VERIFIED")
 		}
@@ -115,17 +116,17 @@ func (m *model) header() []string {
 		lines = append(lines, " "+bad.Render("last drill: "+cli.DescribeDrill(d)))
 	}
 	for _, p := range m.status.Problems {
-		lines = append(lines, " "+warning.Render(text.Clean(p.String())))
+		lines = append(lines, " "+warning.Render(display.Clean(p.String())))
 	}
 	for i, p := range m.status.MemberProblems {
 		if i == maxMemberProblems {
 			lines = append(lines, " "+warning.Render("other nodes have more problems; see: curfew nodes"))
 			break
 		}
-		lines = append(lines, " "+warning.Render(text.Clean(p.String())))
+		lines = append(lines, " "+warning.Render(display.Clean(p.String())))
 	}
 	if m.missing != "" && len(m.cluster.Nodes) > 1 {
-		lines = append(lines, " "+warning.Render(text.Clean("connections may be missing: "+m.missing)))
+		lines = append(lines, " "+warning.Render(display.Clean("connections may be missing: "+m.missing)))
 	}
 	return append(lines, "")
 }
@@ -184,7 +185,7 @@ func (m *model) footer() (lines []string) {
 // statusLine returns the last line of the screen.
 func (m *model) statusLine() string {
 	if m.filtering {
-		return fmt.Sprintf(" filter: %s█   enter keeps it, esc clears it", text.Clean(m.filter))
+		return fmt.Sprintf(" filter: %s█   enter keeps it, esc clears it", display.Clean(m.filter))
 	}
 	keys := "esc sessions"
 	if m.page == pageSessions {

@@ -20,7 +20,7 @@ import (
 	"github.com/curfew-proxy/curfew/internal/client/sshinclude"
 	"github.com/curfew-proxy/curfew/internal/net/stall"
 	"github.com/curfew-proxy/curfew/internal/report/endtext"
-	"github.com/curfew-proxy/curfew/internal/report/text"
+	"github.com/curfew-proxy/curfew/internal/util/display"
 	"github.com/curfew-proxy/curfew/internal/util/listing"
 )
 
@@ -229,10 +229,10 @@ func (a *app) serviceStatus(ctx context.Context, host, service string) error {
 		return err
 	}
 	if len(s.AccountNames()) > 0 {
-		fmt.Fprintf(a.Out, "\nYour accounts, which need no password: %s\n", text.Clean(strings.Join(s.AccountNames(), ", ")))
+		fmt.Fprintf(a.Out, "\nYour accounts, which need no password: %s\n", display.Clean(strings.Join(s.AccountNames(), ", ")))
 	}
 	if known := s.KnownAddresses(); len(known) > 0 && addresses.Supported {
-		fmt.Fprintf(a.Out, "\nPrograms can also use %s. %s\n", text.Clean(strings.Join(known, " or ")),
+		fmt.Fprintf(a.Out, "\nPrograms can also use %s. %s\n", display.Clean(strings.Join(known, " or ")),
 			a.Aim("To see whether that is set up, run: curfew addresses"))
 	}
 	a.noteSSHConfig(agent.Address, s)
@@ -243,7 +243,7 @@ func (a *app) serviceStatus(ctx context.Context, host, service string) error {
 	if s.Missing == "" {
 		return nil
 	}
-	_, err = fmt.Fprintf(a.Out, "%s asks for another sign-in: %s\n", text.Clean(s.Name), text.Clean(s.Missing))
+	_, err = fmt.Fprintf(a.Out, "%s asks for another sign-in: %s\n", display.Clean(s.Name), display.Clean(s.Missing))
 	return err
 }
 
@@ -251,7 +251,7 @@ func (a *app) serviceStatus(ctx context.Context, host, service string) error {
 func (a *app) printOwnGrants(held []api.Grant, services []client.Access) {
 	for _, g := range held {
 		end := cli.Limits{Deadline: g.Until, Left: g.Left.Duration()}
-		fmt.Fprintln(a.Out, text.Clean(fmt.Sprintf("your grant %s (%s) %s", g.Name, g.ID, end)))
+		fmt.Fprintln(a.Out, display.Clean(fmt.Sprintf("your grant %s (%s) %s", g.Name, g.ID, end)))
 	}
 
 	opens := map[api.GrantNeed][]string{}
@@ -268,7 +268,7 @@ func (a *app) printOwnGrants(held []api.Grant, services []client.Access) {
 
 	byName := func(x, y api.GrantNeed) int { return cmp.Or(cmp.Compare(x.Name, y.Name), cmp.Compare(x.With, y.With)) }
 	for _, need := range slices.SortedFunc(maps.Keys(opens), byName) {
-		fmt.Fprintln(a.Out, text.Clean(need.Describe()+" would open "+listing.FirstFew(opens[need], ", ")))
-		fmt.Fprintln(a.Out, " ", text.Clean(need.Hint()))
+		fmt.Fprintln(a.Out, display.Clean(need.Describe()+" would open "+listing.FirstFew(opens[need], ", ")))
+		fmt.Fprintln(a.Out, " ", display.Clean(need.Hint()))
 	}
 }

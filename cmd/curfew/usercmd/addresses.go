@@ -16,7 +16,7 @@ import (
 	"github.com/curfew-proxy/curfew/cmd/curfew/cli"
 	"github.com/curfew-proxy/curfew/internal/client"
 	"github.com/curfew-proxy/curfew/internal/client/addresses"
-	"github.com/curfew-proxy/curfew/internal/report/text"
+	"github.com/curfew-proxy/curfew/internal/util/display"
 )
 
 // addressesFlags are those of `curfew addresses`.
@@ -255,7 +255,7 @@ func (a *app) printManualSteps(report addresses.Report) error {
 	if a.JSON() {
 		err = a.PrintJSON(installResult{Report: report, Steps: steps})
 	} else {
-		_, err = fmt.Fprint(a.Out, text.CleanLines(steps))
+		_, err = fmt.Fprint(a.Out, display.CleanLines(steps))
 	}
 	return cmp.Or(err, errors.New("nothing was installed: that works only on Linux"))
 }
@@ -324,7 +324,7 @@ func (a *app) printRemoved(r removeResult, owner localUser, before []addresses.I
 	} else if len(r.Addresses) == 0 {
 		fmt.Fprintln(&lines, "there are no addresses to remove")
 		for _, in := range before {
-			agent := text.Clean(in.Agent)
+			agent := display.Clean(in.Agent)
 			if in.UID == owner.uid { // --agent has named another agent, or another node of its cluster
 				fmt.Fprintf(a.Err, "hint: to remove those of %s, run: curfew addresses --remove%s%s\n",
 					agent, cli.Option("agent", agent), cli.Option("user", a.Given("user")))

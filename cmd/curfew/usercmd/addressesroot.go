@@ -18,7 +18,7 @@ import (
 
 	"github.com/curfew-proxy/curfew/cmd/curfew/cli"
 	"github.com/curfew-proxy/curfew/internal/client/addresses"
-	"github.com/curfew-proxy/curfew/internal/report/text"
+	"github.com/curfew-proxy/curfew/internal/util/display"
 	"github.com/curfew-proxy/curfew/internal/util/shell"
 )
 
@@ -83,7 +83,7 @@ func (a *app) surveyFor(ctx context.Context, owner localUser, host string) (repo
 
 	out, err := cmd.Output()
 	if exit, ok := errors.AsType[*exec.ExitError](err); ok && exit.Exited() {
-		fmt.Fprint(a.Err, text.CleanLines(string(exit.Stderr)))
+		fmt.Fprint(a.Err, display.CleanLines(string(exit.Stderr)))
 		return report, &cli.Hinted{Err: cli.ErrQuiet, Code: exit.ExitCode()}
 	}
 	if err != nil {

@@ -11,7 +11,7 @@ import (
 	"github.com/curfew-proxy/curfew/cmd/curfew/cli"
 	"github.com/curfew-proxy/curfew/internal/client"
 	"github.com/curfew-proxy/curfew/internal/client/addresses"
-	"github.com/curfew-proxy/curfew/internal/report/text"
+	"github.com/curfew-proxy/curfew/internal/util/display"
 )
 
 // warnOfAddresses tests the installed addresses, for `curfew up` and `curfew status`. It prints nothing if all is well.
@@ -32,7 +32,7 @@ func (a *app) warnOfAddresses(ctx context.Context, agent client.Address, service
 		a.Warnf("%s", warning)
 	}
 	if names := report.NewServices(); names != "" {
-		fmt.Fprintf(a.Err, "note: the addresses of %s are not installed yet\n", text.Clean(names))
+		fmt.Fprintf(a.Err, "note: the addresses of %s are not installed yet\n", display.Clean(names))
 	}
 	a.hintAtAddresses(report)
 }

@@ -16,7 +16,7 @@ import (
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/cmd/curfew/cli"
 	"github.com/curfew-proxy/curfew/internal/client"
-	"github.com/curfew-proxy/curfew/internal/report/text"
+	"github.com/curfew-proxy/curfew/internal/util/display"
 	"github.com/curfew-proxy/curfew/internal/util/shell"
 )
 
@@ -169,7 +169,7 @@ func (a *app) printLogin(s api.Session) error {
 	if a.JSON() {
 		return a.PrintJSON(s)
 	}
-	fmt.Fprintf(a.Out, "signed in as %s\nyour session %s\n", text.Clean(s.Identity.Display()), limitsOf(s))
+	fmt.Fprintf(a.Out, "signed in as %s\nyour session %s\n", display.Clean(s.Identity.Display()), limitsOf(s))
 	_, err := fmt.Fprintln(a.Out, "see how to use your services: curfew status")
 	a.printNotice(s)
 	return err
@@ -182,7 +182,7 @@ func (a *app) printNotice(s api.Session) {
 		fmt.Fprintf(a.Err, "note: %s\n", note)
 	}
 	if s.Notice != "" {
-		fmt.Fprintf(a.Err, "note: %s\n", text.Clean(s.Notice))
+		fmt.Fprintf(a.Err, "note: %s\n", display.Clean(s.Notice))
 	}
 }
 

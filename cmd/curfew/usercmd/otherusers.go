@@ -13,7 +13,7 @@ import (
 
 	"github.com/curfew-proxy/curfew/cmd/curfew/cli"
 	"github.com/curfew-proxy/curfew/internal/client"
-	"github.com/curfew-proxy/curfew/internal/report/text"
+	"github.com/curfew-proxy/curfew/internal/util/display"
 )
 
 func otherUsersFlag(cmd *cobra.Command, allow *bool) {
@@ -61,7 +61,7 @@ func (a *app) noteSharedPorts(up client.Up) {
 		return
 	}
 
-	shared := text.Clean(strings.Join(slices.Sorted(maps.Keys(open)), ", "))
+	shared := display.Clean(strings.Join(slices.Sorted(maps.Keys(open)), ", "))
 	fmt.Fprintf(a.Err, "note: all users of this computer can use the ports of %s\n"+
 		"hint: to keep them out, run `curfew down`, and then: curfew up%s\n", shared, cli.Option("agent", a.Given("agent")))
 }

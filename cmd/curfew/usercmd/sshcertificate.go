@@ -15,7 +15,7 @@ import (
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/cmd/curfew/cli"
 	"github.com/curfew-proxy/curfew/internal/client"
-	"github.com/curfew-proxy/curfew/internal/report/text"
+	"github.com/curfew-proxy/curfew/internal/util/display"
 )
 
 func (a *app) newSSHCertificateCmd() *cobra.Command {
@@ -112,7 +112,7 @@ func (a *app) sshCertificate(ctx context.Context, host, service, account string)
 	if a.JSON() {
 		err = a.PrintJSON(report)
 	} else {
-		_, err = fmt.Fprintln(a.Out, text.Clean(line))
+		_, err = fmt.Fprintln(a.Out, display.Clean(line))
 	}
 	return cmp.Or(err, result)
 }

@@ -14,7 +14,7 @@ import (
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/cmd/curfew/cli"
 	"github.com/curfew-proxy/curfew/internal/client"
-	"github.com/curfew-proxy/curfew/internal/report/text"
+	"github.com/curfew-proxy/curfew/internal/util/display"
 	"github.com/curfew-proxy/curfew/internal/util/shell"
 )
 
@@ -95,7 +95,7 @@ type sshHost struct {
 func (h sshHost) blocks() string {
 	user := h.userLine()
 	block := func(names, command string) string {
-		return "Host " + names + "\n    ProxyCommand " + text.Clean(command) + "\n" + user
+		return "Host " + names + "\n    ProxyCommand " + display.Clean(command) + "\n" + user
 	}
 	switch {
 	case h.Host == h.LongHost:
@@ -124,7 +124,7 @@ func (h sshHost) anyCase() string {
 
 // anyCaseBlock repeats a Host block for names with capitals. ssh compares Host exactly, and Match in any case.
 func anyCaseBlock(command string, patterns ...string) string {
-	return `Match originalhost "` + strings.Join(patterns, ",") + "\"\n    ProxyCommand " + text.Clean(command) + "\n"
+	return `Match originalhost "` + strings.Join(patterns, ",") + "\"\n    ProxyCommand " + display.Clean(command) + "\n"
 }
 
 // match returns the Match block for ~/.ssh/config, if the host needs its own.

@@ -19,8 +19,8 @@ import (
 	"github.com/curfew-proxy/curfew/internal/client"
 	"github.com/curfew-proxy/curfew/internal/client/sshinclude"
 	"github.com/curfew-proxy/curfew/internal/net/stall"
-	"github.com/curfew-proxy/curfew/internal/report/text"
 	"github.com/curfew-proxy/curfew/internal/util/atomicfile"
+	"github.com/curfew-proxy/curfew/internal/util/display"
 	"github.com/curfew-proxy/curfew/internal/util/lazy"
 	"github.com/curfew-proxy/curfew/internal/util/listing"
 	"github.com/curfew-proxy/curfew/internal/util/shell"
@@ -186,7 +186,7 @@ func (a *app) refreshSSHFile(ctx context.Context, address client.Address) {
 	if len(added) == 0 {
 		return
 	}
-	fmt.Fprintf(a.Err, "note: new names for ssh: %s\n", text.Clean(listing.FirstFew(added, ", ")))
+	fmt.Fprintf(a.Err, "note: new names for ssh: %s\n", display.Clean(listing.FirstFew(added, ", ")))
 	if config, err := sshinclude.Read(filepath.Join(dir, "config")); err == nil {
 		a.warnOfOverlaps(config, added)
 	}
@@ -210,7 +210,7 @@ func (a *app) updateSSHFile(ctx context.Context, agent *client.Agent, list []cli
 	update := sshUpdate{agent: agent, before: old.hosts(), own: old.ownSettings()}
 	list = update.plan(ctx, list)
 	for _, note := range update.notes {
-		fmt.Fprintln(a.Err, "note:", text.Clean(note))
+		fmt.Fprintln(a.Err, "note:", display.Clean(note))
 	}
 
 	now, err := old.updated(agent, list, update.withheld, io.Discard) // --install has shown the warnings

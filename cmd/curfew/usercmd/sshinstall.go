@@ -15,7 +15,7 @@ import (
 	"github.com/curfew-proxy/curfew/cmd/curfew/cli"
 	"github.com/curfew-proxy/curfew/internal/client"
 	"github.com/curfew-proxy/curfew/internal/client/sshinclude"
-	"github.com/curfew-proxy/curfew/internal/report/text"
+	"github.com/curfew-proxy/curfew/internal/util/display"
 	"github.com/curfew-proxy/curfew/internal/util/listing"
 )
 
@@ -113,7 +113,7 @@ func (a *app) installSSHFile(agent *client.Agent, list []client.Access, dryRun b
 	if a.JSON() || dryRun {
 		return nil
 	}
-	_, err = fmt.Fprintf(a.Out, "names for ssh: %s\n", text.Clean(listing.FirstFew(report.Hosts, ", ")))
+	_, err = fmt.Fprintf(a.Out, "names for ssh: %s\n", display.Clean(listing.FirstFew(report.Hosts, ", ")))
 	return err
 }
 
@@ -204,7 +204,7 @@ func (a *app) applySSHChanges(report sshSetupReport, nothing string) (failed err
 		}
 		report.Changes = append(report.Changes, change)
 		if !a.JSON() {
-			fmt.Fprintln(a.Out, words, text.Clean(change.File))
+			fmt.Fprintln(a.Out, words, display.Clean(change.File))
 		}
 	}
 
@@ -212,7 +212,7 @@ func (a *app) applySSHChanges(report sshSetupReport, nothing string) (failed err
 		return cmp.Or(failed, a.PrintJSON(report))
 	}
 	if len(planned) == 0 {
-		fmt.Fprintln(a.Out, text.Clean(nothing))
+		fmt.Fprintln(a.Out, display.Clean(nothing))
 	}
 	return failed
 }

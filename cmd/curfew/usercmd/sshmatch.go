@@ -9,7 +9,7 @@ import (
 	"strings"
 
 	"github.com/curfew-proxy/curfew/internal/client"
-	"github.com/curfew-proxy/curfew/internal/report/text"
+	"github.com/curfew-proxy/curfew/internal/util/display"
 )
 
 // sshLogin has the settings with which ssh logs in under an account. Tokens such as %h are those of ssh_config(5).
@@ -125,10 +125,10 @@ func (l *sshLogin) block(criterion string, patterns ...string) string {
 		return ""
 	}
 	quote := func(s string) string {
-		return `"` + strings.NewReplacer(`\`, `\\`, `"`, `\"`).Replace(text.Clean(s)) + `"`
+		return `"` + strings.NewReplacer(`\`, `\\`, `"`, `\"`).Replace(display.Clean(s)) + `"`
 	}
 	exec := func(command string) string {
-		return ` exec "` + strings.ReplaceAll(text.Clean(command), `"`, `\"`) + `"`
+		return ` exec "` + strings.ReplaceAll(display.Clean(command), `"`, `\"`) + `"`
 	}
 	match := "Match " + criterion + " " + quote(strings.Join(patterns, ","))
 

@@ -13,7 +13,7 @@ import (
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/cmd/curfew/cli"
 	"github.com/curfew-proxy/curfew/internal/client"
-	"github.com/curfew-proxy/curfew/internal/report/text"
+	"github.com/curfew-proxy/curfew/internal/util/display"
 )
 
 func sshServices(list []client.Access) []client.Access {
@@ -77,7 +77,7 @@ func (a *app) printSSHPatterns(program string, agent *client.Agent, list []clien
 			deeper := "!" + strings.Replace(pattern, "*", "*.*", 1)
 			_, err = fmt.Fprintf(a.Out, "%sHost %s %s \"!*'*\"\n    ProxyCommand %s\n",
 				login.patternBlock(append([]string{pattern, deeper}, matched...)...),
-				pattern, deeper, text.Clean(connect))
+				pattern, deeper, display.Clean(connect))
 			if hasDomain := !strings.HasSuffix(pattern, "*"); err == nil && hasDomain {
 				_, err = fmt.Fprint(a.Out, anyCaseBlock(connect, withoutShellText(pattern, deeper)...))
 			}

@@ -7,12 +7,12 @@ package usercmd
 import (
 	"strings"
 
-	"github.com/curfew-proxy/curfew/internal/report/text"
+	"github.com/curfew-proxy/curfew/internal/util/display"
 )
 
 // sshProgram returns a path as the first word of a ProxyCommand or of Match exec, or "" if that is impossible.
 func sshProgram(path string) string {
-	if text.Clean(path) != path {
+	if display.Clean(path) != path {
 		return ""
 	}
 	return quoteForMatch(strings.ReplaceAll(path, "%", "%%"))

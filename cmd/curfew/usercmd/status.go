@@ -18,6 +18,7 @@ import (
 	"github.com/curfew-proxy/curfew/cmd/curfew/cli"
 	"github.com/curfew-proxy/curfew/internal/client"
 	"github.com/curfew-proxy/curfew/internal/report/text"
+	"github.com/curfew-proxy/curfew/internal/util/display"
 	"github.com/curfew-proxy/curfew/internal/util/listing"
 	"github.com/curfew-proxy/curfew/internal/util/shell"
 )
@@ -196,7 +197,7 @@ func (a *app) printStatus(r statusReport) error {
 		fmt.Fprintln(a.Out)
 	}
 	s := r.Session
-	fmt.Fprintf(a.Out, "%s at %s, session %s\n", text.Clean(s.Identity.Display()), r.Agent, s.ID.Short())
+	fmt.Fprintf(a.Out, "%s at %s, session %s\n", display.Clean(s.Identity.Display()), r.Agent, s.ID.Short())
 	ends := limitsOf(*s)
 	if !s.Unconfirmed || s.Left < s.ConfirmedLeft { // otherwise the notice says when it ends
 		ends.IdleLeft = s.Left.Duration()
@@ -226,10 +227,10 @@ func (a *app) printAgent(st *api.Status) {
 	} else if !st.Ready {
 		ready = "NOT READY"
 	}
-	fmt.Fprintf(a.Out, "agent %s is %s: %s, %s\n", text.Clean(st.Node), ready, text.Count(st.Sessions, "session"), text.Count(st.Connections, "connection"))
+	fmt.Fprintf(a.Out, "agent %s is %s: %s, %s\n", display.Clean(st.Node), ready, text.Count(st.Sessions, "session"), text.Count(st.Connections, "connection"))
 	for _, l := range [][2]string{{"version", st.Version}, {"running", "since " + cli.When(st.Started)}, {"gateway", st.Gateway},
 		{"fingerprint", st.Fingerprint.String()}} {
-		fmt.Fprintf(a.Out, "%-12s %s\n", l[0]+":", text.Clean(l[1]))
+		fmt.Fprintf(a.Out, "%-12s %s\n", l[0]+":", display.Clean(l[1]))
 	}
 	if f := st.AuthorityFingerprint; f != nil {
 		fmt.Fprintf(a.Out, "%-12s %s (for login --fingerprint; outlasts renewals under this CA)\n", "CA:", f)
@@ -240,15 +241,15 @@ func (a *app) printAgent(st *api.Status) {
 	}
 	for _, p := range st.OldProcesses {
 		fmt.Fprintf(a.Out, "%-12s %d, version %s, relays %s until %s at the latest\n", "old process:", p.PID,
-			text.Clean(p.Version), text.Count(p.Connections, "connection"), cli.When(p.Until))
+			display.Clean(p.Version), text.Count(p.Connections, "connection"), cli.When(p.Until))
 	}
 	for _, p := range st.Problems {
-		fmt.Fprintf(a.Out, "%-12s %s\n%-12s hint: %s\n", "problem:", text.Clean(p.String()), "", text.Clean(a.Aim(p.Hint)))
+		fmt.Fprintf(a.Out, "%-12s %s\n%-12s hint: %s\n", "problem:", display.Clean(p.String()), "", display.Clean(a.Aim(p.Hint)))
 	}
 	for _, p := range st.MemberProblems {
 		cli.PrintMemberProblem(a.Out, p)
 	}
 	for _, p := range st.Limitations {
-		fmt.Fprintf(a.Out, "%-12s %s\n%-12s hint: %s\n", "warning:", text.Clean(p.String()), "", text.Clean(a.Aim(p.Hint)))
+		fmt.Fprintf(a.Out, "%-12s %s\n%-12s hint: %s\n", "warning:", display.Clean(p.String()), "", display.Clean(a.Aim(p.Hint)))
 	}
 }

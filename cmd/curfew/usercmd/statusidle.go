@@ -6,7 +6,7 @@ import (
 	"fmt"
 
 	"github.com/curfew-proxy/curfew/internal/client"
-	"github.com/curfew-proxy/curfew/internal/report/text"
+	"github.com/curfew-proxy/curfew/internal/util/display"
 	"github.com/curfew-proxy/curfew/internal/util/listing"
 )
 
@@ -92,8 +92,8 @@ func (a *app) printIdleRule(rule *idleRule) {
 		return
 	}
 
-	fmt.Fprintf(a.Out, "against the idle timeout, %s\n", text.Clean(rule.String()))
+	fmt.Fprintf(a.Out, "against the idle timeout, %s\n", display.Clean(rule.String()))
 	if rule.Up != nil {
-		fmt.Fprintf(a.Out, "at the ports of curfew up, %s\n", text.Clean(rule.Up.String()))
+		fmt.Fprintf(a.Out, "at the ports of curfew up, %s\n", display.Clean(rule.Up.String()))
 	}
 }

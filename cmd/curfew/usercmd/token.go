@@ -13,7 +13,7 @@ import (
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/cmd/curfew/cli"
 	"github.com/curfew-proxy/curfew/internal/client"
-	"github.com/curfew-proxy/curfew/internal/report/text"
+	"github.com/curfew-proxy/curfew/internal/util/display"
 )
 
 // tokenFlags select the token with which a machine signs in.
@@ -75,7 +75,7 @@ func (a *app) reportRenewal(ctx context.Context) func(api.Session, error) {
 		case a.JSON():
 			_ = enc.Encode(sess) // the session is valid, even if nobody reads this
 		default:
-			fmt.Fprintf(a.Out, "signed in as %s; the session %s\n", text.Clean(sess.Identity.Display()), limitsOf(sess))
+			fmt.Fprintf(a.Out, "signed in as %s; the session %s\n", display.Clean(sess.Identity.Display()), limitsOf(sess))
 		}
 	}
 }

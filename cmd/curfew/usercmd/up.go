@@ -20,7 +20,7 @@ import (
 
 	"github.com/curfew-proxy/curfew/cmd/curfew/cli"
 	"github.com/curfew-proxy/curfew/internal/client"
-	"github.com/curfew-proxy/curfew/internal/report/text"
+	"github.com/curfew-proxy/curfew/internal/util/display"
 )
 
 // Limits on waiting for `curfew up` in another process.
@@ -268,7 +268,7 @@ type upOutput struct {
 
 func (o upOutput) Ready(up client.Up) error { return o.app.printUp(up) }
 
-func (o upOutput) Log(message string) { o.log.Print(text.Clean(message)) }
+func (o upOutput) Log(message string) { o.log.Print(display.Clean(message)) }
 
 func (o upOutput) Notify(message string) {
 	o.Log(message)

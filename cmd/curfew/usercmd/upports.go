@@ -14,7 +14,7 @@ import (
 
 	"github.com/curfew-proxy/curfew/cmd/curfew/cli"
 	"github.com/curfew-proxy/curfew/internal/client"
-	"github.com/curfew-proxy/curfew/internal/report/text"
+	"github.com/curfew-proxy/curfew/internal/util/display"
 )
 
 // portChoices has the values of up --port, by service.
@@ -97,9 +97,9 @@ const maxProblems = 10
 // warnOfPorts prints the problems of local ports.
 func (a *app) warnOfPorts(problems ...client.Problem) {
 	for _, p := range problems[:min(len(problems), maxProblems)] {
-		fmt.Fprintln(a.Err, "warning:", text.Clean(p.Message))
+		fmt.Fprintln(a.Err, "warning:", display.Clean(p.Message))
 		if p.Hint != "" {
-			fmt.Fprintln(a.Err, "hint:", text.Clean(a.Aim(p.Hint)))
+			fmt.Fprintln(a.Err, "hint:", display.Clean(a.Aim(p.Hint)))
 		}
 	}
 

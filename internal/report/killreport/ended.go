@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/curfew-proxy/curfew/agent/api"
+	"github.com/curfew-proxy/curfew/internal/util/display"
 	"github.com/curfew-proxy/curfew/internal/util/listing"
 )
 
@@ -45,7 +46,7 @@ func describeEnded(res api.KillResult, webRequests int, where string) (text stri
 	if len(ended) == 0 {
 		return "nothing had to end" + where, false
 	}
-	return fmt.Sprintf("%s ended%s, in %s", ended, where, Took(slowest(res))), true
+	return fmt.Sprintf("%s ended%s, in %s", ended, where, display.Took(slowest(res))), true
 }
 
 // describeForecast says what the kill of a dry run would do.
@@ -103,12 +104,4 @@ func slowest(res api.KillResult) time.Duration {
 		took = max(took, n.Acknowledged, n.Took)
 	}
 	return took.Duration()
-}
-
-// Took formats the time that an order has taken.
-func Took(d time.Duration) string {
-	if ms := d.Round(time.Millisecond).Milliseconds(); ms < 1000 {
-		return fmt.Sprintf("%d ms", max(ms, 1))
-	}
-	return fmt.Sprintf("%.1f s", d.Seconds())
 }

@@ -6,10 +6,10 @@ import (
 	"cmp"
 	"fmt"
 	"strings"
-	"time"
 
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/internal/session"
+	"github.com/curfew-proxy/curfew/internal/util/display"
 	"github.com/curfew-proxy/curfew/internal/util/listing"
 	"github.com/curfew-proxy/curfew/internal/util/shell"
 )
@@ -81,7 +81,7 @@ func finishedStatements(res api.KillResult) []string {
 // GrantsLeft returns a warning for each grant that a command has left in force. IsSignedOut may be nil.
 func GrantsLeft(list []api.Grant, isSignedOut func(holder session.Identity) bool) (warnings []string) {
 	for _, g := range firstOf(list) {
-		keeps := fmt.Sprintf("%s keeps the grant %s from %s for %s", Holder(g), g.Name, g.By, timeLeft(g.Left.Duration()))
+		keeps := fmt.Sprintf("%s keeps the grant %s from %s for %s", Holder(g), g.Name, g.By, display.More(g.Left.Duration()))
 		if isSignedOut != nil && isSignedOut(g.User) {
 			keeps += ", but it opens nothing without a new sign-in"
 		}
@@ -96,11 +96,3 @@ func GrantsLeft(list []api.Grant, isSignedOut func(holder session.Identity) bool
 
 // Holder returns a name of a grant's holder that the person cannot have chosen.
 func Holder(g api.Grant) string { return cmp.Or(g.User.Verified().Email, g.User.Subject) }
-
-// timeLeft needs no time zone, which the agent does not know for a browser.
-func timeLeft(d time.Duration) string {
-	if d < 2*time.Hour {
-		return listing.Count(max(int(d.Round(time.Minute).Minutes()), 1), "more minute")
-	}
-	return listing.Count(int(d.Round(time.Hour).Hours()), "more hour")
-}

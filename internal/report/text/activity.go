@@ -2,7 +2,10 @@
 
 package text
 
-import "github.com/curfew-proxy/curfew/agent/api"
+import (
+	"github.com/curfew-proxy/curfew/agent/api"
+	"github.com/curfew-proxy/curfew/internal/util/display"
+)
 
 // Activity says when a connection has last put off the idle timeout of its session.
 func Activity(a api.ConnectionActivity) string {
@@ -10,7 +13,7 @@ func Activity(a api.ConnectionActivity) string {
 		return "ignored"
 	}
 	if a.Watched {
-		return Ago(a.Last) + " (person)"
+		return display.Ago(a.Last) + " (person)"
 	}
-	return Ago(a.Last)
+	return display.Ago(a.Last)
 }

@@ -6,18 +6,9 @@ import (
 	"encoding/json"
 	"strings"
 	"testing"
-)
 
-func TestCleanShowsSpacesAndDisarmsControls(t *testing.T) {
-	for text, want := range map[string]string{
-		"Domain Users": "Domain Users", "Sales\u00a0EMEA": `Sales\u00a0EMEA`, "営業\u3000一課": `営業\u3000一課`,
-		"\x1b[2J\n": "\uFFFD[2J\uFFFD", "a\u202eb\u2028": "a\uFFFDb\uFFFD", "\xff": "\uFFFD",
-	} {
-		if got := Clean(text); got != want {
-			t.Errorf("%q becomes %q, want %q", text, got, want)
-		}
-	}
-}
+	"github.com/curfew-proxy/curfew/internal/util/display"
+)
 
 func TestNoMarkOfDirectionReachesTheTerminal(t *testing.T) {
 	const marks = "\u061c\u200e\u200f\u202a\u202b\u202c\u202d\u202e\u2066\u2067\u2068\u2069\u009b"
@@ -29,7 +20,17 @@ func TestNoMarkOfDirectionReachesTheTerminal(t *testing.T) {
 	if err := json.Unmarshal([]byte(out.String()), &back); err != nil || back != marks+"é" {
 		t.Errorf("a program reads %q, %v", back, err)
 	}
-	if shown := out.String() + Clean(marks); strings.ContainsAny(shown, marks) {
+	if shown := out.String() + display.Clean(marks); strings.ContainsAny(shown, marks) {
 		t.Errorf("%q", shown)
+	}
+}
+
+func TestBytesText(t *testing.T) {
+	for n, want := range map[uint64]string{
+		0: "0B", 1023: "1023B", 1024: "1.0KiB", 1536: "1.5KiB", 5 << 20: "5.0MiB", 1<<64 - 1: "16.0EiB",
+	} {
+		if got := Bytes(n); got != want {
+			t.Errorf("Bytes(%d) = %q, want %q", n, got, want)
+		}
 	}
 }

@@ -9,6 +9,8 @@ import (
 	"net/http"
 	"strings"
 	"unicode"
+
+	"github.com/curfew-proxy/curfew/internal/util/display"
 )
 
 // Prefix begins the name of each user and group, so that no provider can name one of the cluster's own, such as
@@ -59,15 +61,7 @@ func Failure(message string, denied bool) (code int, h http.Header, body []byte)
 // Warn adds a warning to the header of a failure. kubectl and Helm print only "unknown" for the Status of their first
 // requests, and "kubectl auth whoami" replaces it with a text of its own. But all print warnings.
 func Warn(h http.Header, message string) {
-	h.Add("Warning", `299 - "`+strings.Map(printable, quotedPairs.Replace(message))+`"`)
+	h.Add("Warning", `299 - "`+display.Replace(quotedPairs.Replace(message), ' ', unicode.IsControl)+`"`)
 }
 
 var quotedPairs = strings.NewReplacer(`\`, `\\`, `"`, `\"`) // RFC 9110, section 5.6.4
-
-// printable replaces the characters for which clients drop a warning.
-func printable(c rune) rune {
-	if unicode.IsControl(c) {
-		return ' '
-	}
-	return c
-}

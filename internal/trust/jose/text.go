@@ -8,7 +8,9 @@ import (
 	"net/url"
 	"strings"
 	"unicode"
-	"unicode/utf8"
+
+	"github.com/curfew-proxy/curfew/internal/util/display"
+	"github.com/curfew-proxy/curfew/internal/util/listing"
 )
 
 // MaxText is the maximum length of what Printable returns, in bytes. It is also a good limit for other short texts.
@@ -21,19 +23,7 @@ func IsPrintable(s string) bool {
 }
 
 // Printable returns s without the characters that cannot be shown to people, cut to MaxText bytes. Do not compare the result with anything.
-func Printable(s string) string {
-	s = strings.Map(func(r rune) rune {
-		if unicode.IsPrint(r) {
-			return r
-		}
-		return -1
-	}, s)
-	for len(s) > MaxText {
-		_, n := utf8.DecodeLastRuneInString(s)
-		s = s[:len(s)-n]
-	}
-	return s
-}
+func Printable(s string) string { return listing.Prefix(display.Printable(s, display.Remove), MaxText) }
 
 // CheckEndpoint returns an error if raw is not an https URL. It also accepts http URLs of this host, because no other host can read these.
 func CheckEndpoint(raw string) error {

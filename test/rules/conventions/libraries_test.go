@@ -55,7 +55,7 @@ var libraries = map[string][]string{
 }
 
 // standardOnly lists packages that import only the standard library.
-var standardOnly = []string{"internal/session", "agent/api", "internal/util/atomicfile", "internal/util/indexheap", "agent/host/memory", "internal/report/page", "internal/net/quota", "internal/trust/pki"}
+var standardOnly = []string{"internal/session", "agent/api", "internal/util/atomicfile", "internal/util/display", "internal/util/indexheap", "agent/host/memory", "internal/report/page", "internal/net/quota", "internal/trust/pki"}
 
 type pkg struct {
 	ImportPath string

@@ -1,12 +1,10 @@
 // SPDX-License-Identifier: Apache-2.0
 
-package main
+package display
 
 import (
 	"testing"
 	"time"
-
-	"github.com/curfew-proxy/curfew/internal/report/text"
 )
 
 func TestSpan(t *testing.T) {
@@ -17,8 +15,8 @@ func TestSpan(t *testing.T) {
 		// later.
 		time.Hour - time.Millisecond: "1h", 2*time.Hour - 20*time.Millisecond: "2h", 48*time.Hour - time.Second: "2d",
 	} {
-		if got := text.Span(d); got != want {
-			t.Errorf("text.Span(%v) = %q, want %q", d, got, want)
+		if got := Span(d); got != want {
+			t.Errorf("Span(%v) = %q, want %q", d, got, want)
 		}
 	}
 }
@@ -27,18 +25,8 @@ func TestPrecise(t *testing.T) {
 	for d, want := range map[time.Duration]string{
 		0: "0s", 7: "7ns", 999: "999ns", 1234: "1.23µs", 912345: "912µs", 1234567: "1.23ms", 98765432: "98.8ms", 1234567890: "1.23s", -5: "-5ns",
 	} {
-		if got := text.Precise(d); got != want {
-			t.Errorf("text.Precise(%d) = %q, want %q", d, got, want)
-		}
-	}
-}
-
-func TestBytesText(t *testing.T) {
-	for n, want := range map[uint64]string{
-		0: "0B", 1023: "1023B", 1024: "1.0KiB", 1536: "1.5KiB", 5 << 20: "5.0MiB", 1<<64 - 1: "16.0EiB",
-	} {
-		if got := text.Bytes(n); got != want {
-			t.Errorf("text.Bytes(%d) = %q, want %q", n, got, want)
+		if got := Precise(d); got != want {
+			t.Errorf("Precise(%d) = %q, want %q", d, got, want)
 		}
 	}
 }
@@ -47,12 +35,14 @@ func TestBytesText(t *testing.T) {
 func TestClean(t *testing.T) {
 	for in, want := range map[string]string{
 		"Zoë 木": "Zoë 木", "a\x1b[31m": "a\uFFFD[31m", "a\nb\tc": "a\uFFFDb\uFFFDc", "\u202egnp": "\uFFFDgnp", "\u009b1m": "\uFFFD1m", "\xff": "\uFFFD",
+		"Domain Users": "Domain Users", "Sales\u00a0EMEA": `Sales\u00a0EMEA`, "営業\u3000一課": `営業\u3000一課`,
+		"\x1b[2J\n": "\uFFFD[2J\uFFFD", "a\u202eb\u2028": "a\uFFFDb\uFFFD",
 	} {
-		if got := text.Clean(in); got != want {
-			t.Errorf("text.Clean(%q) = %q, want %q", in, got, want)
+		if got := Clean(in); got != want {
+			t.Errorf("Clean(%q) = %q, want %q", in, got, want)
 		}
 	}
-	if got := text.CleanLines("a\x1b\n\tb"); got != "a\uFFFD\n    b" {
+	if got := CleanLines("a\x1b\n\tb"); got != "a\uFFFD\n    b" {
 		t.Errorf("cleanLines: %q", got)
 	}
 }
