@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/curfew-proxy/curfew/internal/util/listing"
+	"github.com/curfew-proxy/curfew/internal/util/phrase"
 )
 
 // DrillResult is the result of a drill: a kill and a deadline, each with a stream through every node.
@@ -138,7 +139,7 @@ func (s *DrilledStream) judge(node string) (p OrderProblem, found bool) {
 		p.Hint = hint
 		return p
 	}
-	const hintLog = "repeat the drill; if it fails again, see `curfew status` on that host, and its log"
+	const hintLog = "repeat the drill; if it fails again, see `curfew status`" + phrase.On + "that host, and its log"
 
 	switch {
 	case s == nil:
@@ -149,7 +150,7 @@ func (s *DrilledStream) judge(node string) (p OrderProblem, found bool) {
 		return notProven(s.Error, hintLog), true
 	case !slices.Contains(s.Layers, "gate"):
 		return notProven("it enforces in user space only",
-			"run `curfew doctor` on that host, correct what it shows, and set enforcement: kernel"), true
+			"run `curfew doctor`"+phrase.On+"that host, correct what it shows, and set enforcement: kernel"), true
 	case s.BytesAfterEnd > 0:
 		return ProblemDataAfterEnd.at(node), true
 	case !s.Verified:

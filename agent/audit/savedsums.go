@@ -17,6 +17,7 @@ import (
 
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/internal/util/atomicfile"
+	"github.com/curfew-proxy/curfew/internal/util/phrase"
 )
 
 // A sum can wait for hours. So a file has a copy of the waiting sums. Stopped removes it: a file that is there at the
@@ -73,7 +74,7 @@ func (r *Recorder) recoverSums(path string) {
 		sums, lost = nil, "its last hours"
 	}
 	r.repeats.writeAll(sums)
-	gap := r.dated(api.AuditRecord{Action: api.AuditGap, Message: "the agent has not stopped in order: " +
+	gap := r.dated(api.AuditRecord{Action: api.AuditGap, Message: phrase.Crash + ": " +
 		"its last records, and the repeated connections and refusals of " + lost + ", may be missing or doubled"})
 	if err := r.addNow([]api.AuditRecord{gap}); err != nil { // it waits for the sums too
 		r.Log.Warn("the gap after a crash may not be in the audit trail", "error", err)

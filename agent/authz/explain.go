@@ -4,6 +4,7 @@ package authz
 
 import (
 	"context"
+	"errors"
 	"net/netip"
 	"slices"
 	"strings"
@@ -12,6 +13,7 @@ import (
 
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/agent/authz/opa"
+	"github.com/curfew-proxy/curfew/internal/report/endtext"
 	"github.com/curfew-proxy/curfew/internal/service/servicename"
 	"github.com/curfew-proxy/curfew/internal/session"
 )
@@ -244,5 +246,8 @@ func Why(err error) string {
 	for _, code := range []session.Reason{session.ReasonOf(err), session.ReasonDenied} {
 		text = strings.Replace(text, string(code)+": ", "", 1)
 	}
-	return shorten(strings.Replace(text, "until you have the grant", "until the person has the grant", 1))
+	if closed, ok := errors.AsType[*endtext.ClosedError](err); ok {
+		text = strings.Replace(text, closed.Error(), closed.Until("the person has"), 1)
+	}
+	return shorten(text)
 }

@@ -10,6 +10,7 @@ import (
 
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/agent/cluster/roster"
+	"github.com/curfew-proxy/curfew/internal/util/phrase"
 	"github.com/curfew-proxy/curfew/internal/util/shell"
 )
 
@@ -76,7 +77,7 @@ func (n *Node) removalHint(node string) string {
 		return "to remove a node that is lost for good: curfew cluster remove " + shell.Args(node)
 	case len(others) > 0:
 		return "to remove a node that is lost for good, go to the authority " + others[0].Name +
-			", and run on that node: curfew cluster remove " + shell.Args(node)
+			", and run " + phrase.OnThatNode + ": curfew cluster remove " + shell.Args(node)
 	}
 	return "only an authority can remove a lost node, and none answers: " + noAuthorityHint
 }

@@ -21,6 +21,7 @@ import (
 	"github.com/curfew-proxy/curfew/agent/cluster/standing"
 	"github.com/curfew-proxy/curfew/gossip/mesh"
 	"github.com/curfew-proxy/curfew/internal/trust/pki"
+	"github.com/curfew-proxy/curfew/internal/util/phrase"
 )
 
 // joinTimeout is how long a node tries to join before it gives up.
@@ -140,7 +141,7 @@ func (n *Node) Token(_ context.Context, req api.TokenRequest, by api.Caller) (ap
 	return api.TokenResult{Token: token.Text(), Expires: expires}, nil
 }
 
-const noAuthorityHint = "start one; if all are lost for good, run `curfew cluster reset` on one node, " +
+const noAuthorityHint = "start one; if all are lost for good, run `curfew cluster reset`" + phrase.On + "one node, " +
 	"and restart each other node with --join and a token from there"
 
 // explain adds the names of authorities to an error if only an authority can do what an operator wants.

@@ -16,6 +16,7 @@ import (
 	"github.com/curfew-proxy/curfew/agent/cluster/standing"
 	"github.com/curfew-proxy/curfew/internal/trust/keyhome"
 	"github.com/curfew-proxy/curfew/internal/trust/pki"
+	"github.com/curfew-proxy/curfew/internal/util/phrase"
 	"github.com/curfew-proxy/curfew/internal/util/wait"
 )
 
@@ -75,7 +76,8 @@ func (e Enrolment) replaceCopiedKey(ctx context.Context, why, homePath string) e
 	refusal := &api.Error{Code: api.CodeForbidden,
 		Message: fmt.Sprintf("the key of node %s was copied %s, and two nodes must not share a key",
 			roster.ID(e.Identity.ID()).Short(), why),
-		Hint: "to add this host as a node of its own, run `curfew cluster token` on an authority and start this agent with " +
+		Hint: "to add this host as a node of its own, run `curfew cluster token`" + phrase.On +
+			"an authority and start this agent with " +
 			"--join TOKEN; if the node has moved here, and will never run at its old place again: rm " + homePath}
 	if e.Token == "" {
 		return refusal

@@ -15,6 +15,7 @@ import (
 	"github.com/curfew-proxy/curfew/gossip"
 	"github.com/curfew-proxy/curfew/gossip/mesh"
 	"github.com/curfew-proxy/curfew/internal/session"
+	"github.com/curfew-proxy/curfew/internal/util/phrase"
 )
 
 // In an upgrade the node stays a member: the old process does not leave, and the new one joins at once. Other nodes
@@ -113,7 +114,7 @@ func (n *Node) AwaitMembers(ctx context.Context) {
 }
 
 // errWithdrawn is the answer to a request between Withdraw and Close. Other nodes know its text, which must stay.
-var errWithdrawn = errors.New("this node is being upgraded")
+var errWithdrawn = errors.New(phrase.Upgrading)
 
 // A request is repeated after each pause, for some time.
 const (

@@ -13,6 +13,7 @@ import (
 	"github.com/curfew-proxy/curfew/agent/cluster/replication"
 	"github.com/curfew-proxy/curfew/agent/cluster/roster"
 	"github.com/curfew-proxy/curfew/internal/session"
+	"github.com/curfew-proxy/curfew/internal/util/phrase"
 )
 
 // documentRemovals is the kind of the documents that carry removals.
@@ -22,7 +23,7 @@ func (n *Node) rejoinHint() string {
 	if n.cfg.Size > 0 {
 		return "restart this agent"
 	}
-	return "run `curfew cluster token` on an authority, and start this agent with --join TOKEN"
+	return "run `curfew cluster token`" + phrase.On + "an authority, and start this agent with --join TOKEN"
 }
 
 // IsRemoved reports whether another node was removed from the cluster. It returns false for a nil Node.

@@ -15,6 +15,7 @@ import (
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/agent/cluster/roster"
 	"github.com/curfew-proxy/curfew/internal/util/listing"
+	"github.com/curfew-proxy/curfew/internal/util/phrase"
 )
 
 // Running "curfew cluster init" on a rebuilt host founds a second cluster. The nodes of the first cluster keep dialing
@@ -151,7 +152,8 @@ func (n *Node) SecondClusterProblems() (list []api.Problem) {
 	}
 
 	for _, p := range n.takenPlaces() {
-		hint := fmt.Sprintf("run `curfew cluster token` on an authority, and restart the agent on %s with --join TOKEN; "+
+		hint := fmt.Sprintf("run `curfew cluster token`"+phrase.On+
+			"an authority, and restart the agent on %s with --join TOKEN; "+
 			"only then remove its old ID %s, and repeat recent kills", p.name, p.id.Short())
 		if !n.cfg.Identity.Status().Authority && len(n.authorities()) == 0 {
 			hint = "it must join again by a token, but no authority answers: " + noAuthorityHint

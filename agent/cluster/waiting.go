@@ -15,6 +15,7 @@ import (
 	"github.com/curfew-proxy/curfew/agent/cluster/standing"
 	"github.com/curfew-proxy/curfew/internal/trust/pki"
 	"github.com/curfew-proxy/curfew/internal/util/atomicfile"
+	"github.com/curfew-proxy/curfew/internal/util/phrase"
 )
 
 // A node without cluster state never founds a cluster unasked. It may be a rebuilt host, and in a cluster of its own it
@@ -52,7 +53,7 @@ func (n *Node) readWaiting() error {
 
 var errWaiting = &api.Error{Code: api.CodeUnavailable,
 	Message: "this node waits to join a cluster, and serves nobody",
-	Hint: "restart it with a token from `curfew cluster token` on an authority; " +
+	Hint: "restart it with a token from `curfew cluster token`" + phrase.On + "an authority; " +
 		"only if no cluster exists yet, and never on a rebuilt host, run: curfew cluster init"}
 
 // Waiting returns an error while this node waits to join. A nil Node never does.

@@ -21,6 +21,7 @@ import (
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/internal/net/stall"
 	"github.com/curfew-proxy/curfew/internal/util/denial"
+	"github.com/curfew-proxy/curfew/internal/util/phrase"
 )
 
 // Limits of a client. The times are those without progress.
@@ -162,7 +163,7 @@ func (c *Client) explain(err error) error {
 		return c.unreachable("interrupted", "", err)
 	case errors.Is(err, context.DeadlineExceeded), errors.Is(err, os.ErrDeadlineExceeded):
 		return c.unreachable("the agent does not answer on "+c.socket,
-			"if it hangs, kill sessions without it: curfew kill --local --subject NAME", err)
+			"if it hangs, kill sessions without it: "+phrase.LocalKill, err)
 	case isRefused(err):
 		return c.unreachable("no agent answers on the control socket "+c.socket, "the agent is not running. Start it with: curfew agent", err)
 	}

@@ -18,6 +18,7 @@ import (
 	"github.com/curfew-proxy/curfew/internal/net/outage"
 	"github.com/curfew-proxy/curfew/internal/report/endtext"
 	"github.com/curfew-proxy/curfew/internal/util/listing"
+	"github.com/curfew-proxy/curfew/internal/util/phrase"
 )
 
 // HintConnector is the hint if a connector does not reach an upstream.
@@ -42,7 +43,7 @@ func (m *Monitor) Problems() (list []api.Problem, ready bool) {
 // servingProblems says why this node does not serve as a member should.
 func (m *Monitor) servingProblems() (list problemList, ready bool) {
 	if err := m.Proxy.Health(); err != nil {
-		list.add("listeners", err.Error(), "see the agent's log: journalctl -u curfew")
+		list.add("listeners", err.Error(), "see the agent's log: "+phrase.AgentLog)
 	}
 	if d := m.Fleet.Drain.Current(); d != nil {
 		list = append(list, drainProblem(d))

@@ -9,6 +9,7 @@ import (
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/internal/net/outage"
 	"github.com/curfew-proxy/curfew/internal/session"
+	"github.com/curfew-proxy/curfew/internal/util/phrase"
 )
 
 // Errors for users of the sign-in API.
@@ -36,7 +37,8 @@ var (
 
 func unavailable(p Provider) error {
 	if !p.Ready() && outage.Refusal(p) != nil { // its text is not for strangers
-		return &api.Error{Code: api.CodeUnavailable, Hint: "tell the operator: `curfew status` on the agent's host says why",
+		return &api.Error{Code: api.CodeUnavailable, Hint: "tell the operator: `curfew status`" + phrase.On +
+			"the agent's host says why",
 			Message: "the agent cannot use the answer or the certificate of the provider " + p.Name()}
 	}
 	return &api.Error{Code: api.CodeUnavailable, Message: fmt.Sprintf("the provider %s cannot be reached", p.Name()),

@@ -9,7 +9,6 @@ import (
 	"context"
 	"errors"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/curfew-proxy/curfew/agent/api"
@@ -17,6 +16,7 @@ import (
 	"github.com/curfew-proxy/curfew/agent/cluster/roster"
 	"github.com/curfew-proxy/curfew/internal/service/servicename"
 	"github.com/curfew-proxy/curfew/internal/session"
+	"github.com/curfew-proxy/curfew/internal/util/phrase"
 	"github.com/curfew-proxy/curfew/internal/util/shell"
 )
 
@@ -161,28 +161,30 @@ func (r *run) addRevokedCuts(all answers) {
 	}
 }
 
-// wordForRevocation replaces the hints that are only true for a kill.
+// wordForRevocation replaces the texts that are only true for a kill.
 func (r *run) wordForRevocation(verdict *api.Verdict) {
 	repeat := r.revokeAgain.Command()
 	for i, p := range verdict.Problems {
 		isStopped := slices.ContainsFunc(r.result.Nodes, func(n api.KilledNode) bool { return n.ID == p.NodeID && n.Stopped })
 		switch {
 		case p.Kind == api.ProblemNodeSilent && isStopped:
-			p.Hint = strings.Replace(p.Hint, "the kill or removal", "the revocation", 1)
+			p.Hint = "a stopped node serves nobody, but has not stored this order: start it while this node runs, " +
+				"and repeat the revocation; if it is gone for good: curfew cluster remove NODE"
 		case p.Kind == api.ProblemNodeSilent && r.revokeAgain.ID == "":
 			p.Hint = "the node may have further grants, so repeat this command when it answers; " +
-				"to end them now, run on that node: " + repeat
+				"to end them now, run " + phrase.OnThatNode + ": " + repeat
 		case p.Kind == api.ProblemNodeSilent:
 			p.Hint = "a node ends the grant as soon as it answers, and at its time in any case; " +
-				"to end it now, run on that node: " + repeat
+				"to end it now, run " + phrase.OnThatNode + ": " + repeat
 		case p.Text == errGrantLeft.Error():
 			p.Hint = "repeat the revocation: " + repeat
 		case p.Kind == api.ProblemConnectionLeft:
 			p.Hint = "it passes no data; to end the sessions of " + shell.Quote(r.revoked.Holder.Label()) +
 				": curfew kill --subject " + shell.Quote(r.revoked.Holder.Subject)
-		default:
-			p.Text = strings.Replace(p.Text, "the kill", "the revocation", 1)
-			p.Hint = strings.Replace(p.Hint, "the kill", "the revocation", 1)
+		case p.Kind == api.ProblemStatementMayRun:
+			p.Hint = "stop the statement at the database, and " + phrase.RepeatRevocation
+		case p.Kind == api.ProblemNotVerified && p.Node == "" && r.result.Failure == "":
+			p.Text = "the revocation could not be verified"
 		}
 		verdict.Problems[i] = p
 	}

@@ -12,6 +12,8 @@ import (
 	"path/filepath"
 	"strings"
 	"time"
+
+	"github.com/curfew-proxy/curfew/internal/util/phrase"
 )
 
 // UpLog is a file in the home directory with the messages of the last `curfew up` in the background.
@@ -58,7 +60,8 @@ func startInBackground(ctx context.Context, dir string, args []string, ask func(
 			return Up{}, ctx.Err()
 		case <-ended:
 			said, _ := os.ReadFile(path)
-			return Up{}, fmt.Errorf("curfew up has ended: %s", strings.TrimPrefix(strings.TrimSpace(string(said)), "error: "))
+			why := strings.TrimPrefix(strings.TrimSpace(string(said)), phrase.ErrorPrefix)
+			return Up{}, fmt.Errorf("curfew up has ended: %s", why)
 		case <-time.After(20 * time.Millisecond):
 		}
 	}

@@ -14,6 +14,7 @@ import (
 	"github.com/curfew-proxy/curfew/internal/net/stall"
 	"github.com/curfew-proxy/curfew/internal/report/endtext"
 	"github.com/curfew-proxy/curfew/internal/session"
+	"github.com/curfew-proxy/curfew/internal/util/phrase"
 )
 
 // askWhy returns why a node has ended or refused a tunnel. It returns nil if none has, or if the agent doesn't respond.
@@ -36,7 +37,7 @@ func mayTellOfEnd(answer []byte) bool {
 	tail := answer[max(0, len(answer)-longestNotice):]
 
 	// The close frame of a websocket has no room for the advice.
-	return bytes.Contains(tail, []byte("curfew login")) || bytes.Contains(tail, []byte("your session has ended"))
+	return bytes.Contains(tail, []byte(phrase.Login)) || bytes.Contains(tail, []byte(phrase.SessionEnded))
 }
 
 // endOfSession returns an *EndedError if the agent says that the session has ended, and otherwise nil.

@@ -14,6 +14,7 @@ import (
 	"github.com/curfew-proxy/curfew/internal/client/portrefusal"
 	"github.com/curfew-proxy/curfew/internal/net/tcpstate"
 	"github.com/curfew-proxy/curfew/internal/service/sshrefusal"
+	"github.com/curfew-proxy/curfew/internal/util/phrase"
 	"github.com/curfew-proxy/curfew/internal/util/shell"
 )
 
@@ -70,10 +71,10 @@ func (a *Agent) reasonFor(why error) portrefusal.Reason {
 		reason = portrefusal.Reason{Text: "curfew: " + e.Message, Hint: e.Hint, Denied: slices.Contains(deniedCodes, e.Code)}
 	}
 
-	login := "curfew login " + shell.Quote(a.Address.String())
+	login := phrase.Login + " " + shell.Quote(a.Address.String())
 	if len(KnownAgents(a.Store.home)) > 1 && !strings.Contains(describe(why), login) {
-		reason.Text = strings.ReplaceAll(reason.Text, "curfew login", login)
-		reason.Hint = strings.ReplaceAll(reason.Hint, "curfew login", login)
+		reason.Text = strings.ReplaceAll(reason.Text, phrase.Login, login)
+		reason.Hint = strings.ReplaceAll(reason.Hint, phrase.Login, login)
 	}
 	return reason
 }

@@ -12,6 +12,7 @@ import (
 	"strings"
 
 	"github.com/curfew-proxy/curfew/internal/session"
+	"github.com/curfew-proxy/curfew/internal/util/phrase"
 )
 
 const (
@@ -179,5 +180,4 @@ func (l *List) refreshLocked() {
 func (it *item) secondHand() bool { return it.Target == nil && it.Why == WhyUnreported }
 
 // WhyUnreported is Entry.Why if the relay of a connection has not listed its statements itself.
-const WhyUnreported = "the proxy process of the connection has not confirmed the cancel; " +
-	"look for the statement at the server, and end it there"
+const WhyUnreported = phrase.Unreported

@@ -10,6 +10,7 @@ import (
 
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/internal/session"
+	"github.com/curfew-proxy/curfew/internal/util/phrase"
 )
 
 // The pause between two attempts doubles.
@@ -36,7 +37,7 @@ var (
 
 // Explain returns the value for Entry.Why.
 func Explain(err error) string {
-	return err.Error() + "; look for the statement at the server, and end it there"
+	return err.Error() + phrase.LookForStatement + " at the server, and end it there"
 }
 
 // Stop tries again to stop the selected entries whose last attempt began before since. It waits until ctx is done at

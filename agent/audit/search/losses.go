@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/curfew-proxy/curfew/agent/api"
+	"github.com/curfew-proxy/curfew/internal/util/phrase"
 )
 
 // addLoss adds a time in which records were lost to a list of a file.
@@ -94,7 +95,7 @@ func (snap *snapshot) lossNotices(q *filter) (list []api.SearchNotice) {
 			Text: fmt.Sprintf("the trail of %s has %s between %s and %s, so records may be missing",
 				snap.node, what, formatTime(lost.first), formatTime(lost.last)),
 			Hint: "look for records with the action \"gap\"; if there is none, run `curfew status` and " +
-				"`curfew audit verify` on that node"})
+				"`curfew audit verify`" + phrase.On + "that node"})
 	}
 
 	var restores []span

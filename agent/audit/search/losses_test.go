@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/curfew-proxy/curfew/agent/api"
+	"github.com/curfew-proxy/curfew/internal/util/phrase"
 )
 
 func TestWhichGapsCanHideAnOpening(t *testing.T) {
@@ -17,8 +18,8 @@ func TestWhichGapsCanHideAnOpening(t *testing.T) {
 		warns         bool
 	}{
 		"two gaps":            {"full", "full", 15, true},
-		"a crash in between":  {"full", crashMessage, 15, false},
-		"a crash":             {crashMessage, "full", 15, false},
+		"a crash in between":  {"full", phrase.Crash, 15, false},
+		"a crash":             {phrase.Crash, "full", 15, false},
 		"months between them": {"full", "full", 2000, false},
 	} {
 		n := newCluster(t, 1, 1<<20).nodes[0]

@@ -12,6 +12,7 @@ import (
 
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/agent/cluster/roster"
+	"github.com/curfew-proxy/curfew/internal/util/phrase"
 	"github.com/curfew-proxy/curfew/internal/util/shell"
 )
 
@@ -73,7 +74,7 @@ func isIndexing(n api.SearchNotice) bool { return n.Kind == api.NoticeIndexing }
 func unreadableNotice(node string, why error) api.SearchNotice {
 	return api.SearchNotice{Kind: api.NoticeGap, Node: node, Incomplete: true,
 		Text: fmt.Sprintf("%s cannot read a file of its trail, so records may be missing: %v", node, why),
-		Hint: "search again if the file has just expired; otherwise run `curfew audit verify` on that node"}
+		Hint: "search again if the file has just expired; otherwise run `curfew audit verify`" + phrase.On + "that node"}
 }
 
 func isUnreadable(n api.SearchNotice) bool { return n.Kind == api.NoticeGap && n.Incomplete }

@@ -11,13 +11,12 @@ import (
 
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/internal/session"
+	"github.com/curfew-proxy/curfew/internal/util/phrase"
 )
 
 const (
 	// sumDelay is more than the time that package audit lets a sum of connections wait.
 	sumDelay = 5 * time.Hour
-	// crashMessage begins the message of the gap record after a crash. Only this text tells it from other gaps.
-	crashMessage = "the agent has not stopped in order"
 	// limitCrash and limitRestore are values of api.AuditedAccess.Limit.
 	limitCrash   = "crash"
 	limitRestore = "restore"
@@ -113,7 +112,7 @@ func union(list, names []string) []string {
 }
 
 func isCrash(r *api.AuditRecord) bool {
-	return r.Action == api.AuditGap && strings.HasPrefix(r.Message, crashMessage)
+	return r.Action == api.AuditGap && strings.HasPrefix(r.Message, phrase.Crash)
 }
 
 func isRestore(r *api.AuditRecord) bool {

@@ -9,6 +9,7 @@ import (
 
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/internal/session"
+	"github.com/curfew-proxy/curfew/internal/util/phrase"
 )
 
 // class divides records by who can cause them. Each class has a budget of its own, so none can push out another.
@@ -50,7 +51,7 @@ const burst = 0.1
 // ErrFull means that a record was refused because the disk or the trail is full.
 var ErrFull = errors.New("the audit trail is full")
 
-var errBudget = errors.New("used up their part of audit.max_size_mb")
+var errBudget = errors.New(phrase.OverBudget)
 
 func classOf(r *api.AuditRecord) class {
 	switch r.Action {

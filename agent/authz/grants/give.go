@@ -13,6 +13,7 @@ import (
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/agent/config"
 	"github.com/curfew-proxy/curfew/internal/session"
+	"github.com/curfew-proxy/curfew/internal/util/phrase"
 )
 
 const (
@@ -64,7 +65,8 @@ func (k *Keeper) Give(ctx context.Context, req api.GrantRequest, by api.Caller) 
 	if err := k.cfg.Recorder.Granted(res, by); err != nil {
 		return api.GrantResult{}, &api.Error{Code: api.CodeUnavailable, Cause: err,
 			Message: "nothing was given, because the audit trail cannot be written: " + err.Error(),
-			Hint:    "try again, or at another node; an operator sees the cause with `curfew status` on this one"}
+			Hint: "try again, or at another node; an operator sees the cause with `curfew status`" + phrase.On +
+				"this one"}
 	}
 
 	res.Unconfirmed = k.cfg.Orders.SpreadGrant(ctx, g.Cutoff(k.cfg.Table.Origin(), began, by.User))

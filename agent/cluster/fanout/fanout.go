@@ -25,13 +25,14 @@ import (
 	"github.com/curfew-proxy/curfew/agent/cluster/replication"
 	"github.com/curfew-proxy/curfew/agent/cluster/roster"
 	"github.com/curfew-proxy/curfew/gossip"
+	"github.com/curfew-proxy/curfew/internal/util/phrase"
 )
 
 // MaxAnswer is the maximum length of an answer to another node, in bytes.
 const MaxAnswer = replication.MaxAnswer
 
 // ErrUnknown is the answer of all releases to a question that they do not know. Its text must stay.
-var ErrUnknown = errors.New("request of an unknown kind")
+var ErrUnknown = errors.New(phrase.UnknownRequest)
 
 // IsTooOld reports whether an error means that a member's release does not know a question.
 func IsTooOld(err error) bool {

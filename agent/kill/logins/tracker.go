@@ -20,6 +20,7 @@ import (
 	"github.com/curfew-proxy/curfew/agent/kill/reaper"
 	"github.com/curfew-proxy/curfew/internal/service/servicename"
 	"github.com/curfew-proxy/curfew/internal/session"
+	"github.com/curfew-proxy/curfew/internal/util/phrase"
 	"github.com/curfew-proxy/curfew/internal/util/wait"
 )
 
@@ -301,7 +302,7 @@ func (t *Tracker) Problems() (list []api.Problem) {
 	const about = "processes"
 	if failure := t.failure.Load(); failure != nil {
 		list = append(list, api.Problem{About: about, Text: "they may go on after their end: " + *failure,
-			Hint: "see the agent's log: journalctl -u curfew"})
+			Hint: "see the agent's log: " + phrase.AgentLog})
 	}
 	if n := t.survivors.Load(); n > 0 {
 		list = append(list, api.Problem{About: about, Text: fmt.Sprintf("%d still exist after SIGKILL", n),

@@ -17,6 +17,7 @@ import (
 	"github.com/curfew-proxy/curfew/internal/report/text"
 	"github.com/curfew-proxy/curfew/internal/service/servicename"
 	"github.com/curfew-proxy/curfew/internal/util/display"
+	"github.com/curfew-proxy/curfew/internal/util/phrase"
 )
 
 func (a *app) newConnectionsCmd() *cobra.Command {
@@ -193,7 +194,7 @@ func (a *app) listClusterConnections(ctx context.Context, f control.ConnectionFi
 	}
 	if missing := res.Missing(); err == nil && missing != "" {
 		err = cli.Hint(fmt.Errorf("some connections may be missing: %s", missing),
-			"run `curfew connections` there, or `curfew nodes` to see why")
+			"run `curfew connections`"+phrase.There+", or `curfew nodes` to see why")
 	}
 	return err
 }

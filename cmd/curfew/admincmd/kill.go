@@ -15,6 +15,7 @@ import (
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/cmd/curfew/cli"
 	"github.com/curfew-proxy/curfew/internal/report/killreport"
+	"github.com/curfew-proxy/curfew/internal/util/phrase"
 )
 
 // killFlags are the flags of kill.
@@ -148,12 +149,13 @@ func (a *app) kill(ctx context.Context, req api.KillRequest, local bool, target 
 		return cli.Hint(err, "the agent completes the kill; see: curfew events")
 	}
 	if failed, ok := errors.AsType[*api.Error](err); ok {
-		if req.Lock && !req.DryRun && strings.HasSuffix(failed.Hint, killByName) {
+		agentHangs := strings.Contains(failed.Hint, phrase.LocalKill)
+		if req.Lock && !req.DryRun && agentHangs {
 			failed.Hint = "repeat the lock at an agent that answers, because a kill locks nobody; " + failed.Hint
 		}
 		if !req.Lock || req.Session == "" { // a lock by session is for the whole person, whom only the agent can name
-			failed.Hint = strings.Replace(failed.Hint, killByName, req.LocalCommand(), 1)
-		} else if strings.HasSuffix(failed.Hint, killByName) {
+			failed.Hint = strings.Replace(failed.Hint, phrase.LocalKill, req.LocalCommand(), 1)
+		} else if agentHangs {
 			failed.Hint += "; find the session's user with: curfew connections --local"
 		}
 		if req.SpareProcesses && !local && strings.Contains(failed.Hint, "--local") {
@@ -179,9 +181,6 @@ func (a *app) kill(ctx context.Context, req api.KillRequest, local bool, target 
 	}
 	return a.concludeKill(killreport.Kill{Request: req, Result: res, Local: local, Verbose: a.verbose, Repeat: a.repeat()})
 }
-
-// killByName is the form of kill --local that the hint of a hung agent has.
-const killByName = "curfew kill --local --subject NAME"
 
 // killLocal ends sessions on this host without the agent. It is nil if the platform does not support that: see kill_linux.go.
 var killLocal func(localTarget, api.KillRequest) (api.KillResult, error)

@@ -15,6 +15,7 @@ import (
 	"github.com/curfew-proxy/curfew/cmd/curfew/cli"
 	"github.com/curfew-proxy/curfew/internal/report/killreport"
 	"github.com/curfew-proxy/curfew/internal/util/display"
+	"github.com/curfew-proxy/curfew/internal/util/phrase"
 	"github.com/curfew-proxy/curfew/internal/util/shell"
 )
 
@@ -134,8 +135,8 @@ func unlockVerdict(req api.UnlockRequest, res api.UnlockResult) api.Verdict {
 	verdict := res.Judged()
 	for i, p := range verdict.Problems {
 		if p.Kind == api.ProblemNodeSilent {
-			verdict.Problems[i].Hint = "a node lifts the locks as soon as it answers; to lift them now, run on that node: " +
-				unlockCommand(req) + cli.Option("reason", req.Reason)
+			verdict.Problems[i].Hint = "a node lifts the locks as soon as it answers; to lift them now, run " +
+				phrase.OnThatNode + ": " + unlockCommand(req) + cli.Option("reason", req.Reason)
 		}
 	}
 	return verdict

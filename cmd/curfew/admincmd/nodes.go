@@ -15,6 +15,7 @@ import (
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/cmd/curfew/cli"
 	"github.com/curfew-proxy/curfew/internal/util/display"
+	"github.com/curfew-proxy/curfew/internal/util/phrase"
 	"github.com/curfew-proxy/curfew/internal/util/shell"
 )
 
@@ -196,7 +197,8 @@ func clusterVerdict(info api.ClusterInfo) error {
 	}
 	switch {
 	case info.Removed != "":
-		return cli.Hint(errors.New(info.Removed), "to let it join again, run `curfew cluster token` on an authority and start this agent with --join TOKEN")
+		return cli.Hint(errors.New(info.Removed), "to let it join again, run `curfew cluster token`"+phrase.On+
+			"an authority and start this agent with --join TOKEN")
 	case info.Waiting != "":
 		return errors.New(info.Waiting)
 	case info.Duplicate != "":

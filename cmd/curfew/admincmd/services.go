@@ -12,6 +12,7 @@ import (
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/cmd/curfew/cli"
 	"github.com/curfew-proxy/curfew/internal/util/listing"
+	"github.com/curfew-proxy/curfew/internal/util/phrase"
 )
 
 func (a *app) newServicesCmd() *cobra.Command {
@@ -45,7 +46,8 @@ CONNECTIONS counts those at this node.`,
 }
 
 // hintEditServices is for somebody who wants to add or remove a service with a command.
-const hintEditServices = "change the services in the agent's configuration, and run `curfew reload` on its host"
+const hintEditServices = "change the services in the agent's configuration, and run `curfew reload`" + phrase.On +
+	"its host"
 
 var serviceList = searchList{noun: "service", remove: hintEditServices, add: hintEditServices}
 

@@ -13,6 +13,7 @@ import (
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/internal/util/denial"
 	"github.com/curfew-proxy/curfew/internal/util/display"
+	"github.com/curfew-proxy/curfew/internal/util/phrase"
 )
 
 // Exit codes. Scripts rely on them: they are part of the interface.
@@ -80,7 +81,7 @@ func (a *App) Report(err error) int {
 	if errors.Is(err, ErrQuiet) {
 		return code
 	}
-	fmt.Fprintf(a.Err, "error: %s\n", display.CleanLines(err.Error()))
+	fmt.Fprintln(a.Err, phrase.ErrorPrefix+display.CleanLines(err.Error()))
 	if advice != "" {
 		fmt.Fprintf(a.Err, "hint: %s\n", display.CleanLines(a.Aim(advice)))
 	}

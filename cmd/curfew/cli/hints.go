@@ -9,13 +9,14 @@ import (
 	"strings"
 
 	"github.com/curfew-proxy/curfew/internal/util/lazy"
+	"github.com/curfew-proxy/curfew/internal/util/phrase"
 	"github.com/curfew-proxy/curfew/internal/util/shell"
 )
 
 // suggestion matches a command in a hint. It stands in backticks, or between a colon and a semicolon or the end.
 // The words "there" or "on ..." beside it say that it is for another host.
-var suggestion = lazy.Regexp("(there with|on that node)?(: |`)" +
-	`(curfew (?:"(?:\\.|[^"\\])*"|'[^']*'|\\.|[^;\n"'` + "`])+)(` there|` on |`)?")
+var suggestion = lazy.Regexp("(" + phrase.ThereWith + "|" + phrase.OnThatNode + ")?(: |`)" +
+	`(curfew (?:"(?:\\.|[^"\\])*"|'[^']*'|\\.|[^;\n"'` + "`])+)(`" + phrase.There + "|`" + phrase.On + "|`)?")
 
 // beforeDashes matches a command up to the first "--" that is not in quotes.
 var beforeDashes = lazy.Regexp(`^((?:"(?:\\.|[^"\\])*"|'[^']*'|\\.|[^"'\\])*?) -- `)
@@ -24,7 +25,7 @@ var beforeDashes = lazy.Regexp(`^((?:"(?:\\.|[^"\\])*"|'[^']*'|\\.|[^"'\\])*?) -
 // hints, because they do not know how the user has named them.
 func (a *App) Aim(hint string) string {
 	if InPod() {
-		hint = strings.ReplaceAll(hint, "journalctl -u curfew", "kubectl logs POD")
+		hint = strings.ReplaceAll(hint, phrase.AgentLog, "kubectl logs POD")
 	}
 	return suggestion().ReplaceAllStringFunc(hint, func(match string) string {
 		parts := suggestion().FindStringSubmatch(match)

@@ -18,6 +18,7 @@ import (
 	"github.com/curfew-proxy/curfew/agent"
 	"github.com/curfew-proxy/curfew/agent/kill/terminator"
 	"github.com/curfew-proxy/curfew/cmd/curfew/cli"
+	"github.com/curfew-proxy/curfew/internal/util/phrase"
 	"github.com/curfew-proxy/curfew/internal/util/textfile"
 )
 
@@ -88,7 +89,7 @@ func joinToken(token, file string) (string, error) {
 	}
 	content, err := os.ReadFile(file)
 	if err != nil {
-		return "", cli.Hint(fmt.Errorf("--join-file: %w", err), "write the output of `curfew cluster token` there")
+		return "", cli.Hint(fmt.Errorf("--join-file: %w", err), "write the output of `curfew cluster token`"+phrase.There)
 	}
 	if content, err = textfile.DecodeKey(content); err != nil {
 		return "", fmt.Errorf("--join-file: %s %w", file, err)

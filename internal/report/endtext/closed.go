@@ -27,13 +27,16 @@ func Closed(s api.Service, zone *time.Location) *ClosedError {
 }
 
 // Error goes on after "db is ".
-func (e *ClosedError) Error() string {
+func (e *ClosedError) Error() string { return e.Until("you have") }
+
+// Until is Error with other words for who needs the grant, such as "the person has".
+func (e *ClosedError) Until(whoHas string) string {
 	var until []string
 	if !e.Opens.IsZero() {
 		until = append(until, e.opening())
 	}
 	if e.Grant.Name != "" {
-		until = append(until, "you have "+e.Grant.Describe())
+		until = append(until, whoHas+" "+e.Grant.Describe())
 	}
 
 	if len(until) == 0 {

@@ -10,6 +10,7 @@ import (
 
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/internal/session"
+	"github.com/curfew-proxy/curfew/internal/util/phrase"
 	"github.com/curfew-proxy/curfew/internal/util/shell"
 )
 
@@ -49,11 +50,11 @@ type Text struct {
 // Only the message of an operator is quoted from it.
 func Of(service string, reason session.Reason, why error) Text {
 	if ended, ok := errors.AsType[*session.EndedError](why); ok {
-		hint := `Sign in again with "curfew login".`
+		hint := `Sign in again with "` + phrase.Login + `".`
 		if ended.End.Reason == session.ReasonIdle {
 			hint += ` Start slow jobs with "curfew connect --keep-active SERVICE -- COMMAND".`
 		}
-		return Text{CertificateRevoked, api.CodeSessionEnded, "your session has ended: " + ended.End.Explain(), hint}
+		return Text{CertificateRevoked, api.CodeSessionEnded, phrase.SessionEnded + ": " + ended.End.Explain(), hint}
 	}
 
 	t := find(reason, why)

@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"github.com/curfew-proxy/curfew/agent/api"
+	"github.com/curfew-proxy/curfew/internal/util/phrase"
 	"github.com/curfew-proxy/curfew/internal/util/shell"
 )
 
@@ -44,7 +45,7 @@ func adviseClearing(v api.Verdict, res api.KillResult) api.Verdict {
 }
 
 func describeStatement(s api.RunningStatement) string {
-	why, _, _ := strings.Cut(s.Why, "; look for the statement") // the verdict has that advice
+	why, _, _ := strings.Cut(s.Why, phrase.LookForStatement) // the verdict has that advice
 	return "statement of " + NameStatement(s) + ": " + why
 }
 

@@ -25,6 +25,7 @@ import (
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/internal/util/lazy"
 	"github.com/curfew-proxy/curfew/internal/util/listing"
+	"github.com/curfew-proxy/curfew/internal/util/phrase"
 )
 
 // Level gives a verdict its colour.
@@ -154,7 +155,7 @@ func (r *Report) fail(failures []api.OrderProblem, w VerdictText) {
 }
 
 // advisesRepeat matches a hint whose last step is the order itself. Agents do not know the command line.
-var advisesRepeat = lazy.Regexp(`repeat the (kill|revocation|drill)$`)
+var advisesRepeat = lazy.Regexp("(" + phrase.RepeatKill + "|" + phrase.RepeatRevocation + "|" + phrase.RepeatDrill + ")$")
 
 // capitalize is only for Curfew's own words: a name must keep its letter case.
 func capitalize(text string) string {

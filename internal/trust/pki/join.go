@@ -20,6 +20,7 @@ import (
 	"time"
 
 	"github.com/curfew-proxy/curfew/internal/util/lazy"
+	"github.com/curfew-proxy/curfew/internal/util/phrase"
 	"github.com/curfew-proxy/curfew/internal/util/wait"
 )
 
@@ -32,12 +33,11 @@ const (
 )
 
 // ErrToken means that a token is unknown here, used up or expired.
-var ErrToken = errors.New("the token is used up, has expired, or was made by another authority")
+var ErrToken = errors.New(phrase.BadToken)
 
 // ErrNameTaken means that another member runs under the name of the node that joins. Earlier releases only print the
 // text, so it says what to do.
-var ErrNameTaken = errors.New("a running member has this node's name: " +
-	"set another name in the configuration, or repeat the setup with --name")
+var ErrNameTaken = errors.New(phrase.NameTaken)
 
 // Token is a secret with which nodes can join the cluster.
 type Token struct {

@@ -21,6 +21,7 @@ import (
 
 	"github.com/curfew-proxy/curfew/internal/util/atomicfile"
 	"github.com/curfew-proxy/curfew/internal/util/listing"
+	"github.com/curfew-proxy/curfew/internal/util/phrase"
 )
 
 const (
@@ -32,7 +33,7 @@ const (
 )
 
 // ErrNotStored means that a removal is in effect, but not on the disk. Other nodes know its text, which must stay.
-var ErrNotStored = errors.New("the node is removed, but this node forgets it at its next restart")
+var ErrNotStored = errors.New(phrase.RemovalNotStored)
 
 // Removal says that a node was removed from its cluster. An authority has signed it with the root key.
 type Removal struct {

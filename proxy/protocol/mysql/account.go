@@ -93,7 +93,7 @@ func (s *server) prove(a *wire.Account) (ok []byte, err error) {
 		}
 		proof, err := s.auth.proofOf(a.Password)
 		if err != nil {
-			return nil, a.Refused("it asks for " + err.Error())
+			return nil, a.RefusedMethod(err.Error())
 		}
 		if proof, _, err = s.auth.fromClient(proof); err != nil {
 			return nil, err

@@ -193,7 +193,7 @@ func (l *sharedLogin) open(ctx context.Context, s wire.Server, a *wire.Account) 
 func (l *sharedLogin) finishLogin(a *wire.Account, err error) error {
 	if refused, ok := errors.AsType[*wire.AccountError](err); ok {
 		// Without a fitting rule, no password was sent, and other databases may still take it.
-		lacksRule := strings.Contains(refused.Message, "pg_hba.conf") || strings.Contains(refused.Message, "it asks for")
+		lacksRule := strings.Contains(refused.Message, "pg_hba.conf") || refused.BadMethod
 		if a.Password != "" && !lacksRule {
 			return fmt.Errorf("%w: %w", wire.ErrPassword, err)
 		}

@@ -27,14 +27,22 @@ var ErrDistrust = errors.New("it does not accept the certificate of the service'
 const FixedAccount = "this connection cannot change its account. Connect again."
 
 // AccountError is a refusal about an account, which the user reads as it is.
-type AccountError struct{ Message, Hint string }
+type AccountError struct {
+	Message, Hint string
+	BadMethod     bool // the server asked for a proof that the proxy does not give, so no password was sent
+}
 
 func (e *AccountError) Error() string { return e.Message }
 
 // Refused says that the server does not let the proxy in.
-func (a *Account) Refused(why string) error {
+func (a *Account) Refused(why string) error { return a.refusal(why, false) }
+
+// RefusedMethod is Refused for a server that asks for the wrong kind of proof.
+func (a *Account) RefusedMethod(proof string) error { return a.refusal("it asks for "+proof, true) }
+
+func (a *Account) refusal(why string, badMethod bool) error {
 	why = strings.TrimSuffix(why, ".") // Notice.String adds one
-	return &AccountError{"the server refuses Curfew's login as " + a.Name + ": " + why, "Tell the operator."}
+	return &AccountError{"the server refuses Curfew's login as " + a.Name + ": " + why, "Tell the operator.", badMethod}
 }
 
 // Trial is what a protocol needs to log in without a client, and to look for ways around the proxy.

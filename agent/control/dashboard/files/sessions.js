@@ -113,6 +113,7 @@ function timeLeft(s) {
   const text = element("span", {}, duration(left) + (idle ? " if idle" : ""));
   const box = element("div", { className: left < soon ? "left soon" : "left" }, text, element("progress", { max: whole, value: left, ariaHidden: "true" }));
   box.dataset.left = left;
+  box.toggleAttribute("data-idle", idle);
   return box;
 }
 
@@ -122,7 +123,7 @@ export function countDown() {
   for (const box of document.querySelectorAll(".left")) {
     const left = box.dataset.left - passed;
     const [text, bar] = box.children;
-    text.textContent = duration(left) + (text.textContent.endsWith("idle") ? " if idle" : "");
+    text.textContent = duration(left) + (box.hasAttribute("data-idle") ? " if idle" : "");
     bar.value = Math.max(0, left);
     box.classList.toggle("soon", left < soon);
   }
