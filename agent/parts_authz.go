@@ -62,8 +62,8 @@ func (a policyAgent) RequestGranted(r *authz.OpenRequest, s session.Session, gra
 	a.p.audit.RequestGranted(&s, r.Service, r.Source, r.Method, r.Path, grants)
 }
 
-// accountHint is proxy.Config.AccountHint.
-func (p *proxyProcess) accountHint(s session.Session, service, account string, source netip.AddrPort) string {
+// AccountHint is proxy.Agent.AccountHint.
+func (p proxyAgent) AccountHint(s session.Session, service, account string, source netip.AddrPort) string {
 	need, found := p.authorizer.GrantForAccount(s, service, account, source)
 	if !found {
 		return ""

@@ -62,15 +62,11 @@ func (p *proxyProcess) setUpProxy() error {
 	p.pages = p.signIn.Applications(signIn, p.appTokens, p.appTokens.Keys(p.cluster.AppKeys, p.cluster.IsRemoved))
 	l := p.initial.Limits
 	p.proxy, err = proxy.New(proxy.Config{
-		Services: services, Gateway: addresses(p.initial.Listen), Listeners: kept, API: p.gateway.Take,
+		Services: services, Gateway: addresses(p.initial.Listen), Listeners: kept, Agent: proxyAgent{p},
 		Pages:    switchedPages{p.pages, p.handover, p.handover.Handler(handover.Pages, p.pages)},
 		Sessions: p.handover, Policy: p.handover, Gate: p.handover, Observer: p.handover,
 		Accounts: p.handover, Signer: p.signer, Connectors: p.connectors(), Statements: p.terminator.Statements,
-		AccountHint: p.accountHint,
-		Certificate: p.certs.Gateway.Get, Clock: p.clock, Logger: p.log,
-		Node: p.initial.Name, APIHTTP2: true, URL: func() string { return p.config.Load().URL },
-		TrustedProxy: p.trustsProxy, Declines: p.declines, HealthCheck: p.health.Check,
-		KeepAlive: p.keepAlive,
+		Clock: p.clock, Logger: p.log, Node: p.initial.Name,
 		Limits: proxy.Limits{Handshake: l.HandshakeTimeout, Unauthenticated: l.Unauthenticated,
 			UnauthenticatedPerSource: l.UnauthenticatedPerSource},
 	})
@@ -86,7 +82,18 @@ func (p *proxyProcess) setUpProxy() error {
 	return nil
 }
 
-func (p *proxyProcess) keepAlive() time.Duration { return p.config.Load().KeepAlive }
+// proxyAgent is the proxy.Agent of the process.
+type proxyAgent struct{ *proxyProcess }
+
+func (p proxyAgent) ServeAPI(c *tls.Conn)                      { p.gateway.Take(c) }
+func (p proxyAgent) URL() string                               { return p.config.Load().URL }
+func (p proxyAgent) KeepAlive() time.Duration                  { return p.config.Load().KeepAlive }
+func (p proxyAgent) TrustsProxy(a netip.Addr) bool             { return p.config.Load().TrustsProxy(a) }
+func (p proxyAgent) HealthCheck(r *http.Request) (int, string) { return p.health.Check(r) }
+
+func (p proxyAgent) Certificate(hello *tls.ClientHelloInfo) (*tls.Certificate, error) {
+	return p.certs.Gateway.Get(hello)
+}
 
 // switchedPages are the pages on the hosts of web applications. Those that need sessions follow a handover.
 type switchedPages struct {
@@ -164,7 +171,7 @@ func (p *proxyProcess) serveMetrics(ctx context.Context) error {
 	if p.metricsSocket == nil {
 		return nil
 	}
-	l := p.handover.Listener(proxy.SkipHeaders(gateway.KeepReserve(p.metricsSocket), p.trustsProxy, p.log))
+	l := p.handover.Listener(proxy.SkipHeaders(gateway.KeepReserve(p.metricsSocket), proxyAgent{p}.TrustsProxy, p.log))
 	return gateway.Serve(ctx, l, &http.Server{Handler: p.metricsHandler}, p.log)
 }
 
@@ -177,8 +184,8 @@ func (p *proxyProcess) serveControl(ctx context.Context) error {
 	return p.control.Serve(ctx, p.handover.Listener(l), p.handover.Handler(handover.Control, p.control.AsRoot()))
 }
 
-// declines is proxy.Config.Declines. The old process of an upgrade no longer knows the state of the node.
-func (p *proxyProcess) declines(hello *tls.ClientHelloInfo, service string) bool {
+// Declines implements proxy.Agent. The old process of an upgrade no longer knows the state of the node.
+func (p proxyAgent) Declines(hello *tls.ClientHelloInfo, service string) bool {
 	if p.wantsAnotherServer(hello, service) {
 		return true
 	}
@@ -212,8 +219,6 @@ func firstProtocol(hello *tls.ClientHelloInfo, prefix string) string {
 	return ""
 }
 
-func (p *proxyProcess) trustsProxy(a netip.Addr) bool { return p.config.Load().TrustsProxy(a) }
-
 // services returns the services of a configuration.
 func (p *proxyProcess) services(c *settings.Proxy) ([]proxy.Service, error) {
 	list, err := proxyServices(c)
@@ -231,19 +236,24 @@ func (p *proxyProcess) services(c *settings.Proxy) ([]proxy.Service, error) {
 // withApplication connects a web application with policy and the signer. It leaves other services as they are.
 func (p *proxyProcess) withApplication(s proxy.Service) proxy.Service {
 	if s.Protocol == proxy.ProtocolHTTP {
-		name, origin := s.Name, "https://"+s.Application.Host
-		s.Application.Admit = func(r web.Request) (func(), error) { return p.admitRequest(name, r) }
-		s.Application.Sign = func(user *session.Session, size int) (string, error) {
-			return p.appTokens.TokenWithin(user, origin, size)
-		}
+		s.Application.Agent = applicationAgent{p, s.Name, "https://" + s.Application.Host}
 	}
 	return s
 }
 
-// admitRequest is web.Application.Admit.
-func (p *proxyProcess) admitRequest(service string, r web.Request) (finish func(), err error) {
+// applicationAgent is the web.Agent of one service.
+type applicationAgent struct {
+	*proxyProcess
+	service, origin string
+}
+
+func (p applicationAgent) Sign(user *session.Session, size int) (string, error) {
+	return p.appTokens.TokenWithin(user, p.origin, size)
+}
+
+func (p applicationAgent) Admit(r web.Request) (finish func(), err error) {
 	open := &authz.OpenRequest{Request: authz.Request{Method: r.Method, Path: r.Path, Overridden: r.Overridden},
-		Key: r.Session.Key, Service: service, Source: r.Source, End: r.End, Upgrade: r.Upgrade}
+		Key: r.Session.Key, Service: p.service, Source: r.Source, End: r.End, Upgrade: r.Upgrade}
 	if err := p.handover.BeginRequest(open); err != nil {
 		return nil, fmt.Errorf("%w: %w", session.ErrRequestDenied, err)
 	}

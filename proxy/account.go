@@ -100,7 +100,7 @@ func (c *conn) accountsInUse() []string {
 	return c.granted()
 }
 
-// chooseAccount returns the account for a user name, as wire.Setup.Account does.
+// chooseAccount returns the account for a user name, as wire.Proxy.Account does.
 func (c *conn) chooseAccount(asked string) (*wire.Account, error) {
 	if c.sharedPort {
 		return nil, session.Refuse(session.ReasonDenied, &wire.AccountError{
@@ -124,10 +124,8 @@ func (c *conn) chooseAccount(asked string) (*wire.Account, error) {
 }
 
 // hintFor says what to do about an account that the user may not use.
-func (c *conn) hintFor(account string) (hint string) {
-	if c.proxy.cfg.AccountHint != nil {
-		hint = c.proxy.cfg.AccountHint(*c.session, c.service.Name, account, c.source)
-	}
+func (c *conn) hintFor(account string) string {
+	hint := c.proxy.cfg.Agent.AccountHint(*c.session, c.service.Name, account, c.source)
 	return cmp.Or(hint, `See "curfew status".`)
 }
 
@@ -191,27 +189,18 @@ func (s *service) passwordIn(list []CancelAccount, account string) (_ string, kn
 // CancelAccountsOf returns the value for Proxy.UseCancelAccounts. New logins use its passwords, too. It leaves out the
 // accounts whose password is not known, so that older connections keep the one that they have.
 func CancelAccountsOf(services []Service) (list []CancelAccount) {
-	uses := map[string]int{}
 	for _, s := range services {
-		uses[s.Name]++
-	}
-
-	for _, s := range services {
-		name := s.Name
 		key := s.Name
 		if s.At != nil {
 			key = servicename.KeyForConnectors(s.Name)
 		}
-		if uses[name] > 1 {
-			name += "." // a process of an earlier release cannot tell the two apart, so it must find neither
-		}
 
 		if s.CancelUser != "" && s.CancelPassword != "" {
-			list = append(list, CancelAccount{name, s.Upstream.Address, s.CancelUser, s.CancelPassword, "", key})
+			list = append(list, CancelAccount{s.Name, s.Upstream.Address, s.CancelUser, s.CancelPassword, "", key})
 		}
 		for _, a := range s.Accounts {
 			if !a.AwaitsPassword {
-				list = append(list, CancelAccount{"", s.Upstream.Address, a.Name, a.Password, name, key})
+				list = append(list, CancelAccount{"", s.Upstream.Address, a.Name, a.Password, s.Name, key})
 			}
 		}
 	}

@@ -27,7 +27,7 @@ func balancerRig(t *testing.T, limits Limits) *rig {
 		}
 	}()
 	return newRig(t, func(r *rig, c *Config) {
-		c.Limits, c.TrustedProxy = limits, func(a netip.Addr) bool { return a.String() == "127.0.0.1" }
+		c.Limits, r.agent.Balancer = limits, netip.MustParseAddr("127.0.0.1")
 		c.Services = []Service{{Name: "db", Listen: []string{r.addr("db")}, ListenPlain: []string{r.addr("plain")},
 			Upstream: Upstream{Address: up.Addr().String()}}}
 	})

@@ -172,10 +172,7 @@ func TestInterruptedUploadFailsAtBothEnds(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			received, admitted := make(chan string, 1), make(chan web.Request, 1)
 			r, _ := webRig(t, acceptUpload("", received), func(c *Config) {
-				c.Services[0].Application.Admit = func(r web.Request) (func(), error) {
-					admitted <- r
-					return func() {}, nil
-				}
+				c.Services[0].Application.Agent = fakeApp{admitted}
 			})
 			c := r.dialApplication(t)
 			header, half, _ := halves(200_000, true)

@@ -15,6 +15,7 @@ import (
 
 	"github.com/curfew-proxy/curfew/internal/session"
 	"github.com/curfew-proxy/curfew/test/kit"
+	"github.com/curfew-proxy/curfew/test/kit/fakeagent"
 )
 
 func TestBrowsersAreNotAskedForACertificate(t *testing.T) {
@@ -53,7 +54,7 @@ func programRig(t *testing.T) *rig {
 		fmt.Fprint(w, req.Header.Get("X-Curfew-User"), " at ", req.Host)
 	}, func(c *Config) {
 		c.Gateway = []string{fmt.Sprintf("127.0.0.1:%d", 10_000+lastPort.Add(1))}
-		c.URL = func() string { return "https://gateway.test:8443" }
+		c.Agent.(*fakeagent.Agent).PublicURL = "https://gateway.test:8443"
 	})
 	r.addrs["gateway"] = r.proxy.cfg.Gateway[0]
 	return r

@@ -40,8 +40,19 @@ func (fakePages) SignIn(w http.ResponseWriter, _ *http.Request, why error) {
 func (fakePages) Refuse(w http.ResponseWriter, _ *http.Request, why error) {
 	http.Error(w, "refused: "+why.Error(), http.StatusForbidden)
 }
-func (fakePages) Token(*session.Session, string) (string, error) { return "", nil }
-func (fakePages) Owns(path string) bool                          { return path == "/own" }
+
+// fakeApp admits all requests, and reports them if it has a channel.
+type fakeApp struct{ admitted chan web.Request }
+
+func (fakeApp) Sign(*session.Session, int) (string, error) { return "", nil }
+func (a fakeApp) Admit(r web.Request) (func(), error) {
+	if a.admitted != nil {
+		a.admitted <- r
+	}
+	return func() {}, nil
+}
+
+func (fakePages) Owns(path string) bool { return path == "/own" }
 func (fakePages) ServeHTTP(w http.ResponseWriter, _ *http.Request) {
 	_, _ = io.WriteString(w, "a page of the proxy") // the client reads it
 }
@@ -53,7 +64,7 @@ func webRig(t *testing.T, app http.HandlerFunc, change ...func(*Config)) (*rig, 
 	t.Cleanup(up.Close)
 	r := newRig(t, func(r *rig, c *Config) {
 		c.Pages = fakePages{}
-		c.Services = []Service{{Name: "app", Protocol: ProtocolHTTP, Application: web.Application{Host: "app.test", TrustedOrigins: []string{"https://front.test"}}, Listen: []string{r.addr("app")}, Upstream: Upstream{Address: up.Listener.Addr().String()}}}
+		c.Services = []Service{{Name: "app", Protocol: ProtocolHTTP, Application: web.Application{Agent: fakeApp{}, Host: "app.test", TrustedOrigins: []string{"https://front.test"}}, Listen: []string{r.addr("app")}, Upstream: Upstream{Address: up.Listener.Addr().String()}}}
 		for _, f := range change {
 			f(c)
 		}

@@ -23,7 +23,7 @@ const (
 // browserConfig returns the TLS configuration for a client of a web application. Only a program is asked for a
 // certificate, because a browser would ask its user to choose one.
 func (h *handshake) browserConfig(hello *tls.ClientHelloInfo) (*tls.Config, error) {
-	config := &tls.Config{MinVersion: h.service.minTLS, GetCertificate: h.conn.proxy.cfg.Certificate,
+	config := &tls.Config{MinVersion: h.service.minTLS, GetCertificate: h.conn.proxy.cfg.Agent.Certificate,
 		NextProtos: []string{alpnCurfew, tunnelhello.ByHost, alpnHTTP2, alpnHTTP}, SessionTicketsDisabled: true}
 	if h.conn.unnamed() {
 		config.NextProtos = []string{alpnCurfew, tunnelhello.ByHost, alpnHTTP} // for serveUnnamed

@@ -112,7 +112,7 @@ func (p *Proxy) accepted(tcp *net.TCPConn, b *binding) {
 		return
 	}
 	slots := p.slots
-	if trusted := p.cfg.TrustedProxy; trusted != nil && trusted(c.source.Addr()) && b.drill == nil {
+	if p.cfg.Agent.TrustsProxy(c.source.Addr()) && b.drill == nil {
 		c.via, slots = &balanced{}, p.headers
 	}
 	if err := c.takeSlot(slots); err != nil {
@@ -295,7 +295,7 @@ func orReason(reason session.Reason, err error) error {
 // handOver gives a connection without a service to the API.
 func (c *conn) handOver(conn *tls.Conn) {
 	c.leave()
-	c.proxy.cfg.API(conn)
+	c.proxy.cfg.Agent.ServeAPI(conn)
 }
 
 // setDeadline sets the deadline of the client's socket, unless the connection was aborted.

@@ -76,11 +76,7 @@ func (r *routes) chooseNamesake(own *service, rest string) *service {
 
 // gatewayHost returns the host of the gateway's URL in lower case, or "".
 func (p *Proxy) gatewayHost() string {
-	if p.cfg.URL == nil {
-		return ""
-	}
-
-	u, err := url.Parse(p.cfg.URL())
+	u, err := url.Parse(p.cfg.Agent.URL())
 	if err != nil {
 		return ""
 	}

@@ -57,7 +57,7 @@ func (s crashSetup) serve(t *testing.T) {
 		if s.Web {
 			c.Pages = fakePages{}
 			service.Protocol = ProtocolHTTP
-			service.Application = web.Application{Host: "app.test"}
+			service.Application = web.Application{Agent: fakeApp{}, Host: "app.test"}
 		}
 		c.Services = []Service{service}
 	})

@@ -17,6 +17,7 @@ import (
 	"github.com/curfew-proxy/curfew/agent/host/hostclock"
 	"github.com/curfew-proxy/curfew/internal/session"
 	"github.com/curfew-proxy/curfew/proxy"
+	"github.com/curfew-proxy/curfew/test/kit/fakeagent"
 	"github.com/curfew-proxy/curfew/test/kit/selfsigned"
 )
 
@@ -38,13 +39,13 @@ func Example() {
 		Services: []proxy.Service{
 			{Name: "echo", Listen: []string{address}, Upstream: proxy.Upstream{Address: upstream.Addr().String()}},
 		},
-		Sessions:    sessions,
-		Policy:      allowAll{},
-		Gate:        tableGate{sessions},
-		Observer:    printer{},
-		Clock:       hostclock.Clock{},
-		Certificate: func(*tls.ClientHelloInfo) (*tls.Certificate, error) { return &serverKey, nil },
-		Limits:      proxy.Limits{Handshake: 10 * time.Second, Unauthenticated: 16, UnauthenticatedPerSource: 16},
+		Sessions: sessions,
+		Policy:   allowAll{},
+		Gate:     tableGate{sessions},
+		Observer: printer{},
+		Clock:    hostclock.Clock{},
+		Agent:    &fakeagent.Agent{Cert: serverKey},
+		Limits:   proxy.Limits{Handshake: 10 * time.Second, Unauthenticated: 16, UnauthenticatedPerSource: 16},
 	}))
 
 	ctx, stop := context.WithCancel(context.Background())

@@ -19,7 +19,7 @@ import (
 // payload would wait behind it for up to two minutes. So the peer's host must first answer a TCP keepalive probe.
 
 const (
-	maxPassPeriod = 10 * time.Second       // so that a shorter Config.KeepAlive soon applies
+	maxPassPeriod = 10 * time.Second       // so that a shorter Agent.KeepAlive soon applies
 	probePatience = 2 * time.Second        // how long a pass waits for the answers to its probes
 	probeCheck    = 100 * time.Millisecond // the kernel has no event for them
 )
@@ -42,10 +42,10 @@ func needsFiller(s tcpstate.State, quiet time.Duration) bool {
 	return s.Established && s.Unacknowledged == 0 && min(s.SinceData, s.SinceSent) >= quiet
 }
 
-// sendFillers makes passes until ctx is done. A leg is quiet for half of Config.KeepAlive before it needs a filler. The
+// sendFillers makes passes until ctx is done. A leg is quiet for half of Agent.KeepAlive before it needs a filler. The
 // waits for the next pass and for the probe each take at most another quarter.
 func (p *Proxy) sendFillers(ctx context.Context) {
-	period := func() time.Duration { return min(p.cfg.KeepAlive()/4, maxPassPeriod) }
+	period := func() time.Duration { return min(p.cfg.Agent.KeepAlive()/4, maxPassPeriod) }
 	next := time.NewTimer(period())
 	defer next.Stop()
 
@@ -57,7 +57,7 @@ func (p *Proxy) sendFillers(ctx context.Context) {
 		}
 
 		next.Reset(period())
-		p.fillQuietLegs(ctx, p.cfg.KeepAlive()/2, min(period(), probePatience))
+		p.fillQuietLegs(ctx, p.cfg.Agent.KeepAlive()/2, min(period(), probePatience))
 	}
 }
 

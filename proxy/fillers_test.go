@@ -24,7 +24,7 @@ func newFillerRig(t *testing.T, server func(*net.TCPConn)) *rig {
 	return newRig(t, func(r *rig, c *Config) {
 		c.Gateway = []string{r.addr("gateway")}
 		c.Services = []Service{{Name: "db", Upstream: Upstream{Address: upstream(t, server), Timeout: patience}}}
-		c.KeepAlive = func() time.Duration { return 8 * time.Millisecond }
+		r.agent.Silence = 8 * time.Millisecond
 	})
 }
 

@@ -64,23 +64,15 @@ func (p *Proxy) IsDatabase(service string) bool {
 // CancelAccount is the account with which statements are cancelled at the upstream of a service.
 type CancelAccount struct {
 	Service, Upstream, User, Password string
-	// AccountOf takes the place of Service for one of Service.Accounts, which stops only its own statements. So a process
-	// of an earlier release does not take it for the account of all.
+	// AccountOf takes the place of Service for one of Service.Accounts, which stops only its own statements.
 	AccountOf string
-	// Key tells the node's own service from that of connectors: NAME or NAME.*. Earlier releases lack it.
+	// Key tells the node's own service from that of connectors: NAME or NAME.*.
 	Key string
 }
 
 // isFor reports whether the account belongs to a service. Name is c.Service or c.AccountOf.
 func (c *CancelAccount) isFor(s *service, name string) bool {
-	if name == "" || !s.Upstream.is(c.Upstream) {
-		return false
-	}
-
-	if c.Key == "" {
-		return name == servicename.Plain(s.Name)
-	}
-	return c.Key == servicename.Key(s.Name)
+	return name != "" && s.Upstream.is(c.Upstream) && c.Key == servicename.Key(s.Name)
 }
 
 // CancelAccounts returns the accounts of the present services. Callers must not change them.

@@ -152,7 +152,7 @@ func (h *handshake) firstConfig(b *binding) *tls.Config {
 func (h *handshake) serverConfig() *tls.Config {
 	config := &tls.Config{
 		MinVersion:                  tls.VersionTLS13,
-		GetCertificate:              h.conn.proxy.cfg.Certificate,
+		GetCertificate:              h.conn.proxy.cfg.Agent.Certificate,
 		ClientAuth:                  tls.RequestClientCert,
 		SessionTicketsDisabled:      true,
 		DynamicRecordSizingDisabled: true,
@@ -188,7 +188,7 @@ func (h *handshake) route(hello *tls.ClientHelloInfo) (*tls.Config, error) {
 		h.conn.service = h.service
 		return h.serviceConfig(hello)
 	}
-	if !routes.api || h.conn.handler != nil || tunnel {
+	if h.conn.handler != nil || tunnel {
 		h.refusal = session.Refuse(session.ReasonUnknownService, errors.New("server name "+tunnelhello.Name(hello)))
 		return &tls.Config{}, nil // no certificate: crypto/tls sends unrecognized_name
 	}
@@ -214,11 +214,11 @@ func takesFillers(hello *tls.ClientHelloInfo) bool {
 }
 
 func (h *handshake) declines(hello *tls.ClientHelloInfo) bool {
-	declines, name := h.conn.proxy.cfg.Declines, ""
+	name := ""
 	if h.service != nil {
 		name = h.service.Name
 	}
-	return declines != nil && declines(hello, name)
+	return h.conn.proxy.cfg.Agent.Declines(hello, name)
 }
 
 // apiSuites are the cipher suites of TLS 1.2 for the API: those with forward secrecy and authenticated encryption.
@@ -234,7 +234,7 @@ func (h *handshake) apiConfig(hello *tls.ClientHelloInfo) *tls.Config {
 	config := h.serverConfig()
 	config.KeyLogWriter = nil
 	config.NextProtos = []string{alpnHTTP}
-	if h.conn.proxy.cfg.APIHTTP2 && !h.conn.unnamed() {
+	if !h.conn.unnamed() {
 		config.NextProtos = []string{alpnHTTP2, alpnHTTP}
 	}
 	if isBrowser(hello) { // it would ask its user, and Chromium can fail the requests of other tabs meanwhile

@@ -30,6 +30,7 @@ import (
 
 	"github.com/curfew-proxy/curfew/internal/session"
 	"github.com/curfew-proxy/curfew/test/kit"
+	"github.com/curfew-proxy/curfew/test/kit/fakeagent"
 )
 
 const patience = kit.Patience // bounds waits that end at once unless something is broken
@@ -185,6 +186,7 @@ type rig struct {
 	*fakes
 	t      testing.TB
 	proxy  *Proxy
+	agent  fakeagent.Agent
 	server tls.Certificate
 	client tls.Certificate // its key has a session
 	sess   session.Session
@@ -197,10 +199,8 @@ func newRig(t testing.TB, configure func(*rig, *Config)) *rig {
 	r := &rig{fakes: newFakes(), t: t, addrs: make(map[string]string)}
 	r.server, r.client = newCert(t, "proxy.test"), newCert(t, "client")
 	r.sess = r.admit(r.client)
-	config := Config{
-		Sessions: r, Policy: r, Gate: r, Observer: r, Clock: r,
-		Certificate: func(*tls.ClientHelloInfo) (*tls.Certificate, error) { return &r.server, nil },
-	}
+	r.agent = fakeagent.Agent{Cert: r.server, API: func(c *tls.Conn) { c.Close() }}
+	config := Config{Agent: &r.agent, Sessions: r, Policy: r, Gate: r, Observer: r, Clock: r}
 	configure(r, &config)
 	l := &config.Limits
 	l.Handshake, l.Unauthenticated, l.UnauthenticatedPerSource = cmp.Or(l.Handshake, 10*time.Second), cmp.Or(l.Unauthenticated, 1024), cmp.Or(l.UnauthenticatedPerSource, 256)

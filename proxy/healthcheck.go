@@ -64,10 +64,7 @@ func (c *conn) refusePlain(refusal error) error {
 
 // checkAnswer returns the HTTP response to a health check, or "" if r is none.
 func (p *Proxy) checkAnswer(r *http.Request) string {
-	if p.cfg.HealthCheck == nil {
-		return ""
-	}
-	status, text := p.cfg.HealthCheck(r)
+	status, text := p.cfg.Agent.HealthCheck(r)
 	if status == 0 {
 		return ""
 	}

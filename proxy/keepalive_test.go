@@ -35,7 +35,7 @@ func (l *chanListener) Addr() net.Addr { return &net.TCPAddr{} }
 func TestKeepAlive(t *testing.T) {
 	const requests = 200
 	api := &chanListener{conns: make(chan net.Conn), done: make(chan struct{})}
-	r := echoRig(t, func(_ *rig, c *Config) { c.API = func(conn *tls.Conn) { api.conns <- conn } })
+	r := echoRig(t, func(r *rig, _ *Config) { r.agent.API = func(conn *tls.Conn) { api.conns <- conn } })
 	var accepted, served atomic.Int32
 	server := &http.Server{
 		Handler: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {

@@ -22,23 +22,14 @@ func TestNamesakesShareNoPasswords(t *testing.T) {
 		password, _ := s.passwordIn(list, "reader")
 		return passwords + "," + password
 	}
-	withoutKeys := func(services ...Service) []CancelAccount {
-		list := CancelAccountsOf(services)
-		for i := range list {
-			list[i].Key = ""
-		}
-		return list
-	}
 
 	for name, tt := range map[string]struct {
 		list     []CancelAccount
 		own, far string
 	}{
-		"both":                     {CancelAccountsOf([]Service{db("own"), far}), "own,own", "far,far"},
-		"only the own":             {CancelAccountsOf([]Service{db("own")}), "own,own", ","},
-		"only that of connectors":  {CancelAccountsOf([]Service{far}), ",", "far,far"},
-		"both, at earlier release": {withoutKeys(db("own"), far), ",", ","},
-		"one, at earlier release":  {withoutKeys(far), "far,far", "far,far"},
+		"both":                    {CancelAccountsOf([]Service{db("own"), far}), "own,own", "far,far"},
+		"only the own":            {CancelAccountsOf([]Service{db("own")}), "own,own", ","},
+		"only that of connectors": {CancelAccountsOf([]Service{far}), ",", "far,far"},
 	} {
 		if own, far := found(tt.list, "db"), found(tt.list, "db.web1"); own != tt.own || far != tt.far {
 			t.Errorf("%s: db gets %q, and db.web1 gets %q", name, own, far)

@@ -21,6 +21,7 @@ import (
 
 	"github.com/curfew-proxy/curfew/internal/session"
 	"github.com/curfew-proxy/curfew/test/kit"
+	"github.com/curfew-proxy/curfew/test/kit/fakeagent"
 )
 
 // TestBackpressure checks that a client that stops reading also stops the sender, and that the proxy's memory stays bounded.
@@ -93,8 +94,8 @@ func idleChild() {
 	}
 	p, err := New(Config{
 		Sessions: anybody{f}, Policy: f, Gate: f, Observer: f, Clock: f,
-		Certificate: func(*tls.ClientHelloInfo) (*tls.Certificate, error) { return &cert, nil },
-		Limits:      Limits{Handshake: patience, Unauthenticated: 1024, UnauthenticatedPerSource: 1024},
+		Agent:  &fakeagent.Agent{Cert: cert},
+		Limits: Limits{Handshake: patience, Unauthenticated: 1024, UnauthenticatedPerSource: 1024},
 		Services: []Service{{
 			Name: "db", Listen: []string{idleAddr},
 			Upstream: Upstream{Address: os.Getenv("CURFEW_TEST_IDLE")},

@@ -86,39 +86,44 @@ type Relayed struct {
 	UpstreamID uint32 // of the connection in the logs of a MySQL server with accounts, or 0
 }
 
+// Agent is the program around the proxy. Its answers can change with each reload, and it is safe for concurrent use.
+type Agent interface {
+	// Certificate returns the certificate that the proxy shows to clients.
+	Certificate(*tls.ClientHelloInfo) (*tls.Certificate, error)
+	// Declines reports whether a client at the gateway should use another node for a service, or for the API if the
+	// name is empty.
+	Declines(hello *tls.ClientHelloInfo, service string) bool
+	// ServeAPI takes over a connection to the gateway without a service. The client may have any certificate or none.
+	ServeAPI(*tls.Conn)
+	// URL returns the public URL of the gateway. Plain HTTP to its host is redirected.
+	URL() string
+	// TrustsProxy reports whether an address is that of a load balancer, which must send PROXY headers.
+	TrustsProxy(netip.Addr) bool
+	// HealthCheck responds to the health checks on the gateway that do not reach the API. Status 0: the request is none.
+	HealthCheck(*http.Request) (status int, text string)
+	// AccountHint says how a user can get an account that policy refuses, or returns "".
+	AccountHint(s session.Session, service, account string, source netip.AddrPort) string
+	// KeepAlive returns the longest silence on a leg to a tunnel's client or a connector, which must be positive.
+	KeepAlive() time.Duration
+}
+
 // Config of a Proxy.
 type Config struct {
 	// Node is the name of this node. The proxy refuses a tunnel to SERVICE.OTHER-NODE. Optional.
 	Node string
 
-	// Declines reports whether a client at the gateway should use another node for a service, or for the API if the
-	// name is empty. Optional.
-	Declines func(hello *tls.ClientHelloInfo, service string) bool
 	Services []Service
 	// Gateway has the addresses of the shared port, where the TLS server name selects the service.
 	Gateway []string
 	// Listeners are open already, by their addresses. New takes those that it needs out of the map. It may be nil.
 	Listeners map[string]*net.TCPListener
-	// API serves connections to the gateway without a service, and then owns them. The client may have any certificate or none. Nil: such
-	// connections are refused.
-	API func(*tls.Conn)
-	// APIHTTP2 lets clients of the API negotiate HTTP/2.
-	APIHTTP2 bool
-	// URL returns the public URL of the gateway. Plain HTTP to its host is redirected. It may be nil.
-	URL func() string
-	// TrustedProxy reports whether an address is that of a load balancer, which must send PROXY headers. It may be nil.
-	TrustedProxy func(netip.Addr) bool
-	// HealthCheck answers the health checks on the gateway that do not reach API. Status 0: the request is none.
-	// It may be nil.
-	HealthCheck func(*http.Request) (status int, text string)
 
+	Agent    Agent
 	Sessions Sessions
 	Policy   Policy
 	Gate     Gate
 	Observer Observer
 	Pages    web.Pages // signs browsers in; nil if no service has ProtocolHTTP
-	// AccountHint says how a user can get an account that policy refuses, or returns "". It may be nil.
-	AccountHint func(s session.Session, service, account string, source netip.AddrPort) string
 	// Accounts and Signer may be nil if no service has accounts.
 	Accounts AccountPolicy
 	Signer   Signer
@@ -126,13 +131,8 @@ type Config struct {
 	Connectors Connectors
 	// Statements gets the statements that may outlive their connections. It may be nil.
 	Statements *statements.List
-	// Certificate returns the certificate that the proxy shows to clients.
-	Certificate func(*tls.ClientHelloInfo) (*tls.Certificate, error)
 	// Clock dates connections and their service limits.
 	Clock session.Clock
-	// KeepAlive returns the longest silence on a leg to a tunnel's client or a connector, which must be positive. Nil:
-	// the proxy sends no keep-alives.
-	KeepAlive func() time.Duration
 
 	Limits Limits
 	Logger *slog.Logger
@@ -140,7 +140,7 @@ type Config struct {
 
 // Proxy relays connections to services. It is safe for concurrent use.
 //
-//	New (listeners open) -> Run (serving) -> Drain (listeners closed, relays go on) -> Run returns
+//	New (listeners open) -> Run (serving) -> WindDown (waits for the relays, closes the listeners) -> Run returns
 type Proxy struct {
 	cfg    Config
 	log    *slog.Logger
@@ -221,7 +221,7 @@ func (p *Proxy) closeLoops() {
 	}
 }
 
-// Run serves until ctx is done. Then it resets all connections, and returns nil. To let connections end by themselves, call Drain first.
+// Run serves until ctx is done. Then it resets all connections, and returns nil. To let connections end by themselves, call WindDown first.
 func (p *Proxy) Run(ctx context.Context) error {
 	group, ctx := errgroup.WithContext(ctx)
 	p.mu.Lock()
@@ -245,12 +245,10 @@ func (p *Proxy) Run(ctx context.Context) error {
 		return nil
 	})
 	group.Go(func() error { return p.web.Run(ctx) })
-	if p.cfg.KeepAlive != nil {
-		group.Go(func() error {
-			p.sendFillers(ctx)
-			return nil
-		})
-	}
+	group.Go(func() error {
+		p.sendFillers(ctx)
+		return nil
+	})
 	err := group.Wait()
 	p.live.abortAll()
 	_ = p.live.waitEmpty(context.Background()) // cannot fail without a deadline
@@ -298,7 +296,7 @@ func (p *Proxy) Update(services []Service) error {
 
 // planLocked returns the routes of services, and the bindings of their addresses.
 func (p *Proxy) planLocked(services []Service) (*routes, map[string]*binding, error) {
-	r := &routes{services: make(map[string]*service, len(services)), hosts: make(map[string]*service), api: p.cfg.API != nil}
+	r := &routes{services: make(map[string]*service, len(services)), hosts: make(map[string]*service)}
 	r.node = strings.ToLower(p.cfg.Node)
 	r.gateway = p.gatewayHost()
 	r.accounts = CancelAccountsOf(services)
@@ -365,16 +363,6 @@ func (p *Proxy) startLocked(l *listener) {
 		l.serve(p.log, p.accepted)
 		return nil
 	})
-}
-
-// Drain closes the listeners, and waits until all connections have ended. It returns an error if ctx is done before.
-func (p *Proxy) Drain(ctx context.Context) error {
-	p.Close()
-	go p.web.Drain(ctx)
-	if err := p.live.waitEmpty(ctx); err != nil {
-		return fmt.Errorf("drain: %d connections still open: %w", p.live.len(), err)
-	}
-	return nil
 }
 
 // Close closes the listeners. Connections go on until the context of Run is done.

@@ -61,7 +61,7 @@ func TestConnectionFields(t *testing.T) {
 func TestGateway(t *testing.T) {
 	noLeaks(t)
 	api := make(chan *tls.Conn, 1)
-	r := echoRig(t, func(_ *rig, c *Config) { c.API = func(conn *tls.Conn) { api <- conn } })
+	r := echoRig(t, func(r *rig, _ *Config) { r.agent.API = func(conn *tls.Conn) { api <- conn } })
 	for _, test := range []struct {
 		name string
 		alpn []string
@@ -140,30 +140,31 @@ func TestUpdate(t *testing.T) {
 	}
 }
 
-// TestDrain checks that a draining proxy accepts no connections and keeps the old ones. The end of
-// Run resets the rest.
+// TestDrain checks that a proxy that winds down keeps its connections until they end, and then accepts no more.
 func TestDrain(t *testing.T) {
 	noLeaks(t)
 	r := echoRig(t, nil)
 	c := r.dial("db")
 	probe.MustWork(t, c)
-	ctx, cancel := context.WithTimeout(t.Context(), 50*time.Millisecond)
-	defer cancel()
-	if err := r.proxy.Drain(ctx); !errors.Is(err, context.DeadlineExceeded) {
-		t.Fatalf("Drain with a live connection: %v", err)
-	}
-	if err := r.proxy.Health(); err == nil {
-		t.Error("a drained proxy claims to serve")
+	done := make(chan error, 1)
+	go func() { done <- r.proxy.WindDown(t.Context()) }()
+	probe.MustWork(t, c)
+	c.Close()
+	if err := <-done; err != nil || r.proxy.Health() == nil {
+		t.Fatalf("WindDown: %v; health: %v", err, r.proxy.Health())
 	}
 	if _, err := net.Dial("tcp", r.addrs["db"]); !errors.Is(err, syscall.ECONNREFUSED) {
 		t.Errorf("a new connection: %v", err)
 	}
-	probe.MustWork(t, c)
-	c.Close()
-	if err := r.proxy.Drain(t.Context()); err != nil {
-		t.Fatal(err)
-	}
 	r.wantRelease(1, session.ReasonClientClosed)
+
+	r = echoRig(t, nil)
+	probe.MustWork(t, r.dial("db"))
+	ctx, cancel := context.WithTimeout(t.Context(), 0)
+	defer cancel()
+	if err := r.proxy.WindDown(ctx); !errors.Is(err, context.DeadlineExceeded) {
+		t.Errorf("WindDown with a live connection: %v", err)
+	}
 }
 
 func TestRunEndsConnections(t *testing.T) {

@@ -69,9 +69,7 @@ func (p *Proxy) publicHost(header string, b *binding) (host string, known bool) 
 		return host, name == b.service.Application.Host
 	case p.routes.Load().hosts[name] != nil:
 		return host, true
-	case p.cfg.URL == nil:
-		return "", false
 	}
-	gateway, err := url.Parse(p.cfg.URL())
+	gateway, err := url.Parse(p.cfg.Agent.URL())
 	return host, err == nil && name == strings.Map(asciiLower, gateway.Hostname())
 }

@@ -15,13 +15,12 @@ func TestServicesKeepTheirMinimumTLS(t *testing.T) {
 	up := Upstream{Address: upstream(t, echo)}
 	r := newRig(t, func(r *rig, c *Config) {
 		c.Gateway, c.Pages = []string{r.addr("shared")}, fakePages{}
-		c.API = func(conn *tls.Conn) { conn.Close() }
 		c.Services = []Service{
 			{Name: "db", Upstream: up, Listen: []string{r.addr("db")}},
 			{Name: "olddb", Upstream: up, TLS12: true},
-			{Name: "app", Upstream: up, Protocol: ProtocolHTTP, Application: web.Application{Host: "app.test"},
+			{Name: "app", Upstream: up, Protocol: ProtocolHTTP, Application: web.Application{Agent: fakeApp{}, Host: "app.test"},
 				Listen: []string{r.addr("app")}},
-			{Name: "oldapp", Upstream: up, Protocol: ProtocolHTTP, Application: web.Application{Host: "old.test"},
+			{Name: "oldapp", Upstream: up, Protocol: ProtocolHTTP, Application: web.Application{Agent: fakeApp{}, Host: "old.test"},
 				TLS12: true},
 		}
 	})

@@ -20,8 +20,8 @@ import (
 // undecidedKeepAlive finds a client that has vanished, after about as long as the default pause_timeout.
 var undecidedKeepAlive = net.KeepAliveConfig{Enable: true, Idle: time.Minute, Interval: time.Minute, Count: 30}
 
-// keepWaiting implements wire.Setup.KeepWaiting.
-func (s *startup) keepWaiting() (bool, error) {
+// KeepWaiting implements wire.Proxy.
+func (s *startup) KeepWaiting() (bool, error) {
 	if len(s.grants) == 1 || s.sharedPort {
 		return false, nil
 	}
@@ -52,8 +52,8 @@ func (s *startup) keepWaiting() (bool, error) {
 	return err == nil, err
 }
 
-// chooseAfterWait implements wire.Setup.Account. After a wait, it asks the policy again.
-func (s *startup) chooseAfterWait(asked string) (*wire.Account, error) {
+// Account implements wire.Proxy. After a wait, it asks the policy again.
+func (s *startup) Account(asked string) (*wire.Account, error) {
 	if s.waitingSince != 0 {
 		if err := s.checkAgain(); err != nil {
 			return nil, err

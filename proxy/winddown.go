@@ -15,7 +15,7 @@ const lastCancelsTime = 4 * time.Second
 // WindDown goes on accepting connections until none is left, or ctx is done. Then it closes the listeners. If ctx was
 // done first, it resets the rest, and returns an error. Meanwhile, it closes idle connections to web applications.
 //
-// Unlike Drain, it leaves no long time in which clients are refused. The caller should end Run right after it.
+// It leaves no long time in which clients are refused. The caller should end Run right after it.
 func (p *Proxy) WindDown(ctx context.Context) error {
 	var browsers sync.WaitGroup
 	defer browsers.Wait()

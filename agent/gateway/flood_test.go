@@ -24,6 +24,7 @@ import (
 	"github.com/curfew-proxy/curfew/internal/session"
 	"github.com/curfew-proxy/curfew/proxy"
 	"github.com/curfew-proxy/curfew/test/kit"
+	"github.com/curfew-proxy/curfew/test/kit/fakeagent"
 	"github.com/curfew-proxy/curfew/test/kit/selfsigned"
 )
 
@@ -58,10 +59,9 @@ func serve(t *testing.T, s *Server) string {
 	t.Helper()
 	cert := selfsigned.Certificate(t, "agent.test")
 	p, err := proxy.New(proxy.Config{
-		Gateway: []string{"127.0.0.1:0"}, API: s.Take, Sessions: nobody{}, Policy: nobody{}, Gate: nobody{}, Observer: nobody{}, Clock: hostclock.Clock{},
-		APIHTTP2:    true,
-		Limits:      proxy.Limits{Handshake: 10 * time.Second, Unauthenticated: 1024, UnauthenticatedPerSource: 256},
-		Certificate: func(*tls.ClientHelloInfo) (*tls.Certificate, error) { return &cert, nil },
+		Gateway: []string{"127.0.0.1:0"}, Sessions: nobody{}, Policy: nobody{}, Gate: nobody{}, Observer: nobody{}, Clock: hostclock.Clock{},
+		Limits: proxy.Limits{Handshake: 10 * time.Second, Unauthenticated: 1024, UnauthenticatedPerSource: 256},
+		Agent:  &fakeagent.Agent{Cert: cert, API: s.Take},
 	})
 	if err != nil {
 		t.Fatal(err)

@@ -37,15 +37,10 @@ type Application struct {
 
 	Kubernetes *Kubernetes // nil: an ordinary application
 
-	// Sign returns a token about the user of a session, without groups if it would be longer than size. Nil:
-	// Pages.Token signs.
-	Sign func(s *session.Session, size int) (string, error)
-	// Admit decides about each request after Gateway.Authorize. Finish is called when an admitted request is over.
-	// Nil: all are admitted.
-	Admit func(Request) (finish func(), err error)
+	Agent Agent
 }
 
-// Request is what Application.Admit learns of a request.
+// Request is what Agent.Admit learns of a request.
 type Request struct {
 	Session    *session.Session
 	Source     netip.AddrPort
@@ -95,4 +90,12 @@ func matchesGroup(pattern, group string) bool {
 		return strings.HasPrefix(group, prefix)
 	}
 	return group == pattern
+}
+
+// Agent decides about the requests to one application, and vouches for their users.
+type Agent interface {
+	// Admit decides about each request after Gateway.Authorize. Finish is called when an admitted request is over.
+	Admit(Request) (finish func(), err error)
+	// Sign returns a token about the user of a session, without groups if it would be longer than size.
+	Sign(s *session.Session, size int) (string, error)
 }

@@ -70,21 +70,29 @@ func TestLongListIsOmittedNotShortened(t *testing.T) {
 	}
 }
 
+// groupSigner signs a list of the groups, and counts its signatures.
+type groupSigner struct {
+	Agent
+	signed int
+}
+
+func (g *groupSigner) Sign(s *session.Session, _ int) (string, error) {
+	g.signed++
+	return strings.Join(s.Identity.Groups, " "), nil
+}
+
 func TestTokenFollowsTheGroups(t *testing.T) {
-	signed := 0
-	app := &Application{PassGroups: &[]string{"a*"}, Sign: func(s *session.Session, _ int) (string, error) {
-		signed++
-		return strings.Join(s.Identity.Groups, " "), nil
-	}}
+	signer := new(groupSigner)
+	app := &Application{PassGroups: &[]string{"a*"}, Agent: signer}
 	var cache tokenCache
 	for _, step := range [][2]string{{"a1 a2 b", "a1 a2"}, {"a1 a2 c", "a1 a2"}, {"a1", "a1"}} {
 		s := &session.Session{Identity: session.Identity{Groups: strings.Fields(step[0])}}
-		if token, err := cache.get(s, app, nil); err != nil || token != step[1] {
+		if token, err := cache.get(s, app); err != nil || token != step[1] {
 			t.Errorf("%s: %q, %v", step[0], token, err)
 		}
 	}
-	if signed != 2 {
-		t.Errorf("%d signatures, want 2", signed)
+	if signer.signed != 2 {
+		t.Errorf("%d signatures, want 2", signer.signed)
 	}
 }
 

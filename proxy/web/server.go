@@ -23,8 +23,6 @@ type Pages interface {
 	KeyOf(*http.Request) (session.Key, bool)
 	// SignIn answers a request without a live session. Why says how the last session of the browser has ended, or is nil.
 	SignIn(w http.ResponseWriter, r *http.Request, why error)
-	// Token returns a signed token about the user of a session, for the application on a host.
-	Token(s *session.Session, host string) (string, error)
 	// Refuse answers a request that is not forwarded.
 	Refuse(w http.ResponseWriter, r *http.Request, why error)
 	// Owns reports whether ServeHTTP serves a path. Applications cannot use it.

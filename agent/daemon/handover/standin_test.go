@@ -9,12 +9,13 @@ import (
 
 	"github.com/curfew-proxy/curfew/internal/session"
 	"github.com/curfew-proxy/curfew/proxy"
+	"github.com/curfew-proxy/curfew/test/kit/fakeagent"
 )
 
 // A process that does not answer cannot say what runs. But only a database has statements.
 func TestSilentProcessMayRunStatementsOnlyAtDatabases(t *testing.T) {
 	upstream := proxy.Upstream{Address: "127.0.0.1:1"}
-	p, err := proxy.New(proxy.Config{Sessions: new(session.Table), Services: []proxy.Service{
+	p, err := proxy.New(proxy.Config{Agent: new(fakeagent.Agent), Sessions: new(session.Table), Services: []proxy.Service{
 		{Name: "shell", Protocol: proxy.ProtocolSSH, Upstream: upstream},
 		{Name: "db", Protocol: proxy.ProtocolPostgres, Upstream: upstream},
 	}})

@@ -124,9 +124,9 @@ func TestLoginIsNeverInterrupted(t *testing.T) {
 			packets(1, responseWith(basic, cachingSHA2, ""), ""), packets(2, string(fullAuth)), packets(3, "\x00"), nil,
 		},
 		"invalid database": {packets(1, string(unusual.response())), packets(2, ok, denied), packets(0, "\x02\xff"), nil},
-		"killed":           {response, "", abandonedUser, func(s *wire.Setup) { s.Alive = func() error { return ended } }},
+		"killed":           {response, "", abandonedUser, func(s *wire.Setup) { wiretest.ProxyOf(s).Ended = ended }},
 		"not admitted": {response, packets(2, ok), packets(0, "\x01"), func(s *wire.Setup) {
-			s.Admit = func(wire.Conn) error { return ended }
+			wiretest.ProxyOf(s).OnAdmit = func(wire.Conn) error { return ended }
 		}},
 	} {
 		toClient, toServer, err := logIn(tc.client, hello+tc.server, tc.change)

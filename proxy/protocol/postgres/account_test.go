@@ -21,7 +21,7 @@ func startAs(fromClient, fromServer string, serverTLS bool) (client, server *wir
 	client, server = &wiretest.Conn{In: []string{fromClient}}, &wiretest.Conn{In: []string{fromServer}}
 	s := wiretest.Setup(client, server, serverTLS)
 	s.Accounts = []string{"reader"}
-	s.Account = func(string) (*wire.Account, error) {
+	wiretest.ProxyOf(s).OnAccount = func(string) (*wire.Account, error) {
 		return &wire.Account{Name: "reader", Password: "secret", Holder: "alice/1"}, nil
 	}
 	_, err = (&Handler{}).Start(s)

@@ -53,9 +53,9 @@ func TestOnlyTheServersRulesMakeALoginFallBack(t *testing.T) {
 		server := &scriptedServer{conns: []*wiretest.Conn{first, second}}
 		s := wiretest.Setup(&wiretest.Conn{In: tc.client}, nil, false)
 		s.PreferTLS = true
-		s.Dial = func() (wire.Conn, error) { return server.Dial(t.Context()) }
+		wiretest.ProxyOf(s).OnDial = func() (wire.Conn, error) { return server.Dial(t.Context()) }
 		var admitted []wire.Conn
-		s.Admit = func(c wire.Conn) error {
+		wiretest.ProxyOf(s).OnAdmit = func(c wire.Conn) error {
 			admitted = append(admitted, c)
 			return nil
 		}

@@ -93,7 +93,7 @@ func TestFirstCommandChoosesTheAccount(t *testing.T) {
 		s := wiretest.Setup(&wiretest.Conn{In: strings.SplitAfter(first, "\n")}, server, false)
 		asked := "nothing"
 		s.Accounts = []string{"reader", "owner"}
-		s.Account = func(name string) (*wire.Account, error) {
+		wiretest.ProxyOf(s).OnAccount = func(name string) (*wire.Account, error) {
 			asked = name
 			return &wire.Account{Name: "chosen", Password: "secret", Holder: "alice/1"}, nil
 		}

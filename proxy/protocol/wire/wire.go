@@ -43,29 +43,33 @@ type Handler interface {
 	Close()
 }
 
+// Proxy is what the proxy does for a handler while a connection starts.
+type Proxy interface {
+	// Dial opens the connection to the server, without TLS.
+	Dial() (Conn, error)
+	// Admit binds both connections to the session. No statement may reach the server before.
+	Admit(server Conn) error
+	// Alive returns an error if the session has ended. After Admit, the kernel sees to that.
+	Alive() error
+	// Account chooses the account for the user name that the client has sent. For "", that is the first allowed one.
+	Account(asked string) (*Account, error)
+	// KeepWaiting reports whether to wait longer for a client that has not named its user. Call it about once a second
+	// before Account. After false without an error, the name makes no difference.
+	KeepWaiting() (bool, error)
+	// FellBack is called when a server offers TLS, but takes this client only without it. See PreferTLS.
+	FellBack()
+}
+
 // Setup is what a Handler needs to start a connection.
 type Setup struct {
+	Proxy
 	Client Conn
-	// Dial opens the connection to the server, without TLS.
-	Dial func() (Conn, error)
-	// Admit binds both connections to the session. No statement may reach the server before.
-	Admit func(server Conn) error
-	// Alive returns an error if the session has ended. After Admit, the kernel sees to that.
-	Alive func() error
 
 	// Accounts has the names of all accounts of the service. If it is empty, users log in themselves.
 	Accounts []string
-	// Account chooses the account for the user name that the client has sent. For "", that is the first allowed one.
-	Account func(asked string) (*Account, error)
-	// KeepWaiting reports whether to wait longer for a client that has not named its user. Call it about once a second
-	// before Account. After false without an error, the name makes no difference.
-	KeepWaiting func() (bool, error)
 
 	// Holder is as in Account. It is empty unless the service has cancel_as.
 	Holder string
-
-	// FellBack is called when a server offers TLS, but takes this client only without it. See PreferTLS.
-	FellBack func()
 
 	PreferTLS   bool          // as in TLSPolicy; never together with ServerTLS
 	ServerTLS   bool          // the server must be reached with TLS

@@ -162,8 +162,24 @@ func (*Conn) Close() error { return nil }
 
 // Setup returns a Setup with a live session.
 func Setup(client, server *Conn, serverTLS bool) *wire.Setup {
-	return &wire.Setup{
-		Client: client, ServerTLS: serverTLS, Dial: func() (wire.Conn, error) { return server, nil },
-		Admit: func(wire.Conn) error { return nil }, Alive: func() error { return nil }, FellBack: func() {},
-	}
+	return &wire.Setup{Client: client, ServerTLS: serverTLS, Proxy: &Proxy{
+		OnDial: func() (wire.Conn, error) { return server, nil }, OnAdmit: func(wire.Conn) error { return nil }}}
 }
+
+// Proxy is the wire.Proxy of Setup.
+type Proxy struct {
+	OnDial    func() (wire.Conn, error)
+	OnAdmit   func(wire.Conn) error
+	OnAccount func(asked string) (*wire.Account, error)
+	Ended     error // what Alive returns
+}
+
+// ProxyOf returns the Proxy of a result of Setup, for a test to change.
+func ProxyOf(s *wire.Setup) *Proxy { return s.Proxy.(*Proxy) }
+
+func (p *Proxy) Dial() (wire.Conn, error)                    { return p.OnDial() }
+func (p *Proxy) Admit(server wire.Conn) error                { return p.OnAdmit(server) }
+func (p *Proxy) Alive() error                                { return p.Ended }
+func (p *Proxy) Account(asked string) (*wire.Account, error) { return p.OnAccount(asked) }
+func (*Proxy) KeepWaiting() (bool, error)                    { return false, nil }
+func (*Proxy) FellBack()                                     {}
