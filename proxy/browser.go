@@ -44,13 +44,6 @@ type browser struct {
 	byUpstream *cause // how the application ended the last upstream connection, or nil
 }
 
-var _ interface {
-	web.Gateway
-	web.ActivityGateway
-	web.StreamGateway
-	web.LoginGateway
-} = (*browser)(nil)
-
 // serveBrowser gives a connection to package web.
 func (c *conn) serveBrowser(conn *tls.Conn) {
 	c.mu.Lock()
@@ -177,7 +170,7 @@ func (b *browser) sessionLocked() (session.ID, bool) {
 	return session.ID{}, false
 }
 
-// Activity implements web.ActivityGateway.
+// Activity implements web.Gateway.
 func (b *browser) Activity() (_ *session.Activity, keepAlives bool) {
 	if record := b.registered.Load(); record != nil {
 		return &record.Activity, b.keepAlives.Load()
@@ -185,7 +178,7 @@ func (b *browser) Activity() (_ *session.Activity, keepAlives bool) {
 	return nil, false
 }
 
-// ReserveStream implements web.StreamGateway. Until the connection is registered, each stream takes a slot.
+// ReserveStream implements web.Gateway. Until the connection is registered, each stream takes a slot.
 func (b *browser) ReserveStream() (release func(), ok bool) {
 	if b.registered.Load() != nil {
 		return func() {}, true
@@ -200,7 +193,7 @@ func (b *browser) ReserveStream() (release func(), ok bool) {
 	return func() { slot.Release() }, true
 }
 
-// LoginFailed implements web.LoginGateway.
+// LoginFailed implements web.Gateway.
 func (b *browser) LoginFailed(why error) {
 	c := b.snapshot()
 	r := c.refusal(why)

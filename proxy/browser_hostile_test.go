@@ -21,12 +21,7 @@ import (
 // raw sends a request as it is on a new connection to the application, and returns the response and the connection.
 func (r *rig) raw(t *testing.T, request string) (*http.Response, *bufio.Reader) {
 	t.Helper()
-	c, err := tls.Dial("tcp", r.addrs["app"], &tls.Config{InsecureSkipVerify: true, ServerName: "app.test"})
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { c.Close() })
-	_ = c.SetDeadline(time.Now().Add(patience))
+c := r.dialApplication(t)
 	if _, err := io.WriteString(c, request); err != nil {
 		t.Fatal(err)
 	}

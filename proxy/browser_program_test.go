@@ -39,7 +39,7 @@ func TestBrowsersAreNotAskedForACertificate(t *testing.T) {
 		if isProgram(hello) != tc.asked {
 			t.Errorf("%s: asked is %t", name, !tc.asked)
 		}
-		h := &handshake{conn: &conn{proxy: &Proxy{}}}
+		h := &handshake{conn: &conn{proxy: &Proxy{cfg: Config{Agent: new(fakeagent.Agent)}}}}
 		hello.SupportedVersions = []uint16{tls.VersionTLS13}
 		asked := h.apiConfig(hello).ClientAuth == tls.RequestClientCert
 		if asked == (name == "Chromium" || name == "Firefox") {

@@ -105,7 +105,7 @@ func (b *browser) admitUpstream(ctx context.Context, c *conn) (release func(), e
 		return nil, upstreamRefusal(session.ReasonRegister, ctx.Err())
 	}
 	if record := b.registered.Load(); record != nil {
-		if release, err = b.registerFurther(record, c.upstream); errors.Is(err, session.ErrTooMany) {
+		if release, err = b.proxy.cfg.Gate.RegisterUpstream(record, c.upstream); errors.Is(err, session.ErrTooMany) {
 			return nil, errors.Join(err, web.ErrBusy)
 		} else if err != nil {
 			return nil, orReason(session.ReasonRegister, err)
@@ -131,16 +131,6 @@ func (b *browser) admitUpstream(ctx context.Context, c *conn) (release func(), e
 	return func() {}, nil
 }
 
-func (b *browser) registerFurther(first *session.Connection, upstream *net.TCPConn) (release func(), err error) {
-	if gate, ok := b.proxy.cfg.Gate.(UpstreamGate); ok {
-		return gate.RegisterUpstream(first, upstream)
-	}
-	clock, c := b.proxy.cfg.Clock, session.NewConnection(first.Session())
-	c.ID, c.Service, c.Source, c.Client, c.Relay = first.ID, first.Service, first.Source, first.Client, first.Relay
-	c.Opened, c.Since, c.Deadline, c.Passive = clock.Wall(), clock.Boot(), first.Deadline, true
-	end, err := b.proxy.cfg.Gate.Register(c, b.client, upstream)
-	return func() { end(session.ReasonClientClosed, nil) }, err
-}
 
 // fairPlaces is how many connections a browser opens to a host with HTTP/1.1. A browser's connection gets more
 // upstream connections only from the first half of the service's limit, so that one page leaves room for other users.

@@ -46,14 +46,10 @@ type Policy interface {
 // in the kernel.
 type Gate interface {
 	Register(c *session.Connection, client, upstream *net.TCPConn) (release func(session.Reason, error), err error)
+// RegisterUpstream binds another upstream socket of a browser's connection. The proxy calls release after closing it.
+RegisterUpstream(c *session.Connection, upstream *net.TCPConn) (release func(), err error)
 }
 
-// UpstreamGate is a Gate that can bind further upstream sockets to the session of a registered connection. A browser's
-// connection needs them. The proxy calls release once, after it has closed the socket. With any other Gate, the proxy
-// registers each such socket as a connection of its own.
-type UpstreamGate interface {
-	RegisterUpstream(c *session.Connection, upstream *net.TCPConn) (release func(), err error)
-}
 
 // Observer logs and counts connections. Its methods must not block.
 type Observer interface {

@@ -29,7 +29,7 @@ import (
 )
 
 // nobody implements the interfaces of a proxy without any session.
-type nobody struct{}
+type nobody struct{ proxy.Gate }
 
 func (nobody) ByKey(session.Key) (session.Session, error) {
 	return session.Session{}, session.ErrUnknownKey
@@ -39,9 +39,6 @@ func (nobody) ByAddr(netip.Addr) (session.Session, error) {
 }
 func (nobody) Authorize(session.Session, string, netip.AddrPort) (string, error) {
 	return "", errors.New("denied")
-}
-func (nobody) Register(*session.Connection, *net.TCPConn, *net.TCPConn) (func(session.Reason, error), error) {
-	return nil, errors.New("there are no sessions")
 }
 func (nobody) Refused(proxy.Refused) {}
 func (nobody) Relayed(proxy.Relayed) {}

@@ -47,12 +47,6 @@ func (s *Server) useOf(r *http.Request, app *Application) use {
 	}
 }
 
-func (c *conn) activity() (_ *session.Activity, keepAlives bool) {
-	if g, ok := c.gateway.(ActivityGateway); ok {
-		return g.Activity()
-	}
-	return nil, false
-}
 
 // meter notes the activity of one request.
 type meter struct {
@@ -64,7 +58,7 @@ type meter struct {
 
 // meter returns the meter for a request that has an upstream connection.
 func (c *conn) meter(r *http.Request) *meter {
-	a, keepAlives := c.activity()
+	a, keepAlives := c.gateway.Activity()
 	u, _ := r.Context().Value(useKey{}).(use)
 	if keepAlives {
 		u = use{}

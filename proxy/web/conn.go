@@ -85,7 +85,7 @@ func (c *conn) Read(p []byte) (int, error) {
 		return 0, errAnswered
 	}
 	n, err := c.Conn.Read(p)
-	if a, keepAlives := c.activity(); keepAlives && n > 0 {
+	if a, keepAlives := c.gateway.Activity(); keepAlives && n > 0 {
 		a.NoteUse()
 	}
 	if err != nil && !errors.Is(err, os.ErrDeadlineExceeded) {

@@ -35,6 +35,14 @@ type Gateway interface {
 	// ClientEnded gets the error of each read from the client that fails, except by a deadline. Upgraded says that the
 	// connection has changed to another protocol. It can be called at any time.
 	ClientEnded(err error, upgraded bool)
+	// Activity returns where to note activity, or nil before the first Dial. KeepAlives says that all data from the
+	// client counts. It is safe for concurrent use.
+	Activity() (_ *session.Activity, keepAlives bool)
+	// ReserveStream counts a request that is not forwarded, until release is called. It returns false if there are too
+	// many.
+	ReserveStream() (release func(), ok bool)
+	// LoginFailed is called during a request that was authorized.
+	LoginFailed(why error)
 	// Closed is called once, after the browser's connection was closed. Own is why the Server has closed it, or
 	// asked the client to. Otherwise it is empty.
 	Closed(own session.Reason)
@@ -48,19 +56,7 @@ var (
 	ErrBusy = errors.New("connections of this service")
 )
 
-// ActivityGateway is a Gateway that lets the Server say what is activity.
-type ActivityGateway interface {
-	// Activity returns where to note activity, or nil before the first Dial. KeepAlives says that all data from the
-	// client counts. It is safe for concurrent use.
-	Activity() (_ *session.Activity, keepAlives bool)
-}
 
-// StreamGateway is a Gateway that limits the HTTP/2 requests of strangers.
-type StreamGateway interface {
-	// ReserveStream counts a request that is not forwarded, until release is called. It returns false if there are too
-	// many.
-	ReserveStream() (release func(), ok bool)
-}
 
 // Receipt is a connection from Gateway.Dial that can tell whether a request has missed the application.
 type Receipt interface {

@@ -116,12 +116,11 @@ func unwrap(c net.Conn) *conn {
 
 // limit serves an answer of the proxy itself. Strangers can ask for these, and one HTTP/2 connection for many at once.
 func (c *conn) limit(answer http.HandlerFunc, w http.ResponseWriter, r *http.Request) {
-	g, limited := c.gateway.(StreamGateway)
-	if !limited || r.ProtoMajor != 2 {
+if r.ProtoMajor != 2 {
 		answer(w, r)
 		return
 	}
-	release, ok := g.ReserveStream()
+	release, ok := c.gateway.ReserveStream()
 	if !ok {
 		panic(http.ErrAbortHandler) // resets the stream; an answer could wait for the client
 	}

@@ -48,7 +48,7 @@ type Config struct {
 }
 
 // Switch stands between the proxy and all that decides about its connections. It leads to the parts of this process,
-// and after a handover to those of the newest one. It implements proxy.Sessions, Policy, Gate, UpstreamGate and
+// and after a handover to those of the newest one. It implements proxy.Sessions, Policy, Gate and
 // Observer, and is safe for concurrent use.
 type Switch struct {
 	cfg      Config
@@ -184,7 +184,7 @@ func (s *Switch) Register(c *session.Connection, client, server *net.TCPConn) (f
 	}, nil
 }
 
-// RegisterUpstream implements proxy.UpstreamGate. The proxy calls it once at a time for a connection.
+// RegisterUpstream implements proxy.Gate. The proxy calls it once at a time for a connection.
 func (s *Switch) RegisterUpstream(c *session.Connection, server *net.TCPConn) (func(), error) {
 	var release func()
 	var err error

@@ -15,7 +15,7 @@ import (
 
 var errCut = errors.New("the connection was cut meanwhile")
 
-// RegisterUpstream implements proxy.UpstreamGate: it ties a further upstream socket to the session of a registered
+// RegisterUpstream implements proxy.Gate: it ties a further upstream socket to the session of a registered
 // connection. A session can have as many such sockets as connections.
 func (t *Terminator) RegisterUpstream(c *session.Connection, upstream *net.TCPConn) (release func(), err error) {
 	if err := t.ApplyLocalKills(); err != nil {

@@ -155,8 +155,8 @@ func auditedWhat(r *api.AuditRecord) string {
 	parts := []string{auditedAccount(r), auditedGrants(r.Grants), r.Reason, r.Message, auditedGroups(r)}
 	if k := r.Kill; k != nil {
 		t := k.Totals()
-		parts = append(parts, fmt.Sprintf("%s, %s destroyed, %s", text.Count(max(k.Ended, len(k.Sessions)), "session"),
-			text.Count(t.Destroyed, "connection"), t.Describe(*r.Judged())))
+		parts = append(parts, fmt.Sprintf("%s, %s destroyed, %s", listing.Count(max(k.Ended, len(k.Sessions)), "session"),
+			listing.Count(t.Destroyed, "connection"), t.Describe(*r.Judged())))
 		if id := k.Selected.Connection; id != 0 {
 			parts[len(parts)-1] += fmt.Sprintf(" (kill of connection %d)", id)
 		}

@@ -18,6 +18,7 @@ import (
 	"github.com/curfew-proxy/curfew/cmd/curfew/cli"
 	"github.com/curfew-proxy/curfew/internal/report/killreport"
 	"github.com/curfew-proxy/curfew/internal/report/text"
+	"github.com/curfew-proxy/curfew/internal/util/listing"
 	"github.com/curfew-proxy/curfew/internal/util/display"
 	"github.com/curfew-proxy/curfew/internal/util/shell"
 )
@@ -99,7 +100,7 @@ func (a *app) memberToken(c *cobra.Command, req api.TokenRequest, replace bool) 
 		token = res.Token
 	}
 	fmt.Fprintf(a.Err, "valid for %s until %s; on the other node: curfew agent --join TOKEN\n",
-		text.Count(req.Uses, "node"), res.Expires.Local().Format(time.DateTime))
+		listing.Count(req.Uses, "node"), res.Expires.Local().Format(time.DateTime))
 	_, err = fmt.Fprintf(a.Err, "or set up a new host with its sshd; this asks who may use it, unless you add --allow RULE:\n"+
 		"  curfew setup --join %s --service name=ssh,upstream=127.0.0.1:22,protocol=ssh\n",
 		shell.Quote(token))

@@ -76,7 +76,7 @@ var connectionColumns = []string{"SESSION", "WHO", "SERVICE", "FROM", "TO", "OPE
 func connectionCells(c api.ConnectionInfo, names cli.Namesakes) []string {
 	return []string{c.Session.Short(), names.User(c), c.Service, c.Source.String(),
 		cli.Address(c.Upstream.Tuple.Remote), display.Ago(c.Opened), text.Activity(c.KnownActivity()),
-		text.Bytes(c.BytesFromClient), text.Bytes(c.BytesFromUpstream), strconv.FormatUint(c.ID, 10)}
+		display.Bytes(c.BytesFromClient), display.Bytes(c.BytesFromUpstream), strconv.FormatUint(c.ID, 10)}
 }
 
 func (a *app) printConnections(list []api.NodeConnection, withNodes bool) error {

@@ -14,6 +14,7 @@ import (
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/cmd/curfew/cli"
 	"github.com/curfew-proxy/curfew/internal/report/text"
+	"github.com/curfew-proxy/curfew/internal/util/listing"
 	"github.com/curfew-proxy/curfew/internal/util/display"
 )
 
@@ -75,6 +76,6 @@ func printKernelMap(out io.Writer, m api.KernelMap, now time.Time) error {
 		printSockets(m.Orphans)
 	}
 
-	fmt.Fprintf(w, "The kernel has %s and %s.\n", text.Count(len(m.Sessions), "session"), text.Count(total, "socket"))
+	fmt.Fprintf(w, "The kernel has %s and %s.\n", listing.Count(len(m.Sessions), "session"), listing.Count(total, "socket"))
 	return w.Flush()
 }

@@ -13,6 +13,7 @@ import (
 	"github.com/curfew-proxy/curfew/agent/control"
 	"github.com/curfew-proxy/curfew/cmd/curfew/cli"
 	"github.com/curfew-proxy/curfew/internal/report/text"
+	"github.com/curfew-proxy/curfew/internal/util/listing"
 	"github.com/curfew-proxy/curfew/internal/util/display"
 	"github.com/curfew-proxy/curfew/internal/util/wait"
 )
@@ -89,7 +90,7 @@ func (a *app) drain(ctx context.Context, o drainOptions) error {
 		return err
 	}
 	return &cli.Hinted{Code: cli.ExitLeft, Hint: "wait longer, or stop the agent, which ends them",
-		Err: fmt.Errorf("%s left after %v", text.Count(len(r.Connections), "connection"), o.timeout)}
+		Err: fmt.Errorf("%s left after %v", listing.Count(len(r.Connections), "connection"), o.timeout)}
 }
 
 const (
@@ -115,7 +116,7 @@ func (a *app) awaitDrained(ctx context.Context, timeout time.Duration) ([]api.Co
 			return a.client().Connections(ctx, control.ConnectionFilter{})
 		case st.Connections != shown && time.Since(shownAt) >= drainProgress:
 			shown, shownAt = st.Connections, time.Now()
-			fmt.Fprintf(a.Err, "waiting for %s\n", text.Count(shown, "connection"))
+			fmt.Fprintf(a.Err, "waiting for %s\n", listing.Count(shown, "connection"))
 		}
 		if !wait.For(ctx, drainPoll) {
 			return nil, cli.Hint(ctx.Err(), "the node still drains; put it back with: curfew drain --undo")
@@ -132,7 +133,7 @@ func (a *app) printDrain(r drainReport) error {
 	case len(r.Connections) == 0:
 		fmt.Fprintln(a.Out, "no connection is left")
 	default:
-		fmt.Fprintf(a.Out, "%s left:\n", text.Count(len(r.Connections), "connection"))
+		fmt.Fprintf(a.Out, "%s left:\n", listing.Count(len(r.Connections), "connection"))
 		return a.printConnections(onNode(r.Node, r.Connections), false)
 	}
 	return nil

@@ -68,11 +68,11 @@ func (a *app) drillWords(res api.DrillResult) killreport.VerdictText {
 		inState[n.State]++
 	}
 
-	where := cmp.Or(killreport.OnOnlyMember(res.OnlyMember), " on "+text.Count(inState[api.DrillPassed], "node"))
+	where := cmp.Or(killreport.OnOnlyMember(res.OnlyMember), " on "+listing.Count(inState[api.DrillPassed], "node"))
 	words := killreport.VerdictText{Doubt: "The drill has FAILED", Repeat: a.repeat()}
 	words.Done = "The drill has passed" + where + ", in " + display.Took(res.Took.Duration())
 	if n := inState[api.DrillStopped]; n > 0 {
-		words.After = "It has not tested " + text.Count(n, "stopped node") + "."
+		words.After = "It has not tested " + listing.Count(n, "stopped node") + "."
 	}
 	return words
 }

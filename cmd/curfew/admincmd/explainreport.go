@@ -211,7 +211,7 @@ func printPeople(w io.Writer, e *api.Explanation) error {
 	}
 	for _, count := range slices.Sorted(maps.Keys(refusing)) {
 		fmt.Fprintf(w, "refused on %s: %s with a live session\n", display.Clean(listing.FirstFew(refusing[count], ", ")),
-			text.Count(count, "other user"))
+			listing.Count(count, "other user"))
 	}
 
 	_, err := fmt.Fprintln(w, "people without a live session are not listed")

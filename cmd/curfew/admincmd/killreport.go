@@ -119,7 +119,7 @@ func (a *app) printKilledConnections(res api.KillResult) error {
 
 	all := res.Totals()
 	if total := all.Destroyed + all.Gone + all.Left; total > len(list) {
-		fmt.Fprintf(a.Out, "and %s\n", text.Count(total-min(len(list), maxListed), "more connection"))
+		fmt.Fprintf(a.Out, "and %s\n", listing.Count(total-min(len(list), maxListed), "more connection"))
 	} else {
 		a.printMore(len(list), "connection")
 	}
@@ -136,7 +136,7 @@ func severity(c api.KilledConnection) int {
 // printMore prints how many of n are not in the list above.
 func (a *app) printMore(n int, noun string) {
 	if n > maxListed {
-		fmt.Fprintf(a.Out, "and %s; -o json lists all\n", text.Count(n-maxListed, "more "+noun))
+		fmt.Fprintf(a.Out, "and %s; -o json lists all\n", listing.Count(n-maxListed, "more "+noun))
 	}
 }
 
@@ -180,7 +180,7 @@ func check(res api.KillResult) string {
 	}
 	switch {
 	case res.Left > 0:
-		return text.Count(res.Left, "connection") + " left" + where
+		return listing.Count(res.Left, "connection") + " left" + where
 	case res.Verified && res.Listening > 0:
 		return fmt.Sprintf("the sockets were listed%s; %d kept open until the statements have stopped", where, res.Listening)
 	case res.Verified:

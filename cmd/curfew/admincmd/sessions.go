@@ -94,7 +94,7 @@ func (a *app) listSessions(c *cobra.Command, f listFlags) error {
 			ends, idle = "-", "-"
 		}
 		t.Row(s.ID.Short(), who(s.Identity, names), s.Method, display.Ago(s.Created), ends, idle,
-			strconv.Itoa(s.Connections), text.Bytes(s.BytesFromClient), text.Bytes(s.BytesFromUpstream), stateText(s))
+			strconv.Itoa(s.Connections), display.Bytes(s.BytesFromClient), display.Bytes(s.BytesFromUpstream), stateText(s))
 	}
 	return t.Flush()
 }
@@ -207,7 +207,7 @@ func (a *app) printSession(s api.SessionInfo) {
 	if e := s.Ended; e != nil {
 		lines = append(lines, [2]string{"ended by", e.By}, [2]string{"message", e.Message})
 	}
-	lines = append(lines, [2]string{"sent", text.Bytes(s.BytesFromClient)}, [2]string{"received", text.Bytes(s.BytesFromUpstream)})
+	lines = append(lines, [2]string{"sent", display.Bytes(s.BytesFromClient)}, [2]string{"received", display.Bytes(s.BytesFromUpstream)})
 	for _, l := range lines {
 		if l[1] != "" {
 			fmt.Fprintf(a.Out, "%-10s %s\n", l[0]+":", display.Clean(l[1]))

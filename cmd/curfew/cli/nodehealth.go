@@ -9,6 +9,7 @@ import (
 
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/internal/report/text"
+	"github.com/curfew-proxy/curfew/internal/util/listing"
 	"github.com/curfew-proxy/curfew/internal/util/display"
 )
 
@@ -36,7 +37,7 @@ func DescribeDrill(d *api.LastDrill) string {
 	case d == nil:
 		return "none yet"
 	case d.Passed:
-		return fmt.Sprintf("passed on %s, %s", text.Count(d.Nodes, "node"), display.Ago(d.Time))
+		return fmt.Sprintf("passed on %s, %s", listing.Count(d.Nodes, "node"), display.Ago(d.Time))
 	}
 	return fmt.Sprintf("FAILED %s: %s", display.Ago(d.Time), display.Clean(d.Failures))
 }

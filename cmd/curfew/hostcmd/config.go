@@ -20,6 +20,7 @@ import (
 	"github.com/curfew-proxy/curfew/agent/identity/saml"
 	"github.com/curfew-proxy/curfew/cmd/curfew/cli"
 	"github.com/curfew-proxy/curfew/internal/report/text"
+	"github.com/curfew-proxy/curfew/internal/util/listing"
 	"github.com/curfew-proxy/curfew/internal/util/display"
 )
 
@@ -137,7 +138,7 @@ func (a *app) checkConfig(path string, hooks config.Hooks) error {
 		}
 	}
 	return a.reportConfig(path, err, func() string {
-		return text.Count(len(c.Services), "service") + ", " + text.Count(len(c.Providers), "provider")
+		return listing.Count(len(c.Services), "service") + ", " + listing.Count(len(c.Providers), "provider")
 	})
 }
 
@@ -156,7 +157,7 @@ func (a *app) checkConnectorFile(path string) error {
 	}
 
 	return a.reportConfig(path, err, func() string {
-		return "a connector that may reach " + text.Count(len(c.Allow), "server")
+		return "a connector that may reach " + listing.Count(len(c.Allow), "server")
 	})
 }
 
@@ -176,7 +177,7 @@ func (a *app) reportConfig(path string, err error, summary func() string) error 
 		fmt.Fprintf(a.Out, "%s is right: %s\n", path, summary())
 	}
 	if err != nil {
-		return fmt.Errorf("%s has %s", path, text.Count(len(problems), "problem"))
+		return fmt.Errorf("%s has %s", path, listing.Count(len(problems), "problem"))
 	}
 	return nil
 }

@@ -20,6 +20,7 @@ import (
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/agent/health/direct"
 	"github.com/curfew-proxy/curfew/internal/report/text"
+	"github.com/curfew-proxy/curfew/internal/util/listing"
 	"github.com/curfew-proxy/curfew/internal/util/display"
 )
 
@@ -95,7 +96,7 @@ func describeClients(clients []direct.Client, members []api.NodeInfo) string {
 		parts = append(parts, fmt.Sprintf("%d from %s (quiet for %s)", count[s], nameClient(s, members), display.Age(quiet[s])))
 	}
 	if more := len(sources) - maxSources; more > 0 {
-		parts = append(parts, "and "+text.Count(more, "more source"))
+		parts = append(parts, "and "+listing.Count(more, "more source"))
 	}
 	return fmt.Sprintf("%d over TCP: %s", len(clients), strings.Join(parts, ", "))
 }

@@ -14,6 +14,7 @@ import (
 	"github.com/curfew-proxy/curfew/bpf/procmark"
 	"github.com/curfew-proxy/curfew/cmd/curfew/cli"
 	"github.com/curfew-proxy/curfew/internal/report/text"
+	"github.com/curfew-proxy/curfew/internal/util/listing"
 	"github.com/curfew-proxy/curfew/internal/util/display"
 )
 
@@ -53,7 +54,7 @@ func (a *app) rescue(ctx context.Context, pids []int) error {
 		if r.Kept == 0 {
 			fmt.Fprintf(a.Out, "process %d has no mark, so no kill ends it\n", r.PID)
 		} else {
-			fmt.Fprintf(a.Out, "kept %s, PID %d, with %s\n", display.Clean(r.Program), r.PID, text.Count(r.Kept-1, "descendant"))
+			fmt.Fprintf(a.Out, "kept %s, PID %d, with %s\n", display.Clean(r.Program), r.PID, listing.Count(r.Kept-1, "descendant"))
 		}
 	}
 	return nil

@@ -20,6 +20,7 @@ import (
 	"github.com/curfew-proxy/curfew/agent/host/rundir"
 	"github.com/curfew-proxy/curfew/cmd/curfew/cli"
 	"github.com/curfew-proxy/curfew/internal/report/text"
+	"github.com/curfew-proxy/curfew/internal/util/listing"
 	"github.com/curfew-proxy/curfew/internal/util/display"
 )
 
@@ -198,7 +199,7 @@ func (a *app) printCuts(c *api.ReloadCuts, dryRun bool) error {
 	}
 	if c.Undecided > 0 {
 		fmt.Fprintf(a.Out, "not known yet: %s, about which a policy engine has given no decision\n",
-			text.Count(c.Undecided, "connection"))
+			listing.Count(c.Undecided, "connection"))
 	}
 	for _, e := range c.FailingEngines {
 		if e.Waiting {

@@ -26,11 +26,11 @@ func (a *app) printAccessChanges(c *api.AccessChanges) error {
 		fmt.Fprintln(a.Out, title+": not checked, because nobody is signed in")
 		return nil
 	case len(c.List)+len(c.Unchecked) == 0:
-		fmt.Fprintf(a.Out, "%s, of %s: nobody\n", title, text.Count(c.SignedIn, "signed-in user"))
+		fmt.Fprintf(a.Out, "%s, of %s: nobody\n", title, listing.Count(c.SignedIn, "signed-in user"))
 		return nil
 	}
 
-	fmt.Fprintf(a.Out, "%s, of %s:\n", title, text.Count(c.SignedIn, "signed-in user"))
+	fmt.Fprintf(a.Out, "%s, of %s:\n", title, listing.Count(c.SignedIn, "signed-in user"))
 	t := cli.NewTable(a.Out, "SERVICE", "ACCOUNT", "CHANGE", "USERS")
 	for _, change := range c.List {
 		if change.Right != "" {
@@ -47,7 +47,7 @@ func (a *app) printAccessChanges(c *api.AccessChanges) error {
 		fmt.Fprintln(a.Out, `"may" means that it depends on the address or the request`)
 	}
 	if c.Omitted > 0 {
-		fmt.Fprintf(a.Out, "not listed: %s\n", text.Count(c.Omitted, "more row"))
+		fmt.Fprintf(a.Out, "not listed: %s\n", listing.Count(c.Omitted, "more row"))
 	}
 	if len(c.Unchecked) > 0 {
 		fmt.Fprintf(a.Out, "not checked for all users, because the time ran out: %s\n",

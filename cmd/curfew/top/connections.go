@@ -50,7 +50,7 @@ func (m *model) connectionTable() *table {
 		}
 		r := m.connectionRates.perSecond[connectionID{c.Node, c.ID}]
 		cells := []string{who, c.Service, rate(r.in), rate(r.out),
-			text.Bytes(c.BytesFromClient + c.BytesFromUpstream), display.Ago(c.Opened), text.Activity(c.KnownActivity()),
+			display.Bytes(c.BytesFromClient + c.BytesFromUpstream), display.Ago(c.Opened), text.Activity(c.KnownActivity()),
 			c.Source.String()}
 		if inCluster {
 			cells = slices.Insert(cells, nodeColumn, c.Node)

@@ -12,6 +12,7 @@ import (
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/internal/report/killreport"
 	"github.com/curfew-proxy/curfew/internal/report/text"
+	"github.com/curfew-proxy/curfew/internal/util/listing"
 	"github.com/curfew-proxy/curfew/internal/util/display"
 )
 
@@ -120,13 +121,13 @@ func (d *dialog) view(width int) string {
 			then = "The user is also locked out, because the provider's cookie would be enough to sign in again."
 		}
 		found = fmt.Sprintf("This destroys %s on this node, and all on other nodes. %s",
-			text.Count(len(d.found.Connections), "connection"), then)
+			listing.Count(len(d.found.Connections), "connection"), then)
 	}
 	what, reminder := "the session", ""
 	if d.of.all != nil {
 		what = "all sessions"
 		if d.found != nil && d.err == nil {
-			found = fmt.Sprintf("This ends %s. %s", text.Count(len(d.found.Sessions), "session"), found)
+			found = fmt.Sprintf("This ends %s. %s", listing.Count(len(d.found.Sessions), "session"), found)
 		}
 	}
 	if d.found != nil && d.err == nil {

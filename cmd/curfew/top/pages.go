@@ -65,7 +65,7 @@ func rate(perSecond uint64) string {
 	if perSecond == 0 {
 		return "-"
 	}
-	return text.Bytes(perSecond) + "/s"
+	return display.Bytes(perSecond) + "/s"
 }
 
 func (m *model) nodeTable() *table {

@@ -14,6 +14,7 @@ import (
 	"github.com/curfew-proxy/curfew/agent/control"
 	"github.com/curfew-proxy/curfew/cmd/curfew/cli"
 	"github.com/curfew-proxy/curfew/internal/report/text"
+	"github.com/curfew-proxy/curfew/internal/util/listing"
 	"github.com/curfew-proxy/curfew/internal/session"
 )
 
@@ -83,7 +84,7 @@ func (m *model) sessionTable() *table {
 			t.widenFor(who)
 		}
 		if e.all != nil {
-			t.add(plain, who, text.Count(len(e.all), "session"), "", "", groups, "")
+			t.add(plain, who, listing.Count(len(e.all), "session"), "", "", groups, "")
 			continue
 		}
 		if e.below {
@@ -109,7 +110,7 @@ func (m *model) sessionTable() *table {
 // groupsCell returns the names of a few groups, or the number of many.
 func groupsCell(groups []string) string {
 	if len(groups) > 5 {
-		return text.Count(len(groups), "group")
+		return listing.Count(len(groups), "group")
 	}
 	return strings.Join(groups, ", ")
 }

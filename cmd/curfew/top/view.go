@@ -101,7 +101,7 @@ func (m *model) header() []string {
 		in, out = in+r.in, out+r.out
 	}
 	figures := fmt.Sprintf(" sessions %s   connections %s   in %s/s   out %s/s",
-		bold.Render(fmt.Sprint(m.status.Sessions)), bold.Render(fmt.Sprint(m.connectionCount())), text.Bytes(in), text.Bytes(out))
+		bold.Render(fmt.Sprint(m.status.Sessions)), bold.Render(fmt.Sprint(m.connectionCount())), display.Bytes(in), display.Bytes(out))
 	if kills := m.status.Kills; len(kills) > 0 {
 		k := kills[len(kills)-1]
 		figures += "   last kill " + display.Precise(k.Took.Duration())

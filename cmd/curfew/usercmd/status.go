@@ -227,7 +227,7 @@ func (a *app) printAgent(st *api.Status) {
 	} else if !st.Ready {
 		ready = "NOT READY"
 	}
-	fmt.Fprintf(a.Out, "agent %s is %s: %s, %s\n", display.Clean(st.Node), ready, text.Count(st.Sessions, "session"), text.Count(st.Connections, "connection"))
+	fmt.Fprintf(a.Out, "agent %s is %s: %s, %s\n", display.Clean(st.Node), ready, listing.Count(st.Sessions, "session"), listing.Count(st.Connections, "connection"))
 	for _, l := range [][2]string{{"version", st.Version}, {"running", "since " + cli.When(st.Started)}, {"gateway", st.Gateway},
 		{"fingerprint", st.Fingerprint.String()}} {
 		fmt.Fprintf(a.Out, "%-12s %s\n", l[0]+":", display.Clean(l[1]))
@@ -241,7 +241,7 @@ func (a *app) printAgent(st *api.Status) {
 	}
 	for _, p := range st.OldProcesses {
 		fmt.Fprintf(a.Out, "%-12s %d, version %s, relays %s until %s at the latest\n", "old process:", p.PID,
-			display.Clean(p.Version), text.Count(p.Connections, "connection"), cli.When(p.Until))
+			display.Clean(p.Version), listing.Count(p.Connections, "connection"), cli.When(p.Until))
 	}
 	for _, p := range st.Problems {
 		fmt.Fprintf(a.Out, "%-12s %s\n%-12s hint: %s\n", "problem:", display.Clean(p.String()), "", display.Clean(a.Aim(p.Hint)))

@@ -1,5 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
+// Package text formats values for people at a terminal.
 package text
 
 import (

@@ -138,3 +138,18 @@ func More(d time.Duration) string {
 	}
 	return listing.Count(int(d.Round(time.Hour).Hours()), "more hour")
 }
+
+// Bytes formats a number of bytes.
+func Bytes(n uint64) string {
+	const unit = 1024
+	if n < unit {
+		return fmt.Sprintf("%dB", n)
+	}
+	f, i := float64(n), 0
+	for f >= unit && i < len("KMGTPE") {
+		f /= unit
+		i++
+	}
+	return fmt.Sprintf("%.1f%ciB", f, "KMGTPE"[i-1])
+}
+
