@@ -21,7 +21,7 @@ import (
 // raw sends a request as it is on a new connection to the application, and returns the response and the connection.
 func (r *rig) raw(t *testing.T, request string) (*http.Response, *bufio.Reader) {
 	t.Helper()
-c := r.dialApplication(t)
+	c := r.dialApplication(t)
 	if _, err := io.WriteString(c, request); err != nil {
 		t.Fatal(err)
 	}

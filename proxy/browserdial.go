@@ -131,7 +131,6 @@ func (b *browser) admitUpstream(ctx context.Context, c *conn) (release func(), e
 	return func() {}, nil
 }
 
-
 // fairPlaces is how many connections a browser opens to a host with HTTP/1.1. A browser's connection gets more
 // upstream connections only from the first half of the service's limit, so that one page leaves room for other users.
 const fairPlaces = 6

@@ -208,8 +208,7 @@ func (v *conversation) updateSlotLocked(state wire.State) {
 
 func (v *conversation) watchLocked() {
 	c := v.conn
-	list := c.proxy.cfg.Statements
-	if list == nil || c.handler == nil {
+	if c.handler == nil {
 		v.watched = true
 		return
 	}
@@ -221,7 +220,7 @@ func (v *conversation) watchLocked() {
 	v.watched = true
 
 	var err error
-	if v.slot, err = list.Watch(c.entry(b, false)); err != nil {
+	if v.slot, err = c.proxy.cfg.Statements.Watch(c.entry(b, false)); err != nil {
 		c.proxy.log.Error("a crash would hide the statements of this connection", "connection", c.id, "error", err,
 			"hint", "is the file system of the run directory full?")
 	}

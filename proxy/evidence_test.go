@@ -36,14 +36,11 @@ func closingRig(t *testing.T) (*rig, *statements.List) {
 		}
 	})
 
-	var list *statements.List
 	r := newRig(t, func(r *rig, c *Config) {
-		list = statements.New(statements.Config{Clock: r})
-		c.Statements = list
 		c.Services = []Service{{Name: "db", Protocol: ProtocolPostgres, TLS12: true, Listen: []string{r.addr("db")},
 			Upstream: Upstream{Address: address}}}
 	})
-	return r, list
+	return r, r.proxy.cfg.Statements
 }
 
 // A balancer or a pooler closes connections whose statements go on: at its timeout, or because the client has.

@@ -94,7 +94,9 @@ func (g tableGate) Register(c *session.Connection, _, _ *net.TCPConn) (func(sess
 	return func(session.Reason, error) { g.table.Detach(c) }, nil
 }
 
-func (tableGate) RegisterUpstream(*session.Connection, *net.TCPConn) (func(), error) { return func() {}, nil }
+func (tableGate) RegisterUpstream(*session.Connection, *net.TCPConn) (func(), error) {
+	return func() {}, nil
+}
 
 // aborter ends the connections of a session in user space.
 type aborter struct{ session.NoObserver }

@@ -29,6 +29,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/curfew-proxy/curfew/internal/session"
+	"github.com/curfew-proxy/curfew/internal/statements"
 	"github.com/curfew-proxy/curfew/test/kit"
 	"github.com/curfew-proxy/curfew/test/kit/fakeagent"
 )
@@ -200,7 +201,8 @@ func newRig(t testing.TB, configure func(*rig, *Config)) *rig {
 	r.server, r.client = newCert(t, "proxy.test"), newCert(t, "client")
 	r.sess = r.admit(r.client)
 	r.agent = fakeagent.Agent{Cert: r.server, API: func(c *tls.Conn) { c.Close() }}
-	config := Config{Agent: &r.agent, Sessions: r, Policy: r, Gate: r, Observer: r, Clock: r}
+	config := Config{Agent: &r.agent, Sessions: r, Policy: r, Gate: r, Observer: r, Clock: r,
+		Statements: statements.New(statements.Config{Clock: r})}
 	configure(r, &config)
 	l := &config.Limits
 	l.Handshake, l.Unauthenticated, l.UnauthenticatedPerSource = cmp.Or(l.Handshake, 10*time.Second), cmp.Or(l.Unauthenticated, 1024), cmp.Or(l.UnauthenticatedPerSource, 256)

@@ -51,7 +51,7 @@ const (
 func (r *relay) holdUpstream() *heldUpstream {
 	former := formerUpstream{conn: r.conn, key: statements.KeyOf(r.record), running: r.cancellation.running}
 	h := &heldUpstream{formerUpstream: former, relay: r, heard: make(chan struct{}), fd: -1}
-	h.turn = r.proxy.turns.Join(r.proxy.slotsFor(r.service), r.talk.transactionStart())
+	h.turn = r.proxy.cfg.Statements.Turns.Join(r.proxy.slotsFor(r.service), r.talk.transactionStart())
 	if fd, err := r.borrowUpstream(); err == nil {
 		h.fd = fd
 	}

@@ -230,7 +230,6 @@ func (r *relay) runningEntry(outcome error) statements.Entry {
 func (r *relay) listOutcome(cancelled int, outcome error) int {
 	x := &r.cancellation
 	switch list := r.proxy.cfg.Statements; {
-	case list == nil:
 	case outcome == nil:
 		if x.answer() == succeeded {
 			list.NoteKill(statements.KeyOf(r.record), 0) // a kill has come too late

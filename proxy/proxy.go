@@ -46,10 +46,9 @@ type Policy interface {
 // in the kernel.
 type Gate interface {
 	Register(c *session.Connection, client, upstream *net.TCPConn) (release func(session.Reason, error), err error)
-// RegisterUpstream binds another upstream socket of a browser's connection. The proxy calls release after closing it.
-RegisterUpstream(c *session.Connection, upstream *net.TCPConn) (release func(), err error)
+	// RegisterUpstream binds another upstream socket of a browser's connection. The proxy calls release after closing it.
+	RegisterUpstream(c *session.Connection, upstream *net.TCPConn) (release func(), err error)
 }
-
 
 // Observer logs and counts connections. Its methods must not block.
 type Observer interface {
@@ -125,7 +124,7 @@ type Config struct {
 	Signer   Signer
 	// Connectors may be nil if no service has At.
 	Connectors Connectors
-	// Statements gets the statements that may outlive their connections. It may be nil.
+	// Statements gets the statements that may outlive their connections. Only databases need it.
 	Statements *statements.List
 	// Clock dates connections and their service limits.
 	Clock session.Clock
@@ -142,7 +141,6 @@ type Proxy struct {
 	log    *slog.Logger
 	slots  *quota.Slots[*conn] // for unauthenticated connections
 	live   registry
-	turns  *statements.Turns
 	loops  []*loop
 	web    *web.Server
 	lastID atomic.Uint64
@@ -179,10 +177,6 @@ func New(c Config) (*Proxy, error) {
 		headers:   c.Limits.headerSlots(),
 		listeners: make(map[string]*listener),
 		counts:    make(map[string]*atomic.Int64),
-	}
-	p.turns = new(statements.Turns)
-	if c.Statements != nil {
-		p.turns = &c.Statements.Turns
 	}
 	p.web = web.New(web.Config{Sessions: c.Sessions.ByKey, Pages: c.Pages, Log: c.Logger})
 	err := p.openLoops()

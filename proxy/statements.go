@@ -120,8 +120,8 @@ type formerUpstream struct {
 }
 
 func (u formerUpstream) NoteKill() {
-	if list := u.conn.proxy.cfg.Statements; list != nil && u.running > 0 {
-		list.NoteKill(u.key, u.running)
+	if u.running > 0 {
+		u.conn.proxy.cfg.Statements.NoteKill(u.key, u.running)
 	}
 }
 

@@ -164,10 +164,7 @@ func TestTunnelSaysWhy(t *testing.T) {
 	tunnel, _ := openTunnel(t, a)
 	addr, result, _ := serveTunnel(t, tunnel)
 	c := dial(t, addr)
-	_, _ = c.Write([]byte("x"))
-	if _, err := io.ReadFull(c, make([]byte, 1)); err != nil {
-		t.Fatal(err)
-	}
+	connprobe.MustWork(t, c)
 	a.kill("laptop stolen")
 	connprobe.MustEnd(t, c)
 	err := <-result
@@ -191,10 +188,7 @@ func TestOldTunnelSparesTheNewKey(t *testing.T) {
 	tunnel, log := openTunnel(t, a)
 	addr, _, _ := serveTunnel(t, tunnel)
 	c := dial(t, addr)
-	_, _ = c.Write([]byte("x"))
-	if _, err := io.ReadFull(c, make([]byte, 1)); err != nil {
-		t.Fatal(err)
-	}
+	connprobe.MustWork(t, c)
 	key, err := NewKey()
 	if err != nil {
 		t.Fatal(err)
@@ -219,10 +213,7 @@ func TestTunnelOutlivesABrokenConnection(t *testing.T) {
 	tunnel, log := openTunnel(t, a)
 	addr, _, _ := serveTunnel(t, tunnel)
 	c := dial(t, addr)
-	_, _ = c.Write([]byte("x"))
-	if _, err := io.ReadFull(c, make([]byte, 1)); err != nil {
-		t.Fatal(err)
-	}
+	connprobe.MustWork(t, c)
 	a.reset() // the service broke it; the session lives
 	_, _ = c.Read(make([]byte, 1))
 	c = dial(t, addr)

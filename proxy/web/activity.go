@@ -47,7 +47,6 @@ func (s *Server) useOf(r *http.Request, app *Application) use {
 	}
 }
 
-
 // meter notes the activity of one request.
 type meter struct {
 	activity *session.Activity // nil only if nothing counts

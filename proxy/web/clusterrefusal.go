@@ -60,7 +60,7 @@ func checkLogin(r *http.Response) error {
 // loginFailed reports a failure that only an operator can mend, and returns it as a refusal.
 func (c *conn) loginFailed(why error) error {
 	refusal := session.Refuse(session.ReasonUpstreamLogin, why)
-c.gateway.LoginFailed(refusal)
+	c.gateway.LoginFailed(refusal)
 	return refusal
 }
 

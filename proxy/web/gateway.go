@@ -56,8 +56,6 @@ var (
 	ErrBusy = errors.New("connections of this service")
 )
 
-
-
 // Receipt is a connection from Gateway.Dial that can tell whether a request has missed the application.
 type Receipt interface {
 	// Mark is called before a request is written.

@@ -116,7 +116,7 @@ func unwrap(c net.Conn) *conn {
 
 // limit serves an answer of the proxy itself. Strangers can ask for these, and one HTTP/2 connection for many at once.
 func (c *conn) limit(answer http.HandlerFunc, w http.ResponseWriter, r *http.Request) {
-if r.ProtoMajor != 2 {
+	if r.ProtoMajor != 2 {
 		answer(w, r)
 		return
 	}

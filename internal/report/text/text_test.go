@@ -24,4 +24,3 @@ func TestNoMarkOfDirectionReachesTheTerminal(t *testing.T) {
 		t.Errorf("%q", shown)
 	}
 }
-

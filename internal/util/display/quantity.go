@@ -152,4 +152,3 @@ func Bytes(n uint64) string {
 	}
 	return fmt.Sprintf("%.1f%ciB", f, "KMGTPE"[i-1])
 }
-

@@ -108,7 +108,7 @@ func (h *Handler) Start(s *wire.Setup) (_ wire.Tracker, err error) {
 	return h.tracker, nil
 }
 
-// UpstreamID returns the ID of the connection at the server. It is valid from the call of wire.Setup.Admit on.
+// UpstreamID returns the ID of the connection at the server. It is valid from the call of wire.Proxy.Admit on.
 func (h *Handler) UpstreamID() uint32 {
 	if h.tracker == nil {
 		return 0
