@@ -151,7 +151,7 @@ func TestAFailedSocketEndsNoStatement(t *testing.T) {
 		"a connector resets":             {"far", events{failing(syscall.ECONNRESET)}, 1},
 		"a connector is lost with a FIN": {"far", events{ending(true)}, 1},
 	} {
-		passthrough := &conn{proxy: &Proxy{cfg: Config{Clock: newFakes()}}, service: &service{connector: c.connector},
+		passthrough := &conn{proxy: &Proxy{cfg: Config{Clock: newFakes(), Statements: statements.New(statements.Config{Clock: newFakes()})}}, service: &service{connector: c.connector},
 			handler: fragile{}, record: session.NewConnection(session.ID{}), session: new(session.Session)}
 		v, err := newConversation(passthrough, wire.Opaque{}, nil, nil)
 		if err != nil {
