@@ -36,14 +36,11 @@ func closingRig(t *testing.T) (*rig, *statements.List) {
 		}
 	})
 
-	var list *statements.List
 	r := newRig(t, func(r *rig, c *Config) {
-		list = statements.New(statements.Config{Clock: r})
-		c.Statements = list
 		c.Services = []Service{{Name: "db", Protocol: ProtocolPostgres, TLS12: true, Listen: []string{r.addr("db")},
 			Upstream: Upstream{Address: address}}}
 	})
-	return r, list
+	return r, r.proxy.cfg.Statements
 }
 
 // A balancer or a pooler closes connections whose statements go on: at its timeout, or because the client has.
@@ -154,7 +151,7 @@ func TestAFailedSocketEndsNoStatement(t *testing.T) {
 		"a connector resets":             {"far", events{failing(syscall.ECONNRESET)}, 1},
 		"a connector is lost with a FIN": {"far", events{ending(true)}, 1},
 	} {
-		passthrough := &conn{proxy: &Proxy{cfg: Config{Clock: newFakes()}}, service: &service{connector: c.connector},
+		passthrough := &conn{proxy: &Proxy{cfg: Config{Clock: newFakes(), Statements: statements.New(statements.Config{Clock: newFakes()})}}, service: &service{connector: c.connector},
 			handler: fragile{}, record: session.NewConnection(session.ID{}), session: new(session.Session)}
 		v, err := newConversation(passthrough, wire.Opaque{}, nil, nil)
 		if err != nil {

@@ -24,11 +24,12 @@ import (
 	"github.com/curfew-proxy/curfew/internal/session"
 	"github.com/curfew-proxy/curfew/proxy"
 	"github.com/curfew-proxy/curfew/test/kit"
+	"github.com/curfew-proxy/curfew/test/kit/fakeagent"
 	"github.com/curfew-proxy/curfew/test/kit/selfsigned"
 )
 
 // nobody implements the interfaces of a proxy without any session.
-type nobody struct{}
+type nobody struct{ proxy.Gate }
 
 func (nobody) ByKey(session.Key) (session.Session, error) {
 	return session.Session{}, session.ErrUnknownKey
@@ -38,9 +39,6 @@ func (nobody) ByAddr(netip.Addr) (session.Session, error) {
 }
 func (nobody) Authorize(session.Session, string, netip.AddrPort) (string, error) {
 	return "", errors.New("denied")
-}
-func (nobody) Register(*session.Connection, *net.TCPConn, *net.TCPConn) (func(session.Reason, error), error) {
-	return nil, errors.New("there are no sessions")
 }
 func (nobody) Refused(proxy.Refused) {}
 func (nobody) Relayed(proxy.Relayed) {}
@@ -59,10 +57,9 @@ func serve(t *testing.T, s *Server) string {
 	t.Helper()
 	cert := selfsigned.Certificate(t, "agent.test")
 	p, err := proxy.New(proxy.Config{
-		Gateway: []string{"127.0.0.1:0"}, API: s.Take, Sessions: nobody{}, Policy: nobody{}, Gate: nobody{}, Observer: nobody{}, Clock: hostclock.Clock{},
-		APIHTTP2:    true,
-		Limits:      proxy.Limits{Handshake: 10 * time.Second, Unauthenticated: 1024, UnauthenticatedPerSource: 256},
-		Certificate: func(*tls.ClientHelloInfo) (*tls.Certificate, error) { return &cert, nil },
+		Gateway: []string{"127.0.0.1:0"}, Sessions: nobody{}, Policy: nobody{}, Gate: nobody{}, Observer: nobody{}, Clock: hostclock.Clock{},
+		Limits: proxy.Limits{Handshake: 10 * time.Second, Unauthenticated: 1024, UnauthenticatedPerSource: 256},
+		Agent:  &fakeagent.Agent{Cert: cert, API: s.Take},
 	})
 	if err != nil {
 		t.Fatal(err)

@@ -16,6 +16,8 @@ import (
 	"github.com/curfew-proxy/curfew/cmd/curfew/cli"
 	"github.com/curfew-proxy/curfew/internal/report/text"
 	"github.com/curfew-proxy/curfew/internal/service/servicename"
+	"github.com/curfew-proxy/curfew/internal/util/display"
+	"github.com/curfew-proxy/curfew/internal/util/phrase"
 )
 
 func (a *app) newConnectionsCmd() *cobra.Command {
@@ -73,8 +75,8 @@ var connectionColumns = []string{"SESSION", "WHO", "SERVICE", "FROM", "TO", "OPE
 
 func connectionCells(c api.ConnectionInfo, names cli.Namesakes) []string {
 	return []string{c.Session.Short(), names.User(c), c.Service, c.Source.String(),
-		cli.Address(c.Upstream.Tuple.Remote), text.Ago(c.Opened), text.Activity(c.KnownActivity()),
-		text.Bytes(c.BytesFromClient), text.Bytes(c.BytesFromUpstream), strconv.FormatUint(c.ID, 10)}
+		cli.Address(c.Upstream.Tuple.Remote), display.Ago(c.Opened), text.Activity(c.KnownActivity()),
+		display.Bytes(c.BytesFromClient), display.Bytes(c.BytesFromUpstream), strconv.FormatUint(c.ID, 10)}
 }
 
 func (a *app) printConnections(list []api.NodeConnection, withNodes bool) error {
@@ -192,7 +194,7 @@ func (a *app) listClusterConnections(ctx context.Context, f control.ConnectionFi
 	}
 	if missing := res.Missing(); err == nil && missing != "" {
 		err = cli.Hint(fmt.Errorf("some connections may be missing: %s", missing),
-			"run `curfew connections` there, or `curfew nodes` to see why")
+			"run `curfew connections`"+phrase.There+", or `curfew nodes` to see why")
 	}
 	return err
 }

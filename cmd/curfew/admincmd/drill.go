@@ -15,7 +15,7 @@ import (
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/cmd/curfew/cli"
 	"github.com/curfew-proxy/curfew/internal/report/killreport"
-	"github.com/curfew-proxy/curfew/internal/report/text"
+	"github.com/curfew-proxy/curfew/internal/util/display"
 	"github.com/curfew-proxy/curfew/internal/util/listing"
 )
 
@@ -67,11 +67,11 @@ func (a *app) drillWords(res api.DrillResult) killreport.VerdictText {
 		inState[n.State]++
 	}
 
-	where := cmp.Or(killreport.OnOnlyMember(res.OnlyMember), " on "+text.Count(inState[api.DrillPassed], "node"))
+	where := cmp.Or(killreport.OnOnlyMember(res.OnlyMember), " on "+listing.Count(inState[api.DrillPassed], "node"))
 	words := killreport.VerdictText{Doubt: "The drill has FAILED", Repeat: a.repeat()}
-	words.Done = "The drill has passed" + where + ", in " + killreport.Took(res.Took.Duration())
+	words.Done = "The drill has passed" + where + ", in " + display.Took(res.Took.Duration())
 	if n := inState[api.DrillStopped]; n > 0 {
-		words.After = "It has not tested " + text.Count(n, "stopped node") + "."
+		words.After = "It has not tested " + listing.Count(n, "stopped node") + "."
 	}
 	return words
 }

@@ -14,7 +14,8 @@ import (
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/cmd/curfew/cli"
 	"github.com/curfew-proxy/curfew/internal/report/killreport"
-	"github.com/curfew-proxy/curfew/internal/report/text"
+	"github.com/curfew-proxy/curfew/internal/util/display"
+	"github.com/curfew-proxy/curfew/internal/util/phrase"
 	"github.com/curfew-proxy/curfew/internal/util/shell"
 )
 
@@ -134,8 +135,8 @@ func unlockVerdict(req api.UnlockRequest, res api.UnlockResult) api.Verdict {
 	verdict := res.Judged()
 	for i, p := range verdict.Problems {
 		if p.Kind == api.ProblemNodeSilent {
-			verdict.Problems[i].Hint = "a node lifts the locks as soon as it answers; to lift them now, run on that node: " +
-				unlockCommand(req) + cli.Option("reason", req.Reason)
+			verdict.Problems[i].Hint = "a node lifts the locks as soon as it answers; to lift them now, run " +
+				phrase.OnThatNode + ": " + unlockCommand(req) + cli.Option("reason", req.Reason)
 		}
 	}
 	return verdict
@@ -172,9 +173,9 @@ any name. A lock without them holds for its name or group.`,
 			for _, l := range list {
 				ends := "when lifted"
 				if !l.Expires.IsZero() {
-					ends = text.In(time.Until(l.Expires))
+					ends = display.In(time.Until(l.Expires))
 				}
-				t.Row(l.ID, names.Target(&l), lockedSubjects(&l, names), text.Ago(l.Created), ends, l.By, l.Reason)
+				t.Row(l.ID, names.Target(&l), lockedSubjects(&l, names), display.Ago(l.Created), ends, l.By, l.Reason)
 			}
 			return t.Flush()
 		},
@@ -196,7 +197,7 @@ func (a *app) printLock(l *api.Lock) {
 	if !l.Expires.IsZero() {
 		until = " until " + cli.When(l.Expires)
 	}
-	fmt.Fprintln(a.Out, text.Clean("locked "+lockedWho(l)+until+a.Aim("; to lift the lock: curfew unlock "+l.ID)))
+	fmt.Fprintln(a.Out, display.Clean("locked "+lockedWho(l)+until+a.Aim("; to lift the lock: curfew unlock "+l.ID)))
 }
 
 // lockedWho returns the target of a lock, with its subjects if they differ from that.

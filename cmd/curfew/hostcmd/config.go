@@ -19,7 +19,8 @@ import (
 	"github.com/curfew-proxy/curfew/agent/control"
 	"github.com/curfew-proxy/curfew/agent/identity/saml"
 	"github.com/curfew-proxy/curfew/cmd/curfew/cli"
-	"github.com/curfew-proxy/curfew/internal/report/text"
+	"github.com/curfew-proxy/curfew/internal/util/display"
+	"github.com/curfew-proxy/curfew/internal/util/listing"
 )
 
 // defaultConnectorConfig is the default path of a connector's configuration.
@@ -131,12 +132,12 @@ func (a *app) checkConfig(path string, hooks config.Hooks) error {
 	if err == nil {
 		for _, s := range c.Services {
 			for _, note := range s.Notes() {
-				fmt.Fprintf(a.Err, "note: service %s: %s\n", s.Name, text.Clean(note))
+				fmt.Fprintf(a.Err, "note: service %s: %s\n", s.Name, display.Clean(note))
 			}
 		}
 	}
 	return a.reportConfig(path, err, func() string {
-		return text.Count(len(c.Services), "service") + ", " + text.Count(len(c.Providers), "provider")
+		return listing.Count(len(c.Services), "service") + ", " + listing.Count(len(c.Providers), "provider")
 	})
 }
 
@@ -155,7 +156,7 @@ func (a *app) checkConnectorFile(path string) error {
 	}
 
 	return a.reportConfig(path, err, func() string {
-		return "a connector that may reach " + text.Count(len(c.Allow), "server")
+		return "a connector that may reach " + listing.Count(len(c.Allow), "server")
 	})
 }
 
@@ -170,12 +171,12 @@ func (a *app) reportConfig(path string, err error, summary func() string) error 
 			return err
 		}
 	} else if err != nil {
-		fmt.Fprintln(a.Err, text.CleanLines(err.Error()))
+		fmt.Fprintln(a.Err, display.CleanLines(err.Error()))
 	} else {
 		fmt.Fprintf(a.Out, "%s is right: %s\n", path, summary())
 	}
 	if err != nil {
-		return fmt.Errorf("%s has %s", path, text.Count(len(problems), "problem"))
+		return fmt.Errorf("%s has %s", path, listing.Count(len(problems), "problem"))
 	}
 	return nil
 }

@@ -19,7 +19,8 @@ import (
 	"github.com/curfew-proxy/curfew/agent"
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/agent/health/direct"
-	"github.com/curfew-proxy/curfew/internal/report/text"
+	"github.com/curfew-proxy/curfew/internal/util/display"
+	"github.com/curfew-proxy/curfew/internal/util/listing"
 )
 
 const (
@@ -91,10 +92,10 @@ func describeClients(clients []direct.Client, members []api.NodeInfo) string {
 
 	var parts []string
 	for _, s := range sources[:min(len(sources), maxSources)] {
-		parts = append(parts, fmt.Sprintf("%d from %s (quiet for %s)", count[s], nameClient(s, members), text.Age(quiet[s])))
+		parts = append(parts, fmt.Sprintf("%d from %s (quiet for %s)", count[s], nameClient(s, members), display.Age(quiet[s])))
 	}
 	if more := len(sources) - maxSources; more > 0 {
-		parts = append(parts, "and "+text.Count(more, "more source"))
+		parts = append(parts, "and "+listing.Count(more, "more source"))
 	}
 	return fmt.Sprintf("%d over TCP: %s", len(clients), strings.Join(parts, ", "))
 }

@@ -13,8 +13,8 @@ import (
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/agent/control"
 	"github.com/curfew-proxy/curfew/cmd/curfew/cli"
-	"github.com/curfew-proxy/curfew/internal/report/text"
 	"github.com/curfew-proxy/curfew/internal/session"
+	"github.com/curfew-proxy/curfew/internal/util/listing"
 )
 
 // entry is a row of the sessions page: a session, or a person with several. One row stands for both a person and the
@@ -83,7 +83,7 @@ func (m *model) sessionTable() *table {
 			t.widenFor(who)
 		}
 		if e.all != nil {
-			t.add(plain, who, text.Count(len(e.all), "session"), "", "", groups, "")
+			t.add(plain, who, listing.Count(len(e.all), "session"), "", "", groups, "")
 			continue
 		}
 		if e.below {
@@ -109,7 +109,7 @@ func (m *model) sessionTable() *table {
 // groupsCell returns the names of a few groups, or the number of many.
 func groupsCell(groups []string) string {
 	if len(groups) > 5 {
-		return text.Count(len(groups), "group")
+		return listing.Count(len(groups), "group")
 	}
 	return strings.Join(groups, ", ")
 }

@@ -1,8 +1,12 @@
 // SPDX-License-Identifier: Apache-2.0
 
+// Package text formats values for people at a terminal.
 package text
 
-import "github.com/curfew-proxy/curfew/agent/api"
+import (
+	"github.com/curfew-proxy/curfew/agent/api"
+	"github.com/curfew-proxy/curfew/internal/util/display"
+)
 
 // Activity says when a connection has last put off the idle timeout of its session.
 func Activity(a api.ConnectionActivity) string {
@@ -10,7 +14,7 @@ func Activity(a api.ConnectionActivity) string {
 		return "ignored"
 	}
 	if a.Watched {
-		return Ago(a.Last) + " (person)"
+		return display.Ago(a.Last) + " (person)"
 	}
-	return Ago(a.Last)
+	return display.Ago(a.Last)
 }

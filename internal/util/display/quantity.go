@@ -1,42 +1,14 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package text formats values for people at a terminal.
-package text
+package display
 
 import (
 	"fmt"
 	"strings"
 	"time"
-	"unicode"
 
 	"github.com/curfew-proxy/curfew/internal/util/listing"
 )
-
-// Clean replaces characters that could change the terminal: control characters, line breaks and marks for the direction of text.
-// It writes an unusual space as an escape such as \u00a0, which is also how a policy names it.
-func Clean(s string) string {
-	var b strings.Builder
-	for _, r := range s {
-		switch {
-		case unicode.IsPrint(r):
-			b.WriteRune(r)
-		case unicode.Is(unicode.Zs, r):
-			fmt.Fprintf(&b, `\u%04x`, r)
-		default:
-			b.WriteRune('\uFFFD')
-		}
-	}
-	return b.String()
-}
-
-// CleanLines is clean for text of several lines.
-func CleanLines(s string) string {
-	lines := strings.Split(s, "\n")
-	for i := range lines {
-		lines[i] = Clean(strings.ReplaceAll(lines[i], "\t", "    "))
-	}
-	return strings.Join(lines, "\n")
-}
 
 // Age formats a duration in one unit, rounded down, such as 5m.
 func Age(d time.Duration) string {
@@ -108,6 +80,65 @@ func Precise(d time.Duration) string {
 	}
 }
 
+// Took formats the time that a kill took, such as 14 ms or 1.2 s.
+func Took(d time.Duration) string {
+	if ms := d.Round(time.Millisecond).Milliseconds(); ms < 1000 {
+		return fmt.Sprintf("%d ms", max(ms, 1))
+	}
+	return fmt.Sprintf("%.1f s", d.Seconds())
+}
+
+// Milliseconds formats a duration such as 0.25 ms or 140 ms.
+func Milliseconds(d time.Duration) string {
+	if d < 10*time.Millisecond {
+		return fmt.Sprintf("%.2f ms", d.Seconds()*1000)
+	}
+	return fmt.Sprintf("%.0f ms", d.Seconds()*1000)
+}
+
+// Setting formats a duration as in the configuration: 1h10m.
+func Setting(d time.Duration) string {
+	text := d.String()
+	if strings.HasSuffix(text, "m0s") {
+		text = strings.TrimSuffix(text, "0s")
+	}
+	if strings.HasSuffix(text, "h0m") {
+		text = strings.TrimSuffix(text, "0m")
+	}
+	return text
+}
+
+// Countdown writes a duration as the script of the bar does.
+func Countdown(d time.Duration) string {
+	switch s := int(max(0, d).Round(time.Second) / time.Second); {
+	case s < 60:
+		return fmt.Sprintf("%d s", s)
+	case s < 3600:
+		return fmt.Sprintf("%d min", s/60)
+	default:
+		return fmt.Sprintf("%d h %d min", s/3600, s%3600/60)
+	}
+}
+
+// Roughly writes the time until an end in minutes, or in seconds if it is near.
+func Roughly(left time.Duration) string {
+	if n := int(left.Round(time.Minute) / time.Minute); n > 1 {
+		return fmt.Sprintf("%d minutes", n)
+	}
+	if left < 45*time.Second {
+		return fmt.Sprintf("%d seconds", int(left/time.Second))
+	}
+	return "1 minute"
+}
+
+// More formats the time that is left, such as 3 more hours. Unlike a time of day, it needs no time zone.
+func More(d time.Duration) string {
+	if d < 2*time.Hour {
+		return listing.Count(max(int(d.Round(time.Minute).Minutes()), 1), "more minute")
+	}
+	return listing.Count(int(d.Round(time.Hour).Hours()), "more hour")
+}
+
 // Bytes formats a number of bytes.
 func Bytes(n uint64) string {
 	const unit = 1024
@@ -121,6 +152,3 @@ func Bytes(n uint64) string {
 	}
 	return fmt.Sprintf("%.1f%ciB", f, "KMGTPE"[i-1])
 }
-
-// Count formats a number with its noun.
-func Count(n int, noun string) string { return listing.Count(n, noun) }
