@@ -59,7 +59,7 @@ func (p *proxyProcess) setUpProxy() error {
 	p.gateway = gateway.New(gateway.Config{Addr: net.TCPAddrFromAddrPort(p.initial.Listen[0]), Revokes: revokes,
 		Handler: p.handover.Handler(handover.Gateway, p.gatewayHandler(signIn)), HealthCheck: p.health.Check, Log: p.log,
 		Misdirected: func(host string) bool { return p.proxy.IsApplication(host) }})
-	p.pages = p.signIn.Applications(signIn, p.appTokens, p.appTokens.Keys(p.cluster.AppKeys, p.cluster.IsRemoved))
+	p.pages = p.signIn.Applications(signIn, p.appTokens.Keys(p.cluster.AppKeys, p.cluster.IsRemoved))
 	l := p.initial.Limits
 	p.proxy, err = proxy.New(proxy.Config{
 		Services: services, Gateway: addresses(p.initial.Listen), Listeners: kept, Agent: proxyAgent{p},
@@ -248,7 +248,7 @@ type applicationAgent struct {
 }
 
 func (p applicationAgent) Sign(user *session.Session, size int) (string, error) {
-	return p.appTokens.TokenWithin(user, p.origin, size)
+	return p.appTokens.Token(user, p.origin, size)
 }
 
 func (p applicationAgent) Admit(r web.Request) (finish func(), err error) {

@@ -43,7 +43,7 @@ type curfewRecord struct {
 	RemotePort uint16
 	Leg        uint8
 	Verdict    uint8
-	Unused     uint8
+	Armed      uint8
 	Held       uint8
 	Result     int32
 	Interface  uint32

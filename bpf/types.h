@@ -77,7 +77,7 @@ struct record {
 	__u16 remote_port;
 	__u8 leg;
 	__u8 verdict;
-	__u8 unused; // the programs that 324844d4 has pinned write this layout
+	__u8 armed; // unused; the programs that 324844d4 has pinned write this layout
 	__u8 held; // the sweep spares the socket, see hold_upstream
 	__s32 result; // of bpf_sock_destroy: 0 or -errno; 1 if it was not called
 	__u32 interface; // to which the socket is bound, or 0

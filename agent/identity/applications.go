@@ -7,7 +7,6 @@ import (
 	"net/http"
 	"strings"
 
-	"github.com/curfew-proxy/curfew/agent/identity/apptoken"
 	"github.com/curfew-proxy/curfew/internal/report/endtext"
 	"github.com/curfew-proxy/curfew/internal/report/page"
 	"github.com/curfew-proxy/curfew/internal/session"
@@ -19,22 +18,16 @@ import (
 type Applications struct {
 	handler *Handler
 	next    http.Handler
-	tokens  *apptoken.Issuer
 	keys    http.Handler
 	shared  *http.ServeMux
 }
 
 // Applications returns the pages for web applications. Next serves the requests that another node of the cluster may have to answer: it is the
 // Handler itself, or forwards to it. Keys publishes the keys of tokens.
-func (h *Handler) Applications(next http.Handler, tokens *apptoken.Issuer, keys http.Handler) *Applications {
-	a := &Applications{handler: h, next: next, tokens: tokens, keys: keys, shared: http.NewServeMux()}
+func (h *Handler) Applications(next http.Handler, keys http.Handler) *Applications {
+	a := &Applications{handler: h, next: next, keys: keys, shared: http.NewServeMux()}
 	h.addShared(a.shared, h.applicationSessionOf)
 	return a
-}
-
-// Token returns a signed token about the user of a session, for the application on a host.
-func (a *Applications) Token(s *session.Session, host string) (string, error) {
-	return a.tokens.Token(s, "https://"+host)
 }
 
 // KeyOf returns the key of the session that the cookie of a request opens.

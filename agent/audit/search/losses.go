@@ -81,6 +81,9 @@ func (snap *snapshot) lossNotices(q *filter) (list []api.SearchNotice) {
 		list = append(list, api.SearchNotice{Kind: api.NoticeBeforeTrail, Node: snap.node,
 			Text: fmt.Sprintf("%s no longer has its records from before %s", snap.node, formatTime(snap.begins())),
 			Hint: "audit.keep says how long records stay; look in your syslog server or backups"})
+	} else if q.Node != "" && !q.Until.IsZero() && !q.Until.After(snap.begins()) {
+		list = append(list, api.SearchNotice{Kind: api.NoticeBeforeTrail, Node: snap.node,
+			Text: fmt.Sprintf("the trail of %s begins after this period, at %s", snap.node, formatTime(snap.begins()))})
 	}
 
 	if lost, count := joinOverlapping(snap.gaps, q); count > 0 {

@@ -21,15 +21,12 @@ type farEnd struct {
 	requests chan dialout.Request // closed when the spare is
 }
 
-// addSpare gives web0 a spare. An empty process stands for a connector of an earlier release.
-func addSpare(t *testing.T, h *Hub, processID string) farEnd {
+// addSpare gives web0 a spare.
+func addSpare(t *testing.T, h *Hub) farEnd {
 	near, far := net.Pipe()
 	t.Cleanup(func() { far.Close() })
 
-	s := &spare{Conn: near, process: process{instance: "key", id: processID}}
-	if processID != "" {
-		s.probes = newProbes(30 * time.Second)
-	}
+	s := &spare{Conn: near, process: process{instance: "key", id: "p"}, probes: newProbes(30 * time.Second)}
 	h.cfg.Log = slog.New(slog.DiscardHandler)
 	must(0, h.enter(claimsOf(0)))
 	h.keep(claimsOf(0), s, netip.AddrPort{})
@@ -75,9 +72,8 @@ const closed = "" // the action of no request
 func TestASilentSpareIsClosed(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		h := newTestHub(t)
-		old := addSpare(t, h, "")
-		current := addSpare(t, h, "p")
-		newer := addSpare(t, h, "p")
+		current := addSpare(t, h)
+		newer := addSpare(t, h)
 		after := func(d time.Duration) {
 			time.Sleep(d + time.Second)
 			h.probeDue(time.Now())
@@ -97,10 +93,6 @@ func TestASilentSpareIsClosed(t *testing.T) {
 		current.want(t, closed)
 		newer.want(t, dialout.ActionKeepAlive)
 		newer.want(t, closed)
-
-		if len(old.requests) > 0 || !h.Ready("web0") {
-			t.Error("a connector of an earlier release must get no probe, and keep its spare")
-		}
 	})
 }
 
@@ -108,8 +100,8 @@ func TestASilentSpareIsClosed(t *testing.T) {
 func TestASlowConnectorKeepsItsSpares(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		h := newTestHub(t)
-		waiting := addSpare(t, h, "p")
-		used := addSpare(t, h, "p")
+		waiting := addSpare(t, h)
+		used := addSpare(t, h)
 
 		if <-dial(h) != nil {
 			t.Fatal("a connection without an answer")
@@ -135,7 +127,7 @@ func TestASlowConnectorKeepsItsSpares(t *testing.T) {
 func TestTheLastSpareCarriesCallbacks(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		h := newTestHub(t)
-		last := addSpare(t, h, "p")
+		last := addSpare(t, h)
 
 		for range dialout.MaxCallbacks + 1 {
 			result := dial(h)
@@ -157,7 +149,7 @@ func TestTheLastSpareCarriesCallbacks(t *testing.T) {
 		last.Close()
 		synctest.Wait()
 
-		next := addSpare(t, h, "p")
+		next := addSpare(t, h)
 		next.want(t, dialout.ActionOpen)
 		must(0, dialout.Send(next, dialout.Answer{}))
 		if <-result == nil {

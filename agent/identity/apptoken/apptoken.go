@@ -83,16 +83,9 @@ type claims struct {
 	GroupsOmitted int `json:"groups_omitted,omitempty"`
 }
 
-// maxSize is the length up to which a token fits into a header line of 8,190 bytes, as Apache and nginx accept it.
-const maxSize = 8190 - len("X-Curfew-Token: ")
-
-// Token returns a token about the user of a session for the application with a URL. It fits into a usual header line.
-func (i *Issuer) Token(s *session.Session, application string) (string, error) {
-	return i.TokenWithin(s, application, maxSize)
-}
-
-// TokenWithin is Token with a size in bytes. A token that would be longer has no groups, and says so.
-func (i *Issuer) TokenWithin(s *session.Session, application string, size int) (string, error) {
+// Token returns a token about the user of a session for the application with a URL. A token that would be longer than
+// size bytes has no groups, and says so.
+func (i *Issuer) Token(s *session.Session, application string, size int) (string, error) {
 	now := i.now()
 	expiry := now.Add(Lifetime)
 	if s.Deadline.Before(expiry) {

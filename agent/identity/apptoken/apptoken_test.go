@@ -22,7 +22,7 @@ func TestTokenEndsWithItsSession(t *testing.T) {
 		t.Fatal(err)
 	}
 	for left, want := range map[time.Duration]time.Duration{time.Minute: time.Minute, time.Hour: Lifetime} {
-		token, err := i.Token(&session.Session{Deadline: now.Add(left)}, "https://wiki.example.com")
+		token, err := i.Token(&session.Session{Deadline: now.Add(left)}, "https://wiki.example.com", maxSize)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -75,7 +75,7 @@ func TestAnyNodePublishesAllKeys(t *testing.T) {
 		t.Fatalf("%d keys: %+v", len(set.Keys), set)
 	}
 	for _, n := range nodes {
-		token, err := n.Token(&session.Session{Identity: session.Identity{Issuer: "https://idp.example", Subject: "alice", Groups: []string{"dba"}}, Deadline: now.Add(time.Hour)}, "https://wiki.example.com")
+		token, err := n.Token(&session.Session{Identity: session.Identity{Issuer: "https://idp.example", Subject: "alice", Groups: []string{"dba"}}, Deadline: now.Add(time.Hour)}, "https://wiki.example.com", maxSize)
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -20,7 +20,7 @@ func TestTokenHasOddGroupsExactly(t *testing.T) {
 		t.Fatal(err)
 	}
 	odd := []string{"Sales\u00a0EMEA", "営業\u3000一課", " ops", "a,b\n", strings.Repeat("x", 2048)}
-	raw, err := i.Token(&session.Session{Identity: session.Identity{Groups: odd}}, "https://app.test")
+	raw, err := i.Token(&session.Session{Identity: session.Identity{Groups: odd}}, "https://app.test", maxSize)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -41,7 +41,7 @@ func TestTokenSaysThatGroupsDoNotFit(t *testing.T) {
 	}
 	for _, n := range []int{100, 250} {
 		groups := slices.Repeat([]string{"00000000-0000-0000-0000-000000000000"}, n)
-		raw, err := i.Token(&session.Session{Identity: session.Identity{Groups: groups}}, "https://app.test")
+		raw, err := i.Token(&session.Session{Identity: session.Identity{Groups: groups}}, "https://app.test", maxSize)
 		if err != nil || len(raw) > maxSize {
 			t.Fatalf("%d bytes, %v", len(raw), err)
 		}
@@ -56,3 +56,5 @@ func TestTokenSaysThatGroupsDoNotFit(t *testing.T) {
 		}
 	}
 }
+
+const maxSize = 8174 // what a header line of nginx leaves for a token

@@ -9,7 +9,7 @@ func behindHAProxy(test string) []string { return []string{"./test/suites/balanc
 // behindBalancer has the promises about load balancers and draining.
 var behindBalancer = []mutant{
 	{"balancer: everybody's header counts", "proxy/conn.go",
-		"trusted != nil && trusted(c.source.Addr())", "trusted != nil", behindHAProxy("HeadersOfOthers")},
+		"p.cfg.Agent.TrustsProxy(c.source.Addr())", "true", behindHAProxy("HeadersOfOthers")},
 	{"balancer: a client without a header gets its address", "proxy/conn.go",
 		"\tif c.unnamed() {\n\t\treturn errUnnamed\n\t}\n", "", inBalancerRig},
 	{"balancer: its clients have no limits of their own", "proxy/balancer.go",
@@ -19,5 +19,5 @@ var behindBalancer = []mutant{
 	{"balancer: health checks are recorded", "agent/audit/recorder.go",
 		"if c.IsCheck() {", "if false {", behindHAProxy("LeaveNoTrace")},
 	{"balancer: a stopping agent accepts nothing", "agent/run.go",
-		"p.proxy.WindDown(ctx)", "p.proxy.Drain(ctx)", behindHAProxy("StoppingAgent")},
+		"p.proxy.WindDown(ctx)", "func() error { p.proxy.Close(); return p.proxy.WindDown(ctx) }()", behindHAProxy("StoppingAgent")},
 }

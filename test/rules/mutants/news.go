@@ -15,7 +15,7 @@ var newsMutants = []mutant{
 	{"news: a suspension never becomes an end", "internal/session/lifecycle.go",
 		"t.undecided = true", "", inSimulated("LostHost")},
 	{"news: a suspension leaves the connections", "agent/parts_session.go",
-		"p.terminator.Suspend(s)", "", []string{"./test/suites/fleet", "-run", "CutOffHost"}},
+		"o.p.terminator.Suspend(s)", "", []string{"./test/suites/fleet", "-run", "CutOffHost"}},
 	{"news: a holder's reboot loses the secret", "agent/cluster/escrow/escrow.go",
 		"append(e.Held(), own...)", "own", inSimulated("TokenKey")},
 	{"news: a reboot drops the tokens", "agent/parts_identity.go",
