@@ -12,6 +12,7 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
+	"syscall"
 	"testing"
 	"time"
 
@@ -54,7 +55,8 @@ func TestAStolenKeyOpensNoSessionAndNoOtherHost(t *testing.T) {
 	up := peers.StartEcho(t)
 	m := newMember(t, harness.Config{Services: service("echo", up), Extra: "admins: [{allow: true, roles: [view, kill]}]"})
 	m.connect("b", allowing(up))
-	key := keyOf(t, m.connect("a", allowing(up)))
+	robbed := m.connect("a", allowing(up))
+	key := keyOf(t, robbed)
 	web := &http.Client{Transport: &http.Transport{TLSClientConfig: thiefsTLS(key, ""), DisableKeepAlives: true}}
 	for _, route := range []string{"GET " + api.PathCatalog, "GET " + api.PathAdmin + "v1/sessions",
 		"POST " + api.PathAdmin + "v1/sessions", "POST " + api.PathAdmin + "v1/kill"} {
@@ -74,6 +76,12 @@ func TestAStolenKeyOpensNoSessionAndNoOtherHost(t *testing.T) {
 	if _, w := m.greet(selfsigned.Certificate(t, "b"), dialout.Hello{Spare: true}); w.Error == "" || w.Members != nil {
 		t.Errorf("a stranger gets %+v", w)
 	}
+
+	if _, w := m.greet(key, dialout.Hello{Spare: true}); !w.Duplicate {
+		t.Errorf("beside the running connector, the key gets %+v", w)
+	}
+	harness.Signal(t, robbed.PID(), syscall.SIGKILL)
+	<-robbed.Process.Exited()
 
 	chatty, welcome := m.greet(key, dialout.Hello{Spare: true})
 	if welcome.Error != "" {
