@@ -64,7 +64,7 @@ clean: ## removes what builds and tests have made or downloaded, except Debian's
 
 ## More tests
 
-test-long: ## the rest: further scenarios, all clients, oracles, loads, simulations and old releases
+test-long: ## the rest: further scenarios, all clients, oracles, loads, simulations and upgrades
 	test/kit/scripts/test.sh long
 
 test-race: ## the unit tests under the race detector; "make test RACE=1" runs them so, too

@@ -32,7 +32,7 @@ jobs:
     steps:
       - uses: actions/checkout@v5
         with:
-          fetch-depth: 0 # tests build the earlier releases
+          fetch-depth: 0 # tests build the previous release
       - uses: actions/setup-go@v6
         with:
           go-version-file: go.mod

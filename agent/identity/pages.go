@@ -10,6 +10,7 @@ import (
 	"github.com/curfew-proxy/curfew/agent/identity/openid"
 	"github.com/curfew-proxy/curfew/internal/report/page"
 	"github.com/curfew-proxy/curfew/internal/trust/jose"
+	"github.com/curfew-proxy/curfew/internal/util/phrase"
 )
 
 // Paths of the pages that the user's browser opens.
@@ -63,7 +64,7 @@ func (h *Handler) writeErrorPage(w http.ResponseWriter, r *http.Request, err err
 // where a lost sign-in began.
 func writeErrorPage(w http.ResponseWriter, r *http.Request, e *api.Error) {
 	hint, path := e.Hint, r.URL.Path
-	if strings.Contains(hint, "`curfew login") || e.Code == api.CodeChooseProvider {
+	if strings.Contains(hint, phrase.Login) || e.Code == api.CodeChooseProvider {
 		hint = "begin the sign-in again, in the application or the terminal where you began it"
 	}
 	if e == errOtherBrowser {

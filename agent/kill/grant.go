@@ -23,7 +23,6 @@ import (
 // grantTimeout is how long a new grant waits for the other nodes. A silent one gets it later.
 const grantTimeout = 2 * time.Second
 
-// askAboutRevocation has a topic, so that it fails at nodes of earlier releases. Their rules read no grants.
 var askAboutRevocation = fanout.Question[question, answer]{Topic: "revocation", Check: answer.check}
 
 // revocation is the part of a question that is about a revoked grant.

@@ -14,8 +14,8 @@ import (
 // MaxAnswer is the maximum length of the result of Host.Answer, in bytes.
 const MaxAnswer = maxChunk
 
-// Ask calls Host.Answer of another node, and returns the answer. The request may be as long as an answer, but
-// earlier releases take only 60 KiB. Ask gives up after 10 seconds without progress.
+// Ask calls Host.Answer of another node, and returns the answer. The request may be as long as an answer.
+// Ask gives up after 10 seconds without progress.
 func (e *Engine) Ask(ctx context.Context, node string, request []byte) ([]byte, error) {
 	p := e.peer(node)
 	if p == nil {

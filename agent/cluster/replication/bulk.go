@@ -20,7 +20,7 @@ import (
 
 // If many sessions have the same end, a request with their IDs costs much less than an item for each. The other node
 // stores them in one transaction. The request is only a short cut. If it fails for any reason, the node gets the items: it
-// may be of an earlier release, or may not know one of the sessions yet.
+// may not know one of the sessions yet.
 const (
 	minBulk  = 512    // sessions
 	bulkSize = 16_384 // sessions in a request

@@ -14,7 +14,7 @@ import (
 	"github.com/curfew-proxy/curfew/bpf"
 )
 
-// Config configures a Supervisor. OnReload, Args and the timeouts are optional.
+// Config configures a Supervisor. Args and the timeouts are optional.
 type Config struct {
 	BPF bpf.Config
 
@@ -24,7 +24,7 @@ type Config struct {
 	Load func() (Settings, error)
 	// Refresh is called every two seconds with the settings in use, but not during a reload or an upgrade. It returns
 	// new Settings.Content for the proxy process, or nil. The pointer stays the same until other settings are in use.
-	// Refresh is optional, and must not change its argument.
+	// Refresh must not change its argument.
 	Refresh func(*Settings) []byte
 	// OnReload is called after each reload.
 	OnReload func(ReloadResult)

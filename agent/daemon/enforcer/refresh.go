@@ -15,14 +15,6 @@ const refreshInterval = 2 * time.Second
 
 var errOvertaken = errors.New("a reload has come first")
 
-// refreshes returns a channel that tells when to call refreshNow, or nil.
-func (s *Supervisor) refreshes() <-chan time.Time {
-	if s.cfg.Refresh == nil {
-		return nil
-	}
-	return time.Tick(refreshInterval)
-}
-
 // refreshNow offers the settings in use with the changes of Config.Refresh, if there are any. After a failure the next
 // call tries again.
 func (s *Supervisor) refreshNow(ctx context.Context) {

@@ -49,7 +49,7 @@ func (s *Supervisor) reloadLoop(ctx context.Context) error {
 		return nil
 	case <-s.serving:
 	}
-	refresh := s.refreshes()
+	refresh := time.Tick(refreshInterval)
 	for {
 		select {
 		case <-ctx.Done():
@@ -84,9 +84,7 @@ func (s *Supervisor) reloadNow(ctx context.Context) {
 		s.log.Error("configuration not reloaded: the old one stays", "error", err)
 	}
 	s.tell("READY=1\nSTATUS=" + strings.Join(strings.Fields(status), " ")) // the protocol is lines
-	if s.cfg.OnReload != nil {
-		s.cfg.OnReload(result)
-	}
+	s.cfg.OnReload(result)
 }
 
 // offer sends settings to the proxy process and returns its answer.

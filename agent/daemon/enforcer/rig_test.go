@@ -39,7 +39,7 @@ func newConfig(t testing.TB, instance string, orders *os.File) Config {
 		BPF:  bpf.Config{Instance: instance},
 		Load: func() (Settings, error) { return testSettings("as at the start"), nil },
 		UID:  65534, GID: 65534,
-		Control: orders, Records: orders,
+		Control: orders, Records: orders, Refresh: func(*Settings) []byte { return nil }, OnReload: func(ReloadResult) {},
 		Log: quiet(t),
 	}
 }

@@ -255,7 +255,7 @@ func testEnforcerMain() error {
 		BPF:  bpf.Config{Instance: os.Args[1]},
 		Load: func() (Settings, error) { return testSettings(""), nil },
 		UID:  65534, GID: 65534,
-		Control: orders, Records: orders,
+		Control: orders, Records: orders, Refresh: func(*Settings) []byte { return nil }, OnReload: func(ReloadResult) {},
 		Log: slog.New(slog.DiscardHandler),
 	})
 	if err != nil {

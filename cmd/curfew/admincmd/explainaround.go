@@ -3,7 +3,6 @@
 package admincmd
 
 import (
-	"cmp"
 	"fmt"
 	"io"
 	"maps"
@@ -18,8 +17,7 @@ import (
 func printWaysAround(w io.Writer, e *api.Explanation) {
 	nodes := map[string][]string{}
 	for _, n := range e.Nodes {
-		known := cmp.Or(n.WayAround.Text, "not checked: the node is too old")
-		nodes[known] = append(nodes[known], n.Node)
+		nodes[n.WayAround.Text] = append(nodes[n.WayAround.Text], n.Node)
 	}
 
 	fmt.Fprintln(w)

@@ -36,7 +36,7 @@ func adviseClearing(v api.Verdict, res api.KillResult) api.Verdict {
 
 	v.Problems = slices.Clone(v.Problems)
 	for i, p := range v.Problems {
-		if p.Kind == api.ProblemStatementMayRun && advisesRepeat().MatchString(p.Hint) { // older agents say more
+		if p.Kind == api.ProblemStatementMayRun && advisesRepeat().MatchString(p.Hint) {
 			v.Problems[i].Hint = p.Hint + "; if it is gone there and still reported, first run: " +
 				"curfew clear-statement " + shell.Quote(fmt.Sprint(res.Running[0].Connection)) + " --reason TEXT"
 		}

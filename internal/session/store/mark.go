@@ -84,7 +84,7 @@ func (s *Store) raiseMark(count uint64) {
 	}
 	if err == nil {
 		s.mark.count, s.mark.written = count, true
-	} else if s.cfg.OnError != nil {
+	} else {
 		s.cfg.OnError(fmt.Errorf("a restored backup may not be noticed: write %s: %w", s.cfg.Mark.Name(), err))
 	}
 }

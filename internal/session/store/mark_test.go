@@ -84,7 +84,7 @@ func TestRestoredBackup(t *testing.T) {
 
 // The clock in Before starts again at each boot, so a later mark can have a smaller one.
 func TestTheLaterMarkIsStored(t *testing.T) {
-	cfg := Config{Dir: stateDir(t), BootID: "boot", Clock: newClock()}
+	cfg := Config{Dir: stateDir(t), BootID: "boot", Clock: newClock(), OnError: func(error) {}}
 	s, err := Open(cfg)
 	if err != nil {
 		t.Fatal(err)

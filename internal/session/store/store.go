@@ -62,7 +62,7 @@ type Config struct {
 	Dir    string // the state directory: must exist, with mode 0700
 	BootID string // of this boot
 	Clock  session.Clock
-	// OnError gets errors of writes for SaveSoon and DeleteSoon. They are tried again. Optional.
+	// OnError gets errors of writes for SaveSoon and DeleteSoon. They are tried again.
 	OnError func(error)
 	// Mark is a file outside Dir, open for reading and writing, by which the store notices a restored backup. It is empty
 	// at first. Optional. The caller closes it.
@@ -251,7 +251,7 @@ func (s *Store) Run(ctx context.Context) error {
 			queued, due = nil, time.After(flushInterval)
 		case <-due:
 			queued, due = s.queued, nil
-			if err := cmp.Or(s.flush(), s.moveEnds()); err != nil && s.cfg.OnError != nil {
+			if err := cmp.Or(s.flush(), s.moveEnds()); err != nil {
 				s.cfg.OnError(err)
 			}
 		}

@@ -34,7 +34,7 @@ func newClock() *testClock {
 
 func open(t *testing.T, dir, boot string, clock *testClock) *Store {
 	t.Helper()
-	s, err := Open(Config{Dir: dir, BootID: boot, Clock: clock})
+	s, err := Open(Config{Dir: dir, BootID: boot, Clock: clock, OnError: func(error) {}})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -202,7 +202,7 @@ func TestDamagedFile(t *testing.T) {
 		if err := os.WriteFile(path, bad, 0o600); err != nil {
 			t.Fatal(err)
 		}
-		s, err := Open(Config{Dir: dir, BootID: "a", Clock: clock})
+		s, err := Open(Config{Dir: dir, BootID: "a", Clock: clock, OnError: func(error) {}})
 		if err != nil {
 			if (!errors.Is(err, ErrCorrupt) || !strings.Contains(err.Error(), "Move the file away")) && !errors.Is(err, ErrFormat) {
 				t.Fatalf("unclear error: %v", err)
@@ -255,7 +255,7 @@ func TestRefusesOpenStateDirectory(t *testing.T) {
 	if err := os.Chmod(dir, 0o755); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := Open(Config{Dir: dir, BootID: "a", Clock: newClock()}); err == nil || !strings.Contains(err.Error(), "chmod 700") {
+	if _, err := Open(Config{Dir: dir, BootID: "a", Clock: newClock(), OnError: func(error) {}}); err == nil || !strings.Contains(err.Error(), "chmod 700") {
 		t.Fatalf("a state directory that others can read: %v", err)
 	}
 }
@@ -264,7 +264,7 @@ func TestRefusesSecondAgent(t *testing.T) {
 	dir, clock := stateDir(t), newClock()
 	s := open(t, dir, "a", clock)
 	defer closeStore(t, s)
-	if _, err := Open(Config{Dir: dir, BootID: "a", Clock: clock}); err == nil || !strings.Contains(err.Error(), "another agent") {
+	if _, err := Open(Config{Dir: dir, BootID: "a", Clock: clock, OnError: func(error) {}}); err == nil || !strings.Contains(err.Error(), "another agent") {
 		t.Fatalf("second agent: %v", err)
 	}
 }

@@ -35,8 +35,7 @@ const (
 // ErrToken means that a token is unknown here, used up or expired.
 var ErrToken = errors.New(phrase.BadToken)
 
-// ErrNameTaken means that another member runs under the name of the node that joins. Earlier releases only print the
-// text, so it says what to do.
+// ErrNameTaken means that another member runs under the name of the node that joins.
 var ErrNameTaken = errors.New(phrase.NameTaken)
 
 // Token is a secret with which nodes can join the cluster.

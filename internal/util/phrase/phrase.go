@@ -7,7 +7,7 @@ package phrase
 // The client looks for these in the last bytes of a tunnel, to tell the agent's notice of an end from other data.
 const (
 	SessionEnded = "your session has ended"
-	Login        = "curfew login" // the client also adds the agent's address to it
+	Login        = "curfew login" // the client also adds the agent's address to it, and error pages leave it out
 )
 
 // The command line looks for these in the hints and verdicts of an agent.

@@ -109,7 +109,7 @@ long)
 	under=$as_shipped \
 		phase loads "upgrades under load"
 	under=$as_shipped \
-		phase long-agents "oracles, old releases and the matrix of clients" -p 3
+		phase long-agents "oracles, upgrades and the matrix of clients" -p 3
 	;;
 models) models ;;
 race) unit_tests ;;
@@ -119,5 +119,5 @@ printf '== done (after %d s); the JSON output is in %s\n' "$SECONDS" "${results#
 printf '\nCPU seconds of the tests, with their agents, servers and clients:\n'
 print_cpu_times
 print_left_out "$results"/*.json
-[ "$part" != main ] || printf '\n"make test-long" runs the rest: oracles, loads, old releases, more clients and more scenarios.\n'
+[ "$part" != main ] || printf '\n"make test-long" runs the rest: oracles, loads, upgrades, more clients and more scenarios.\n'
 [ ${#failed[@]} = 0 ] || { printf '\nfailed: %s\n' "${failed[@]}" >&2; exit 1; }

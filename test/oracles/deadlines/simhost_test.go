@@ -116,7 +116,7 @@ func (p *process) openTable() {
 	bootID := h.booted.Load().String()
 
 	var err error
-	p.store, err = store.Open(store.Config{Dir: h.dir, BootID: bootID, Clock: h})
+	p.store, err = store.Open(store.Config{Dir: h.dir, BootID: bootID, Clock: h, OnError: func(error) {}})
 	kit.Check(h.site.t, err)
 
 	p.timebase = cluster.NewTimebase(h.name, bootID, h)

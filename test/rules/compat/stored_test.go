@@ -42,7 +42,7 @@ func (lateClock) Wall() time.Time         { return time.Now() }
 func openStore(t *testing.T, dir, bootID string) *store.Store {
 	t.Helper()
 	kit.Check(t, os.Chmod(dir, 0o700))
-	return kit.Must(store.Open(store.Config{Dir: dir, BootID: bootID, Clock: lateClock{}}))(t)
+	return kit.Must(store.Open(store.Config{Dir: dir, BootID: bootID, Clock: lateClock{}, OnError: func(error) {}}))(t)
 }
 
 // entries reads the sessions and cutoffs of a session file without package store.

@@ -87,7 +87,7 @@ func TestStoredMark(t *testing.T) {
 		for dir, want := range map[string]bool{filepath.Join(sample, "locks", "state"): false, t.TempDir(): true} {
 			mark := kit.Must(os.OpenFile(filepath.Join(sample, "locks", "state.mark"), os.O_RDWR, 0))(t)
 			kit.Check(t, os.Chmod(dir, 0o700))
-			disk := kit.Must(store.Open(store.Config{Dir: dir, BootID: "a later boot", Clock: lateClock{}, Mark: mark}))(t)
+			disk := kit.Must(store.Open(store.Config{Dir: dir, BootID: "a later boot", Clock: lateClock{}, Mark: mark, OnError: func(error) {}}))(t)
 			if disk.Restored() != want {
 				t.Errorf("%s counts as restored: %v, want %v", dir, disk.Restored(), want)
 			}

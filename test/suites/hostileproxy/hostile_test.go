@@ -95,6 +95,7 @@ func newRig(t *testing.T) *rig {
 	}
 	super, err := enforcer.New(enforcer.Config{
 		BPF: bpf.Config{Instance: instance}, UID: nobody, GID: nobody, DrainTimeout: 100 * time.Millisecond,
+		Refresh: func(*enforcer.Settings) []byte { return nil }, OnReload: func(enforcer.ReloadResult) {},
 		Load: func() (enforcer.Settings, error) {
 			return enforcer.Settings{Content: []byte("settings"), Env: []string{roleVar + "=proxy", stateVar + "=" + state, victimVar + "=" + string(victim)}}, nil
 		},

@@ -44,7 +44,7 @@ import { emptyRow, moment } from "./parts.js";
  * @property {Access[]} [access]
  * @property {number} [refused_people]
  * @property {number} [omitted_sessions]
- * @property {{text: string}} [way_around]
+ * @property {{text: string}} way_around
  */
 
 /**
@@ -113,7 +113,7 @@ export function describeWaysAround(e) {
   /** @type {Map<string, string[]>} */
   const nodes = new Map();
   for (const n of e.nodes ?? []) {
-    const known = n.way_around?.text ?? "not checked: the node is too old";
+    const known = n.way_around.text;
     nodes.set(known, [...(nodes.get(known) ?? []), n.node]);
   }
 

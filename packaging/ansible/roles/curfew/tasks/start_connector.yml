@@ -25,7 +25,7 @@
       register: curfew_running
       when: curfew_connector_serves
 
-    # Members work with connectors of all earlier releases.
+    # Nodes work with connectors of the previous release.
     - name: Say that the old connector still runs
       ansible.builtin.debug:
         msg: The connector runs the old version until a restart, which cuts its connections. {{ curfew_allow_cuts_hint }}
