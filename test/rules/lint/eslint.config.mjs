@@ -6,7 +6,7 @@ import globals from "globals";
 
 export default [
   js.configs.recommended,
-  { files: ["agent/**"], languageOptions: { globals: globals.browser } },
-  { files: ["agent/identity/**"], languageOptions: { sourceType: "script" } },
-  { ignores: ["agent/**"], languageOptions: { globals: globals.node } },
+  { files: ["agent/**", "internal/**"], languageOptions: { globals: globals.browser } },
+  { files: ["agent/identity/**", "internal/**"], languageOptions: { sourceType: "script" } },
+  { ignores: ["agent/**", "internal/**"], languageOptions: { globals: globals.node } },
 ];
