@@ -24,21 +24,23 @@ func (c *Client) Audit(ctx context.Context, q api.AuditQuery) (res api.AuditResu
 	if !q.Since.IsZero() {
 		v.Set("since", q.Since.Format(time.RFC3339))
 	}
+
+	node := c.anyNode(ctx, api.AdminView)
 	ctx, cancel := stall.WithHTTPTimeout(ctx, auditTimeout)
 	defer cancel()
-	err = c.roundTrip(ctx, http.MethodGet, "/v1/audit?"+v.Encode(), nil, &res)
+	err = node.roundTrip(ctx, http.MethodGet, "/v1/audit?"+v.Encode(), nil, &res)
 	return res, err
 }
 
 // AuditRecords returns a page of records.
 func (c *Client) AuditRecords(ctx context.Context, q api.AuditSearch) (page api.AuditPage, err error) {
-	err = c.search(ctx, "/v1/audit/records", q, &page)
+	err = c.anyNode(ctx, api.AdminView).search(ctx, "/v1/audit/records", q, &page)
 	return page, err
 }
 
 // AuditAccesses returns a page of accesses.
 func (c *Client) AuditAccesses(ctx context.Context, q api.AuditSearch) (page api.AccessPage, err error) {
-	err = c.search(ctx, "/v1/audit/accesses", q, &page)
+	err = c.anyNode(ctx, api.AdminView).search(ctx, "/v1/audit/accesses", q, &page)
 	return page, err
 }
 

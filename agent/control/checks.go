@@ -24,7 +24,7 @@ func (c *Client) Checks(ctx context.Context) (list []api.Check, err error) {
 // Drill tests a kill and a deadline on all nodes.
 func (c *Client) Drill(ctx context.Context) (api.DrillResult, error) {
 	var res api.DrillResult
-	err := c.post(ctx, "/v1/drill", struct{}{}, &res)
+	err := c.anyNode(ctx, api.AdminKill).post(ctx, "/v1/drill", struct{}{}, &res)
 	return res, err
 }
 

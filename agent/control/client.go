@@ -40,6 +40,9 @@ type Client struct {
 	base   string // of URLs
 	remote bool
 	http   *http.Client
+
+	token    string    // or empty
+	failover *failover // nil unless it's from NewTokenClient
 }
 
 // NewClient returns a client for the Unix socket at path. It connects when it is used.
@@ -121,6 +124,9 @@ func (c *Client) exchange(ctx context.Context, method, path string, body []byte)
 	req, err := http.NewRequestWithContext(ctx, method, c.base+path, bytes.NewReader(body))
 	if err != nil {
 		return nil, fmt.Errorf("write request: %w", err)
+	}
+	if c.token != "" {
+		req.Header.Set("Authorization", "Bearer "+c.token)
 	}
 	c.markActivity(req)
 	resp, err := c.http.Do(req)

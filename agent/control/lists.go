@@ -16,14 +16,14 @@ import (
 
 // Services lists the services by name.
 func (c *Client) Services(ctx context.Context) (list []api.ServiceInfo, err error) {
-	return list, c.get(ctx, "/v1/services", nil, &list)
+	return list, c.anyNode(ctx, api.AdminView).get(ctx, "/v1/services", nil, &list)
 }
 
 // Sessions lists the live sessions of a subject, newest first, and with all also those that ended recently. An empty subject means
 // all subjects.
 func (c *Client) Sessions(ctx context.Context, subject string, all bool) (list []api.SessionInfo, err error) {
 	q := url.Values{"subject": {subject}, "all": {strconv.FormatBool(all)}}
-	return list, c.get(ctx, "/v1/sessions", q, &list)
+	return list, c.anyNode(ctx, api.AdminView).get(ctx, "/v1/sessions", q, &list)
 }
 
 // Orders of lists.
@@ -41,7 +41,7 @@ type Filter struct {
 
 // FindSessions returns the first live sessions that a filter selects, and how many there are.
 func (c *Client) FindSessions(ctx context.Context, f Filter) (list []api.SessionInfo, total int, err error) {
-	return find[api.SessionInfo](ctx, c, "/v1/sessions", f)
+	return find[api.SessionInfo](ctx, c.anyNode(ctx, api.AdminView), "/v1/sessions", f)
 }
 
 // FindConnections returns the first live connections that a filter selects, and how many there are.
@@ -67,7 +67,7 @@ func find[T any](ctx context.Context, c *Client, path string, f Filter) (list []
 
 // Session returns one session by its ID or a unique prefix of it.
 func (c *Client) Session(ctx context.Context, prefix string) (si api.SessionInfo, err error) {
-	return si, c.get(ctx, "/v1/sessions/"+url.PathEscape(prefix), nil, &si)
+	return si, c.anyNode(ctx, api.AdminView).get(ctx, "/v1/sessions/"+url.PathEscape(prefix), nil, &si)
 }
 
 // ConnectionFilter selects connections. Empty fields match all.
@@ -92,7 +92,7 @@ func (c *Client) ClusterConnections(ctx context.Context, of ConnectionFilter,
 		q.Set("limit", strconv.Itoa(f.Limit))
 	}
 	var res api.ClusterConnections
-	err := c.get(ctx, "/v1/cluster/connections", q, &res)
+	err := c.anyNode(ctx, api.AdminView).get(ctx, "/v1/cluster/connections", q, &res)
 	return res, err
 }
 
@@ -104,14 +104,14 @@ func (c *Client) ClusterSessions(ctx context.Context, subject string, all bool, 
 	}
 
 	var res api.ClusterSessions
-	err := c.get(ctx, "/v1/cluster/sessions", q, &res)
+	err := c.anyNode(ctx, api.AdminView).get(ctx, "/v1/cluster/sessions", q, &res)
 	return res, err
 }
 
 // Processes lists what people have started through SSH, on all nodes.
 func (c *Client) Processes(ctx context.Context, q api.ProcessQuery) (api.ProcessList, error) {
 	var list api.ProcessList
-	err := c.get(ctx, "/v1/processes", url.Values{"subject": {q.Subject}, "service": {q.Service}, "node": {q.Node}}, &list)
+	err := c.anyNode(ctx, api.AdminView).get(ctx, "/v1/processes", url.Values{"subject": {q.Subject}, "service": {q.Service}, "node": {q.Node}}, &list)
 	return list, err
 }
 

@@ -9,8 +9,6 @@ import (
 	"fmt"
 	"slices"
 	"strings"
-	"sync"
-	"time"
 
 	"github.com/spf13/cobra"
 
@@ -18,15 +16,10 @@ import (
 	"github.com/curfew-proxy/curfew/agent/control"
 	"github.com/curfew-proxy/curfew/cmd/curfew/cli"
 	"github.com/curfew-proxy/curfew/internal/client"
+	"github.com/curfew-proxy/curfew/internal/net/standin"
 )
 
-// This file chooses the member that gets a command with --agent. It does so before the command runs, and only with a
-// question that changes nothing. So no request that may have arrived is sent again.
-
-const (
-	nextMember     = 300 * time.Millisecond // how long a member may take before the next one is asked, too
-	standInTimeout = 10 * time.Second       // for all members together
-)
+// This file chooses the node that gets a command with --agent, before the command runs.
 
 // standIn reports whether a member at which the user has some rights can take a command in place of the named one.
 type standIn func(api.Caller) bool
@@ -118,7 +111,7 @@ func (a *app) standInFor(c *cobra.Command, args []string) standIn {
 // of service, another member stands in, unless fits is nil.
 func (a *app) connectRemote(ctx context.Context, fits standIn) error {
 	agent, err := a.UserAgent(ctx, a.Agent)
-	if fits != nil && isOutOfService(err) { // so it cannot prove which cluster it belongs to
+	if fits != nil && standin.IsNeeded(err) { // so it cannot prove which cluster it belongs to
 		return cli.Hint(err, "check the address; to let another member stand in, give --agent the address of your sign-in")
 	}
 	if err != nil {
@@ -135,7 +128,7 @@ func (a *app) connectRemote(ctx context.Context, fits standIn) error {
 		return nil
 	}
 	_, err = a.remote.Me(ctx)
-	if !isOutOfService(err) {
+	if !standin.IsNeeded(err) {
 		return nil // the command reports a refusal itself
 	}
 
@@ -144,68 +137,27 @@ func (a *app) connectRemote(ctx context.Context, fits standIn) error {
 		trouble = fmt.Sprintf("%s is not ready", signedIn.Named())
 	}
 
-	address, remote := findStandIn(ctx, others, fits)
+	var candidates []*control.Client
+	for _, other := range others {
+		candidates = append(candidates, remoteClient(other))
+	}
+	found := standin.Find(ctx, candidates, fits)
 	if ctx.Err() != nil {
 		return ctx.Err()
 	}
-	if remote == nil { // the named agent may only be slow, so it gets the command
+	if found < 0 { // the named agent may only be slow, so it gets the command
 		a.Warnf("%s, and no other member was found that takes this command from you", trouble)
 		return nil
 	}
 
+	address := others[found].Named().String()
 	a.Warnf("%s; using the member at %s", trouble, address)
 	a.absent = signedIn.Named().String()
 	a.Agent = address // for the commands in hints
-	a.remote = remote
+	a.remote = candidates[found]
 	return nil
 }
 
 func remoteClient(signedIn *client.Agent) *control.Client {
 	return control.NewRemoteClient(signedIn.Named().String(), signedIn.Transport())
-}
-
-// isOutOfService reports whether an agent is silent or not ready. A certificate that the client refuses is neither:
-// the user must see that error.
-func isOutOfService(err error) bool {
-	e, ok := errors.AsType[*api.Error](err)
-	if !ok {
-		return false
-	}
-	if cause, ok := errors.AsType[*api.Error](e.Cause); ok {
-		e = cause
-	}
-	return e.Code == api.CodeUnreachable || e.Code == api.CodeUnavailable
-}
-
-// findStandIn asks the members in their order, and returns the first that fits. Without one, remote is nil.
-func findStandIn(ctx context.Context, members []*client.Agent, fits standIn) (address string, remote *control.Client) {
-	ctx, cancel := context.WithTimeout(ctx, standInTimeout)
-	defer cancel()
-
-	var asking sync.WaitGroup
-	var first sync.Once
-	for i := 0; i < len(members) && ctx.Err() == nil; i++ {
-		done := make(chan struct{})
-		asking.Go(func() {
-			defer close(done)
-			candidate := remoteClient(members[i])
-			if me, err := candidate.Me(ctx); err != nil || !fits(me) {
-				return
-			}
-
-			first.Do(func() {
-				address = members[i].Named().String()
-				remote = candidate
-				cancel()
-			})
-		})
-
-		select {
-		case <-done:
-		case <-time.After(nextMember):
-		}
-	}
-
-	asking.Wait()
-	return address, remote
 }

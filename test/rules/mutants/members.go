@@ -37,7 +37,7 @@ func memberMutants() (list []mutant) {
 
 // standInMutants has the promises about the member that takes a command in place of the named one.
 var standInMutants = []mutant{
-	{"members: one that refuses the administrator stands in", "cmd/curfew/admincmd/remote.go",
+	{"members: one that refuses the administrator stands in", "internal/net/standin/standin.go",
 		"!fits(me)", "!fits(me) && false", []string{"./cmd/curfew", "-run", "WhenAKillFailsOver"}},
 	{"members: a drain goes to another node", "cmd/curfew/admincmd/remote.go",
 		`case "lock",`, `case "drain", "lock",`, []string{"./cmd/curfew", "-run", "AboutTheClusterFailOver"}},
