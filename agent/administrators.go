@@ -16,13 +16,16 @@ import (
 	"github.com/curfew-proxy/curfew/agent/control/dashboard"
 	"github.com/curfew-proxy/curfew/agent/control/server"
 	"github.com/curfew-proxy/curfew/agent/identity"
+	"github.com/curfew-proxy/curfew/agent/identity/machine"
 	"github.com/curfew-proxy/curfew/agent/identity/registry"
+	"github.com/curfew-proxy/curfew/internal/net/bearer"
 	"github.com/curfew-proxy/curfew/internal/session"
 )
 
-// administrators lets people who have signed in, and have a role, use the operators' API.
+// administrators identifies the callers of the administration API: users who signed in, and programs with a bearer token.
 type administrators struct {
 	signIn     *identity.Handler
+	machines   *machine.Authenticator
 	registry   *registry.Registry
 	authorizer *authz.Authorizer
 	table      *session.Table
@@ -60,19 +63,37 @@ func (a *administrators) identify(r *http.Request) (api.Caller, error) {
 	if err := a.registry.Ready(); err != nil {
 		return api.Caller{}, err
 	}
-	s, err := a.sessionOfRequest(r)
+
+	source, _ := netip.ParseAddrPort(r.RemoteAddr) // invalid: policy sees no address
+	s, err := a.authenticate(r, source.Addr())
 	if err != nil {
 		return api.Caller{}, err
 	}
-	a.noteAction(s, r)
-	source, _ := netip.ParseAddrPort(r.RemoteAddr) // invalid: policy sees no address
-	if at, ok := a.signIn.AuthTimeOf(r); ok {
-		s.Identity.AuthTime = at
-	}
+
 	user := s.Identity.Names()
 	caller := api.Caller{Name: auditName(user), Roles: a.authorizer.Roles(s, source), Source: source, User: &user}
 	caller.MayGive, caller.MayTake = a.authorizer.GrantRights(s, source)
 	return caller, nil
+}
+
+// authenticate returns the session that the rules judge. A program's session exists only for this purpose, and isn't
+// stored. A request with a bearer token never falls back on a cookie or a client key.
+func (a *administrators) authenticate(r *http.Request, source netip.Addr) (session.Session, error) {
+	if token, isBearer := bearer.Token(r); isBearer {
+		program, err := a.machines.Identify(r.Context(), source, token)
+		now := a.clock.Wall()
+		return session.Session{Identity: program, Method: session.MethodBearer, Created: now, Deadline: now}, err
+	}
+
+	s, err := a.sessionOfRequest(r)
+	if err != nil {
+		return s, err
+	}
+	a.noteAction(s, r)
+	if at, ok := a.signIn.AuthTimeOf(r); ok {
+		s.Identity.AuthTime = at
+	}
+	return s, nil
 }
 
 // noteAction records activity if an administrator has changed something, opened the page or run a command. The

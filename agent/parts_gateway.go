@@ -118,11 +118,12 @@ func (p *proxyProcess) gatewayHandler(signIn http.Handler) http.Handler {
 		mux.Handle(path, p.signals)
 	}
 	mux.Handle(saml.PathMetadata, p.saml)
-	admins := &administrators{p.signIn, p.registry, p.authorizer, p.table, p.clock}
+	admins := &administrators{p.signIn, p.machines, p.registry, p.authorizer, p.table, p.clock}
 	mux.Handle(api.PathAdmin, admins.handler(p.control))
 	mux.Handle("/", identity.LimitForms(signIn))
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if err := p.cluster.Waiting(); err != nil && revokes(r) { // the order would reach no member
+		// A kill would reach no other node. The administration API refuses it with an error in its own format.
+		if err := p.cluster.Waiting(); err != nil && revokes(r) && !strings.HasPrefix(r.URL.Path, api.PathAdmin) {
 			http.Error(w, err.Error(), http.StatusServiceUnavailable)
 			return
 		}
@@ -137,8 +138,12 @@ func revokes(r *http.Request) bool {
 			return true
 		}
 	}
-	return r.URL.Path == api.PathSession && r.Method == http.MethodDelete || r.URL.Path == api.PathAdmin+"v1/kill" ||
-		r.URL.Path == api.PathAdmin+"v1/locks" && r.Method == http.MethodPost
+
+	route, isAdmin := strings.CutPrefix(r.URL.Path, api.PathAdmin)
+	if isAdmin {
+		return r.Method == http.MethodPost && slices.Contains([]string{"v1/kill", "v1/locks", "v1/grants/revoke"}, route)
+	}
+	return r.Method == http.MethodDelete && r.URL.Path == api.PathSession
 }
 
 // listenForMetrics opens the listener for Prometheus, if one is configured, or takes it out of kept.

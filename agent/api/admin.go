@@ -31,9 +31,9 @@ type Caller struct {
 	Name   string         `json:"name"`            // in the audit trail
 	Roles  []string       `json:"roles"`           // on the control socket also "root"
 	Source netip.AddrPort `json:"source,omitzero"` // zero on the control socket
-	// User has the names of a person who has signed in. It is nil on the control socket.
+	// User has the names of the user or the program. It is nil on the control socket.
 	User *session.Identity `json:"user,omitempty"`
-	// MayGive has the names of the grants that such a person may give to others, and MayTake to themselves.
+	// MayGive has the names of the grants that the caller may give to others, and MayTake to themselves.
 	MayGive []string `json:"may_give,omitempty"`
 	MayTake []string `json:"may_take,omitempty"`
 }

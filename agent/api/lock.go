@@ -86,6 +86,7 @@ const (
 	ComeBackUnchecked   = "no-auth-time" // the provider does not report when it authenticates the user
 	ComeBackNotRequired = "not-required" // sessions.reauthenticate does not have kill
 	ComeBackMachine     = "machine"      // a new token is enough
+	ComeBackSecret      = "secret"       // the program's token_file still works
 )
 
 // MaxListed limits KillResult.ComeBack and KillResult.Spared.
@@ -108,6 +109,8 @@ func (c ComeBack) String() string {
 		return c.Name + " can come back without a password: sessions.reauthenticate does not have kill"
 	case ComeBackMachine:
 		return c.Name + " can come back with a new token"
+	case ComeBackSecret:
+		return c.Name + " can still use the API, because a kill doesn't revoke its secret"
 	}
 	return c.Name + " can come back"
 }

@@ -181,6 +181,9 @@ func compareShown(t *testing.T, d *document, key string, shown, def reflect.Valu
 		if strings.HasPrefix(child, "providers[0].client_key_") || name == "" { // likewise, or no key
 			continue
 		}
+		if child == "machines[0].token_file" { // it excludes the other keys
+			child = "machines[1].token_file"
+		}
 		if child == "services[0].cancel_as" { // only the service with MySQL can have it
 			child, s = "services[2].cancel_as", reflect.ValueOf(&CancelAs{})
 		}

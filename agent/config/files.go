@@ -66,6 +66,7 @@ func (d *document) checkFiles(c *Config, hooks Hooks) {
 			good[file] = !d.bad[key]
 		}
 	})
+	d.checkSecretsDiffer(c)
 	d.checkCertificateFiles(c)
 	d.checkAuthorities(c, hooks)
 	for i, p := range c.Providers {

@@ -70,7 +70,7 @@ func signInsOf(c *Config) (list []loophole.Provider) {
 	for _, p := range c.Providers {
 		list = append(list, loophole.Provider{Issuer: p.Issuer, HasScopes: p.Type != ProviderSAML, IsPublic: isPublic(p)})
 	}
-	if len(c.Providers)+len(c.Machines) == 0 {
+	if len(c.Providers)+len(c.SignInMachines()) == 0 {
 		list = []loophole.Provider{{HasScopes: true}}
 	}
 	return list
@@ -138,7 +138,7 @@ func withoutNames(rule string) string {
 func describeLoophole(kind loophole.Kind, rule string, c *Config) (message, hint string) {
 	// Created sessions and machines often have no groups, and must keep their access.
 	others := `session.method == "control"`
-	if len(c.Machines) > 0 {
+	if len(c.SignInMachines()) > 0 {
 		others = `session.method in ["control", "token"]`
 	}
 	orOthers := func(condition string) string { return "(" + condition + " || " + others + ")" }

@@ -11,11 +11,16 @@ import (
 	"github.com/curfew-proxy/curfew/internal/util/lazy"
 )
 
-// Machine is an issuer of tokens, with which machines sign in.
+// Machine identifies programs, either by an issuer's tokens or by a secret.
 type Machine struct {
-	Name     string `yaml:"name" required:"true"`
-	Issuer   string `yaml:"issuer" required:"true"`   // the claim iss, exactly; an https URL unless the keys are given
-	Audience string `yaml:"audience" required:"true"` // must be in the claim aud, exactly
+	Name string `yaml:"name" required:"true"`
+	// TokenFile has the secrets of one program, in place of all the keys below. They are bearer tokens.
+	TokenFile string `yaml:"token_file" file:"tokens"`
+	// Bearer means that the issuer's tokens open the administration API, and sign nobody in.
+	Bearer bool `yaml:"bearer"`
+
+	Issuer   string `yaml:"issuer"`   // the claim iss, exactly; an https URL unless the keys are given
+	Audience string `yaml:"audience"` // must be in the claim aud, exactly
 	// TrustedAudiences may appear next to Audience in the claim aud. Any other audience is refused.
 	TrustedAudiences []string `yaml:"trusted_audiences"`
 	// Subjects are patterns for the claim sub, where * stands for any characters except ":" and "/". Allow is a CEL expression
@@ -50,6 +55,14 @@ func (d *document) checkMachines(c *Config) {
 	for i := range c.Machines {
 		key, m := fmt.Sprintf("machines[%d]", i), &c.Machines[i]
 		d.checkProviderName(key+".name", m.Name)
+		if m.TokenFile != "" {
+			d.checkSecretProgram(key, m)
+			continue
+		}
+
+		d.checkPresent(key+".issuer", m.Issuer == "")
+		d.checkPresent(key+".audience", m.Audience == "")
+		d.checkBearer(key, m, c.Machines[:i])
 		d.checkMachineIssuer(key, m, providers)
 		d.checkMachineRules(key, m)
 		if m.Allow != "" {

@@ -53,6 +53,12 @@ func TestMachineProblems(t *testing.T) {
 		"rule":               {machine(goodMachine, "allow: claims.x == BAD"), ":6:24: machines[0].allow: bad"},
 		"users' tokens":      {machine("issuer: https://idp.example", "audience: curfew", "subjects: ['*']"), ":4:15: machines[0].audience: with this audience, ID tokens"},
 		"another's audience": {machine("issuer: https://idp.example", "audience: machines", "subjects: ['*']"), ""},
+		"secret and issuer":  {machine("token_file: t", "issuer: https://k8s.example"), ":4:5: machines[0].issuer: doesn't apply"},
+		"secret, no bearer":  {machine("token_file: t", "bearer: false"), "machines[0].bearer: doesn't apply"},
+		"bearer":             {machine(goodMachine, "bearer: true"), ""},
+		"bearer, no rule":    {machine("issuer: https://k8s.example", "audience: x", "bearer: true"), "has no rule"},
+		"bearer, no session": {machine(goodMachine, "bearer: true", "outlive_token: true"), "create no session"},
+		"one token for both": {strings.Replace(machine(goodMachine), "providers:", "  - name: api\n    bearer: true\n    "+goodMachine+"\nproviders:", 1), "their own audience"},
 		"unknown key":        {machine(goodMachine, "audiences: [x]"), `did you mean "audience"?`},
 	} {
 		_, err := load(t, tc.text)
@@ -86,5 +92,22 @@ func TestMachineFiles(t *testing.T) {
 	put(t, dir, "keys.json", []byte(goodKeys))
 	if _, err := load(); err != nil {
 		t.Errorf("an issuer that is no URL, with its keys at hand: %v", err)
+	}
+}
+
+func TestProgramsHaveTheirOwnLongSecrets(t *testing.T) {
+	dir := t.TempDir()
+	put(t, dir, "curfew.yaml", []byte("machines: [{name: a, token_file: a}, {name: b, token_file: b}]\n"+minimal))
+	old, other := strings.Repeat("a", minBearerToken), strings.Repeat("b", minBearerToken)
+	put(t, dir, "a", []byte(old+"\n"))
+
+	for content, want := range map[string]string{
+		"\uFEFF" + other + "\r\n": "", other + "\n" + old: `machine "a" has the same token`, "short": "has 5 characters",
+	} {
+		put(t, dir, "b", []byte(content))
+		_, err := Load(filepath.Join(dir, "curfew.yaml"), hooks)
+		if (err == nil) != (want == "") || (err != nil && !strings.Contains(err.Error(), want)) {
+			t.Errorf("%q: %v; want %q", content, err, want)
+		}
 	}
 }

@@ -10,13 +10,17 @@ package gateway
 import (
 	"context"
 	"crypto/tls"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"log/slog"
 	"net"
 	"net/http"
+	"strings"
 	"sync/atomic"
 
+	"github.com/curfew-proxy/curfew/agent/api"
+	"github.com/curfew-proxy/curfew/internal/net/bearer"
 	"github.com/curfew-proxy/curfew/internal/net/quota"
 )
 
@@ -33,8 +37,8 @@ const (
 type Config struct {
 	Addr    net.Addr // the address of the gateway
 	Handler http.Handler
-	// Revokes reports whether a request can end sessions: such requests have slots of their own, and only they
-	// may come over TLS 1.2.
+	// Revokes reports whether a request can end sessions: such requests have slots of their own, and may come over
+	// TLS 1.2.
 	Revokes func(*http.Request) bool
 	// Misdirected reports whether a Host header names a host that other connections serve.
 	Misdirected func(host string) bool
@@ -92,14 +96,27 @@ func (s *Server) checkHost(w http.ResponseWriter, r *http.Request) {
 }
 
 // checkVersion passes a request on if its version of TLS is good enough. A provider's order to end sessions must not be
-// lost because the sender is old. Sign-ins give out cookies and codes, and need client certificates.
+// lost because the sender is old, and neither must a program's. Sign-ins give out cookies and codes, and need client certificates.
 func (s *Server) checkVersion(w http.ResponseWriter, r *http.Request) {
-	if r.TLS != nil && r.TLS.Version < tls.VersionTLS13 && !s.Revokes(r) {
+	if r.TLS != nil && r.TLS.Version < tls.VersionTLS13 && !s.Revokes(r) && !isFromProgram(r) {
 		w.Header().Set("Connection", "close")
-		http.Error(w, "this page needs TLS 1.3: TLS 1.2 is only for SCIM, signals and logouts", http.StatusForbidden)
+		refuse(w, http.StatusForbidden, api.Error{Code: api.CodeForbidden,
+			Message: "this page needs TLS 1.3: TLS 1.2 is only for bearer tokens, SCIM, signals and logouts"})
 		return
 	}
 	s.Handler.ServeHTTP(w, r)
+}
+
+func isFromProgram(r *http.Request) bool {
+	_, isBearer := bearer.Token(r)
+	return isBearer && strings.HasPrefix(r.URL.Path, api.PathAdmin+"v1/")
+}
+
+// refuse responds with an error in the format of the API.
+func refuse(w http.ResponseWriter, status int, e api.Error) {
+	w.Header().Set("Content-Type", "application/json")
+	w.WriteHeader(status)
+	_ = json.NewEncoder(w).Encode(e) // the client may be gone
 }
 
 // Serve runs an HTTP server with limits for strangers, until ctx is done. Requests that are then under way get two seconds.

@@ -11,6 +11,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/internal/net/quota"
 )
 
@@ -139,7 +140,7 @@ func (l *listener) assignSlots(next http.Handler, revokes func(*http.Request) bo
 		case end == nil:
 			w.Header().Set("Connection", "close")
 			w.Header().Set("Retry-After", "1")
-			http.Error(w, "too many requests are under way", http.StatusServiceUnavailable)
+			refuse(w, http.StatusServiceUnavailable, api.Error{Code: api.CodeUnavailable, Message: "too many requests are under way"})
 			return
 		}
 		defer end()

@@ -28,6 +28,7 @@ func (x *Executor) addAftermath(res *api.KillResult, req api.KillRequest, ended 
 		}
 		killed[key] = true
 	}
+	x.addPrograms(res, req)
 	x.addCreated(res, req, ended)
 
 	_, spared := x.Table.Resolve(usersOf(req))

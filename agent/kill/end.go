@@ -54,16 +54,21 @@ func (r *run) endSelected() error {
 	}
 	if req.Lock {
 		r.End.Reason = session.ReasonLocked
-		lock, err := r.newLock(req, r.End)
+		lock, isNew, raised, err := r.lockFor(req, r.End)
 		if err != nil {
 			return err
 		}
+		defer raised()
+
 		r.Request.Locks = []session.Lock{*lock}
+		if isNew {
+			r.NewLocks = r.Request.Locks
+		}
 	} else if users := r.usersToLock(); len(users) > 0 {
 		r.End.Reason = session.ReasonLocked
 		r.Request.Locks = []session.Lock{{ID: newLockID(), Users: users, End: r.End}}
+		r.NewLocks = r.Request.Locks
 	}
-	r.NewLocks = r.Request.Locks
 
 	sel, _, err := r.selector(req)
 	if err != nil {

@@ -81,6 +81,8 @@ type Executor struct {
 	used     usedServices
 	underWay underWay
 
+	pendingLocks pendingLocks
+
 	revokedCuts sync.Map // has a *revokedCut for each connection or request
 }
 
@@ -174,11 +176,13 @@ func (r *run) finish(ctx context.Context) Result {
 	r.prove(ctx)
 	if len(r.NewLocks) > 0 {
 		r.result.Lock = new(describeLock(&r.NewLocks[0]))
+	} else if r.Params.Lock { // a retry
+		r.result.Lock = new(describeLock(&r.Request.Locks[0]))
 	}
 	switch r.Kind {
 	case Kill:
 		req := r.Params
-		req.Lock = len(r.NewLocks) > 0 // also if it wasn't asked for
+		req.Lock = r.result.Lock != nil // also if it wasn't asked for
 		r.addAftermath(&r.result, req, r.ended)
 	case Webhook, Deactivation:
 		r.addCreated(&r.result, r.selected(), r.ended)

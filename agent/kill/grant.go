@@ -40,11 +40,12 @@ func (x *Executor) statementsUnder(v *revocation) statementFilter {
 	}
 }
 
-// SpreadGrant puts the cutoff of a grant in force. It returns the running nodes that have not stored it.
-func (x *Executor) SpreadGrant(ctx context.Context, grant session.Cutoff) (unconfirmed []string) {
+// SpreadGrant puts the cutoff of a grant in force. It returns the running nodes that have not stored it. Without a
+// cutoff, it only waits for the nodes.
+func (x *Executor) SpreadGrant(ctx context.Context, grant ...session.Cutoff) (unconfirmed []string) {
 	r := &run{Executor: x, began: x.Clock.Boot()}
 	r.Params.Timeout = api.Seconds(grantTimeout)
-	r.spread(ctx, grant)
+	r.spread(ctx, grant...)
 
 	for _, n := range r.nodesOrSelf() {
 		if n.State != api.KillAcknowledged && !n.Stopped {

@@ -4,8 +4,8 @@
 // sign-outs, removals and revocations. Each takes the same steps, and gets its verdict from api.Judge.
 //
 //	resolve.go, selector.go   whom an order means
-//	people.go                 whose access the result is about
-//	end.go, lock.go           cutoffs, locks and the session table
+//	people.go, programs.go    whose access the result is about
+//	end.go, lock.go           cutoffs, locks and the session table; repeatedlock.go for retries
 //	prove.go                  sockets, disks and members
 //	ask.go, statements.go     statements that may still run, on all nodes; stopped.go for stopped ones
 //	answer.go, clear.go       what each node says about them; those that an administrator has checked

@@ -14,13 +14,11 @@ import (
 	"github.com/curfew-proxy/curfew/internal/session"
 )
 
-// newLock returns the lock that a kill asks for.
-func (x *Executor) newLock(req api.KillRequest, end session.End) (*session.Lock, error) {
-	locks := x.Table.Locks()
-	if !hasRoom(locks) {
-		return nil, &api.Error{Code: api.CodeTooMany, Message: fmt.Sprintf("there are %d locks already", session.MaxLocks),
-			Hint: "lift those of people who are disabled at the provider: curfew unlock LOCK"}
-	}
+var errTooManyLocks = &api.Error{Code: api.CodeTooMany, Message: fmt.Sprintf("there are %d locks already", session.MaxLocks),
+	Hint: "lift those of people who are disabled at the provider: curfew unlock LOCK"}
+
+// newLock returns the lock that a kill asks for. Locks are those in force.
+func (x *Executor) newLock(req api.KillRequest, end session.End, locks []session.Lock) (*session.Lock, error) {
 	l := &session.Lock{ID: newLockID(), Name: req.Subject, Group: req.Group, End: end,
 		For: req.LockFor.Duration()}
 	if req.Session != "" {
@@ -49,7 +47,7 @@ func hasRoom(locks []session.Lock) bool {
 // resolveLock adds the people whom the name of a lock means.
 func (x *Executor) resolveLock(l *session.Lock, others []session.Lock) {
 	users, spared := x.Table.Resolve(session.Match{Name: l.Name})
-	l.Users = users
+	l.Users = x.withPrograms(users, api.KillRequest{Subject: l.Name})
 	l.Spare(spared)
 	for _, other := range others { // it may have met a user who never had a session
 		for _, u := range other.Users {

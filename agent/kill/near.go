@@ -11,6 +11,7 @@ import (
 	"strings"
 	"unicode"
 
+	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/internal/session"
 	"github.com/curfew-proxy/curfew/internal/util/listing"
 )
@@ -26,10 +27,15 @@ const (
 // Near returns names of known users that resemble a name, the most similar first. It returns none if a user has the
 // name. A full name, such as "Alice Example", leads to a name that selects the user.
 func (x *Executor) Near(name string) []string {
-	if people, _ := x.Table.Resolve(session.Match{Name: name}); len(people) > 0 {
+	people, _ := x.Table.Resolve(session.Match{Name: name})
+	if len(x.withPrograms(people, api.KillRequest{Subject: name})) > 0 {
 		return nil
 	}
+
 	var names []candidate
+	for _, p := range x.Settings.Load().Programs() {
+		names = append(names, candidate{p.Subject, p.Subject})
+	}
 	for _, i := range x.Table.People() {
 		if i.Issuer == session.MethodDrill {
 			continue

@@ -54,7 +54,7 @@ func (r *run) namedPeople() []session.Identity {
 	}
 
 	people, _ := r.Table.Resolve(usersOf(req))
-	return people
+	return r.withPrograms(people, req)
 }
 
 // cutoffs returns the cutoffs of an order, with the other fields of as. The zero Match stands for everybody. A name gets

@@ -7,6 +7,7 @@ import (
 	"iter"
 	"slices"
 	"strings"
+	"time"
 )
 
 // End ends one session, as EndAll does. It returns ErrNotFound, or an *EndedError if the session had ended already.
@@ -196,4 +197,14 @@ func (t *Table) MergeEnd(ids []ID, end End) (known int, err error) {
 	})
 	_, err = t.Merge(endedOtherwise)
 	return known, errors.Join(err, t.saveEnds(ids))
+}
+
+// retryWindow is how long an identical request for a timed lock or grant counts as a retry. After that, it's a renewal.
+const retryWindow = time.Minute
+
+// Repeats reports whether e, which begins a lock or a grant, is a retry of an earlier one with the same target and
+// length. A length of zero means unlimited.
+func (e End) Repeats(earlier End, length time.Duration) bool {
+	isRecent := length == 0 || e.At.Sub(earlier.At).Abs() < retryWindow
+	return isRecent && e.By == earlier.By && e.Message == earlier.Message
 }

@@ -12,6 +12,7 @@ const (
 	MethodBrowser = "browser"
 	MethodDevice  = "device"  // a code that is entered on another device
 	MethodToken   = "token"   // a machine with a token of its platform
+	MethodBearer  = "bearer"  // a program that calls the administration API; no session has this method
 	MethodControl = "control" // created by an operator; also the issuer of such an identity
 )
 

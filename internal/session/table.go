@@ -221,12 +221,8 @@ func (t *Table) add(s *Session) (*deferredWork, error) {
 	if t.credentialUsedLocked(s) {
 		return nil, ErrCredentialUsed
 	}
-	if w, ok := t.cutoffForLocked(s); ok {
-		err := ErrCutoff
-		if is[endRule](w) && s.stale(&w.Cutoff, t.issuers[s.Identity.Issuer].timed) {
-			err = ErrNotFresh
-		}
-		return nil, fmt.Errorf("%w: %s", err, w.End.Reason)
+	if err := t.checkCutoffsLocked(s); err != nil {
+		return nil, err
 	}
 	if old := t.byKey.get(s.Key); old != nil && old.ended == nil && old.id != s.Supersedes {
 		return nil, fmt.Errorf("client key: %w (session %s)", ErrKeyInUse, old.id.Short())

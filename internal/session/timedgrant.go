@@ -18,11 +18,12 @@ const LongestGrant = 30 * 24 * time.Hour
 // TimedGrant puts a name into the variable "grants" of one person's rules, for a time.
 type TimedGrant struct {
 	ID      string
-	Name    string    // it has no colon
-	User    Identity  // with names only
-	Given   End       // by whom, why and when
-	Until   time.Time // by the wall clock of this node
-	Revoked *End      // or nil
+	Name    string        // it has no colon
+	User    Identity      // with names only
+	Given   End           // by whom, why and when
+	Until   time.Time     // by the wall clock of this node
+	Length  time.Duration // as it was given
+	Revoked *End          // or nil
 
 	giver exceptions // the hash of one person; empty for root
 }
@@ -160,7 +161,8 @@ func (t *Table) grantsLocked(scope cutoffScope) (list []TimedGrant) {
 		if left := t.grantEndLocked(w).Sub(now); left > 0 {
 			places[r.id] = len(list)
 			list = append(list,
-				TimedGrant{ID: r.id, Name: r.name, User: user, Given: w.End, Until: wall.Add(left), giver: r.giver})
+				TimedGrant{ID: r.id, Name: r.name, User: user, Given: w.End, Until: wall.Add(left), Length: w.Keep,
+					giver: r.giver})
 		}
 	}
 

@@ -48,20 +48,39 @@ func (k *Keeper) Give(ctx context.Context, req api.GrantRequest, by api.Caller) 
 		return api.GrantResult{}, err
 	}
 
-	release, err := k.reserve(&holder, by)
+	g := session.TimedGrant{Name: req.Name, User: holder, Length: length,
+		Given: session.End{Reason: granted, By: by.Name, Message: req.Reason}}
+
+	// Identical requests that arrive together share one result. A later one finds the grant in the table.
+	request := fmt.Sprintf("%q", []string{by.Name, holder.Issuer, holder.Subject, req.Name, req.Reason, length.String()})
+	res, err, _ := k.giving.Do(request, func() (any, error) { return k.giveOnce(ctx, g, by) })
+	return res.(api.GrantResult), err
+}
+
+// giveOnce completes a grant and puts it in force, unless it's a retry of one that is in force already.
+func (k *Keeper) giveOnce(ctx context.Context, g session.TimedGrant, by api.Caller) (api.GrantResult, error) {
+	began := k.cfg.Clock.Boot()
+	now := k.cfg.Clock.Wall()
+	g.Given.At = now
+
+	for _, old := range k.cfg.Table.GrantsOf(&g.User) {
+		if old.HoldsAt(now) && old.Name == g.Name && old.Length == g.Length && g.Given.Repeats(old.Given, g.Length) {
+			old.User = g.User
+			res := k.describe(old, now)
+			res.Unconfirmed = k.cfg.Orders.SpreadGrant(ctx)
+			return res, nil
+		}
+	}
+
+	release, err := k.reserve(&g.User, by)
 	if err != nil {
 		return api.GrantResult{}, err
 	}
 	defer release()
 
-	began := k.cfg.Clock.Boot()
-	now := k.cfg.Clock.Wall()
-	g := session.TimedGrant{ID: session.NewID().String()[:idLength], Name: req.Name, User: holder,
-		Given: session.End{Reason: granted, By: by.Name, Message: req.Reason, At: now}, Until: now.Add(length)}
-
-	res := api.GrantResult{Grant: api.DescribeGrant(g, now), Longer: k.namesakesAt(&g, g.Until)}
-	res.Revoke = k.revocationFor(&holder, g.Name)
-	res.Services, _, _ = k.cfg.Cluster.ReadersOf(g.Name)
+	g.ID = session.NewID().String()[:idLength]
+	g.Until = now.Add(g.Length)
+	res := k.describe(g, now)
 	if err := k.cfg.Recorder.Granted(res, by); err != nil {
 		return api.GrantResult{}, &api.Error{Code: api.CodeUnavailable, Cause: err,
 			Message: "nothing was given, because the audit trail cannot be written: " + err.Error(),
@@ -71,6 +90,13 @@ func (k *Keeper) Give(ctx context.Context, req api.GrantRequest, by api.Caller) 
 
 	res.Unconfirmed = k.cfg.Orders.SpreadGrant(ctx, g.Cutoff(k.cfg.Table.Origin(), began, by.User))
 	return res, nil
+}
+
+func (k *Keeper) describe(g session.TimedGrant, now time.Time) api.GrantResult {
+	res := api.GrantResult{Grant: api.DescribeGrant(g, now), Longer: k.namesakesAt(&g, g.Until)}
+	res.Revoke = k.revocationFor(&g.User, g.Name)
+	res.Services, _, _ = k.cfg.Cluster.ReadersOf(g.Name)
+	return res
 }
 
 func isRoot(by api.Caller) bool { return by.User == nil }

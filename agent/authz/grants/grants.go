@@ -11,6 +11,8 @@ import (
 	"slices"
 	"time"
 
+	"golang.org/x/sync/singleflight"
+
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/agent/config"
 	"github.com/curfew-proxy/curfew/agent/config/settings"
@@ -37,7 +39,7 @@ type Config struct {
 
 // Orders is a *kill.Executor.
 type Orders interface {
-	SpreadGrant(context.Context, session.Cutoff) (unconfirmed []string)
+	SpreadGrant(context.Context, ...session.Cutoff) (unconfirmed []string)
 	Revoke(context.Context, []session.TimedGrant, api.RevokeRequest, api.Caller) api.RevokeResult
 	Near(name string) []string
 }
@@ -52,6 +54,7 @@ type Recorder interface {
 type Keeper struct {
 	cfg    Config
 	limits limits
+	giving singleflight.Group
 }
 
 // New returns a Keeper.

@@ -4,6 +4,7 @@ package grants
 
 import (
 	"context"
+	"crypto/rand"
 	"crypto/sha256"
 	"errors"
 	"fmt"
@@ -14,6 +15,7 @@ import (
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/agent/config"
 	"github.com/curfew-proxy/curfew/internal/session"
+	"github.com/curfew-proxy/curfew/test/kit"
 	"github.com/curfew-proxy/curfew/test/kit/fakesettings"
 )
 
@@ -39,9 +41,11 @@ func (r *rig) Near(name string) []string {
 	return map[string][]string{"alcie@example.com": {"alice"}}[name]
 }
 
-func (r *rig) SpreadGrant(_ context.Context, w session.Cutoff) []string {
-	if _, _, err := r.table.Raise(w); err != nil {
-		r.t.Fatal(err)
+func (r *rig) SpreadGrant(_ context.Context, list ...session.Cutoff) []string {
+	for _, w := range list {
+		if _, _, err := r.table.Raise(w); err != nil {
+			r.t.Fatal(err)
+		}
 	}
 	return nil
 }
@@ -86,7 +90,7 @@ func (r *rig) signIn(user session.Identity, creator *session.Identity) *session.
 }
 
 func (r *rig) give(by, who string) (api.Grant, error) {
-	res, err := r.Give(r.t.Context(), api.GrantRequest{Who: who, Name: "prod"}, r.callers[by])
+	res, err := r.Give(r.t.Context(), api.GrantRequest{Who: who, Name: "prod", Reason: rand.Text()}, r.callers[by])
 	return res.Grant, err
 }
 
@@ -265,3 +269,29 @@ func TestRevocationCanArriveFirst(t *testing.T) {
 func (*rig) OfferedGrants() []api.GrantNeed      { return []api.GrantNeed{{Name: "far", Node: "gw2"}} }
 func (*rig) ReadersOf(string) (_, _, _ []string) { return nil, nil, nil }
 func (*rig) Waiting() error                      { return nil }
+
+func TestOnlyARecentIdenticalRequestIsARetry(t *testing.T) {
+	first := api.GrantRequest{Who: "id-alice", Name: "prod", For: api.Seconds(time.Minute * 5), Reason: "ticket 4"}
+	for name, c := range map[string]struct {
+		change  func(*rig, *api.GrantRequest, *api.Caller)
+		isRetry bool
+	}{
+		"identical":      {func(r *rig, _ *api.GrantRequest, _ *api.Caller) { r.passed += 59 * time.Second }, true},
+		"by address":     {func(_ *rig, req *api.GrantRequest, _ *api.Caller) { req.Who = "alice@example.com" }, true},
+		"a minute later": {func(r *rig, _ *api.GrantRequest, _ *api.Caller) { r.passed += time.Minute }, false},
+		"another holder": {func(_ *rig, req *api.GrantRequest, _ *api.Caller) { req.Who = "id-bob" }, false},
+		"another name":   {func(_ *rig, req *api.GrantRequest, _ *api.Caller) { req.Name = "brief" }, false},
+		"another length": {func(_ *rig, req *api.GrantRequest, _ *api.Caller) { req.For *= 2 }, false},
+		"another reason": {func(_ *rig, req *api.GrantRequest, _ *api.Caller) { req.Reason = "ticket 5" }, false},
+		"another giver":  {func(_ *rig, _ *api.GrantRequest, by *api.Caller) { by.Name = "other" }, false},
+	} {
+		r := newRig(t)
+		req, by := first, r.callers["root"]
+		before := kit.Must(r.Give(t.Context(), req, by))(t).Grant
+		c.change(r, &req, &by)
+		after := kit.Must(r.Give(t.Context(), req, by))(t).Grant
+		if (after.ID == before.ID) != c.isRetry || (c.isRetry && !after.Until.Equal(before.Until)) {
+			t.Errorf("%s: %+v, then %+v", name, before, after)
+		}
+	}
+}

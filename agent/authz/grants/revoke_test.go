@@ -3,6 +3,7 @@
 package grants
 
 import (
+	"crypto/rand"
 	"strings"
 	"testing"
 	"time"
@@ -13,6 +14,7 @@ import (
 
 func (r *rig) mustGive(req api.GrantRequest) api.GrantResult {
 	r.t.Helper()
+	req.Reason = rand.Text() // or it could be a retry
 	res, err := r.Give(r.t.Context(), req, r.callers["root"])
 	if err != nil {
 		r.t.Fatal(err)

@@ -101,6 +101,9 @@ func writeError(w http.ResponseWriter, err error) {
 	default:
 		e = &api.Error{Code: api.CodeInternal, Message: err.Error(), Hint: "the agent's log says more"}
 	}
+	if e.Code == api.CodeUnauthenticated {
+		w.Header().Set("WWW-Authenticate", "Bearer")
+	}
 	write(w, cmp.Or(statusOf[e.Code], http.StatusInternalServerError), e)
 }
 

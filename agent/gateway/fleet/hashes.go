@@ -35,7 +35,7 @@ func sharedSettings(c *config.Config) map[string]string {
 	return hashes
 }
 
-func signsIn(c *config.Config) bool { return len(c.Providers)+len(c.Machines) > 0 }
+func signsIn(c *config.Config) bool { return len(c.Providers)+len(c.SignInMachines()) > 0 }
 
 // setsOnlyIdleCounts reports whether all other keys have their defaults.
 func setsOnlyIdleCounts(s config.Sessions) bool {

@@ -31,7 +31,7 @@ func offerOf(r *settings.Proxy, initial *settings.Proxy) *catalog.Offer {
 	for _, g := range r.Grants {
 		o.Grants = append(o.Grants, catalog.Grant{Name: g.Name, OnlyRoot: g.Give == "" && g.Take == ""})
 	}
-	for _, m := range r.Machines {
+	for _, m := range r.SignInMachines() {
 		o.Machines = append(o.Machines, m.Name)
 		if !slices.ContainsFunc(o.MachineIssuers, func(p catalog.Provider) bool { return p.Issuer == m.Issuer }) {
 			o.MachineIssuers = append(o.MachineIssuers, catalog.Provider{Name: m.Name, Issuer: m.Issuer})

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/curfew-proxy/curfew/agent/identity/openid"
+	"github.com/curfew-proxy/curfew/internal/net/bearer"
 	"github.com/curfew-proxy/curfew/internal/session"
 	"github.com/curfew-proxy/curfew/internal/trust/jose"
 )
@@ -41,6 +42,12 @@ type Issuer struct {
 	OutliveToken bool     // sessions may last longer than the token
 	// TrustUnverifiedEmail ignores the claim email_verified.
 	TrustUnverifiedEmail bool
+
+	// Bearer means that the tokens are for Identify, and not for SignIn.
+	Bearer bool
+	// Secrets are the bearer tokens of the program with the identity Owner. They take the place of an issuer.
+	Secrets []string
+	Owner   session.Identity
 }
 
 // issuer is a configured issuer. It is immutable.
@@ -48,6 +55,7 @@ type issuer struct {
 	cfg      Issuer
 	verifier jose.Verifier
 	subjects []*regexp.Regexp // none: any subject
+	secrets  bearer.Secrets
 }
 
 func newIssuer(cfg Issuer) (*issuer, error) {
@@ -55,6 +63,8 @@ func newIssuer(cfg Issuer) (*issuer, error) {
 		return nil, err
 	}
 	switch {
+	case len(cfg.Secrets) > 0:
+		return &issuer{cfg: cfg, secrets: bearer.NewSecrets(cfg.Secrets)}, nil
 	case cfg.Issuer == "" || cfg.Audience == "" || cfg.MaxAge <= 0:
 		return nil, errors.New("issuer, audience or max_age: missing")
 	case len(cfg.Subjects) == 0 && cfg.Allow == nil:

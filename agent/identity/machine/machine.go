@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package machine signs in machines with the tokens that their platforms give them, for example Kubernetes or a CI system. It decides which
-// tokens are accepted. Package registry creates the sessions.
+// Package machine decides which tokens of programs are accepted. A token from a platform such as Kubernetes either signs
+// in, and package registry creates the session, or it is a bearer token for the administration API. No token is both.
 package machine
 
 import (
@@ -38,6 +38,7 @@ const (
 type Sessions interface {
 	Create(ctx context.Context, s registry.NewSession) (session.Session, error)
 	Newest(key session.Key) (session.Session, error)
+	CheckBearer(user session.Identity, issued time.Time) error
 }
 
 // Config of an Authenticator.
@@ -82,7 +83,7 @@ func (a *Authenticator) Prepare(configs []Issuer) (use func(), err error) {
 			return nil, fmt.Errorf("machine %s: %w", c.Name, err)
 		}
 		for _, old := range *a.issuers.Load() {
-			if old.cfg.hasSameKeys(&c) {
+			if len(c.Secrets) == 0 && old.cfg.hasSameKeys(&c) {
 				next.verifier.Keys = old.verifier.Keys
 			}
 		}
@@ -106,23 +107,29 @@ func (a *Authenticator) SignIn(ctx context.Context, key session.Key, source neti
 		name = i.cfg.Name
 		s, err = a.createSession(ctx, i, key, source, req.Token)
 	}
-	if err != nil && !a.failures.Allow(source, time.Now()) { // a good token passes, because jobs share addresses
-		a.cfg.Counts.Inc(EventLimited)
-		return session.Session{}, &api.Error{Code: api.CodeTooMany, Message: "too many tokens from this address were refused",
-			Hint: "wait a minute; the agent's log says what was wrong with them"}
-	}
 	if err != nil {
-		event, answer := explain(err)
-		a.failures.Add(source, time.Now())
-		a.cfg.Counts.Inc(event)
-		a.cfg.Refused(s.Identity.Subject, source, event, jose.Printable(err.Error()))
-		a.cfg.Log.Warn("machine token refused", "reason", event, "machine", jose.Printable(name), "source", source,
-			"client_key_sha256", key, "error", jose.Printable(err.Error()))
-		return session.Session{}, answer
+		return session.Session{}, a.refuse(err, s.Identity.Subject, source, "machine", jose.Printable(name), "client_key_sha256", key)
 	}
 	a.cfg.Counts.Inc(EventCompleted)
 	a.cfg.Log.Info("machine signed in", "session", s.ID, "machine", name, "subject", s.Identity.Subject, "source", source)
 	return s, nil
+}
+
+// refuse records a refused token, and returns the error for its sender. The failure limit only protects the log: a good
+// token always passes, because jobs share addresses.
+func (a *Authenticator) refuse(err error, subject string, source netip.Addr, logged ...any) error {
+	if !a.failures.Allow(source, time.Now()) {
+		a.cfg.Counts.Inc(EventLimited)
+		return &api.Error{Code: api.CodeTooMany, Message: "too many tokens from this address were refused",
+			Hint: "wait a minute; the agent's log says what was wrong with them"}
+	}
+
+	event, answer := explain(err)
+	a.failures.Add(source, time.Now())
+	a.cfg.Counts.Inc(event)
+	a.cfg.Refused(subject, source, event, jose.Printable(err.Error()))
+	a.cfg.Log.With(logged...).Warn("machine token refused", "reason", event, "source", source, "error", jose.Printable(err.Error()))
+	return answer
 }
 
 // createSession returns the identity of a valid token also with an error.
@@ -178,7 +185,7 @@ func (a *Authenticator) find(req api.LoginToken) (*issuer, error) {
 	var found []*issuer
 	var names []string
 	for _, i := range *a.issuers.Load() {
-		if i.cfg.Name == req.Machine || req.Machine == "" && i.cfg.Issuer == iss {
+		if isMeant := i.cfg.Name == req.Machine || (req.Machine == "" && i.cfg.Issuer == iss); isMeant && !i.cfg.Bearer {
 			found, names = append(found, i), append(names, i.cfg.Name)
 		}
 	}

@@ -385,3 +385,20 @@ func FuzzClaims(f *testing.F) {
 		}
 	})
 }
+
+func TestABearerTokenSignsNobodyIn(t *testing.T) {
+	c := newCluster(t)
+	bearer := c.config()
+	bearer.Bearer = true
+	r := newRig(t, bearer)
+	token := c.token(t, nil)
+
+	if _, err := r.Identify(t.Context(), pod, token); err != nil {
+		t.Fatal(err)
+	}
+	for _, name := range []string{"", bearer.Name} {
+		if s, err := r.SignIn(t.Context(), session.Key{1}, pod, api.LoginToken{Token: token, Machine: name}); err == nil {
+			t.Errorf("with the machine %q: %+v", name, s)
+		}
+	}
+}

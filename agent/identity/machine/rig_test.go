@@ -107,6 +107,8 @@ func (s *fakeSessions) Newest(k session.Key) (session.Session, error) {
 	return v, nil
 }
 
+func (s *fakeSessions) CheckBearer(session.Identity, time.Time) error { return s.fail }
+
 func (s *fakeSessions) end(k session.Key, end session.End) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

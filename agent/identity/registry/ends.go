@@ -3,6 +3,7 @@
 package registry
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"slices"
@@ -15,6 +16,16 @@ import (
 
 // CheckLocks returns an *api.Error if a lock applies to a user.
 func (r *Registry) CheckLocks(user session.Identity) error { return explain(r.Table.CheckLocks(user)) }
+
+// CheckBearer returns an error if a lock or a kill refuses a bearer token. A secret has no time of issue, so only a lock
+// refuses it.
+func (r *Registry) CheckBearer(user session.Identity, issued time.Time) error {
+	if issued.IsZero() {
+		return r.Table.CheckLocks(user)
+	}
+	return cmp.Or(r.Table.CheckToken(user, issued),
+		r.checkKilled(NewSession{Identity: user, Method: session.MethodToken}, r.Settings().Issuers))
+}
 
 func explainLock(err error) (*api.Error, bool) {
 	locked, ok := errors.AsType[*session.LockedError](err)

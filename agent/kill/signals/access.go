@@ -13,6 +13,8 @@ import (
 	"golang.org/x/oauth2"
 	"golang.org/x/oauth2/clientcredentials"
 	"golang.org/x/sync/singleflight"
+
+	"github.com/curfew-proxy/curfew/internal/util/lazy"
 )
 
 // Access has the agent's credentials at a transmitter: a token, or those of an OAuth client that gets short-lived tokens (RFC
@@ -77,3 +79,6 @@ func (a *accessTokens) get(ctx context.Context) (*oauth2.Token, error) {
 	a.current.Store(token)
 	return token, nil
 }
+
+// bearerToken is the grammar of RFC 6750, section 2.1.
+var bearerToken = lazy.Regexp(`^[A-Za-z0-9._~+/-]+=*$`)

@@ -8,6 +8,7 @@ import (
 	"net/http"
 
 	"github.com/curfew-proxy/curfew/agent/api"
+	"github.com/curfew-proxy/curfew/internal/net/bearer"
 	"github.com/curfew-proxy/curfew/internal/trust/jose"
 )
 
@@ -18,8 +19,8 @@ func (s *Signals) push(w http.ResponseWriter, r *http.Request) {
 		writeError(w, http.StatusNotFound, api.CodeNotFound, "no transmitter of this name may push events here")
 		return
 	}
-	token := bearer(r)
-	switch s.checkers.push.admit(r, to.tokens.accept(token)) {
+	token, _ := bearer.Token(r)
+	switch s.checkers.push.admit(r, to.tokens.Accept(token)) {
 	case limited:
 		s.cfg.Counts.Inc(EventLimited)
 		writeError(w, http.StatusTooManyRequests, api.CodeTooMany, "too many attempts from this address were refused")
@@ -73,7 +74,7 @@ func readSET(w http.ResponseWriter, r *http.Request) (string, error) {
 func (s *Signals) isTransmitter(token string) bool {
 	found := false
 	for _, r := range s.receivers {
-		found = r.tokens.accept(token) || found
+		found = r.tokens.Accept(token) || found
 	}
 	return found
 }

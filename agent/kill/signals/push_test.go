@@ -221,15 +221,3 @@ func TestPushLimit(t *testing.T) {
 		t.Errorf("the transmitter, at a limited address: %d", w.Code)
 	}
 }
-
-func TestSecrets(t *testing.T) {
-	s := secretsOf([]string{"old", "new", "new"})
-	for token, want := range map[string]bool{"old": true, "new": true, "": false, "ol": false, "oldd": false, "New": false} {
-		if s.accept(token) != want {
-			t.Errorf("%q: %v", token, !want)
-		}
-	}
-	if secretsOf(nil).accept("") || secretsOf([]string{""}).accept("") {
-		t.Error("an empty token is accepted")
-	}
-}

@@ -14,6 +14,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/curfew-proxy/curfew/internal/net/bearer"
 	"github.com/curfew-proxy/curfew/internal/session"
 	"github.com/curfew-proxy/curfew/internal/trust/jose"
 	"github.com/curfew-proxy/curfew/internal/util/counter"
@@ -28,7 +29,7 @@ var errNotDone = errors.New("could not be carried out on all sessions")
 // receiver handles the events of one transmitter, by push and by poll. It is safe for concurrent use.
 type receiver struct {
 	cfg      Transmitter
-	tokens   secrets
+	tokens   bearer.Secrets
 	client   *http.Client
 	access   *accessTokens
 	metadata atomic.Pointer[Metadata] // nil until it has been read
@@ -53,7 +54,7 @@ func newReceiver(cfg Transmitter, c *Config) (*receiver, error) {
 	if len(cfg.Issuers) == 0 {
 		cfg.Issuers = []string{cfg.Issuer}
 	}
-	r := &receiver{cfg: cfg, tokens: secretsOf(cfg.Tokens), client: client, subjects: subjectsOf(&cfg), sessions: c.Sessions,
+	r := &receiver{cfg: cfg, tokens: bearer.NewSecrets(cfg.Tokens), client: client, subjects: subjectsOf(&cfg), sessions: c.Sessions,
 		seen: newReplayCache(cfg.MaxAge+2*jose.Leeway, c.Now), checks: newVerifications(&cfg), log: c.Log.With("transmitter", cfg.Name), counts: c.Counts, quiet: pollQuiet}
 	r.access = newAccessTokens(cfg.Access, r.client)
 	r.reader = newSetReader(&cfg, keysOf(&cfg, r.locateKeys, r.client, c.Now), c.Now)

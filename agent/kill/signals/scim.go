@@ -6,6 +6,7 @@ import (
 	"net/http"
 
 	"github.com/curfew-proxy/curfew/agent/kill/scim"
+	"github.com/curfew-proxy/curfew/internal/net/bearer"
 )
 
 // Provisioner describes a SCIM client (RFC 7644) that provisions users and reports which are deactivated. Package
@@ -21,12 +22,12 @@ type Provisioner struct {
 
 // provisioner is a Provisioner in use.
 type provisioner struct {
-	tokens  secrets
+	tokens  bearer.Secrets
 	handler http.Handler
 }
 
 func (s *Signals) addProvisioner(p Provisioner) {
-	s.provisioners[p.Name] = &provisioner{secretsOf(p.Tokens), s.cfg.SCIM.Provisioner(scim.ProvisionerConfig{
+	s.provisioners[p.Name] = &provisioner{bearer.NewSecrets(p.Tokens), s.cfg.SCIM.Provisioner(scim.ProvisionerConfig{
 		Name: p.Name, Issuer: p.Issuer, UserName: p.UserName, ExternalID: p.ExternalID,
 		Sessions: s.cfg.Sessions, Orders: s.cfg.Orders, Counts: s.cfg.Counts,
 		Log: s.cfg.Log.With("provisioner", p.Name),
@@ -41,7 +42,8 @@ func (s *Signals) scim(w http.ResponseWriter, r *http.Request) {
 		scim.WriteError(w, http.StatusNotFound, "there is no provisioner of this name")
 		return
 	}
-	switch s.checkers.scim.admit(r, p.tokens.accept(bearer(r))) {
+	token, _ := bearer.Token(r)
+	switch s.checkers.scim.admit(r, p.tokens.Accept(token)) {
 	case limited:
 		s.cfg.Counts.Inc(ScimLimited)
 		scim.WriteError(w, http.StatusTooManyRequests, "too many attempts from this address were refused")

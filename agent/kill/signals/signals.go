@@ -13,6 +13,7 @@ import (
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/agent/kill"
 	"github.com/curfew-proxy/curfew/agent/kill/scim"
+	"github.com/curfew-proxy/curfew/internal/net/bearer"
 	"github.com/curfew-proxy/curfew/internal/util/counter"
 )
 
@@ -99,7 +100,7 @@ func (s *Signals) addHook(w Webhook) error {
 			return fmt.Errorf("tokens: webhook %s has the same", h.cfg.Name)
 		}
 	}
-	s.hooks = append(s.hooks, hook{w, secretsOf(w.Tokens)})
+	s.hooks = append(s.hooks, hook{w, bearer.NewSecrets(w.Tokens)})
 	return nil
 }
 

@@ -18,6 +18,7 @@ import (
 
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/agent/kill"
+	"github.com/curfew-proxy/curfew/internal/net/bearer"
 	"github.com/curfew-proxy/curfew/internal/report/killreport"
 	"github.com/curfew-proxy/curfew/internal/session"
 	"github.com/curfew-proxy/curfew/internal/trust/jose"
@@ -39,14 +40,14 @@ var killFields = []string{"issuer", "subject", "email", "sid", "session"}
 // hook serves a Webhook.
 type hook struct {
 	cfg    Webhook
-	tokens secrets
+	tokens bearer.Secrets
 }
 
 // hookOf returns the webhook with a token, or nil.
 func (s *Signals) hookOf(token string) *hook {
 	var found *hook
 	for i := range s.hooks {
-		if s.hooks[i].tokens.accept(token) {
+		if s.hooks[i].tokens.Accept(token) {
 			found = &s.hooks[i]
 		}
 	}
@@ -55,7 +56,8 @@ func (s *Signals) hookOf(token string) *hook {
 
 // kill serves the requests of webhooks.
 func (s *Signals) kill(w http.ResponseWriter, r *http.Request) {
-	h := s.hookOf(bearer(r))
+	token, _ := bearer.Token(r)
+	h := s.hookOf(token)
 	switch s.checkers.kill.admit(r, h != nil) {
 	case limited:
 		s.cfg.Counts.Inc(WebhookLimited)

@@ -104,7 +104,7 @@ func (s *simulation) revoke(id string, host int) {
 
 func (s *realSite) give(user string, host int, length time.Duration) string {
 	res, err := s.Nodes[host].Control.Grant(s.t.Context(),
-		api.GrantRequest{Who: user, Name: "prod", For: api.Seconds(length), Reason: "test"})
+		api.GrantRequest{Who: user, Name: "prod", For: api.Seconds(length), Reason: time.Now().String()}) // so it isn't a retry
 	kit.Check(s.t, err)
 	return res.Grant.ID
 }

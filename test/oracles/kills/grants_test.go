@@ -3,6 +3,7 @@
 package kills
 
 import (
+	"crypto/rand"
 	"encoding/json"
 	"fmt"
 	"slices"
@@ -22,7 +23,7 @@ func (e *episode) grant(s step) error {
 		return errSkipped
 	}
 	p := pick(e.people, s.who)
-	result := e.at(s, "grant for %s", p.subject).Curfew(e.t, "grant", p.subject, "prod", "--reason", "test", "-o", "json")
+	result := e.at(s, "grant for %s", p.subject).Curfew(e.t, "grant", p.subject, "prod", "--reason", rand.Text(), "-o", "json")
 
 	signedIn := slices.ContainsFunc(e.live(), func(l *login) bool { return l.person == p })
 	switch {

@@ -4,6 +4,7 @@ package kills
 
 import (
 	"cmp"
+	"crypto/rand"
 	"encoding/json"
 	"fmt"
 	"slices"
@@ -97,7 +98,7 @@ func (e *episode) lockByCommand(s step) error {
 		t.selection = selection{people: []*person{t.login.person}}
 	}
 	t.selection = e.withLocked(t.selection)
-	report, err := e.command(s, t.selection, append(t.args(), "--lock", "--reason", "test")...)
+	report, err := e.command(s, t.selection, append(t.args(), "--lock", "--reason", rand.Text())...)
 	if err == nil {
 		e.locks = append(e.locks, &lock{t.selection, report.Lock.ID})
 	}

@@ -6,6 +6,7 @@
 package grants
 
 import (
+	"crypto/rand"
 	"crypto/tls"
 	"errors"
 	"net"
@@ -30,7 +31,7 @@ const (
 func give(t *testing.T, at *harness.Agent, who string, length time.Duration, others ...*harness.Agent) (id string) {
 	t.Helper()
 	res, err := at.Control.Grant(t.Context(),
-		api.GrantRequest{Who: who, Name: "prod", For: api.Seconds(length), Reason: "INC-42"})
+		api.GrantRequest{Who: who, Name: "prod", For: api.Seconds(length), Reason: "INC-" + rand.Text()}) // so it's no retry
 	kit.Check(t, err)
 
 	for _, other := range others {

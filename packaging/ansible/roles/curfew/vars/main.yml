@@ -31,7 +31,7 @@ curfew_number_keys:
   [connections, max, max_connections, max_header_size, max_per_user, max_size_mb, public_port, size, tls_min,
    unauthenticated, unauthenticated_per_source]
 curfew_boolean_keys:
-  [access_tokens, allow, allow_public, ca_only, count_keepalives, device, enabled, forbid_keep_active,
+  [access_tokens, allow, allow_public, bearer, ca_only, count_keepalives, device, enabled, forbid_keep_active,
    front_channel_logout, give, identity_token, ignore_activity, local, metrics_public, outlive_token, passthrough,
    per_request, post_logout_redirect, proxy_protocol, require_refresh_token, serve_removed, signed_assertions,
    spare_shared, start_alone, take, trust_unverified_email, warning_bar]
