@@ -32,6 +32,7 @@ contents:
   # Not curfew.yaml: dpkg would ask about every change of a file that curfew setup has written.
   - {src: packaging/example.yaml, dst: /etc/curfew/example.yaml, type: config, file_info: {mode: 0o644}}
   - {src: packaging/curfew.schema.json, dst: /usr/share/curfew/curfew.schema.json, file_info: {mode: 0o644}}
+  - {src: docs/reference/openapi.json, dst: /usr/share/curfew/openapi.json, file_info: {mode: 0o644}}
   - src: packaging/needrestart.conf
     dst: /etc/needrestart/conf.d/curfew.conf
     type: config

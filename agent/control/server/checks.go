@@ -7,5 +7,5 @@ import (
 )
 
 func (s *Server) checks(r *http.Request) (any, error) {
-	return s.cfg.Node.Checks(r.Context()), nil
+	return orEmpty(s.cfg.Node.Checks(r.Context())), nil
 }

@@ -29,18 +29,6 @@ type Explainer interface {
 	LastCuts() *api.ReloadCuts
 }
 
-func (s *Server) explainRoutes() map[string]route {
-	return map[string]route{
-		// Says who may connect, or why a person may not. Returns an [api.Explanation]. Query: the fields of
-		// [api.ExplainQuery].
-		"GET /v1/explain": {api.AdminView, answer(s.explain)},
-		// Returns the [api.ReloadTrial] for `curfew reload --dry-run`. The format of the request is internal.
-		"POST /v1/reload/trial": {roleRoot, s.tryReload},
-		// Returns the [api.ReloadCuts] of the last reload.
-		"GET /v1/reload/cuts": {roleRoot, answer(s.lastCuts)},
-	}
-}
-
 func (s *Server) explain(r *http.Request) (any, error) {
 	q, err := readExplainQuery(r.URL.Query())
 	if err != nil {

@@ -5,7 +5,6 @@ package server
 import (
 	"cmp"
 	"fmt"
-	"maps"
 	"net/http"
 	"slices"
 	"strings"
@@ -19,95 +18,60 @@ type route struct {
 	serve http.HandlerFunc
 }
 
-// routeTable returns all routes, by their patterns. The comment above each is its text in docs/reference/api.md.
+// routeTable returns all routes, by their patterns. Package test/rules/reference describes each for the OpenAPI file.
 func (s *Server) routeTable() map[string]route {
-	table := map[string]route{
-		// Returns the [api.Caller].
-		"GET /v1/me": {"", answer(s.me)},
-		// Returns the [api.Status] of this node.
-		"GET /v1/status": {api.AdminView, answer(s.status)},
-		// Lists the services of all nodes, each a [api.ServiceInfo].
-		"GET /v1/services": {api.AdminView, answer(s.services)},
-		// Lists the live sessions, newest first, each a [api.SessionInfo] with the connections of this node. Query:
-		// `subject`, `filter` (any text), `all=true` (also recently ended ones), `sort=left`, `limit`.
-		"GET /v1/sessions": {api.AdminView, answer(s.sessions)},
-		// Returns one [api.SessionInfo].
-		"GET /v1/sessions/{id}": {api.AdminView, answer(s.session)},
-		// Creates a session without a sign-in. Takes [api.CreateSessionRequest], returns [api.CreateSessionResult].
-		"POST /v1/sessions": {api.AdminSessions, answer(s.create)},
-		// Lists the connections of this node, oldest first, each a [api.ConnectionInfo]. Query: `session`, `service`,
-		// `subject`, `filter`, `sort=traffic`, `limit`.
-		"GET /v1/connections": {api.AdminView, answer(s.connections)},
-		// Returns one [api.Event] a line. Query: `since` (a `seq`), `follow=true`, `keep_alive=true` (a quiet stream
-		// gets spaces before its next line). If an upgrade ends the stream, it has the trailer `Curfew-Ask-Again`: ask
-		// with the last `seq`.
-		"GET /v1/events": {api.AdminView, s.events},
-		// Returns the newest audit records, as [api.AuditResult]. Query: the fields of [api.AuditQuery].
-		"GET /v1/audit": {api.AdminView, answer(s.audit)},
-		// Ends sessions, or one connection. Takes [api.KillRequest], returns [api.KillResult]. The selectors `all` and
-		// `where` need the role `kill-all`.
-		"POST /v1/kill": {api.AdminKill, answer(s.kill)},
-		// Stops reporting statements. Takes [api.ClearRequest], returns [api.ClearResult].
-		"POST /v1/statements/clear": {api.AdminKill, answer(s.clearStatements)},
-		// Runs a drill. Takes `{}`, returns [api.DrillResult].
-		"POST /v1/drill": {api.AdminKill, answer(s.drill)},
-		// Lists the locks, oldest first, each a [api.Lock].
-		"GET /v1/locks": {api.AdminView, answer(s.locks)},
-		// Locks a user or a group out. Takes [api.LockRequest], returns [api.KillResult].
-		"POST /v1/locks": {api.AdminKill, answer(s.lock)},
-		// Lifts locks. Takes [api.UnlockRequest], returns [api.UnlockResult]. The status is 404 if none matches.
-		"POST /v1/unlock": {api.AdminKill, answer(s.unlock)},
-		// Lists the grants in force, oldest first, each a [api.Grant]. Without the role `view`, it lists those that the
-		// caller may revoke.
-		"GET /v1/grants": {"", answer(s.grants)},
-		// Gives a grant, if its rule `give` or `take` allows the caller. Takes [api.GrantRequest], returns
-		// [api.GrantResult].
-		"POST /v1/grants": {"", answer(s.grant)},
-		// Revokes grants, for their holder, their givers and the role `kill`. Takes [api.RevokeRequest], returns
-		// [api.RevokeResult]. After a request with `id`, the verdict is only about that grant:
-		// `remaining` says whether access goes on.
-		"POST /v1/grants/revoke": {"", answer(s.revoke)},
-		// Lists up to five names that resemble the parameter `near`, or none if a known user has that name.
-		"GET /v1/names": {api.AdminView, answer(s.names)},
-		// Returns [api.ClusterInfo]. The status is 503 without a cluster.
-		"GET /v1/cluster": {api.AdminView, answer(s.inCluster(s.nodes))},
-		// Changes the members. Takes [api.ClusterChange], returns [api.ClusterInfo].
-		"POST /v1/cluster": {api.AdminCluster, answer(s.inCluster(s.changeCluster))},
-		// Makes a token for nodes. Takes [api.TokenRequest], returns [api.TokenResult].
-		"POST /v1/cluster/token": {api.AdminCluster, answer(s.inCluster(s.token))},
-		// Drains this node. Takes [api.DrainRequest], returns [api.DrainResult].
-		"POST /v1/drain": {api.AdminCluster, answer(s.drain)},
-		// Returns a [api.ProcessList]. Query: the fields of [api.ProcessQuery].
-		"GET /v1/processes": {api.AdminView, answer(s.processes)},
-		// Writes the audit record for `curfew keep`, and does nothing else. Takes [api.KeepRequest], returns `{}`.
-		"POST /v1/keep": {roleRoot, answer(s.keep)},
-		// Manages streams of security events. Takes [api.StreamsRequest], returns a list of [api.StreamInfo].
-		"POST /v1/streams": {roleRoot, answer(s.streams)},
-		// Begins a sign-in for `curfew doctor --sign-in`. Takes [api.TrialRequest], returns [api.Trial].
-		"POST /v1/trials": {roleRoot, answer(s.beginTrial)},
-		// Returns that [api.Trial].
-		"GET /v1/trials/{id}": {roleRoot, answer(s.trial)},
-		// Lists what the agent has tried for `curfew doctor`, each a [api.Check].
-		"GET /v1/checks": {roleRoot, answer(s.checks)},
-		// Returns the metrics for Prometheus.
-		"GET /metrics": {roleRoot, s.cfg.Metrics.ServeHTTP},
-		// Returns [api.ClusterConnections], also without a cluster. Query: as for `/v1/connections`, and `node`.
-		// `limit` is at most 1,000, also by default.
+	return map[string]route{
+		"GET /v1/me":                  {"", answer(s.me)},
+		"GET /v1/status":              {api.AdminView, answer(s.status)},
+		"GET /v1/services":            {api.AdminView, answer(s.services)},
+		"GET /v1/sessions":            {api.AdminView, answer(s.sessions)},
+		"GET /v1/sessions/{id}":       {api.AdminView, answer(s.session)},
+		"POST /v1/sessions":           {api.AdminSessions, answer(s.create)},
+		"GET /v1/connections":         {api.AdminView, answer(s.connections)},
+		"GET /v1/events":              {api.AdminView, s.events},
+		"GET /v1/audit":               {api.AdminView, answer(s.audit)},
+		"POST /v1/kill":               {api.AdminKill, answer(s.kill)},
+		"POST /v1/statements/clear":   {api.AdminKill, answer(s.clearStatements)},
+		"POST /v1/drill":              {api.AdminKill, answer(s.drill)},
+		"GET /v1/locks":               {api.AdminView, answer(s.locks)},
+		"POST /v1/locks":              {api.AdminKill, answer(s.lock)},
+		"POST /v1/unlock":             {api.AdminKill, answer(s.unlock)},
+		"GET /v1/grants":              {"", answer(s.grants)},
+		"POST /v1/grants":             {"", answer(s.grant)},
+		"POST /v1/grants/revoke":      {"", answer(s.revoke)},
+		"GET /v1/names":               {api.AdminView, answer(s.names)},
+		"GET /v1/cluster":             {api.AdminView, answer(s.inCluster(s.nodes))},
+		"POST /v1/cluster":            {api.AdminCluster, answer(s.inCluster(s.changeCluster))},
+		"POST /v1/cluster/token":      {api.AdminCluster, answer(s.inCluster(s.token))},
+		"POST /v1/drain":              {api.AdminCluster, answer(s.drain)},
+		"GET /v1/processes":           {api.AdminView, answer(s.processes)},
+		"POST /v1/keep":               {roleRoot, answer(s.keep)},
+		"POST /v1/streams":            {roleRoot, answer(s.streams)},
+		"POST /v1/trials":             {roleRoot, answer(s.beginTrial)},
+		"GET /v1/trials/{id}":         {roleRoot, answer(s.trial)},
+		"GET /v1/checks":              {roleRoot, answer(s.checks)},
+		"GET /metrics":                {roleRoot, s.cfg.Metrics.ServeHTTP},
 		"GET /v1/cluster/connections": {api.AdminView, answer(s.clusterConnections)},
-		// Returns [api.ClusterSessions]. Query: as for `/v1/sessions`.
-		"GET /v1/cluster/sessions": {api.AdminView, answer(s.clusterSessions)},
-		// Lists the connectors, each a [api.ConnectorInfo].
-		"GET /v1/connectors": {api.AdminView, answer(s.withConnectors(s.connectors))},
-		// Makes a token for connectors. Takes [api.ConnectorTokenRequest], returns [api.ConnectorTokenResult].
-		"POST /v1/connectors/token": {api.AdminCluster, answer(s.withConnectors(s.connectorToken))},
-		// Removes connectors, or withdraws their token. Takes [api.ConnectorRevocation], returns
-		// [api.ConnectorRevocationResult].
-		"POST /v1/connectors/revoke": {api.AdminCluster, answer(s.withConnectors(s.revokeConnector))},
+		"GET /v1/cluster/sessions":    {api.AdminView, answer(s.clusterSessions)},
+		"GET /v1/connectors":          {api.AdminView, answer(s.withConnectors(s.connectors))},
+		"POST /v1/connectors/token":   {api.AdminCluster, answer(s.withConnectors(s.connectorToken))},
+		"POST /v1/connectors/revoke":  {api.AdminCluster, answer(s.withConnectors(s.revokeConnector))},
+		"GET /v1/audit/records":       {api.AdminView, answer(s.auditRecords)},
+		"GET /v1/audit/accesses":      {api.AdminView, answer(s.auditAccesses)},
+		"GET /v1/explain":             {api.AdminView, answer(s.explain)},
+		"POST /v1/reload/trial":       {roleRoot, s.tryReload},
+		"GET /v1/reload/cuts":         {roleRoot, answer(s.lastCuts)},
 	}
+}
 
-	maps.Copy(table, s.searchRoutes())
-	maps.Copy(table, s.explainRoutes())
-	return table
+// Roles returns the role that each route needs, by its pattern. It's empty if any caller may use the route, and "root"
+// if only the control socket serves it.
+func Roles() map[string]string {
+	roles := map[string]string{}
+	for pattern, route := range (&Server{cfg: Config{Metrics: http.NotFoundHandler()}}).routeTable() {
+		roles[pattern] = route.role
+	}
+	return roles
 }
 
 func (s *Server) routes() *http.ServeMux {

@@ -25,16 +25,6 @@ type Search interface {
 	WasRemoved(node string) bool
 }
 
-func (s *Server) searchRoutes() map[string]route {
-	return map[string]route{
-		// Returns one [api.AuditPage] of a search. Query: the fields of [api.AuditSearch].
-		"GET /v1/audit/records": {api.AdminView, answer(s.auditRecords)},
-		// Returns one [api.AccessPage] of a search. Query: `since`, `until`, `subject`, `person`, `service`, `node`,
-		// `limit` and `cursor` of [api.AuditSearch].
-		"GET /v1/audit/accesses": {api.AdminView, answer(s.auditAccesses)},
-	}
-}
-
 func (s *Server) auditRecords(r *http.Request) (any, error) {
 	q, err := s.searchOf(r)
 	if err != nil {

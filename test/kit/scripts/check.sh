@@ -18,7 +18,7 @@ go vet -tags manuals ./cmd/curfew
 go vet -tags wine ./test/hosts/wine
 
 step "conventions"
-go test ./test/rules/conventions
+go test ./test/rules/conventions ./test/rules/reference
 
 step staticcheck
 go tool staticcheck -tags wine,vm ./...
@@ -36,6 +36,7 @@ go mod tidy -diff
 (cd test/kit/opa/server && go mod tidy -diff)
 (cd packaging/nfpm && go mod tidy -diff)
 (cd test/kit/tools && go mod tidy -diff)
+(cd test/suites/programs/testdata/client && go mod tidy -diff)
 
 step "programs of the tests"
 pyflakes3 test/{suites/databases,oracles/tunnels}/programs/*.py

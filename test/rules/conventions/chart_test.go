@@ -3,6 +3,7 @@
 package conventions
 
 import (
+	"flag"
 	"fmt"
 	"html"
 	"os"
@@ -10,6 +11,8 @@ import (
 	"strings"
 	"testing"
 )
+
+var update = flag.Bool("update", false, "write the chart")
 
 // The README's chart shows rows of the measurements, so that each figure is written only once.
 func TestChartIsCurrent(t *testing.T) {

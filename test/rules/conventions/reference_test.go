@@ -15,23 +15,26 @@ import (
 var documented = []struct {
 	what, source string // source is a file or a directory
 	find         string // an expression whose group is the name
-	page, want   string // want is an expression in which NAME stands for the name
+	pages, want  string // one of the pages must match want, which is an expression in which NAME stands for the name
 }{
-	{"path", "agent", `\b[pP]ath[A-Z]\w* += (?:path\w+ \+ )?"([^"]+)"`, "reference/api.md", "`[^`\n]*NAME"},
+	{"path", "agent", `\b[pP]ath[A-Z]\w* += (?:path\w+ \+ )?"([^"]+)"`, "reference/api.md reference/openapi.json", "[`\"][^`\"\n]*NAME"},
 	{"SCIM route", "agent/kill/scim", `" \+ base \+ "([^"]+)"`, "reference/api.md", "/NAME`"},
 	{"TLV", "proxy", `\btlv\w+ += (0x\w+)`, "guides/production.md", "\n\\| `NAME` \\|"},
 }
 
 func TestReferencePagesAreComplete(t *testing.T) {
 	for _, d := range documented {
-		text := readAll(t, "docs/"+d.page, ".md")
+		var text string
+		for page := range strings.FieldsSeq(d.pages) {
+			text += readAll(t, "docs/"+page, filepath.Ext(page))
+		}
 		names := regexp.MustCompile(d.find).FindAllStringSubmatch(readAll(t, d.source, ".go"), -1)
 		if len(names) == 0 {
 			t.Errorf("no %s found in %s: correct this test", d.what, d.source)
 		}
 		for _, name := range names {
 			if !regexp.MustCompile(strings.Replace(d.want, "NAME", regexp.QuoteMeta(name[1]), 1)).MatchString(text) {
-				t.Errorf("add the %s %q to docs/%s", d.what, name[1], d.page)
+				t.Errorf("add the %s %q to docs/%s", d.what, name[1], d.pages)
 			}
 		}
 	}
