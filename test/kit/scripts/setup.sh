@@ -48,7 +48,7 @@ want() { # GROUP
 		packages+=(
 			[/usr/sbin/pgbouncer]=pgbouncer [/usr/sbin/haproxy]=haproxy [/usr/sbin/squid]=squid
 			[mariadb]=mariadb-client [/usr/sbin/mariadbd]=mariadb-server
-			[/usr/sbin/sshd]=openssh-server [rsync]=rsync [curl]=curl
+			[/usr/sbin/sshd]=openssh-server [rsync]=rsync [curl]=curl [jq]=jq [openssl]=openssl
 			[/usr/sbin/ip]=iproute2 [/usr/sbin/nft]=nftables [ss]=iproute2
 			[fsfreeze]=util-linux [mkfs.ext4]=e2fsprogs [python3]=python3-minimal
 			[/usr/lib/python3/dist-packages/psycopg2/__init__.py]=python3-psycopg2

@@ -29,7 +29,7 @@ var (
 var mutants = slices.Concat(verdicts, providerMutants,
 	basics, afterTheEnd, tunnels, browserMutants, webSettings, overHTTP, emergency, shortCuts, kubernetes,
 	localPortMutants,
-	idleAndHung, behindBalancer, acrossUpgrades, certificateMutants, duringFaults, atTheEdges, orderMutants, accountMutants,
+	programMutants, idleAndHung, behindBalancer, acrossUpgrades, certificateMutants, duringFaults, atTheEdges, orderMutants, accountMutants,
 	connectorMutants, newsMutants, pauseMutants, drillMutants, grantMutants, distanceMutants, barMutants,
 	roleMutants(), memberMutants(), quorumMutants, statementMutants, processMutants, removedProviderMutants, laptopMutants)
 

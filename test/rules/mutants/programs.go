@@ -1,0 +1,19 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package main
+
+func inPrograms(test string) []string { return []string{"./test/suites/programs", "-run", test} }
+
+// programMutants has the promises about bearer tokens and retries.
+var programMutants = []mutant{
+	{"programs: a sign-in token opens the API", "agent/identity/machine/bearer.go",
+		`!i.cfg.Bearer || iss == ""`, `iss == ""`, inPrograms("OpensOnlyWhat")},
+	{"programs: a bearer token signs in", "agent/identity/machine/machine.go",
+		"isMeant && !i.cfg.Bearer", "isMeant", []string{"./agent/identity/machine", "-run", "BearerTokenSignsNobodyIn"}},
+	{"programs: a lock doesn't stop a secret", "agent/identity/registry/ends.go",
+		"return r.Table.CheckLocks(user)\n", "return nil\n", inPrograms("OnlyALockStops")},
+	{"programs: a kill spares older tokens", "internal/session/admit.go",
+		"return t.checkCutoffsLocked(&s)", "return nil", inPrograms("AKillRefusesOlder")},
+	{"programs: a retry adds a lock", "agent/kill/repeatedlock.go",
+		"return sameTarget && l.For", "return false && sameTarget && l.For", inPrograms("ReturnsTheFirstLock")},
+}
