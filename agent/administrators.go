@@ -108,7 +108,8 @@ func (a *administrators) noteAction(s session.Session, r *http.Request) {
 func (a *administrators) sessionOfRequest(r *http.Request) (session.Session, error) {
 	key, ok := a.signIn.KeyOf(r)
 	if !ok {
-		return session.Session{}, &api.Error{Code: api.CodeUnauthenticated, Message: "nobody is signed in", Hint: "sign in first"}
+		return session.Session{}, &api.Error{Code: api.CodeUnauthenticated, Message: "nobody is signed in",
+			Hint: "sign in first, or send the header Authorization: Bearer TOKEN"}
 	}
 	s, err := a.registry.ByKey(key)
 	var ended *session.EndedError

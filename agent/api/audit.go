@@ -205,7 +205,7 @@ type AuditQuery struct {
 	Action  string    `json:"action,omitempty"`
 	Service string    `json:"service,omitempty"`
 	Session string    `json:"session,omitempty"` // an ID, or the beginning of one
-	// Limit is the maximum number of records: 10,000 at most, and by default. The newest ones are returned.
+	// Limit is the maximum number of results, 10,000 at most. The newest ones are returned.
 	Limit int    `json:"limit"`
 	Node  string `json:"node,omitempty"`
 

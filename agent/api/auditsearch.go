@@ -14,13 +14,14 @@ import (
 type AuditSearch struct {
 	AuditQuery
 	Until  time.Time `json:"until,omitzero"`   // the first instant after the period; zero: the period has no end
-	Cursor string    `json:"cursor,omitempty"` // from the page before: see SearchStatus
+	Cursor string    `json:"cursor,omitempty"` // `next` of the previous page; empty for the first page, which has the newest results
 }
 
-// SearchStatus says how a search goes on after a page, and what it cannot know. While More is true, repeat the request
-// with Next as its cursor. A page can be shorter than the limit although more follow.
+// SearchStatus says how a search goes on after a page, and what it cannot know.
 type SearchStatus struct {
-	More    bool           `json:"more,omitempty"`         // older results match, too
+	// More means that older results match too, so repeat the request with Next as its cursor. A page can be shorter
+	// than the limit even if more follow.
+	More    bool           `json:"more,omitempty"`
 	Next    string         `json:"next,omitempty"`         // the cursor for them
 	Silent  []string       `json:"silent_nodes,omitempty"` // they did not answer, so their results are missing
 	Notices []SearchNotice `json:"notices,omitempty"`      // collect those of all pages

@@ -67,11 +67,16 @@ func (d *document) checkBearer(key string, m *Machine, earlier []Machine) {
 	}
 
 	for _, other := range earlier {
-		if other.Bearer != m.Bearer && m.Audience != "" && other.Issuer == m.Issuer && other.Audience == m.Audience {
-			d.wrong(key+".audience", fmt.Sprintf("machine %q has the same issuer and audience, "+
+		if other.Bearer != m.Bearer && m.Audience != "" && other.Issuer == m.Issuer && m.accepts(other.Audience) &&
+			other.accepts(m.Audience) {
+			d.wrong(key+".audience", fmt.Sprintf("machine %q accepts the same issuer and audience, "+
 				"so a token for signing in would also be a bearer token", other.Name), "give bearer tokens their own audience")
 		}
 	}
+}
+
+func (m *Machine) accepts(audience string) bool {
+	return audience == m.Audience || slices.Contains(m.TrustedAudiences, audience)
 }
 
 // checkSecretsDiffer refuses a secret that two programs share, because the audit log couldn't tell them apart.

@@ -36,14 +36,19 @@ func (x *Executor) addPrograms(res *api.KillResult, req api.KillRequest) {
 		return
 	}
 
-	for _, p := range x.programsNamed(req) {
+	programs := x.programsNamed(req)
+	if req.All { // like other machines, programs with an issuer's tokens now need a new one
+		programs = slices.DeleteFunc(x.Settings.Load().Programs(), func(p config.Program) bool { return !p.HasSecret })
+	}
+
+	for _, p := range programs {
 		back := api.ComeBack{Name: p.Subject, Subject: p.Subject, Why: api.ComeBackMachine}
 		if p.HasSecret {
 			back.Why = api.ComeBackSecret
 		}
 
 		isLocked := x.Table.CheckLocks(session.Identity{Issuer: p.Issuer, Subject: p.Subject}) != nil
-		if !isLocked && !slices.Contains(res.ComeBack, back) {
+		if !isLocked && len(res.ComeBack) < api.MaxListed && !slices.Contains(res.ComeBack, back) {
 			res.ComeBack = append(res.ComeBack, back)
 		}
 	}

@@ -9,6 +9,7 @@ import (
 	"sync"
 
 	"github.com/curfew-proxy/curfew/agent/api"
+	"github.com/curfew-proxy/curfew/agent/cluster/roster"
 	"github.com/curfew-proxy/curfew/internal/session"
 )
 
@@ -34,7 +35,8 @@ func (x *Executor) lockFor(req api.KillRequest, end session.End) (l *session.Loc
 		return nil, false, nil, err
 	}
 
-	if i := slices.IndexFunc(locks, func(old session.Lock) bool { return repeats(l, &old) }); i >= 0 {
+	isFirst := func(old session.Lock) bool { return repeats(l, &old) && !x.mayBeLifted(&old) }
+	if i := slices.IndexFunc(locks, isFirst); i >= 0 {
 		l.ID = locks[i].ID
 		l.End = locks[i].End
 		return l, false, func() {}, nil
@@ -45,6 +47,15 @@ func (x *Executor) lockFor(req api.KillRequest, end session.End) (l *session.Loc
 
 	pending.locks = append(pending.locks, *l)
 	return l, true, func() { pending.remove(l.ID) }, nil
+}
+
+// mayBeLifted reports whether a node that is away may have lifted a lock. A kill can succeed without that node, whose
+// unlock would later undo a request that reuses the lock's ID. A lock from around the time of the node's departure
+// doesn't count, because that is when callers have to retry.
+func (x *Executor) mayBeLifted(l *session.Lock) bool {
+	return slices.ContainsFunc(x.Fanout.Members.All(), func(m roster.Member) bool {
+		return !m.MayAnswer() && m.Since.Sub(l.End.At) > session.RetryWindow
+	})
 }
 
 func (p *pendingLocks) remove(id string) {

@@ -199,12 +199,12 @@ func (t *Table) MergeEnd(ids []ID, end End) (known int, err error) {
 	return known, errors.Join(err, t.saveEnds(ids))
 }
 
-// retryWindow is how long an identical request for a timed lock or grant counts as a retry. After that, it's a renewal.
-const retryWindow = time.Minute
+// RetryWindow is how long an identical request for a timed lock or grant counts as a retry. After that, it's a renewal.
+const RetryWindow = time.Minute
 
 // Repeats reports whether e, which begins a lock or a grant, is a retry of an earlier one with the same target and
 // length. A length of zero means unlimited.
 func (e End) Repeats(earlier End, length time.Duration) bool {
-	isRecent := length == 0 || e.At.Sub(earlier.At).Abs() < retryWindow
+	isRecent := length == 0 || e.At.Sub(earlier.At).Abs() < RetryWindow
 	return isRecent && e.By == earlier.By && e.Message == earlier.Message
 }

@@ -130,8 +130,11 @@ func Read(f io.Reader) (*Proxy, error) {
 	return r, nil
 }
 
-// HasTokens reports whether the proxy process handles tokens of providers or machines.
-func (r *Proxy) HasTokens() bool { return len(r.Providers)+len(r.Machines) > 0 }
+// HasTokens reports whether the proxy process handles tokens from providers or other issuers. Secrets from files don't
+// count, because they stay in memory anyway.
+func (r *Proxy) HasTokens() bool {
+	return len(r.Providers) > 0 || slices.ContainsFunc(r.Machines, func(m config.Machine) bool { return m.TokenFile == "" })
+}
 
 // Password returns the password that is to be used, by the path of its file. It is empty if there is none.
 func (r *Proxy) Password(path string) string {

@@ -123,7 +123,7 @@ var listOperations = []operation{
 		text: "Stream this node's events. Each line has one. If an upgrade interrupts the stream, it has the trailer " +
 			"`Curfew-Ask-Again`; ask again with the last `seq`."},
 	{pattern: "GET /v1/audit", name: "listNewestRecords", query: api.AuditQuery{}, without: agentSets,
-		response: api.AuditResult{}, text: "List the newest audit records."},
+		response: api.AuditResult{}, text: "List the newest audit records. The default for `limit` is 10,000."},
 	{pattern: "GET /v1/audit/records", name: "searchRecords", query: api.AuditSearch{}, without: agentSets,
 		response: api.AuditPage{}, text: "Search the audit log. The response is one page, with 1,000 records by default."},
 	{pattern: "GET /v1/audit/accesses", name: "searchAccesses", query: api.AuditSearch{},

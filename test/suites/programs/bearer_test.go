@@ -114,6 +114,9 @@ func TestOnlyALockStopsASecret(t *testing.T) {
 	if r.Code != 3 || !strings.Contains(r.Stdout+r.Stderr, "curfew lock --subject machine/soar") {
 		t.Errorf("the kill must fail, and suggest a lock: %+v", r)
 	}
+	if r := node.MustCurfew(t, "kill", "--all"); !strings.Contains(r.Stderr, "machine/soar can still use the API") {
+		t.Errorf("a kill of all sessions must warn of the secret: %+v", r)
+	}
 	program.ok("GET /v1/me", "")
 
 	if r := node.Curfew(t, "lock", "--subject", "machine/sora", "--reason", "typo"); !strings.Contains(r.Stdout+r.Stderr, "machine/soar") {

@@ -7,6 +7,7 @@ package programs
 import (
 	"fmt"
 	"net"
+	"net/http"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -15,6 +16,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/test/kit"
 	"github.com/curfew-proxy/curfew/test/kit/harness"
 	"github.com/curfew-proxy/curfew/test/kit/peers"
@@ -55,6 +57,9 @@ func TestTheRecipeLocksTheUserOfAnAlert(t *testing.T) {
 	scripts := blocks("sh")
 	run(scripts[0])
 	agent.Reconfigure(t, "services:", blocks("yaml")[0]+"services:")
+	if status := agent.MustCurfew(t, "status").Stdout; strings.Contains(status, "not in use") {
+		t.Errorf("the first program needs a restart:\n%s", status)
+	}
 
 	kit.WriteFile(t, filepath.Join(agent.Dir, "alert.json"), blocks("json")[0])
 	for range 2 {
@@ -63,8 +68,30 @@ func TestTheRecipeLocksTheUserOfAnAlert(t *testing.T) {
 		}
 	}
 	probe.MustEnd(t, conn)
+
+	// If the request isn't sent, the last result must not pass for its result.
+	unsent := strings.Replace(scripts[1], "curfew.example.com:8443", "127.0.0.1:1", 1)
+	if got := run("set +e\n" + strings.Replace(unsent, "--retry 3", "", 1) + scripts[2] + "true"); strings.Contains(got, "over") {
+		t.Errorf("without a response, the result is %s", got)
+	}
+
 	if locks := kit.Must(agent.Control.Locks(t.Context()))(t); len(locks) != 1 || locks[0].By != "machine/soar" {
 		t.Errorf("locks: %+v", locks)
+	}
+}
+
+func TestTheGuideGivesAGrant(t *testing.T) {
+	t.Parallel()
+	block := func(heading, language string) string {
+		return kit.ManualBlocks(t, "docs/guides/programs.md", heading, language)[0]
+	}
+	program := strings.Replace(block("Lock the user in an alert", "yaml"), "soar.token", kit.TempFile(t, "token", soar), 1)
+	agent, _ := withBob(t, program+block("Give a grant", "yaml"))
+	agent.CreateSession(t, "alice@example.com", time.Hour)
+
+	status, body := agent.Do(t, harness.Request{Method: "POST", Path: "/admin/v1/grants", Token: soar, Body: block("Give a grant", "json")})
+	if status != http.StatusOK || decode[api.GrantResult](t, body).Grant.By != "machine/soar" {
+		t.Errorf("status %d: %s", status, body)
 	}
 }
 

@@ -73,6 +73,7 @@ func (c *Cluster) SetState(id roster.ID, state roster.State) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.nodes[id].member.State = gossip.State(state)
+	c.nodes[id].member.Since = time.Now()
 }
 
 // SetError makes all requests to a member fail, without a change of its state, and also after Add has replaced it.
