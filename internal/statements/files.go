@@ -122,6 +122,8 @@ func (l *List) loadLocked(key string, tried session.Instant) {
 		it.Until = e.Until
 		it.CancelUntil = e.CancelUntil
 		return
+	case it.secondHand() && e.Why == WhyUnreported && e.CancelUntil.Equal(it.CancelUntil):
+		return // it's still the file that this process wrote or read, so no other process has taken over
 	default:
 		it.learn(e.Entry)
 		it.inherited = true

@@ -92,6 +92,33 @@ func TestOnlyADeadProcessGetsHelpWithItsFirstCancel(t *testing.T) {
 	})
 }
 
+// The terminator and the relay both list a slow cancel after a second, and a kill can read the files in between.
+func TestAProcessKeepsWaitingForItsOwnFirstCancel(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := newRig(t.TempDir())
+		r.cfg.Alone = func() bool { return true }
+		go func() { _ = r.Run(t.Context()) }() // the bubble waits for it
+
+		e := entry("a", "alice")
+		e.Awaited = true
+		e.CancelUntil = time.Now().Add(time.Hour)
+		r.Begin(e)
+
+		unreported := entry("a", "alice")
+		unreported.Target = nil
+		unreported.Why = WhyUnreported
+		r.Add(unreported, 0)
+		r.entries()
+		r.Add(e, 0)
+
+		time.Sleep(3 * firstPause)
+		synctest.Wait()
+		if !r.Cancelling([]api.RunningStatement{e.RunningStatement}) || r.attempts > 0 {
+			t.Errorf("the first cancel no longer counts as under way; %d retries", r.attempts)
+		}
+	})
+}
+
 func TestASlowCancelOfAnOldProcessCountsAsCanceled(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		dir := t.TempDir()
