@@ -48,8 +48,9 @@ func (x *Executor) addPrograms(res *api.KillResult, req api.KillRequest) {
 		}
 
 		isLocked := x.Table.CheckLocks(session.Identity{Issuer: p.Issuer, Subject: p.Subject}) != nil
-		if !isLocked && len(res.ComeBack) < api.MaxListed && !slices.Contains(res.ComeBack, back) {
-			res.ComeBack = append(res.ComeBack, back)
+		if !isLocked && !slices.Contains(res.ComeBack, back) {
+			res.ComeBack = slices.Insert(res.ComeBack, 0, back) // a report shows only the first few
 		}
 	}
+	res.ComeBack = res.ComeBack[:min(len(res.ComeBack), api.MaxListed)]
 }

@@ -7,6 +7,7 @@ package kill
 import (
 	"slices"
 	"sync"
+	"time"
 
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/agent/cluster/roster"
@@ -35,7 +36,7 @@ func (x *Executor) lockFor(req api.KillRequest, end session.End) (l *session.Loc
 		return nil, false, nil, err
 	}
 
-	isFirst := func(old session.Lock) bool { return repeats(l, &old) && !x.mayBeLifted(&old) }
+	isFirst := func(old session.Lock) bool { return repeats(l, &old) && !x.mayBeLifted(&old, end.At) }
 	if i := slices.IndexFunc(locks, isFirst); i >= 0 {
 		l.ID = locks[i].ID
 		l.End = locks[i].End
@@ -49,13 +50,12 @@ func (x *Executor) lockFor(req api.KillRequest, end session.End) (l *session.Loc
 	return l, true, func() { pending.remove(l.ID) }, nil
 }
 
-// mayBeLifted reports whether a node that is away may have lifted a lock. A kill can succeed without that node, whose
-// unlock would later undo a request that reuses the lock's ID. A lock from around the time of the node's departure
-// doesn't count, because that is when callers have to retry.
-func (x *Executor) mayBeLifted(l *session.Lock) bool {
-	return slices.ContainsFunc(x.Fanout.Members.All(), func(m roster.Member) bool {
-		return !m.MayAnswer() && m.Since.Sub(l.End.At) > session.RetryWindow
-	})
+// mayBeLifted reports whether an unreachable node knows a lock, and may have lifted it by now. A kill can succeed without
+// that node, whose unlock would later undo a request that reuses the lock's ID. A brand-new lock doesn't count, because
+// a node's failure is the usual reason for a prompt retry.
+func (x *Executor) mayBeLifted(l *session.Lock, now time.Time) bool {
+	leftSince := func(m roster.Member) bool { return !m.MayAnswer() && m.Since.After(l.End.At) }
+	return now.Sub(l.End.At) >= session.RetryWindow && slices.ContainsFunc(x.Fanout.Members.All(), leftSince)
 }
 
 func (p *pendingLocks) remove(id string) {

@@ -17,7 +17,7 @@ import (
 func TestWhenALockIsARetry(t *testing.T) {
 	for _, c := range []struct {
 		length, after time.Duration
-		other         roster.State // from then on
+		other         roster.State // from a second after the first lock
 		isRetry       bool
 	}{
 		{0, 24 * time.Hour, roster.Alive, true},
@@ -37,10 +37,14 @@ func TestWhenALockIsARetry(t *testing.T) {
 			}
 
 			first := lock()
-			time.Sleep(c.after)
+			time.Sleep(time.Second)
 			nodes.SetState("other", c.other)
+			time.Sleep(c.after - time.Second)
 			second := lock()
-			if (second == first) != c.isRetry || lock() != second {
+
+			time.Sleep(time.Hour)
+			isStable := c.length > 0 || c.isRetry || lock() == second // a long outage adds only one lock
+			if (second == first) != c.isRetry || !isStable {
 				t.Errorf("%+v: %+v", c, x.Locks())
 			}
 		})
