@@ -4,13 +4,23 @@ package machine
 
 import (
 	"context"
+	"crypto/sha256"
 	"errors"
 	"net/netip"
 	"slices"
+	"time"
 
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/internal/session"
 	"github.com/curfew-proxy/curfew/internal/trust/jose"
+	"github.com/curfew-proxy/curfew/internal/util/wait"
+)
+
+const (
+	// floodPause delays the response to a sender that is over the failure limit, so that its retries leave the CPU to kills.
+	floodPause = 100 * time.Millisecond
+	// reuseTime is how long a token's signature isn't checked again. One kill identifies its caller up to four times.
+	reuseTime = time.Second
 )
 
 var errUnknownBearer = &api.Error{Code: api.CodeUnauthenticated, Message: "no program has this bearer token",
@@ -26,12 +36,21 @@ func (a *Authenticator) Identify(ctx context.Context, source netip.Addr, token s
 		return t.identity, nil
 	}
 
-	// A sign-in has its own codes for a bad token. On the API, the status 401 tells a client to get a new one.
 	err = a.refuse(err, t.identity.Subject, source, "bearer", true)
-	if e, ok := errors.AsType[*api.Error](err); ok && (e.Code == api.CodeTokenRefused || e.Code == api.CodeTokenUsed) {
+	switch e, _ := errors.AsType[*api.Error](err); e.Code {
+	case api.CodeTokenRefused, api.CodeTokenUsed: // codes of a sign-in; here, status 401 tells a client to get a new token
 		e.Code = api.CodeUnauthenticated
+	case api.CodeTooMany:
+		wait.For(ctx, floodPause)
 	}
 	return session.Identity{}, err
+}
+
+// recentToken is a bearer token that was just verified.
+type recentToken struct {
+	verifiedToken
+	sum   [sha256.Size]byte
+	until time.Time
 }
 
 func (a *Authenticator) verifyBearer(ctx context.Context, token string) (verifiedToken, error) {
@@ -39,6 +58,13 @@ func (a *Authenticator) verifyBearer(ctx context.Context, token string) (verifie
 	hasSecret := func(i *issuer) bool { return len(i.secrets) > 0 && i.secrets.Accept(token) }
 	if n := slices.IndexFunc(issuers, hasSecret); n >= 0 {
 		return verifiedToken{identity: issuers[n].cfg.Owner}, nil
+	}
+
+	sum := sha256.Sum256([]byte(token))
+	for _, i := range issuers {
+		if last := i.lastBearer.Load(); last != nil && last.sum == sum && time.Now().Before(last.until) {
+			return last.verifiedToken, nil
+		}
 	}
 
 	claims, _ := jose.Unverified(token) // a wrong secret has no claims
@@ -52,6 +78,7 @@ func (a *Authenticator) verifyBearer(ctx context.Context, token string) (verifie
 
 		t, err := i.verify(ctx, token)
 		if err == nil {
+			i.lastBearer.Store(&recentToken{t, sum, time.Now().Add(min(reuseTime, time.Until(t.expires)))})
 			return t, nil
 		}
 		refusals = append(refusals, err)

@@ -11,6 +11,7 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"time"
 
 	"github.com/curfew-proxy/curfew/agent/identity/openid"
@@ -50,12 +51,14 @@ type Issuer struct {
 	Owner   session.Identity
 }
 
-// issuer is a configured issuer. It is immutable.
+// issuer is a configured issuer. Only lastBearer changes, and a reload replaces the whole issuer.
 type issuer struct {
 	cfg      Issuer
 	verifier jose.Verifier
 	subjects []*regexp.Regexp // none: any subject
 	secrets  bearer.Secrets
+
+	lastBearer atomic.Pointer[recentToken]
 }
 
 func newIssuer(cfg Issuer) (*issuer, error) {
