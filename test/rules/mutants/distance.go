@@ -6,8 +6,8 @@ package main
 var distanceMutants = []mutant{
 	{"distance: an order does not wait for a slow cancel", "agent/kill/ask.go",
 		"r.awaitAllCancels(ctx, q, latest)", "", inPackage("./agent/kill", "WaitsForCancels")},
-	{"distance: a retry hides the success of a slow cancel", "proxy/protocol/mysql/kill.go",
-		"at.NoteKill()", "", inPackage("./test/suites/databases", "TestDatabases/mysql/KillManyFarAway")},
+	{"distance: a lost login hides the success of a cancel", "proxy/protocol/mysql/kill.go",
+		"at.NoteKill()", "", inPackage("./test/suites/databases", "TestDatabases/mysql/KillLosesItsLogin")},
 	{"distance: a request has a fixed time", "gossip/request.go",
 		"exchange(stall.Watch(ctx, conn), data)", "exchange(conn, data)", inPackage("./gossip", "SlowStreams")},
 	{"distance: the list of members has a fixed time", "gossip/transport.go",

@@ -10,7 +10,7 @@ var grantMutants = []mutant{
 		"servicename.Plain(s.Service), v.Name)", "servicename.Plain(s.Service), v.Name) || isHolder",
 		[]string{"./test/suites/grants", "-run", "Office/Statement"}},
 	{"grants: the end does not reach the kernel", "agent/parts_authz.go",
-		"p.terminator.SetDeadline(c, end)", "c.SetEnd(end)", []string{"./test/suites/grants", "-run", "KernelEnds"}},
+		"a.p.terminator.SetDeadline(c, end)", "c.SetEnd(end)", []string{"./test/suites/grants", "-run", "KernelEnds"}},
 	{"grants: a revocation by person leaves the extension", "agent/authz/grants/revoke.go",
 		"found = held", "found = held[:1]", []string{"./agent/authz/grants", "-run", "RevokeByPerson"}},
 	{"grants: an extension at another member is overlooked", "agent/kill/ask.go",

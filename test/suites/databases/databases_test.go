@@ -62,6 +62,7 @@ var checks = []struct {
 	{"KillOnTheSameServer", "mysql", testKillOnTheSameServer},
 	{"KillOnAFullServer", "mysql", testKillOnAFullServer},
 	{"KillManyFarAway", "mysql", testKillManyFarAway},
+	{"KillLosesItsLogin", "mysql", testKillLosesItsLogin},
 	{"ThroughAConnector", "", testThroughAConnector},
 	{"LostConnectorWithoutCancelAs", "mysql", testLostConnectorWithoutCancelAs},
 	{"PassthroughAtAConnector", "postgres", testPassthroughAtAConnector},

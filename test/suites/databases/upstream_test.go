@@ -53,7 +53,7 @@ func testKillOnAFullServer(t *testing.T, f *fixture) {
 	release(0)
 }
 
-// testKillManyFarAway has cancels that take turns on one login for so long that retries begin, and get between them.
+// testKillManyFarAway has cancels that take turns on one login for longer than a kill's first second.
 func testKillManyFarAway(t *testing.T, f *fixture) {
 	const writers = 10
 
@@ -69,6 +69,43 @@ func testKillManyFarAway(t *testing.T, f *fixture) {
 	if res.Code != 0 || kill.StatementsCancelled != writers {
 		t.Errorf("exit code %d and %q, want 0 and %d cancelled", res.Code, kill.Statements(), writers)
 	}
+	release(0)
+}
+
+// testKillLosesItsLogin breaks the canceling login after the server accepted KILL, and before it confirms the end. When
+// a retry finds the thread gone, the statement must count as canceled, and not as one that may have committed.
+func testKillLosesItsLogin(t *testing.T, f *fixture) {
+	var isKilled, isBroken atomic.Bool
+	flaky := peers.StartServer(t, func(c net.Conn) {
+		server, err := net.Dial("tcp", f.db.Addr)
+		if err != nil {
+			return
+		}
+		go func() {
+			defer server.Close()
+			for packet := make([]byte, 64<<10); ; {
+				n, err := c.Read(packet)
+				if err != nil || (isKilled.Load() && isBroken.CompareAndSwap(false, true)) {
+					return
+				}
+				_, _ = server.Write(packet[:n])
+			}
+		}()
+		_, _ = io.Copy(c, server)
+		isKilled.Store(true)
+	})
+
+	s := service{name: "flaky", upstream: peers.SlowLine(t, flaky, 100*time.Millisecond)}
+	c := f.startAgent(t, harness.Config{}, s).newClient(t, cell{localPort, s})
+	release := f.blockWrites(t)
+	c.open(t, c.write)
+	f.waitAnswer(t, f.writers, "blocked_clients:1")
+
+	kill, _ := c.agent.KillJSON(t, c.session)
+	if !isBroken.Load() && kill.StatementsCancelled > 0 {
+		t.Fatal("the login didn't break")
+	}
+	c.agent.WaitLog(t, "change=stopped")
 	release(0)
 }
 
