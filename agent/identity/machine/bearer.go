@@ -19,6 +19,8 @@ import (
 const (
 	// floodPause delays the response to a sender that is over the failure limit, so that its retries leave the CPU to kills.
 	floodPause = 100 * time.Millisecond
+	// maxPaused limits the responses that are delayed at one time. Each holds a request slot that kills need, too.
+	maxPaused = 64
 	// reuseTime is how long a token's signature isn't checked again. One kill identifies its caller up to four times.
 	reuseTime = time.Second
 )
@@ -41,7 +43,10 @@ func (a *Authenticator) Identify(ctx context.Context, source netip.Addr, token s
 	case api.CodeTokenRefused, api.CodeTokenUsed: // codes of a sign-in; here, status 401 tells a client to get a new token
 		e.Code = api.CodeUnauthenticated
 	case api.CodeTooMany:
-		wait.For(ctx, floodPause)
+		if a.paused.Add(1) <= maxPaused {
+			wait.For(ctx, floodPause)
+		}
+		a.paused.Add(-1)
 	}
 	return session.Identity{}, err
 }
@@ -78,7 +83,8 @@ func (a *Authenticator) verifyBearer(ctx context.Context, token string) (verifie
 
 		t, err := i.verify(ctx, token)
 		if err == nil {
-			i.lastBearer.Store(&recentToken{t, sum, time.Now().Add(min(reuseTime, time.Until(t.expires)))})
+			valid := min(reuseTime, time.Until(t.expires), time.Until(t.issued.Add(i.cfg.MaxAge)))
+			i.lastBearer.Store(&recentToken{t, sum, time.Now().Add(valid)})
 			return t, nil
 		}
 		refusals = append(refusals, err)

@@ -59,6 +59,7 @@ type Authenticator struct {
 	cfg      Config
 	issuers  atomic.Pointer[[]*issuer]
 	failures quota.FailureLimit
+	paused   atomic.Int32 // requests in a floodPause
 }
 
 // New returns an Authenticator without contacting any issuer.
