@@ -55,6 +55,8 @@ type question struct {
 	UsedBy []session.Identity `json:"used_by,omitempty"`
 	// Revoked asks for what the revocation of a grant has ended.
 	Revoked *revocation `json:"revoked,omitempty"`
+	// ReusedLock asks whether the lock with this ID was lifted.
+	ReusedLock string `json:"reused_lock,omitempty"`
 
 	began session.Instant // zero on other nodes, which have only Age
 }
@@ -75,6 +77,7 @@ func (r *run) question() question {
 		Request: r.Params, Who: r.Who, ByID: r.byID, Connector: r.Connector, GoneConnectors: r.GoneConnectors,
 		End: r.End, Age: r.Clock.Boot().Sub(r.began), began: r.began, Matched: r.previewed,
 		ListConnections: r.listsOtherConnections(), UsedBy: onlySubjects(r.users()), Revoked: r.revoked,
+		ReusedLock: r.reusedLock(),
 		// The key of an ended session must not make the agent log in to a database again and again.
 		OnlyReport: r.Params.DryRun || (r.Kind == SignOut && len(r.ended) == 0),
 	}
@@ -119,6 +122,7 @@ func (x *Executor) answer(ctx context.Context, q question) (a answer) {
 	a.Used, a.UsedSince = x.used.by(q.UsedBy)
 	a.UsedIsGone = x.isAnyGone(a.Used)
 	a.Processes = <-processes
+	a.LockLifted = q.ReusedLock != "" && x.Table.Lifted(q.ReusedLock)
 	return a
 }
 
@@ -167,6 +171,7 @@ func (r *run) addAnswers(all answers) {
 
 	for _, a := range all.sorted() {
 		r.describeRunning(a.from.Name, a)
+		r.needsNewLock = r.needsNewLock || a.LockLifted
 
 		i := indexOf(res.Nodes, a.from)
 		switch {

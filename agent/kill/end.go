@@ -54,7 +54,7 @@ func (r *run) endSelected() error {
 	}
 	if req.Lock {
 		r.End.Reason = session.ReasonLocked
-		lock, isNew, raised, err := r.lockFor(req, r.End)
+		lock, isNew, raised, err := r.lockFor()
 		if err != nil {
 			return err
 		}

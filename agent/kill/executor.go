@@ -115,6 +115,8 @@ type run struct {
 	previewed []session.ID    // the first that a dry run has found
 	silent    []string        // nodes
 
+	needsNewLock bool // the lock that this kill repeats was lifted, or may have been
+
 	result   api.KillResult
 	proofErr error // something may be left
 	storeErr error // a restart may undo the order
@@ -174,6 +176,7 @@ func (r *run) endedByThisCall() (n int) {
 // finish proves, judges and records an order whose sessions have ended here.
 func (r *run) finish(ctx context.Context) Result {
 	r.prove(ctx)
+	r.replaceLiftedLock(ctx)
 	if len(r.NewLocks) > 0 {
 		r.result.Lock = new(describeLock(&r.NewLocks[0]))
 	} else if r.Params.Lock { // a retry

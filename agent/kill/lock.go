@@ -173,7 +173,8 @@ func selectLocks(locks []api.Lock, req api.UnlockRequest) []api.Lock {
 // overlaps reports whether a lock may apply to somebody whom one of the others has kept out.
 func overlaps(l *api.Lock, others []api.Lock) bool {
 	return slices.ContainsFunc(others, func(o api.Lock) bool {
-		return l.Group != "" && (o.Group == "" || o.Group == l.Group) ||
+		sameName := l.Subject != "" && l.Subject == o.Subject // which may not belong to any user yet
+		return sameName || l.Group != "" && (o.Group == "" || o.Group == l.Group) ||
 			slices.ContainsFunc(o.Users, func(u api.LockedUser) bool { return slices.Contains(l.Users, u) })
 	})
 }

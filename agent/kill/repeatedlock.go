@@ -5,9 +5,10 @@
 package kill
 
 import (
+	"context"
+	"errors"
 	"slices"
 	"sync"
-	"time"
 
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/agent/cluster/roster"
@@ -25,18 +26,18 @@ type pendingLocks struct {
 // time, and isNew is false. The caller must call raised when the table has the lock.
 //
 // IDs stay random. If they came from the request, an earlier unlock would lift a later lock.
-func (x *Executor) lockFor(req api.KillRequest, end session.End) (l *session.Lock, isNew bool, raised func(), err error) {
-	pending := &x.pendingLocks
+func (r *run) lockFor() (l *session.Lock, isNew bool, raised func(), err error) {
+	pending := &r.pendingLocks
 	pending.mu.Lock()
 	defer pending.mu.Unlock()
 
-	locks := append(x.Table.Locks(), pending.locks...)
-	l, err = x.newLock(req, end, locks)
+	locks := append(r.Table.Locks(), pending.locks...)
+	l, err = r.newLock(r.Params, r.End, locks)
 	if err != nil {
 		return nil, false, nil, err
 	}
 
-	isFirst := func(old session.Lock) bool { return repeats(l, &old) && !x.mayBeLifted(&old, end.At) }
+	isFirst := func(old session.Lock) bool { return !r.needsNewLock && repeats(l, &old) && !r.mayBeLifted(&old) }
 	if i := slices.IndexFunc(locks, isFirst); i >= 0 {
 		l.ID = locks[i].ID
 		l.End = locks[i].End
@@ -53,9 +54,39 @@ func (x *Executor) lockFor(req api.KillRequest, end session.End) (l *session.Loc
 // mayBeLifted reports whether an unreachable node knows a lock, and may have lifted it by now. A kill can succeed without
 // that node, whose unlock would later undo a request that reuses the lock's ID. A brand-new lock doesn't count, because
 // a node's failure is the usual reason for a prompt retry.
-func (x *Executor) mayBeLifted(l *session.Lock, now time.Time) bool {
-	leftSince := func(m roster.Member) bool { return !m.MayAnswer() && m.Since.After(l.End.At) }
-	return now.Sub(l.End.At) >= session.RetryWindow && slices.ContainsFunc(x.Fanout.Members.All(), leftSince)
+func (r *run) mayBeLifted(l *session.Lock) bool {
+	leftSince := func(m roster.Member) bool {
+		if m.MayAnswer() { // a kill can skip a node before gossip declares it down
+			i := indexOf(r.result.Nodes, m)
+			return i >= 0 && r.result.Nodes[i].State == api.KillPassed
+		}
+		return m.Since.After(l.End.At)
+	}
+	return r.End.At.Sub(l.End.At) >= session.RetryWindow && slices.ContainsFunc(r.Fanout.Members.All(), leftSince)
+}
+
+// reusedLock returns the ID of the earlier lock that a kill repeats, or "".
+func (r *run) reusedLock() string {
+	if len(r.Request.Locks) == 0 || !r.Params.Lock || len(r.NewLocks) > 0 {
+		return ""
+	}
+	return r.Request.Locks[0].ID
+}
+
+// replaceLiftedLock runs a retry again with a new lock if its proof showed that the earlier lock can't be relied on.
+// This node may not have known of the unlock, or of a node's failure, when the retry began.
+func (r *run) replaceLiftedLock(ctx context.Context) {
+	isLost := r.reusedLock() != "" && (r.needsNewLock || r.mayBeLifted(&r.Request.Locks[0]))
+	if !isLost {
+		return
+	}
+
+	r.needsNewLock = true
+	if err := r.end(); err != nil {
+		r.proofErr = errors.Join(r.proofErr, err)
+		return
+	}
+	r.prove(ctx)
 }
 
 func (p *pendingLocks) remove(id string) {

@@ -12,6 +12,7 @@ import (
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/agent/cluster/fanout/fanouttest"
 	"github.com/curfew-proxy/curfew/agent/cluster/roster"
+	"github.com/curfew-proxy/curfew/internal/session"
 )
 
 func TestWhenALockIsARetry(t *testing.T) {
@@ -48,5 +49,49 @@ func TestWhenALockIsARetry(t *testing.T) {
 				t.Errorf("%+v: %+v", c, x.Locks())
 			}
 		})
+	}
+}
+
+func TestARetryReplacesALockThatAnotherNodeLifted(t *testing.T) {
+	var nodes fanouttest.Cluster
+	other := withUsers(Config{Fanout: nodes.Add("other", "other")})
+	x := withUsers(Config{Fanout: nodes.Add("self", "self")})
+	req := api.LockRequest{Subject: "bob", Reason: "alert"}.Kill()
+	first := unrecordedKill(t.Context(), x, req).Lock
+
+	unlock := (&session.Lock{ID: first.ID}).Unlock(other.Table.Origin(), other.Clock.Boot(),
+		session.End{Reason: unlocked, At: time.Now()})
+	if err := (&run{Executor: other}).raise(unlock); err != nil {
+		t.Fatal(err)
+	}
+	second := unrecordedKill(t.Context(), x, req).Lock
+
+	if err := (&run{Executor: x}).raise(unlock); err != nil { // it arrives only now
+		t.Fatal(err)
+	}
+	if locks := x.Locks(); len(locks) != 1 || locks[0].ID != second.ID {
+		t.Errorf("the retry returned %+v, but the locks in force are %+v", second, locks)
+	}
+}
+
+func TestANodeThatARetrySkipsMayHaveLiftedTheLock(t *testing.T) {
+	var nodes fanouttest.Cluster
+	nodes.Add("other", "other")
+	r := &run{Executor: withUsers(Config{Fanout: nodes.Add("self", "self")})}
+	r.End.At = time.Now()
+	old := &session.Lock{End: session.End{At: r.End.At.Add(-time.Hour)}}
+
+	for state, want := range map[string]bool{api.KillAcknowledged: false, api.KillPassed: true} {
+		r.result.Nodes = []api.KilledNode{{ID: "other", State: state}}
+		if r.mayBeLifted(old) != want {
+			t.Errorf("%s: want %t", state, want)
+		}
+	}
+}
+
+func TestLocksOnTheSameUnknownNameOverlap(t *testing.T) {
+	lifted := []api.Lock{{Subject: "bob"}}
+	if !overlaps(&api.Lock{Subject: "bob"}, lifted) || overlaps(&api.Lock{Subject: "carol"}, lifted) {
+		t.Error("only the lock on the same name should remain")
 	}
 }

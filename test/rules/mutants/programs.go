@@ -16,4 +16,8 @@ var programMutants = []mutant{
 		"return t.checkCutoffsLocked(&s)", "return nil", inPrograms("AKillRefusesOlder")},
 	{"programs: a retry adds a lock", "agent/kill/repeatedlock.go",
 		"return sameTarget && l.For", "return false && sameTarget && l.For", inPrograms("ReturnsTheFirstLock")},
+	{"programs: a retry returns a lifted lock", "agent/kill/ask.go",
+		"r.needsNewLock || a.LockLifted", "r.needsNewLock", []string{"./agent/kill", "-run", "AnotherNodeLifted"}},
+	{"programs: wrong tokens hold every request slot", "agent/identity/machine/bearer.go",
+		"a.paused.Add(1) <= maxPaused", "a.paused.Add(1) > 0", []string{"./agent/identity/machine", "-run", "DelayedAtOnce"}},
 }

@@ -17,6 +17,7 @@ import (
 	"github.com/curfew-proxy/curfew/agent/control"
 	"github.com/curfew-proxy/curfew/test/kit"
 	"github.com/curfew-proxy/curfew/test/kit/harness"
+	"github.com/curfew-proxy/curfew/test/kit/netfault"
 	"github.com/curfew-proxy/curfew/test/kit/probe"
 )
 
@@ -121,6 +122,33 @@ func TestARetryFinishesALockThatANodeMissed(t *testing.T) {
 	probe.MustEnd(t, conn)
 	if locks := s.at(t, 2).as(soar).locks(); len(locks) != 1 || done.Lock.ID != failed.Lock.ID {
 		t.Errorf("in force: %+v; the retry: %+v", locks, done)
+	}
+}
+
+func TestARetryOutlastsAnUnlockAtAnUnreachableNode(t *testing.T) {
+	t.Parallel()
+	s := newSite(t, 2)
+	first, second := s.at(t, 0).as(soar), s.at(t, 1).as(soar)
+	const request = `{"subject": "bob", "reason": "alert 17"}`
+	s.Nodes[0].CreateSession(t, "bob", time.Hour)
+	first.ok("POST /v1/locks", request)
+
+	kit.Check(t, netfault.Cut(s.Net, 1))
+	second.want(http.StatusServiceUnavailable, "POST /v1/unlock", `{"subject": "bob", "timeout_seconds": 0.5}`)
+
+	// TCP takes a moment to resend the unlock, so the first retry usually starts before it arrives.
+	kit.Check(t, netfault.Mend(s.Net, 1))
+	var res api.KillResult
+	kit.Eventually(t, "a retry succeeds", func() bool {
+		_, response := first.send("POST /v1/locks", request)
+		res = decode[api.KillResult](t, response)
+		return res.Verdict.Over
+	})
+
+	for _, c := range []caller{first, second} {
+		if locks := c.locks(); len(locks) != 1 || locks[0].ID != res.Lock.ID {
+			t.Errorf("the retry returned lock %s, but the locks in force are %+v", res.Lock.ID, locks)
+		}
 	}
 }
 
