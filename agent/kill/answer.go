@@ -53,8 +53,8 @@ type answer struct {
 	UsedSince   time.Time              `json:"used_since,omitzero"`
 	// UsedIsGone says that the node no longer has an SSH or Kubernetes service in Used.
 	UsedIsGone bool `json:"used_is_gone,omitempty"`
-	// LockLifted answers ReusedLock.
-	LockLifted bool `json:"lock_lifted,omitempty"`
+	// LiftedLock is the question's ReusedLock if the node has an unlock for it.
+	LiftedLock string `json:"lifted_lock,omitempty"`
 
 	from   roster.Member
 	silent bool

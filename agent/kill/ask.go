@@ -122,7 +122,9 @@ func (x *Executor) answer(ctx context.Context, q question) (a answer) {
 	a.Used, a.UsedSince = x.used.by(q.UsedBy)
 	a.UsedIsGone = x.isAnyGone(a.Used)
 	a.Processes = <-processes
-	a.LockLifted = q.ReusedLock != "" && x.Table.Lifted(q.ReusedLock)
+	if q.ReusedLock != "" && x.Table.Lifted(q.ReusedLock) {
+		a.LiftedLock = q.ReusedLock
+	}
 	return a
 }
 
@@ -171,7 +173,9 @@ func (r *run) addAnswers(all answers) {
 
 	for _, a := range all.sorted() {
 		r.describeRunning(a.from.Name, a)
-		r.needsNewLock = r.needsNewLock || a.LockLifted
+		if a.LiftedLock != "" {
+			r.liftedLocks = append(r.liftedLocks, a.LiftedLock)
+		}
 
 		i := indexOf(res.Nodes, a.from)
 		switch {

@@ -115,7 +115,7 @@ type run struct {
 	previewed []session.ID    // the first that a dry run has found
 	silent    []string        // nodes
 
-	needsNewLock bool // the lock that this kill repeats was lifted, or may have been
+	liftedLocks []string // earlier locks that this kill tried to reuse, but that a node had lifted
 
 	result   api.KillResult
 	proofErr error // something may be left
@@ -175,8 +175,10 @@ func (r *run) endedByThisCall() (n int) {
 
 // finish proves, judges and records an order whose sessions have ended here.
 func (r *run) finish(ctx context.Context) Result {
-	r.prove(ctx)
-	r.replaceLiftedLock(ctx)
+	statements := answers{}
+	r.prove(ctx, statements)
+	r.replaceLiftedLock(ctx, statements)
+
 	if len(r.NewLocks) > 0 {
 		r.result.Lock = new(describeLock(&r.NewLocks[0]))
 	} else if r.Params.Lock { // a retry

@@ -26,7 +26,8 @@ const (
 )
 
 // prove ends the sessions that only other nodes can select, and makes the result from the proofs of all nodes.
-func (r *run) prove(ctx context.Context) {
+// Nodes report some counts only once, so all calls for one kill must share statements.
+func (r *run) prove(ctx context.Context, statements answers) {
 	if r.Kind == Kill {
 		r.elsewhere, r.silent = r.findElsewhere(ctx, r.Params, r.End, len(r.ended))
 	}
@@ -34,7 +35,6 @@ func (r *run) prove(ctx context.Context) {
 	r.coverExtensions(ctx)
 
 	// Both questions go out together, so that statements cost no further round trip.
-	statements := answers{}
 	var asking sync.WaitGroup
 	asking.Go(func() { r.stopStatements(ctx, statements) })
 	missedSessions := r.findMissed(ctx)

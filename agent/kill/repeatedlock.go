@@ -10,7 +10,6 @@ import (
 	"slices"
 	"sync"
 
-	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/agent/cluster/roster"
 	"github.com/curfew-proxy/curfew/internal/session"
 )
@@ -37,7 +36,7 @@ func (r *run) lockFor() (l *session.Lock, isNew bool, raised func(), err error) 
 		return nil, false, nil, err
 	}
 
-	isFirst := func(old session.Lock) bool { return !r.needsNewLock && repeats(l, &old) && !r.mayBeLifted(&old) }
+	isFirst := func(old session.Lock) bool { return repeats(l, &old) && !r.mayBeLifted(&old) }
 	if i := slices.IndexFunc(locks, isFirst); i >= 0 {
 		l.ID = locks[i].ID
 		l.End = locks[i].End
@@ -51,17 +50,15 @@ func (r *run) lockFor() (l *session.Lock, isNew bool, raised func(), err error) 
 	return l, true, func() { pending.remove(l.ID) }, nil
 }
 
-// mayBeLifted reports whether an unreachable node knows a lock, and may have lifted it by now. A kill can succeed without
-// that node, whose unlock would later undo a request that reuses the lock's ID. A brand-new lock doesn't count, because
-// a node's failure is the usual reason for a prompt retry.
+// mayBeLifted reports whether a node said that it lifted a lock, or an unreachable one knows the lock and may have. A
+// kill can succeed without that node, whose unlock would later undo a request that reuses the lock's ID. A brand-new lock
+// gets the benefit of the doubt, because a node's failure is the usual reason for a prompt retry.
 func (r *run) mayBeLifted(l *session.Lock) bool {
-	leftSince := func(m roster.Member) bool {
-		if m.MayAnswer() { // a kill can skip a node before gossip declares it down
-			i := indexOf(r.result.Nodes, m)
-			return i >= 0 && r.result.Nodes[i].State == api.KillPassed
-		}
-		return m.Since.After(l.End.At)
+	if slices.Contains(r.liftedLocks, l.ID) {
+		return true
 	}
+
+	leftSince := func(m roster.Member) bool { return !m.MayAnswer() && m.Since.After(l.End.At) }
 	return r.End.At.Sub(l.End.At) >= session.RetryWindow && slices.ContainsFunc(r.Fanout.Members.All(), leftSince)
 }
 
@@ -73,20 +70,16 @@ func (r *run) reusedLock() string {
 	return r.Request.Locks[0].ID
 }
 
-// replaceLiftedLock runs a retry again with a new lock if its proof showed that the earlier lock can't be relied on.
+// replaceLiftedLock runs a retry again with another lock if its proof showed that the earlier one can't be relied on.
 // This node may not have known of the unlock, or of a node's failure, when the retry began.
-func (r *run) replaceLiftedLock(ctx context.Context) {
-	isLost := r.reusedLock() != "" && (r.needsNewLock || r.mayBeLifted(&r.Request.Locks[0]))
-	if !isLost {
-		return
+func (r *run) replaceLiftedLock(ctx context.Context, statements answers) {
+	for r.reusedLock() != "" && r.mayBeLifted(&r.Request.Locks[0]) {
+		if err := r.end(); err != nil {
+			r.proofErr = errors.Join(r.proofErr, err)
+			return
+		}
+		r.prove(ctx, statements)
 	}
-
-	r.needsNewLock = true
-	if err := r.end(); err != nil {
-		r.proofErr = errors.Join(r.proofErr, err)
-		return
-	}
-	r.prove(ctx)
 }
 
 func (p *pendingLocks) remove(id string) {

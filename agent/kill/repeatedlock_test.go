@@ -13,6 +13,7 @@ import (
 	"github.com/curfew-proxy/curfew/agent/cluster/fanout/fanouttest"
 	"github.com/curfew-proxy/curfew/agent/cluster/roster"
 	"github.com/curfew-proxy/curfew/internal/session"
+	"github.com/curfew-proxy/curfew/internal/statements"
 )
 
 func TestWhenALockIsARetry(t *testing.T) {
@@ -64,28 +65,24 @@ func TestARetryReplacesALockThatAnotherNodeLifted(t *testing.T) {
 	if err := (&run{Executor: other}).raise(unlock); err != nil {
 		t.Fatal(err)
 	}
-	second := unrecordedKill(t.Context(), x, req).Lock
+	other.Terminator.Statements = statements.New(statements.Config{Clock: other.Clock})
+	other.Terminator.Statements.NoteFinished(statements.Entry{Key: "k", Count: 1,
+		Owner: session.Session{Identity: session.Identity{Subject: "bob"}}})
+
+	retry := unrecordedKill(t.Context(), x, req)
+	second := retry.Lock
+	if n := retry.StatementsMayHaveCommitted; n != 1 {
+		t.Errorf("%d statements may have committed, want 1", n)
+	}
+	if third := unrecordedKill(t.Context(), x, req).Lock; third.ID != second.ID {
+		t.Errorf("another retry returned lock %s, want %s", third.ID, second.ID)
+	}
 
 	if err := (&run{Executor: x}).raise(unlock); err != nil { // it arrives only now
 		t.Fatal(err)
 	}
 	if locks := x.Locks(); len(locks) != 1 || locks[0].ID != second.ID {
 		t.Errorf("the retry returned %+v, but the locks in force are %+v", second, locks)
-	}
-}
-
-func TestANodeThatARetrySkipsMayHaveLiftedTheLock(t *testing.T) {
-	var nodes fanouttest.Cluster
-	nodes.Add("other", "other")
-	r := &run{Executor: withUsers(Config{Fanout: nodes.Add("self", "self")})}
-	r.End.At = time.Now()
-	old := &session.Lock{End: session.End{At: r.End.At.Add(-time.Hour)}}
-
-	for state, want := range map[string]bool{api.KillAcknowledged: false, api.KillPassed: true} {
-		r.result.Nodes = []api.KilledNode{{ID: "other", State: state}}
-		if r.mayBeLifted(old) != want {
-			t.Errorf("%s: want %t", state, want)
-		}
 	}
 }
 

@@ -17,7 +17,7 @@ var programMutants = []mutant{
 	{"programs: a retry adds a lock", "agent/kill/repeatedlock.go",
 		"return sameTarget && l.For", "return false && sameTarget && l.For", inPrograms("ReturnsTheFirstLock")},
 	{"programs: a retry returns a lifted lock", "agent/kill/ask.go",
-		"r.needsNewLock || a.LockLifted", "r.needsNewLock", []string{"./agent/kill", "-run", "AnotherNodeLifted"}},
+		"a.LiftedLock = q.ReusedLock", "a.LiftedLock = \"\"", []string{"./agent/kill", "-run", "AnotherNodeLifted"}},
 	{"programs: wrong tokens hold every request slot", "agent/identity/machine/bearer.go",
 		"a.paused.Add(1) <= maxPaused", "a.paused.Add(1) > 0", []string{"./agent/identity/machine", "-run", "DelayedAtOnce"}},
 }
