@@ -13,8 +13,9 @@ import (
 // 1,000 by default.
 type AuditSearch struct {
 	AuditQuery
-	Until  time.Time `json:"until,omitzero"`   // the first instant after the period; zero: the period has no end
-	Cursor string    `json:"cursor,omitempty"` // `next` of the previous page; empty for the first page, which has the newest results
+	Until time.Time `json:"until,omitzero"` // the first instant after the period; zero: the period has no end
+	// Cursor is `next` of the previous page. It is empty for the first page, which has the newest results.
+	Cursor string `json:"cursor,omitempty"`
 }
 
 // SearchStatus says how a search goes on after a page, and what it cannot know.

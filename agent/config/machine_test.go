@@ -60,7 +60,8 @@ func TestMachineProblems(t *testing.T) {
 		"bearer, no session": {machine(goodMachine, "bearer: true", "outlive_token: true"), "create no session"},
 		"one token for both": {strings.Replace(machine(goodMachine), "providers:", "  - name: api\n    bearer: true\n    "+goodMachine+"\nproviders:", 1), "their own audience"},
 		"two audiences": {strings.Replace(machine(goodMachine, "trusted_audiences: [api]"), "providers:",
-			"  - {name: api, bearer: true, issuer: 'https://k8s.example', audience: api, trusted_audiences: [curfew], subjects: [a]}\nproviders:", 1), "their own audience"},
+			"  - {name: api, bearer: true, issuer: 'https://k8s.example', audience: api, "+
+				"trusted_audiences: [curfew], subjects: [a]}\nproviders:", 1), "their own audience"},
 		"unknown key": {machine(goodMachine, "audiences: [x]"), `did you mean "audience"?`},
 	} {
 		_, err := load(t, tc.text)

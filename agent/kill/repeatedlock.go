@@ -50,9 +50,9 @@ func (r *run) lockFor() (l *session.Lock, isNew bool, raised func(), err error) 
 	return l, true, func() { pending.remove(l.ID) }, nil
 }
 
-// mayBeLifted reports whether a node said that it lifted a lock, or an unreachable one knows the lock and may have. A
-// kill can succeed without that node, whose unlock would later undo a request that reuses the lock's ID. A brand-new lock
-// gets the benefit of the doubt, because a node's failure is the usual reason for a prompt retry.
+// mayBeLifted reports whether a lock's ID is unsafe to reuse. Either a node said that it lifted the lock, or a node that
+// knows the lock is unreachable and could bring an unlock when it returns. Unreachable nodes don't count in the lock's
+// first minute, because a node's failure is the usual reason for a prompt retry.
 func (r *run) mayBeLifted(l *session.Lock) bool {
 	if slices.Contains(r.liftedLocks, l.ID) {
 		return true

@@ -52,11 +52,12 @@ func (o *office) testRareAnswers(t *testing.T) {
 	o.Shows(t, "#detail-connections", "gw-4")
 
 	o.answer(t, "explain", api.Explanation{Silent: []string{"gw-2"}, Stopped: []string{"gw-3"},
-		Nodes: []api.NodeExplanation{{Node: "gw-1", WayAround: api.WayAround{Text: "its server is hidden"}, Access: []api.SessionAccess{
-			{User: "alice", Subject: "a1"},
-			{User: "alice", Subject: "a2",
-				Accounts: []api.AccountAccess{{Name: "night", Limit: &api.AccessLimit{At: time.Now()}}}},
-		}}}})
+		Nodes: []api.NodeExplanation{{Node: "gw-1", WayAround: api.WayAround{Text: "its server is hidden"},
+			Access: []api.SessionAccess{
+				{User: "alice", Subject: "a1"},
+				{User: "alice", Subject: "a2",
+					Accounts: []api.AccountAccess{{Name: "night", Limit: &api.AccessLimit{At: time.Now()}}}},
+			}}}})
 	o.open(t, "explain")
 	o.submit(t, "explain-subject", "")
 	o.Shows(t, "#explain-notices", "No answer from gw-2", "serving nobody: gw-3")

@@ -71,7 +71,8 @@ func TestTheRecipeLocksTheUserOfAnAlert(t *testing.T) {
 
 	// If the request isn't sent, the last result must not pass for its result.
 	unsent := strings.Replace(scripts[1], "curfew.example.com:8443", "127.0.0.1:1", 1)
-	if got := run("set +e\n" + strings.Replace(unsent, "--retry 3", "", 1) + scripts[2] + "true"); strings.Contains(got, "over") {
+	unsent = strings.Replace(unsent, "--retry 3", "", 1)
+	if got := run("set +e\n" + unsent + scripts[2] + "true"); strings.Contains(got, "over") {
 		t.Errorf("without a response, the result is %s", got)
 	}
 
@@ -89,7 +90,8 @@ func TestTheGuideGivesAGrant(t *testing.T) {
 	agent, _ := withBob(t, program+block("Give a grant", "yaml"))
 	agent.CreateSession(t, "alice@example.com", time.Hour)
 
-	status, body := agent.Do(t, harness.Request{Method: "POST", Path: "/admin/v1/grants", Token: soar, Body: block("Give a grant", "json")})
+	status, body := agent.Do(t, harness.Request{Method: "POST", Path: "/admin/v1/grants", Token: soar,
+		Body: block("Give a grant", "json")})
 	if status != http.StatusOK || decode[api.GrantResult](t, body).Grant.By != "machine/soar" {
 		t.Errorf("status %d: %s", status, body)
 	}
