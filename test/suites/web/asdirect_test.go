@@ -217,7 +217,10 @@ func compareErrors(t *testing.T, upstream, obstacle, ready string, paths ...stri
 		if strings.HasPrefix(link, "https") && obstacle == "" {
 			b.Holds(t, "performance.getEntriesByName(origin + '/.curfew/session').length > 0")
 		}
-		return b.Errors()[before:]
+
+		// Gitea logs this when its own scripts need more than 500 ms, as they can on a busy machine.
+		isTiming := func(text string) bool { return strings.Contains(text, "slow init functions took") }
+		return slices.DeleteFunc(b.Errors()[before:], isTiming)
 	}
 	for _, path := range paths {
 		direct := count("http://" + upstream + path)
