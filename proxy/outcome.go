@@ -84,6 +84,9 @@ func (r *relay) findOutcome(listening, patient context.Context) {
 			x.awaitCancel() // only the cancel knows whether it was the cause of an answer
 		}
 	}
+	if x.answer() == failed {
+		x.awaitCancel() // the server's error can arrive before the cancel that caused it is confirmed
+	}
 
 	x.stopListening()
 	x.server.Disconnect()

@@ -242,13 +242,17 @@ func (l *List) readSlotFileLocked(path string, alsoLive bool) {
 
 		it := l.items[c.Key]
 		wanted := it == nil && dead || it != nil && it.secondHand()
-		if wanted && state == slotBusy {
+		switch {
+		case !wanted:
+		case state == slotBusy:
 			e := c.entry()
 			if !dead {
 				e.CancelUntil = it.CancelUntil
 			}
 			l.addLocked(e, 0)
-		} else if wanted {
+		case !dead && !it.inherited && it.inFirstCancel():
+			// This process's relay is about to report whether its cancel stopped the statement.
+		default:
 			l.endLocked(c.Key, 0)
 		}
 	}

@@ -63,6 +63,7 @@ var checks = []struct {
 	{"KillOnAFullServer", "mysql", testKillOnAFullServer},
 	{"KillManyFarAway", "mysql", testKillManyFarAway},
 	{"KillLosesItsLogin", "mysql", testKillLosesItsLogin},
+	{"KillIsConfirmedLate", "postgres", testKillIsConfirmedLate},
 	{"ThroughAConnector", "", testThroughAConnector},
 	{"LostConnectorWithoutCancelAs", "mysql", testLostConnectorWithoutCancelAs},
 	{"PassthroughAtAConnector", "postgres", testPassthroughAtAConnector},

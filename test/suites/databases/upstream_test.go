@@ -3,10 +3,12 @@
 package databases
 
 import (
+	"context"
 	"fmt"
 	"io"
 	"net"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -106,6 +108,55 @@ func testKillLosesItsLogin(t *testing.T, f *fixture) {
 		t.Fatal("the login didn't break")
 	}
 	c.agent.WaitLog(t, "change=stopped")
+	release(0)
+}
+
+// testKillIsConfirmedLate has a statement that fails within a kill's first second, while the canceling login confirms
+// that only after it. The statement must count as canceled, and not as one that may have committed.
+func testKillIsConfirmedLate(t *testing.T, f *fixture) {
+	var hasFailed atomic.Bool
+	resumed, resume := context.WithCancel(t.Context())
+	defer resume()
+	stalling := peers.StartServer(t, func(c net.Conn) {
+		server, err := net.Dial("tcp", f.db.Addr)
+		if err != nil {
+			return
+		}
+		go func() {
+			defer server.Close()
+			for packet := make([]byte, 64<<10); ; {
+				n, err := c.Read(packet)
+				if err != nil {
+					return
+				}
+				if hasFailed.Load() {
+					<-resumed.Done()
+				}
+				_, _ = server.Write(packet[:n])
+			}
+		}()
+		_, _ = io.Copy(c, server)
+		hasFailed.Store(true)
+	})
+
+	s := service{name: "stalling", upstream: peers.SlowLine(t, stalling, 20*time.Millisecond),
+		extra: fmt.Sprintf(", cancel_as: {user: %s, password_file: %q}", peers.Canceller.User, peers.Canceller.PasswordFile(t))}
+	c := f.startAgent(t, harness.Config{}, s).newClient(t, cell{localPort, s})
+	release := f.blockWrites(t)
+	c.open(t, c.write)
+	f.waitAnswer(t, f.writers, "blocked_clients:1")
+
+	var killing sync.WaitGroup
+	defer killing.Wait()
+	killing.Go(func() {
+		kill, res := c.agent.KillJSON(t, c.session, fmt.Sprint("--wait=", harness.Timeout))
+		if kill.StatementsCancelled != 1 || kill.StatementsMayHaveCommitted > 0 {
+			t.Errorf("want 1 canceled statement: %+v", res)
+		}
+	})
+	c.agent.WaitLog(t, `msg="session ended"`)
+	resume()
+	killing.Wait()
 	release(0)
 }
 
