@@ -60,6 +60,8 @@ func (x *cancelWork) outcome() (cancelled int, err error) {
 	switch {
 	case tried && x.err == nil:
 		return x.cancelled, nil
+	case !tried && x.answer() == failed: // the server's error can arrive long before the cancel is confirmed
+		return 1, nil
 	case wait.IsClosed(x.server.heard) && x.server.over:
 		return 0, nil
 	case !tried:
@@ -83,9 +85,6 @@ func (r *relay) findOutcome(listening, patient context.Context) {
 			x.server.Disconnect()
 			x.awaitCancel() // only the cancel knows whether it was the cause of an answer
 		}
-	}
-	if x.answer() == failed {
-		x.awaitCancel() // the server's error can arrive before the cancel that caused it is confirmed
 	}
 
 	x.stopListening()

@@ -4,6 +4,7 @@ package statements
 
 import (
 	"errors"
+	"slices"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
@@ -163,5 +164,28 @@ func TestTheTerminatorCanBeFirstToSeeTheEndOfAnOldCancel(t *testing.T) {
 		if len(r.finished) > 0 {
 			t.Errorf("ends first: %t; the statement may have committed", endsFirst)
 		}
+	}
+}
+
+// The statement ends, and its relay reports that just after the terminator has listed it.
+func TestAnIdleSlotWaitsForTheRelaysReport(t *testing.T) {
+	r := newRig(t.TempDir())
+	e := entry("a", "alice")
+	e.CancelUntil = time.Now().Add(time.Hour)
+	slot, err := r.Watch(e)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer slot.Free()
+	r.Begin(e)
+
+	e.Target = nil
+	e.Why = WhyUnreported
+	r.Add(e, 0)
+	r.entries()
+	r.End("a", 1)
+
+	if want := []Change{Listed, Stopped}; !slices.Equal(r.changes, want) {
+		t.Errorf("changes: %v, want %v", r.changes, want)
 	}
 }

@@ -8,7 +8,6 @@ import (
 	"io"
 	"net"
 	"strings"
-	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -111,8 +110,8 @@ func testKillLosesItsLogin(t *testing.T, f *fixture) {
 	release(0)
 }
 
-// testKillIsConfirmedLate has a statement that fails within a kill's first second, while the canceling login confirms
-// that only after it. The statement must count as canceled, and not as one that may have committed.
+// testKillIsConfirmedLate has a statement that fails, while the canceling login stalls before it can confirm
+// that. The statement must count as canceled, and not as one that may have committed.
 func testKillIsConfirmedLate(t *testing.T, f *fixture) {
 	var hasFailed atomic.Bool
 	resumed, resume := context.WithCancel(t.Context())
@@ -146,17 +145,11 @@ func testKillIsConfirmedLate(t *testing.T, f *fixture) {
 	c.open(t, c.write)
 	f.waitAnswer(t, f.writers, "blocked_clients:1")
 
-	var killing sync.WaitGroup
-	defer killing.Wait()
-	killing.Go(func() {
-		kill, res := c.agent.KillJSON(t, c.session, fmt.Sprint("--wait=", harness.Timeout))
-		if kill.StatementsCancelled != 1 || kill.StatementsMayHaveCommitted > 0 {
-			t.Errorf("want 1 canceled statement: %+v", res)
-		}
-	})
-	c.agent.WaitLog(t, `msg="session ended"`)
+	kill, res := c.agent.KillJSON(t, c.session, fmt.Sprint("--wait=", harness.Timeout))
+	if res.Code != 0 || kill.StatementsCancelled != 1 || kill.StatementsMayHaveCommitted > 0 {
+		t.Errorf("want 1 canceled statement: %+v", res)
+	}
 	resume()
-	killing.Wait()
 	release(0)
 }
 
