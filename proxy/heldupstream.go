@@ -16,6 +16,7 @@ import (
 
 	"github.com/curfew-proxy/curfew/internal/session"
 	"github.com/curfew-proxy/curfew/internal/statements"
+	"github.com/curfew-proxy/curfew/internal/util/wait"
 )
 
 // heldUpstream keeps the upstream's socket open during a cancel, also when the relay has ended. It reads
@@ -25,6 +26,7 @@ type heldUpstream struct {
 	relay       *relay
 	turn        *statements.Turn
 	withSession atomic.Bool // the connection ends because its session does
+	hadTurn     atomic.Bool // the cancel got its turn before the statements ended, so it can have stopped them
 
 	// A socket that was reset reports that once, perhaps to the relay, and then reads like one that the server has closed.
 	openAtFirst bool
@@ -206,7 +208,12 @@ func setSocket(l leg, sock *socket) {
 func (h *heldUpstream) SessionOver() bool { return h.withSession.Load() }
 
 // AwaitTurn implements wire.Server.
-func (h *heldUpstream) AwaitTurn(ctx context.Context) { h.turn.Await(ctx) }
+func (h *heldUpstream) AwaitTurn(ctx context.Context) {
+	h.turn.Await(ctx)
+	if !wait.IsClosed(h.heard) {
+		h.hadTurn.Store(true)
+	}
+}
 
 // PassTurn implements wire.Server.
 func (h *heldUpstream) PassTurn() { h.turn.Pass() }

@@ -60,9 +60,11 @@ func (x *cancelWork) outcome() (cancelled int, err error) {
 	switch {
 	case tried && x.err == nil:
 		return x.cancelled, nil
-	case !tried && x.answer() == failed: // the server's error can arrive long before the cancel is confirmed
-		return 1, nil
 	case wait.IsClosed(x.server.heard) && x.server.over:
+		// The server's error can arrive long before the cancel that caused it is confirmed.
+		if !tried && x.server.hadTurn.Load() && x.answer() == failed {
+			return 1, nil
+		}
 		return 0, nil
 	case !tried:
 		return 0, errSlowCancel

@@ -1,0 +1,35 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package proxy
+
+import (
+	"testing"
+	"time"
+
+	"github.com/curfew-proxy/curfew/internal/statements"
+	"github.com/curfew-proxy/curfew/proxy/protocol/wire"
+)
+
+type failedTracker struct {
+	wire.Tracker
+	wire.Transactional
+}
+
+func (failedTracker) Succeeded() bool { return false }
+
+func TestAFailureCountsAsCanceledOnlyAfterTheCancelsTurn(t *testing.T) {
+	for hadTurn, want := range map[bool]int{true: 1, false: 0} {
+		server := &heldUpstream{relay: &relay{talk: &conversation{tracker: failedTracker{}}},
+			heard: make(chan struct{}), over: true, turn: new(statements.Turns).Join(statements.NewSlots(1), time.Now())}
+		if hadTurn {
+			server.AwaitTurn(t.Context())
+		}
+		close(server.heard)
+		server.AwaitTurn(t.Context()) // too late to be the cause
+
+		x := cancelWork{server: server, tried: make(chan struct{})}
+		if canceled, err := x.outcome(); canceled != want || err != nil {
+			t.Errorf("had its turn: %t; got %d and %v, want %d", hadTurn, canceled, err, want)
+		}
+	}
+}
