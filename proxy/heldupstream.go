@@ -26,7 +26,7 @@ type heldUpstream struct {
 	relay       *relay
 	turn        *statements.Turn
 	withSession atomic.Bool // the connection ends because its session does
-	hadTurn     atomic.Bool // the cancel got its turn before the statements ended, so it can have stopped them
+	cancelSent  atomic.Bool // before the statements ended, so it can have stopped them
 
 	// A socket that was reset reports that once, perhaps to the relay, and then reads like one that the server has closed.
 	openAtFirst bool
@@ -208,10 +208,12 @@ func setSocket(l leg, sock *socket) {
 func (h *heldUpstream) SessionOver() bool { return h.withSession.Load() }
 
 // AwaitTurn implements wire.Server.
-func (h *heldUpstream) AwaitTurn(ctx context.Context) {
-	h.turn.Await(ctx)
+func (h *heldUpstream) AwaitTurn(ctx context.Context) { h.turn.Await(ctx) }
+
+// NoteSending implements wire.Server.
+func (h *heldUpstream) NoteSending() {
 	if !wait.IsClosed(h.heard) {
-		h.hadTurn.Store(true)
+		h.cancelSent.Store(true)
 	}
 }
 

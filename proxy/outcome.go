@@ -62,7 +62,7 @@ func (x *cancelWork) outcome() (cancelled int, err error) {
 		return x.cancelled, nil
 	case wait.IsClosed(x.server.heard) && x.server.over:
 		// The server's error can arrive long before the cancel that caused it is confirmed.
-		if !tried && x.server.hadTurn.Load() && x.answer() == failed {
+		if !tried && x.server.cancelSent.Load() && x.answer() == failed {
 			return 1, nil
 		}
 		return 0, nil

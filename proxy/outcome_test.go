@@ -17,19 +17,20 @@ type failedTracker struct {
 
 func (failedTracker) Succeeded() bool { return false }
 
-func TestAFailureCountsAsCanceledOnlyAfterTheCancelsTurn(t *testing.T) {
-	for hadTurn, want := range map[bool]int{true: 1, false: 0} {
+func TestAFailureCountsAsCanceledOnlyAfterTheCancelWasSent(t *testing.T) {
+	for wasSent, want := range map[bool]int{true: 1, false: 0} {
 		server := &heldUpstream{relay: &relay{talk: &conversation{tracker: failedTracker{}}},
 			heard: make(chan struct{}), over: true, turn: new(statements.Turns).Join(statements.NewSlots(1), time.Now())}
-		if hadTurn {
-			server.AwaitTurn(t.Context())
+		server.AwaitTurn(t.Context()) // a login can still stall after that
+		if wasSent {
+			server.NoteSending()
 		}
 		close(server.heard)
-		server.AwaitTurn(t.Context()) // too late to be the cause
+		server.NoteSending() // too late to be the cause
 
 		x := cancelWork{server: server, tried: make(chan struct{})}
 		if canceled, err := x.outcome(); canceled != want || err != nil {
-			t.Errorf("had its turn: %t; got %d and %v, want %d", hadTurn, canceled, err, want)
+			t.Errorf("sent: %t; got %d and %v, want %d", wasSent, canceled, err, want)
 		}
 	}
 }

@@ -175,6 +175,7 @@ func (s *service) killAccount() (user, password string) {
 
 func (u formerUpstream) SessionOver() bool       { return u.sessionOver }
 func (formerUpstream) AwaitTurn(context.Context) {}
+func (formerUpstream) NoteSending()              {}
 func (formerUpstream) PassTurn()                 {}
 func (formerUpstream) Ended(time.Duration) bool  { return false }
 func (formerUpstream) Unsent() bool              { return false }

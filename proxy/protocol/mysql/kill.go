@@ -226,6 +226,8 @@ func (s *Service) kill(ctx context.Context, k *killer, a *wire.Account, statemen
 	if slack := time.Second + time.Since(v.Since)/1000; k.started.Sub(v.Since) > slack { // whole seconds, and drift
 		return errRestarted
 	}
+
+	at.NoteSending()
 	_, err := k.conn.ExecContext(ctx, fmt.Sprintf(statement, v.ID))
 	if err == nil {
 		at.NoteKill() // before k.turn is unlocked, because the next attempt may find the thread gone

@@ -283,7 +283,15 @@ func sendCancel(ctx context.Context, s wire.Server, b wire.Backend) error {
 	if len(b.Key) < minKey {
 		return errNoKey
 	}
-	return (&CancelRequest{Key: string(b.Key)}).Send(ctx, s.Dial, policyFor(s, b.TLS))
+
+	dial := func(ctx context.Context) (wire.Conn, error) {
+		server, err := s.Dial(ctx)
+		if err == nil {
+			s.NoteSending()
+		}
+		return server, err
+	}
+	return (&CancelRequest{Key: string(b.Key)}).Send(ctx, dial, policyFor(s, b.TLS))
 }
 
 // Stop tries to stop the statement of a connection that has gone. Only a login can show its end. A cancel request can

@@ -37,6 +37,8 @@ func (stubbornServer) Ended(time.Duration) bool { return false }
 
 func (stubbornServer) AwaitTurn(context.Context) {}
 
+func (stubbornServer) NoteSending() {}
+
 func (stubbornServer) TLS() wire.TLSPolicy { return wire.TLSPolicy{} }
 
 // A kill can report between two requests, and must then reset the connection.

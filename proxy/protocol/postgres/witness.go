@@ -202,6 +202,7 @@ func (w *witness) terminate(ctx context.Context, p process) error {
 	}
 
 	w.server.AwaitTurn(ctx)
+	w.server.NoteSending()
 	signaled, _, err := w.login.ask(ctx, sql, 1)
 	if len(signaled) > 0 {
 		w.server.PassTurn()

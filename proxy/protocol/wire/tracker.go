@@ -79,6 +79,8 @@ type Server interface {
 	// AwaitTurn waits briefly for the cancels of statements that may wait for this one. Call it before sending anything
 	// that could stop the statement.
 	AwaitTurn(ctx context.Context)
+	// NoteSending notes that a cancel is about to leave, so that a failure of the statement may be its effect.
+	NoteSending()
 	// PassTurn lets the cancels go on that wait for this one, which the server has accepted.
 	PassTurn()
 

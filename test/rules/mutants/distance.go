@@ -9,7 +9,7 @@ var distanceMutants = []mutant{
 	{"distance: a lost login hides the success of a cancel", "proxy/protocol/mysql/kill.go",
 		"at.NoteKill()", "", inPackage("./test/suites/databases", "TestDatabases/mysql/KillLosesItsLogin")},
 	{"distance: the server's error outruns its cancel", "proxy/outcome.go",
-		"if !tried && x.server.hadTurn", "if false && x.server.hadTurn",
+		"if !tried && x.server.cancelSent", "if false && x.server.cancelSent",
 		inPackage("./test/suites/databases", "TestDatabases/postgres/KillIsConfirmedLate")},
 	{"distance: an idle slot outruns its cancel", "internal/statements/slots.go",
 		"case !dead && !it.inherited", "case false && !it.inherited", inPackage("./internal/statements", "IdleSlot")},
