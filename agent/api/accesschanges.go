@@ -2,32 +2,35 @@
 
 package api
 
-// AccessChanges says for whom a reload would change the answer to a new connection, at one node and at this moment.
+// AccessChanges describes who would gain or lose access to new connections after a reload, as seen by one node right
+// now.
 type AccessChanges struct {
-	SignedIn int            `json:"signed_in"`         // the number of people with a live session
-	List     []AccessChange `json:"list,omitempty"`    // up to 1,000
-	Omitted  int            `json:"omitted,omitempty"` // further entries
-	// Unchecked names the services for which the time has run out. List may lack people for them.
+	SignedIn int            `json:"signed_in"`         // the number of users with a live session
+	List     []AccessChange `json:"list,omitempty"`    // up to 1,000 entries
+	Omitted  int            `json:"omitted,omitempty"` // the number of entries left out of List
+	// Unchecked lists the services whose check timed out. Some of their users may be missing from List.
 	Unchecked []string `json:"unchecked_services,omitempty"`
 }
 
-// AccessChange has the people whose access to a service, or to one of its accounts, changes in the same way.
+// AccessChange groups the users whose access to a service, or to one of its accounts, changes in the same way.
 type AccessChange struct {
 	Service string `json:"service"`
 	Account string `json:"account,omitempty"`
-	// Right takes the place of both for the sections `admins` and `grants`, as in `role kill`, `give prod` or `take prod`.
+	// Right is set instead of Service and Account for the `admins` and `grants` sections, such as `role kill`, `give
+	// prod`, or `take prod`.
 	Right string `json:"right,omitempty"`
-	// Before and After are `allowed`, `refused`, or `unknown` if it depends on the address or the request. The best of
-	// a person's sessions counts. If both are `unknown`, the service's rules have changed, and the effect is not known.
+	// Before and After are `allowed`, `refused`, or `unknown` if access depends on the address or the request. The
+	// user's session with the most access decides. If both are `unknown`, the service's rules changed but the effect
+	// can't be determined.
 	Before string           `json:"before"`
 	After  string           `json:"after"`
 	Count  int              `json:"count"`
-	People []AffectedPerson `json:"people"` // the first 100 by name; 3 once the whole list has 10,000
+	People []AffectedPerson `json:"people"` // the first 100 by name, or 3 once the whole list reaches 10,000
 }
 
-// AffectedPerson is a person in an AccessChange.
+// AffectedPerson is a user in an AccessChange.
 type AffectedPerson struct {
-	User    string `json:"user"` // as lists show the name
+	User    string `json:"user"` // the display name
 	Issuer  string `json:"issuer"`
 	Subject string `json:"subject"`
 }

@@ -9,16 +9,16 @@ import (
 	"github.com/curfew-proxy/curfew/internal/session"
 )
 
-// PathAdmin is where the gateway serves the operators' API to administrators, and the dashboard.
+// PathAdmin is where the main port serves the admin API and the dashboard.
 const PathAdmin = "/admin/"
 
-// What administrators may do. Root may do everything.
+// Administrator roles. Root can do everything.
 const (
-	AdminView     = "view"     // see sessions, connections, nodes and events
-	AdminKill     = "kill"     // end sessions by ID, subject, group or service; make and lift locks; revoke grants
-	AdminKillAll  = "kill-all" // also end all sessions, and those that an expression selects
+	AdminView     = "view"     // view sessions, connections, nodes, and events
+	AdminKill     = "kill"     // kill sessions by ID, subject, group, or service; create and lift locks; revoke grants
+	AdminKillAll  = "kill-all" // also kill all sessions, or those selected by an expression
 	AdminSessions = "sessions" // create sessions without a sign-in
-	AdminCluster  = "cluster"  // change the members of the cluster
+	AdminCluster  = "cluster"  // change cluster membership
 )
 
 // AdminRoles lists all roles.
@@ -26,14 +26,15 @@ func AdminRoles() []string {
 	return []string{AdminView, AdminKill, AdminKillAll, AdminSessions, AdminCluster}
 }
 
-// Caller is the person or program that makes a request to the operators' API.
+// Caller is the user or program making a request to the admin API.
 type Caller struct {
-	Name   string         `json:"name"`            // in the audit trail
-	Roles  []string       `json:"roles"`           // on the control socket also "root"
-	Source netip.AddrPort `json:"source,omitzero"` // zero on the control socket
-	// User has the names of the user or the program. It is nil on the control socket.
+	Name   string         `json:"name"`            // as recorded in the audit log
+	Roles  []string       `json:"roles"`           // includes "root" on the control socket
+	Source netip.AddrPort `json:"source,omitzero"` // empty on the control socket
+	// User identifies the user or program. It is nil on the control socket.
 	User *session.Identity `json:"user,omitempty"`
-	// MayGive has the names of the grants that the caller may give to others, and MayTake to themselves.
+	// MayGive lists the grants that the caller can give to others, and MayTake lists the ones they can give to
+	// themselves.
 	MayGive []string `json:"may_give,omitempty"`
 	MayTake []string `json:"may_take,omitempty"`
 }

@@ -2,39 +2,40 @@
 
 package api
 
-// BrowserStatus is the answer of /.curfew/session, for the scripts of pages.
+// BrowserStatus is the response from /.curfew/session, for use by scripts on web pages.
 type BrowserStatus struct {
-	State string `json:"state"` // StateLive, StateEnded or StateNone
-	// Left is the time until the end that Warning names. Without a warning it equals DeadlineLeft.
+	State string `json:"state"` // StateLive, StateEnded, or StateNone
+	// Left is the time until the expiration that Warning refers to. Without a warning, it equals DeadlineLeft.
 	Left         Seconds `json:"left_seconds"`
 	DeadlineLeft Seconds `json:"deadline_left_seconds"`
-	Warning      string  `json:"warning,omitempty"`    // WarningDeadline or WarningIdle, if that end is near
-	Extendable   bool    `json:"extendable,omitempty"` // a renewal would move the deadline
-	Reason       string  `json:"reason,omitempty"`     // why the session has ended, for people
-	Poll         Seconds `json:"poll_seconds"`         // when to ask again
-	// Access is set if policy ends the use of this application within ten minutes. It has no time left if a rule
-	// refuses the user now. An end that an extension would move appears only in the second half of its time.
+	Warning      string  `json:"warning,omitempty"`    // WarningDeadline or WarningIdle, if that expiration is near
+	Extendable   bool    `json:"extendable,omitempty"` // renewing the session would move the deadline
+	Reason       string  `json:"reason,omitempty"`     // a human-readable explanation of why the session ended
+	Poll         Seconds `json:"poll_seconds"`         // when to poll again
+	// Access is set if policy will stop allowing this application within ten minutes. It has no time left if a rule
+	// already refuses the user. An expiration that extending the session would postpone only appears in the second half
+	// of its period.
 	Access *AccessEnd `json:"access,omitempty"`
-	// Grant is set if a grant ends within ten minutes, and the rule may then refuse some paths or methods.
+	// Grant is set if a grant expires within ten minutes, after which the rule may refuse some paths or methods.
 	Grant *AccessEnd `json:"grant,omitempty"`
-	// User names the user of a live session, for people.
+	// User is the display name of a live session's user.
 	User string `json:"user,omitempty"`
-	// Person changes only if somebody else signs in.
+	// Person changes only when someone else signs in.
 	Person string `json:"person,omitempty"`
-	// Notice is set after an administrator has ended a connection to this application, or revoked a grant for it.
+	// Notice is set after an administrator closes a connection to this application or revokes a grant for it.
 	Notice *Notice `json:"notice,omitempty"`
 }
 
-// Notice tells a user why something was taken from a session that goes on.
+// Notice tells a user why they lost something even though their session is still live.
 type Notice struct {
-	Text  string  `json:"text"` // a clause with the administrator's reason
+	Text  string  `json:"text"` // a clause that includes the administrator's reason
 	Age   Seconds `json:"age_seconds"`
 	Grant string  `json:"grant,omitempty"` // the name of the grant, if one was revoked
 }
 
-// Further values of BrowserStatus.State, and those of its Warning.
+// Additional values of BrowserStatus.State, and the values of its Warning.
 const (
-	StateNone       = "none" // the browser has no cookie that opens a session
+	StateNone       = "none" // the browser has no valid session cookie
 	WarningDeadline = "deadline"
 	WarningIdle     = "idle"
 )

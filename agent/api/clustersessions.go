@@ -4,19 +4,19 @@ package api
 
 import "strings"
 
-// ClusterSessions lists sessions with their connections on all nodes.
+// ClusterSessions lists sessions and their connections across all nodes.
 type ClusterSessions struct {
-	// Sessions count the connections, services, sources and bytes of all nodes that have answered.
+	// Sessions include the connections, services, sources, and bytes from all nodes that responded.
 	Sessions []ClusterSession `json:"sessions"`
-	Total    int              `json:"total"` // of the sessions that match
-	// Silent and Outdated are as in ClusterConnections. Partial names the nodes that have left out some connections,
-	// because there are too many.
+	Total    int              `json:"total"` // the number of matching sessions
+	// Silent and Outdated are the same as in ClusterConnections. Partial lists the nodes that omitted some connections
+	// because there were too many.
 	Silent   []string `json:"silent_nodes,omitempty"`
 	Outdated []string `json:"outdated_nodes,omitempty"`
 	Partial  []string `json:"partial_nodes,omitempty"`
 }
 
-// ClusterSession is a session with the nodes at which it has connections.
+// ClusterSession is a session and the nodes on which it has connections.
 type ClusterSession struct {
 	SessionInfo
 	Nodes []string `json:"nodes,omitempty"`

@@ -7,59 +7,62 @@ import (
 	"time"
 )
 
-// ConnectorInfo describes the connectors with one name.
+// ConnectorInfo describes the connectors that share one name.
 type ConnectorInfo struct {
 	Name     string            `json:"name"`
 	Labels   map[string]string `json:"labels,omitempty"`
-	Token    string            `json:"token_id"`           // with which the first of them has joined
-	Services []string          `json:"services,omitempty"` // by their names in the configuration
-	Nodes    []string          `json:"nodes,omitempty"`    // the members to which it is connected
-	// AwaySince is when it has left the last member. It is zero while there are Nodes.
+	Token    string            `json:"token_id"`           // the token that the first connector joined with
+	Services []string          `json:"services,omitempty"` // as named in the configuration
+	Nodes    []string          `json:"nodes,omitempty"`    // the nodes that the connector is connected to
+	// AwaySince is when the connector disconnected from the last node. It is zero unless Nodes is empty.
 	AwaySince time.Time `json:"away_since,omitzero"`
-	// Version is what one of them claims, and Address is where a member sees it come from. Both can be a minute old.
-	// Members with too many connectors leave them empty.
+	// Version is the version that one of the connectors reports, and Address is its source address as seen by a node.
+	// Both can be up to a minute old, and nodes with too many connectors leave them empty.
 	Version string     `json:"version,omitempty"`
 	Address netip.Addr `json:"address,omitzero"`
 }
 
-// ConnectorTokenRequest requests a token with which connectors can join.
+// ConnectorTokenRequest requests a token that connectors can use to join.
 type ConnectorTokenRequest struct {
-	Name   string            `json:"name"` // a star stands for any characters
+	Name   string            `json:"name"` // an asterisk matches any characters
 	Labels map[string]string `json:"labels,omitempty"`
-	TTL    Seconds           `json:"ttl_seconds"` // zero: an hour
-	Uses   int               `json:"uses"`        // with a star: how many names it gives at a time; zero: 1,000
-	// Replace lets a host take the name of a connector with the same labels that is away. That one is removed.
+	TTL    Seconds           `json:"ttl_seconds"` // defaults to an hour
+	Uses   int               `json:"uses"`        // with an asterisk, how many names can be in use at a time; defaults to 1,000
+	// Replace lets a host take over the name of a disconnected connector with the same labels. The old connector is
+	// removed.
 	Replace bool `json:"replace,omitempty"`
 }
 
-// ConnectorTokenResult is the answer to a ConnectorTokenRequest. The ID is no secret.
+// ConnectorTokenResult is the response to a ConnectorTokenRequest. The ID isn't secret.
 type ConnectorTokenResult struct {
 	TokenResult
 	ID string `json:"id"`
-	// Replace repeats that of the request.
+	// Replace is copied from the request.
 	Replace bool `json:"replace,omitempty"`
-	// Upstreams are those of the services that a connector with this token gets. It must allow them.
+	// Upstreams are the upstreams of the services assigned to a connector that joins with this token. The connector
+	// must allow them.
 	//
 	// It is a pointer, so that results can be compared.
 	Upstreams *[]string `json:"upstreams,omitempty"`
 }
 
-// ConnectorRevocation removes connectors, or withdraws a token. Either Name or Token is set.
+// ConnectorRevocation removes connectors or revokes a token. Either Name or Token must be set.
 type ConnectorRevocation struct {
 	Name  string `json:"name,omitempty"`
-	Token string `json:"token,omitempty"` // its text or its ID
-	// WithConnectors also removes all that have joined with Token, listed or not.
+	Token string `json:"token,omitempty"` // the token itself or its ID
+	// WithConnectors also removes every connector that joined with Token, whether or not it's listed.
 	WithConnectors bool `json:"with_connectors,omitempty"`
-	// Timeout is as in ClusterChange.
+	// Timeout is the same as in ClusterChange.
 	Timeout Seconds `json:"timeout_seconds,omitzero"`
 }
 
-// ConnectorRevocationResult is the answer to a ConnectorRevocation.
+// ConnectorRevocationResult is the response to a ConnectorRevocation.
 type ConnectorRevocationResult struct {
-	// Silent has the members that have not confirmed it. They learn of it when they next reach another one.
+	// Silent lists the nodes that didn't confirm the revocation. They will receive it the next time they reach another
+	// node.
 	Silent []string `json:"silent,omitempty"`
-	// Verdict says whether access through them is over.
+	// Verdict says whether access through the connectors was terminated.
 	Verdict *Verdict `json:"verdict,omitempty"`
-	// Running is as in KillResult.
+	// Running is the same as in KillResult.
 	Running []RunningStatement `json:"running_statements,omitempty"`
 }

@@ -10,27 +10,29 @@ import (
 	"github.com/curfew-proxy/curfew/internal/util/listing"
 )
 
-// ReloadCuts says what a reload has ended on one node, or would end.
+// ReloadCuts describes what a reload terminated, or would terminate, on one node.
 type ReloadCuts struct {
-	// Reload tells a real reload from the others of an agent. It is empty for a dry run.
+	// Reload distinguishes this reload from the agent's other reloads. It is empty for a dry run.
 	Reload      string `json:"reload,omitempty"`
 	Connections int    `json:"connections"`
-	Requests    int    `json:"requests"` // to web applications, on connections that go on
-	Sessions    int    `json:"sessions"` // of removed providers
-	// Undecided counts the connections and requests about which a policy engine has given no decision. They may be
-	// cut later.
+	Requests    int    `json:"requests"` // web requests on connections that stay open
+	Sessions    int    `json:"sessions"` // sessions from providers that were removed
+	// Undecided counts the connections and requests for which a policy engine hasn't returned a decision. They may be
+	// closed later.
 	Undecided int `json:"undecided"`
-	// List has the first 1,000 of all these.
+	// List has the first 1,000 entries across all of these counts.
 	List []Cut `json:"list,omitempty"`
-	// FailingEngines has the policy engines that have failed or have yet to answer, by the name of the service.
+	// FailingEngines has the policy engines that failed or haven't responded yet, by service name.
 	FailingEngines []EngineFailure `json:"failing_engines,omitempty"`
 }
 
-// EngineFailure says why the policy engine of a service gives no decision. New connections are refused meanwhile.
+// EngineFailure explains why a service's policy engine isn't returning decisions. New connections are refused in the
+// meantime.
 type EngineFailure struct {
 	Service string `json:"service"`
 	Error   string `json:"error"`
-	// Waiting means that the engine has not failed, but still owes answers. It may accept new connections.
+	// Waiting means that the engine hasn't failed, but some responses are still pending. It may still allow new
+	// connections.
 	Waiting bool `json:"waiting,omitempty"`
 }
 
@@ -63,13 +65,13 @@ const (
 	CutConnection = "connection"
 	CutRequest    = "request"
 	CutSession    = "session"
-	CutUndecided  = "undecided" // a connection or a request
+	CutUndecided  = "undecided" // a connection or request
 )
 
-// Cut is one thing that a reload ends.
+// Cut is a connection, request, or session that a reload terminates.
 type Cut struct {
 	Kind       string         `json:"kind"`
-	User       string         `json:"user"` // as lists show the name
+	User       string         `json:"user"` // the display name
 	Issuer     string         `json:"issuer"`
 	Subject    string         `json:"subject"`
 	Session    session.ID     `json:"session"`
@@ -77,23 +79,23 @@ type Cut struct {
 	Service    string         `json:"service,omitempty"`
 	Source     netip.AddrPort `json:"source,omitzero"`
 	Accounts   []string       `json:"accounts,omitempty"`
-	Request    string         `json:"request,omitempty"` // the method and the path
-	Reason     string         `json:"reason,omitempty"`  // a code as in the audit trail
-	Why        string         `json:"why"`               // for people
+	Request    string         `json:"request,omitempty"` // the method and path
+	Reason     string         `json:"reason,omitempty"`  // a reason code, as in the audit log
+	Why        string         `json:"why"`               // a human-readable explanation
 }
 
-// ReloadTrial says what a reload with a configuration would do.
+// ReloadTrial describes what reloading a given configuration would do.
 type ReloadTrial struct {
-	Error        string      `json:"error,omitempty"` // why the agent would refuse it; the other fields are then empty
+	Error        string      `json:"error,omitempty"` // why the agent would reject it; if set, the other fields are empty
 	Changed      []string    `json:"changed"`
 	NeedsRestart []string    `json:"needs_restart"`
 	Advice       string      `json:"advice,omitempty"`
 	Cut          *ReloadCuts `json:"cut,omitempty"`
-	Warnings     []string    `json:"warnings,omitempty"` // who would be locked out, and what they must do
+	Warnings     []string    `json:"warnings,omitempty"` // who would be locked out, and what they would need to do
 
-	// RestartHint says how to apply the keys that need a restart.
+	// RestartHint says how to apply the settings that require a restart.
 	RestartHint string `json:"restart_hint,omitempty"`
 
-	// Access says who would gain or lose a service.
+	// Access says who would gain or lose access to a service.
 	Access *AccessChanges `json:"access,omitempty"`
 }

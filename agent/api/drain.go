@@ -4,16 +4,17 @@ package api
 
 import "time"
 
-// AboutDrain is Problem.About while a node drains.
+// AboutDrain is Problem.About while a node is draining.
 const AboutDrain = "drain"
 
-// Drain says since when a node tells load balancers that it is not ready. It still serves all clients that come.
+// Drain records when a node started telling load balancers that it isn't ready. The node still serves any clients that
+// connect.
 type Drain struct {
 	Since time.Time `json:"since"`
 	By    string    `json:"by,omitempty"` // the administrator; empty if the agent is stopping
 }
 
-// DrainRequest takes a node out of service, or puts it back.
+// DrainRequest takes a node out of service or puts it back in service.
 type DrainRequest struct {
 	Undo bool `json:"undo,omitempty"`
 }
@@ -21,5 +22,5 @@ type DrainRequest struct {
 // DrainResult is the state of a node after a DrainRequest.
 type DrainResult struct {
 	Node  string `json:"node"`
-	Drain *Drain `json:"drain,omitempty"` // nil if the node does not drain
+	Drain *Drain `json:"drain,omitempty"` // nil if the node isn't draining
 }

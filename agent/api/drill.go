@@ -11,14 +11,14 @@ import (
 	"github.com/curfew-proxy/curfew/internal/util/phrase"
 )
 
-// DrillResult is the result of a drill: a kill and a deadline, each with a stream through every node.
+// DrillResult is the result of a drill, which tests a kill and a deadline, each with a stream through every node.
 type DrillResult struct {
-	Time time.Time `json:"time"` // when it began
-	Node string    `json:"node"` // that has led it
+	Time time.Time `json:"time"` // when the drill started
+	Node string    `json:"node"` // the node that led the drill
 	Took Seconds   `json:"took_seconds"`
-	// Nodes has all members, that node first. It has only that node if the drill could not begin.
+	// Nodes has all nodes, starting with the leader. It has only the leader if the drill couldn't start.
 	Nodes   []DrilledNode `json:"nodes"`
-	Verdict Verdict       `json:"verdict"` // `over` means that the drill has passed
+	Verdict Verdict       `json:"verdict"` // `over` means that the drill passed
 
 	OnlyMember string `json:"only_member,omitempty"` // as in KillResult
 }
@@ -27,50 +27,53 @@ type DrillResult struct {
 const (
 	DrillPassed   = "passed"
 	DrillFailed   = "failed"   // the verdict says why
-	DrillSilent   = "silent"   // it has not answered
-	DrillOutdated = "outdated" // its release is too old to take part
-	DrillStopped  = "stopped"  // it serves nobody; the verdict says whether a kill can pass it over
+	DrillSilent   = "silent"   // the node didn't respond
+	DrillOutdated = "outdated" // the node's release is too old to take part
+	DrillStopped  = "stopped"  // the node isn't serving anyone; the verdict says whether a kill can skip it
 )
 
-// DrilledNode is the result of a drill at one node.
+// DrilledNode is the result of a drill on one node.
 type DrilledNode struct {
 	Name  string `json:"name"`
 	State string `json:"state"`
-	// Kill and Deadline are nil if the node has not reported on that stream.
+	// Kill and Deadline are nil if the node didn't report on that stream.
 	Kill     *DrilledStream `json:"kill,omitempty"`
 	Deadline *DrilledStream `json:"deadline,omitempty"`
 
 	ID string `json:"id,omitempty"` // as in KilledNode
 }
 
-// DrilledStream says how a stream of a drill has ended. Times count from the start of the kill, or from the deadline.
+// DrilledStream describes how one of a drill's streams ended. Times are measured from the start of the kill or from the
+// deadline.
 type DrilledStream struct {
-	Bytes uint64 `json:"bytes"` // that have passed, in both directions
-	// BytesAfterEnd were sent after the node had ended the session, and have arrived. There must be none.
+	Bytes uint64 `json:"bytes"` // bytes transferred in both directions
+	// BytesAfterEnd is the number of bytes that were sent after the node terminated the session and still arrived. It
+	// must be zero.
 	BytesAfterEnd uint64  `json:"bytes_after_end"`
-	LastByte      Seconds `json:"last_byte_seconds"` // until the last byte arrived; 0: it came before
-	Closed        Seconds `json:"closed_seconds"`    // until both ends saw the end
-	// Verified and Layers are as in KillResult.
+	LastByte      Seconds `json:"last_byte_seconds"` // time until the last byte arrived; 0 if it arrived earlier
+	Closed        Seconds `json:"closed_seconds"`    // time until both ends saw the connection close
+	// Verified and Layers are the same as in KillResult.
 	Verified bool     `json:"verified"`
 	Layers   []string `json:"layers,omitempty"`
-	// GateOpen means that a test of the gate alone, without the relay, has got payload through.
+	// GateOpen means that payload got through when the gate was tested alone, without the relay.
 	GateOpen bool `json:"gate_open,omitempty"`
-	// Error says why the stream could not be opened or measured. The figures mean nothing then.
+	// Error says why the stream couldn't be opened or measured. If it's set, the figures are meaningless.
 	Error string `json:"error,omitempty"`
-	// Disturbed means that an upgrade or another kill may have caused Error. The leader may then repeat the drill.
+	// Disturbed means that an upgrade or another kill may have caused Error, in which case the leader may run the drill
+	// again.
 	Disturbed bool `json:"disturbed,omitempty"`
 }
 
-// LastDrill sums up a drill.
+// LastDrill summarizes a drill.
 type LastDrill struct {
-	// Number is one more than that of the drill before. It orders drills, whatever the clocks say.
+	// Number is one higher than the previous drill's, so drills can be ordered regardless of the clocks.
 	Number   uint64    `json:"number"`
 	Time     time.Time `json:"time"`
-	Node     string    `json:"node"` // that has led it
+	Node     string    `json:"node"` // the node that led the drill
 	By       string    `json:"by"`
 	Passed   bool      `json:"passed"`
-	Nodes    int       `json:"nodes"`              // that have passed
-	Failures string    `json:"failures,omitempty"` // for people; a long text is cut short
+	Nodes    int       `json:"nodes"`              // the number of nodes that passed
+	Failures string    `json:"failures,omitempty"` // human-readable; truncated if long
 }
 
 // JudgeDrill returns the verdict on a drill. Kill is the verdict on its kill. A node whose state is DrillPassed
@@ -120,8 +123,8 @@ func (n DrilledNode) judge() (problems []OrderProblem) {
 	case DrillSilent:
 		return []OrderProblem{ProblemNodeSilent.at(n.Name)}
 	case DrillOutdated:
-		return []OrderProblem{{Kind: ProblemNodeOutdated, Node: n.Name, Text: n.Name + " is too old to take part",
-			Hint: "kills still reach older nodes; upgrade them to test them"}}
+		return []OrderProblem{{Kind: ProblemNodeOutdated, Node: n.Name, Text: n.Name + " is too old to take part in drills",
+			Hint: "kills still reach older nodes, but you must upgrade them to test them"}}
 	}
 
 	for _, stream := range []*DrilledStream{n.Kill, n.Deadline} {
@@ -139,7 +142,8 @@ func (s *DrilledStream) judge(node string) (p OrderProblem, found bool) {
 		p.Hint = hint
 		return p
 	}
-	const hintLog = "repeat the drill; if it fails again, see `curfew status`" + phrase.On + "that host, and its log"
+	const hintLog = "run the drill again; if it still fails, check the agent's log and `curfew status`" + phrase.On +
+		"that host"
 
 	switch {
 	case s == nil:
@@ -149,12 +153,12 @@ func (s *DrilledStream) judge(node string) (p OrderProblem, found bool) {
 	case s.Error != "":
 		return notProven(s.Error, hintLog), true
 	case !slices.Contains(s.Layers, "gate"):
-		return notProven("it enforces in user space only",
-			"run `curfew doctor`"+phrase.On+"that host, correct what it shows, and set enforcement: kernel"), true
+		return notProven("the node only enforces in user space",
+			"run `curfew doctor`"+phrase.On+"that host, fix the problems it reports, and set enforcement: kernel"), true
 	case s.BytesAfterEnd > 0:
 		return ProblemDataAfterEnd.at(node), true
 	case !s.Verified:
-		return notProven("the kernel has not confirmed that the sockets are gone", hintLog), true
+		return notProven("the kernel didn't confirm that the sockets are gone", hintLog), true
 	}
 	return p, false
 }

@@ -4,32 +4,32 @@ package api
 
 import "errors"
 
-// Codes of errors, with the HTTP status of each.
+// Error codes, with the HTTP status of each.
 const (
-	CodeBadRequest      = "bad-request"     // 400: the request is not valid
-	CodeUnauthenticated = "unauthenticated" // 401: the caller did not show who it is
-	CodeForbidden       = "forbidden"       // 403: the caller is not allowed to do this
+	CodeBadRequest      = "bad-request"     // 400: the request is invalid
+	CodeUnauthenticated = "unauthenticated" // 401: the caller didn't authenticate
+	CodeForbidden       = "forbidden"       // 403: the caller isn't allowed to do this
 	CodeNotFound        = "not-found"       // 404: nothing matches
-	CodeTooMany         = "too-many"        // 429: a limit is reached
-	CodeUnavailable     = "unavailable"     // 503: the agent cannot at the moment
-	CodeNotOver         = "not-over"        // 500: a kill or a lock was carried out, but access may continue
-	CodeUnreachable     = "unreachable"     // the agent did not answer; only clients return this
+	CodeTooMany         = "too-many"        // 429: a limit was reached
+	CodeUnavailable     = "unavailable"     // 503: the agent can't do this right now
+	CodeNotOver         = "not-over"        // 500: a kill or lock was carried out, but access may continue
+	CodeUnreachable     = "unreachable"     // the agent didn't respond; only clients return this code
 	CodeInternal        = "internal"        // 500: a bug; see the agent's log
 )
 
-// Error is the body of every answer that is not a success.
+// Error is the body of every unsuccessful response.
 //
 // It is also a Go error.
 type Error struct {
-	Code    string `json:"error"`          // see the codes of errors
-	Message string `json:"message"`        // what went wrong, for people
+	Code    string `json:"error"`          // see the list of error codes
+	Message string `json:"message"`        // a human-readable description of what went wrong
 	Hint    string `json:"hint,omitempty"` // what to do about it
 	Cause   error  `json:"-"`              // not sent
 
-	// Kill repeats the result of a kill or a lock with the code `not-over`. Otherwise it is nil.
+	// Kill has a copy of the result of a kill or lock if the code is `not-over`. Otherwise, it is nil.
 	Kill *KillResult `json:"kill,omitempty"`
-	// Verdict is set if an order was carried out, but access may continue. The body then also has the fields of the
-	// route's normal response.
+	// Verdict is set if a termination request was carried out but access may continue. In that case, the body also
+	// includes the fields of the route's normal response.
 	Verdict *Verdict `json:"verdict,omitempty"`
 }
 

@@ -11,10 +11,11 @@ import (
 	"strings"
 )
 
-// Fingerprint is the SHA-256 of the SubjectPublicKeyInfo of a certificate by which clients know an agent: see FingerprintOf.
+// Fingerprint is the SHA-256 hash of the SubjectPublicKeyInfo in the certificate that clients use to identify an agent.
+// See FingerprintOf.
 type Fingerprint [sha256.Size]byte
 
-// Problem.About has these for those who cannot follow a change of the gateway.
+// These are Problem.About when some clients can't follow a change to the agent's certificate or main port.
 const (
 	AboutNewCertificate = "new certificate"
 	AboutNewPort        = "new port"
@@ -76,7 +77,7 @@ func ParseFingerprint(s string) (f Fingerprint, err error) {
 	digits := strings.ReplaceAll(strings.TrimPrefix(strings.ToLower(strings.TrimSpace(s)), fingerprintPrefix), ":", "")
 	b, err := hex.DecodeString(digits)
 	if err != nil || len(b) != len(f) {
-		return f, fmt.Errorf("fingerprint %q: want sha256: and 64 hexadecimal digits", s)
+		return f, fmt.Errorf("fingerprint %q: expected sha256: followed by 64 hexadecimal digits", s)
 	}
 	copy(f[:], b)
 	return f, nil

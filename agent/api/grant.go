@@ -13,16 +13,16 @@ import (
 	"github.com/curfew-proxy/curfew/internal/util/shell"
 )
 
-// Grant gives one person a name for a time. Rules find that name in the variable `grants`.
+// Grant gives one user a named permission for a limited time. Rules see the name in the `grants` variable.
 type Grant struct {
 	ID      string           `json:"id"`
 	Name    string           `json:"name"`
-	User    session.Identity `json:"user"` // with names only
-	By      string           `json:"by"`   // who has given it
+	User    session.Identity `json:"user"` // includes only the names
+	By      string           `json:"by"`   // who gave the grant
 	Reason  string           `json:"reason"`
 	Created time.Time        `json:"created"`
-	Until   time.Time        `json:"until"` // by the clock of the node that answers
-	// Left is the time until then. It does not depend on the client's clock.
+	Until   time.Time        `json:"until"` // by the responding node's clock
+	// Left is the time remaining, independent of the client's clock.
 	Left Seconds `json:"left_seconds"`
 }
 
@@ -44,10 +44,10 @@ func DescribeGrant(g session.TimedGrant, now time.Time) Grant {
 
 // GrantRequest gives a grant.
 type GrantRequest struct {
-	Who    string `json:"who"`              // the subject or verified address of a person who is signed in
-	Issuer string `json:"issuer,omitempty"` // only needed if people at several providers have that name
+	Who    string `json:"who"`              // the subject or verified email address of a signed-in user
+	Issuer string `json:"issuer,omitempty"` // only needed if users at several providers have that name
 	Name   string `json:"name"`
-	// For is the length. Zero means an hour, or the grant's `max` if that is less.
+	// For is the duration. It defaults to an hour or the grant's `max`, whichever is shorter.
 	For    Seconds `json:"for_seconds,omitzero"`
 	Reason string  `json:"reason"`
 }
@@ -55,20 +55,20 @@ type GrantRequest struct {
 // GrantResult describes a new grant.
 type GrantResult struct {
 	Grant    Grant    `json:"grant"`
-	Services []string `json:"services,omitempty"` // of all nodes, whose rules read it
-	// Longer has the person's other grants of the same name that end later.
+	Services []string `json:"services,omitempty"` // the services, on any node, whose rules refer to the grant
+	// Longer has the user's other grants of the same name that expire later.
 	Longer []Grant `json:"longer,omitempty"`
-	// Unconfirmed names the running nodes that have not stored it yet.
+	// Unconfirmed lists the running nodes that haven't stored the grant yet.
 	Unconfirmed []string `json:"unconfirmed_nodes,omitempty"`
-	// Revoke is the request that ends this grant and the person's others of the same name.
+	// Revoke is the request that revokes this grant and the user's other grants of the same name.
 	Revoke RevokeRequest `json:"revoke,omitzero"`
 }
 
-// RevokeRequest ends grants before their time: one by `id`, or all that a person has of one name by `who` and `name`.
-// It can be repeated until that time.
+// RevokeRequest revokes grants before they expire: either one grant by `id`, or all of a user's grants with one name by
+// `who` and `name`. It can be sent again until the grants would have expired.
 type RevokeRequest struct {
 	ID      string  `json:"id,omitempty"`
-	Who     string  `json:"who,omitempty"`    // the holder's subject, user name or email address
+	Who     string  `json:"who,omitempty"`    // the holder's subject, username, or email address
 	Issuer  string  `json:"issuer,omitempty"` // as in GrantRequest
 	Name    string  `json:"name,omitempty"`
 	Reason  string  `json:"reason,omitempty"`
@@ -86,19 +86,19 @@ func (r RevokeRequest) Command() string {
 	return "curfew revoke " + shell.Args(r.Who, r.Name)
 }
 
-// RevokeResult describes what a revocation has ended.
+// RevokeResult describes what a revocation terminated.
 type RevokeResult struct {
 	Grant Grant `json:"grant"` // the newest, if there were several
-	// Older has the other grants that a request with `who` has ended.
+	// Older has the other grants revoked by a request with `who`.
 	Older []Grant `json:"older,omitempty"`
-	// Result has the connections, the statements, the nodes and the verdict. No session ends.
+	// Result has the connections, statements, nodes, and verdict. No sessions are terminated.
 	Result KillResult `json:"result"`
-	// Requests counts the web requests that have ended while their connections go on.
+	// Requests counts the web requests that were terminated while their connections stayed open.
 	Requests int `json:"requests,omitempty"`
-	// Remaining has the person's other grants of the same name. They stay in force, so access goes on.
+	// Remaining has the user's other grants of the same name. They remain in effect, so access continues.
 	Remaining []Grant  `json:"remaining,omitempty"`
 	Services  []string `json:"services,omitempty"` // as in GrantResult
-	// SSHServices has those among them that give a shell. What the person has started there goes on.
+	// SSHServices lists which of Services provide a shell. Processes that the user started through them keep running.
 	SSHServices []string `json:"ssh_services,omitempty"`
 }
 
@@ -120,19 +120,20 @@ func (r RevokeResult) LastRemaining() (_ Grant, found bool) {
 	return slices.MaxFunc(r.Remaining, func(a, b Grant) int { return a.Until.Compare(b.Until) }), true
 }
 
-// GrantNeed names a grant with which the rules would allow a user, and says where to get it.
+// GrantNeed identifies a grant that would give a user access under the rules, and says where to get it.
 type GrantNeed struct {
 	Name    string `json:"name"`
-	Account string `json:"account,omitempty"` // that the user would get, if the service has accounts
+	Account string `json:"account,omitempty"` // the account that the user would get, if the service has accounts
 	Who     string `json:"who"`               // the user, as in GrantRequest
-	Node    string `json:"node"`              // a member that gives it
-	Agent   string `json:"agent,omitempty"`   // that member's host:port; empty if only root gives it
+	Node    string `json:"node"`              // a node that can give the grant
+	Agent   string `json:"agent,omitempty"`   // that node's host:port; empty if only root can give the grant
 
-	// Issuer is the user's, if the cluster has several. Another one may have a user with the same name.
+	// Issuer is the user's issuer. It's set if the cluster has several, because another issuer may have a user with the
+	// same name.
 	Issuer string `json:"issuer,omitempty"`
-	// With names the other grants that the user also needs, separated by spaces. Usually there are none.
+	// With is a space-separated list of other grants that the user also needs. It is usually empty.
 	With string `json:"with,omitempty"`
-	// NeedsIssuer says of an offered grant that the cluster has several issuers.
+	// NeedsIssuer is set on an offered grant if the cluster has several issuers.
 	NeedsIssuer bool `json:"-"`
 }
 
@@ -154,9 +155,9 @@ func (n GrantNeed) Hint() string {
 	}
 	command += option("issuer", n.Issuer)
 
-	lead := "ask an operator of " + n.Node + " to run on that node"
+	lead := "ask an administrator of " + n.Node + " to run this on that node"
 	if n.Agent != "" {
-		lead = "run this if you may take the grant, or send it to somebody who may give it"
+		lead = "run this if you're allowed to take the grant, or send it to someone who can give it"
 		command += " --agent " + shell.Quote(n.Agent)
 	}
 	return lead + ": " + command + afterFlags

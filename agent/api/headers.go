@@ -2,10 +2,10 @@
 
 package api
 
-// Headers of the operators' API.
+// Headers of the admin API.
 const (
-	// HeaderTotal has the length of a whole list, if a response has only its first items.
+	// HeaderTotal is the full length of a list when the response contains only its first items.
 	HeaderTotal = "Curfew-Total"
-	// HeaderActive is 1 in the requests that a person causes. They keep the person's session from going idle.
+	// HeaderActive is 1 in requests triggered by a user. These requests keep the user's session from going idle.
 	HeaderActive = "X-Curfew-Active"
 )

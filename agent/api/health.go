@@ -6,20 +6,20 @@ package api
 const (
 	EnforcesInKernel    = "kernel"
 	EnforcesInUserspace = "userspace"
-	EnforcesWithoutGate = "gate-open" // a drill has found that the gate lets payload through
+	EnforcesWithoutGate = "gate-open" // a drill found that the gate lets payload through
 )
 
-// Health is what a member publishes about itself.
+// Health is what a node publishes about itself.
 //
 // It is empty until a new member has published it.
 type Health struct {
 	Enforcement string   `json:"enforcement,omitempty"`
 	Layers      []string `json:"layers,omitempty"` // as in Status
-	// Problems has the first of those in its Status that are its own. Their hints are for its host.
+	// Problems has the first few of the node's own problems from its Status. Their hints apply to that node's host.
 	Problems []Problem `json:"problems,omitempty"`
 }
 
-// NodeProblem is a problem that another member has published.
+// NodeProblem is a problem that another node published.
 type NodeProblem struct {
 	Node string `json:"node"`
 	Problem

@@ -2,17 +2,17 @@
 
 package api
 
-// PathInput takes a POST with an InputReport, at the node of a watched tunnel. The answer is InputNoted.
+// PathInput accepts a POST of an InputReport on the node of a watched tunnel, and responds with InputNoted.
 const PathInput = "/v1/session/input"
 
-// InputReport says that somebody has used the computer of an open tunnel. It never says how.
+// InputReport says that someone used the computer that has a tunnel open. It never says what the input was.
 type InputReport struct {
-	Service string  `json:"service"`     // of the tunnel
-	Age     Seconds `json:"age_seconds"` // the time since that input
+	Service string  `json:"service"`     // the tunnel's service
+	Age     Seconds `json:"age_seconds"` // the time since the input
 }
 
-// InputNoted is the answer to an InputReport.
+// InputNoted is the response to an InputReport.
 type InputNoted struct {
-	// IdleTimeout is that of the session, or zero if it has none.
+	// IdleTimeout is the session's idle timeout, or zero if it has none.
 	IdleTimeout Seconds `json:"idle_timeout_seconds,omitzero"`
 }

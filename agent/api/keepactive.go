@@ -2,19 +2,20 @@
 
 package api
 
-// PathKeepActive takes a POST with a KeepActiveRequest, at a node of the service. The answer is KeptActive.
+// PathKeepActive accepts a POST of a KeepActiveRequest on a node that serves the service, and responds with KeptActive.
 const PathKeepActive = "/v1/session/keep-active"
 
-// KeepActiveRequest counts as activity of the session once. A client repeats it while its command runs.
+// KeepActiveRequest counts as a single activity for the session. A client keeps sending it while its command is
+// running.
 type KeepActiveRequest struct {
-	Service string `json:"service"`           // that the command uses
-	Program string `json:"program,omitempty"` // for the audit trail; without arguments, which can have secrets
+	Service string `json:"service"`           // the service that the command uses
+	Program string `json:"program,omitempty"` // for the audit log; excludes arguments, which can contain secrets
 }
 
-// KeptActive has the idle timeouts that concern a command. Zero means that there is none.
+// KeptActive contains the idle timeouts that apply to a command. Zero means no timeout.
 type KeptActive struct {
-	// IdleTimeout is that of the session. It has just begun anew.
+	// IdleTimeout is the session's idle timeout, which was just reset.
 	IdleTimeout Seconds `json:"idle_timeout_seconds,omitzero"`
-	// ServiceIdleTimeout still ends each idle connection to the service.
+	// ServiceIdleTimeout still closes any idle connection to the service.
 	ServiceIdleTimeout Seconds `json:"service_idle_timeout_seconds,omitzero"`
 }

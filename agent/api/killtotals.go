@@ -8,13 +8,13 @@ import (
 	"strings"
 )
 
-// KillTotals adds up the outcome of a kill over all nodes.
+// KillTotals adds up the outcome of a kill across all nodes.
 type KillTotals struct {
 	Destroyed, Gone, Left int // connections
 	// Verified is Verdict.Over.
 	Verified bool
-	Silent   []string // nodes that did not answer
-	Unproven []string // other nodes without a proof, such as those that the kill did not wait for
+	Silent   []string // nodes that didn't respond
+	Unproven []string // other nodes without proof, such as those that the kill didn't wait for
 	Passed   []string // stopped nodes that need no proof
 
 	forText *KillTotals // has short IDs in the lists, or is nil if all names differ
@@ -70,14 +70,14 @@ func (t KillTotals) Proof() string {
 	}
 
 	if t.Verified && len(t.Passed) > 0 {
-		return "verified; passed over: " + strings.Join(t.Passed, ", ")
+		return "verified; skipped: " + strings.Join(t.Passed, ", ")
 	}
 	if t.Verified {
 		return "verified"
 	}
 	text := fmt.Sprintf("NOT VERIFIED, %d left", t.Left)
 	if len(t.Silent) > 0 {
-		text += "; no answer from " + strings.Join(t.Silent, ", ")
+		text += "; no response from " + strings.Join(t.Silent, ", ")
 	}
 	if len(t.Unproven) > 0 {
 		text += "; not proven on " + strings.Join(t.Unproven, ", ")

@@ -10,61 +10,62 @@ import (
 	"github.com/curfew-proxy/curfew/internal/util/listing"
 )
 
-// Process describes a process that somebody has started through an SSH service on a node's own host. It has no
-// arguments, because those can hold secrets.
+// Process describes a process that someone started through an SSH service on a node's own host. Arguments are omitted
+// because they can contain secrets.
 type Process struct {
 	Node    string     `json:"node,omitempty"`
-	Session session.ID `json:"session"` // it may have ended long ago
-	User    string     `json:"user"`    // the person, as lists show the name
+	Session session.ID `json:"session"` // the session may have ended long ago
+	User    string     `json:"user"`    // the user's display name
 	Issuer  string     `json:"issuer"`
 	Subject string     `json:"subject"`
 	Service string     `json:"service"`
 
 	PID int `json:"pid"`
-	// Program is the name that the kernel has: at most 15 bytes, which the process can change.
+	// Program is the process name according to the kernel. It's at most 15 bytes long, and the process can change it.
 	Program string `json:"program"`
 	UID     uint32 `json:"uid"`
-	// UnixUser is the name of UID in /etc/passwd, or else the number.
+	// UnixUser is the name for UID in /etc/passwd, or the number if there is none.
 	UnixUser string    `json:"unix_user"`
 	Started  time.Time `json:"started"`
 
-	// Outcome is OutcomeEnded or OutcomeLeft after an order, OutcomeMatched in a dry run, and empty in a list.
-	// Among the spared processes it is OutcomeSpared.
+	// Outcome is OutcomeEnded or OutcomeLeft after a termination request, OutcomeMatched in a dry run, OutcomeSpared
+	// for spared processes, and empty in a process list.
 	Outcome string `json:"outcome,omitempty"`
-	// Shared is SharedScope or SharedMount if other people probably depend on the process.
+	// Shared is SharedScope or SharedMount if other users probably depend on the process.
 	Shared string `json:"shared,omitempty"`
-	// Scope is the unit of systemd for SharedScope. That of a container has the container's ID in its name.
+	// Scope is the systemd unit for SharedScope. A container's unit has the container ID in its name.
 	Scope string `json:"scope,omitempty"`
 }
 
 // Values of Process.Shared.
 const (
-	SharedScope = "system-scope" // root has moved it or an ancestor into a scope of systemd, as for a container
-	SharedMount = "mount"        // it serves a file system that root has mounted with FUSE
+	SharedScope = "system-scope" // root moved it or an ancestor into a systemd scope, as happens for containers
+	SharedMount = "mount"        // it serves a FUSE file system that root mounted
 )
 
-// OutcomeSpared means that a process goes on because of the setting "spare_shared".
+// OutcomeSpared means that a process keeps running because of the "spare_shared" setting.
 const OutcomeSpared = "spared"
 
-// OutcomeEnded means that the order has found a process, which has then exited.
+// OutcomeEnded means that the termination request found a process, and the process exited.
 const OutcomeEnded = "ended"
 
-// ProcessCounts says what an order has done to processes.
+// ProcessCounts describes what a termination request did to processes.
 type ProcessCounts struct {
-	Ended int `json:"ended"` // in a dry run: those that would end
-	Left  int `json:"left"`  // they got SIGKILL, and still exist
-	// Lost counts the processes that the kernel could not mark when they began. Nobody knows whether they still run.
+	Ended int `json:"ended"` // processes that were killed, or would be in a dry run
+	Left  int `json:"left"`  // processes that received SIGKILL but still exist
+	// Lost counts the processes that the kernel couldn't tag when they started. There's no way to tell whether they're
+	// still running.
 	Lost int `json:"lost"`
-	// Error says why the node could not look at its processes.
+	// Error says why the node couldn't inspect its processes.
 	Error string `json:"error,omitempty"`
-	// Unseen means that the order has passed over a node that tracks processes. It ends them when it is back.
+	// Unseen means that the request skipped a node that tracks processes. The node will kill them when it recovers.
 	Unseen bool `json:"unseen,omitempty"`
 
-	// Shared counts those of Ended and Left on which other people have probably depended.
+	// Shared counts the processes in Ended and Left that other users probably depended on.
 	Shared int `json:"shared,omitempty"`
-	// Spared counts the shared processes that go on because of the setting "spare_shared".
+	// Spared counts the shared processes that keep running because of the "spare_shared" setting.
 	Spared int `json:"spared,omitempty"`
-	// GoOn counts the processes that a provider's revocation, or a kill with `spare_processes`, leaves running.
+	// GoOn counts the processes left running after a revocation by the provider or a kill with `spare_processes`.
 	GoOn int `json:"go_on,omitempty"`
 }
 
@@ -98,34 +99,34 @@ func (r KillResult) AllProcesses() (sum ProcessCounts) {
 	return sum
 }
 
-// MaxProcesses is the largest number of processes in a ProcessList.
+// MaxProcesses is the maximum number of processes in a ProcessList.
 const MaxProcesses = 1000
 
-// ProcessQuery selects processes. Empty fields match all.
+// ProcessQuery selects processes. Empty fields match everything.
 type ProcessQuery struct {
-	Subject string `json:"subject,omitempty"` // a name of the person, as in KillRequest
+	Subject string `json:"subject,omitempty"` // any of the user's names, as in KillRequest
 	Service string `json:"service,omitempty"`
 	Node    string `json:"node,omitempty"`
 }
 
-// ProcessList has what people have running on all nodes, sorted by person, node and age. It lists at most
-// MaxProcesses.
+// ProcessList lists the processes that users are running across all nodes, sorted by user, node, and age. It contains
+// at most MaxProcesses.
 type ProcessList struct {
 	Processes []Process `json:"processes"`
-	Total     int       `json:"total"`          // of the matching processes on the nodes that have answered
+	Total     int       `json:"total"`          // the number of matching processes on the nodes that responded
 	Lost      int       `json:"lost,omitempty"` // as in ProcessCounts
-	// Silent names the nodes that track processes and have not answered, also stopped ones.
+	// Silent lists the nodes that track processes but didn't respond, including stopped nodes.
 	Silent []string `json:"silent_nodes,omitempty"`
-	// Tracked and Untracked name the SSH services with and without the setting "processes".
+	// Tracked and Untracked list the SSH services with and without the "processes" setting.
 	Tracked   []string `json:"tracked_services,omitempty"`
 	Untracked []string `json:"untracked_services,omitempty"`
-	// Revoked has up to MaxListed people whose processes go on after their provider has ended a session.
+	// Revoked has up to MaxListed users whose processes are still running after their provider terminated a session.
 	Revoked []RevokedUser `json:"revoked,omitempty"`
 }
 
-// KeepRequest tells the agent that root is about to start or rescue a program, which no order will end.
+// KeepRequest tells the agent that root is about to start or rescue a program that kills won't affect.
 type KeepRequest struct {
-	Login   uint64 `json:"login"` // in the mark of the process
+	Login   uint64 `json:"login"` // the login in the process tag
 	PID     int    `json:"pid"`
 	Program string `json:"program"` // without arguments
 }
@@ -133,21 +134,21 @@ type KeepRequest struct {
 func judgeProcesses(node KilledNode) (problems []OrderProblem) {
 	p := node.Processes
 	if p.Left > 0 {
-		text := listing.Count(p.Left, "process") + " could not be ended" + node.on()
+		text := "could not kill " + listing.Count(p.Left, "process") + node.on()
 		problems = append(problems, ProblemProcessLeft.about(node.Name, text))
 	}
 	if p.Error != "" {
 		text := "processes were not checked" + node.on() + ": " + strings.ReplaceAll(p.Error, "\n", "; ")
 		unchecked := ProblemProcessLeft.about(node.Name, text)
-		unchecked.Hint = "repeat the kill, or run it on that host with --local; see: curfew doctor"
+		unchecked.Hint = "run the kill again, or run it on that host with --local; see: curfew doctor"
 		problems = append(problems, unchecked)
 	}
 	if p.Lost > 0 {
-		text := "the kernel has lost track of " + listing.Count(p.Lost, "process") + node.on()
+		text := "the kernel lost track of " + listing.Count(p.Lost, "process") + node.on()
 		problems = append(problems, ProblemProcessLost.about(node.Name, text))
 	}
 	if p.Spared > 0 {
-		text := "the setting spare_shared leaves " + listing.Count(p.Spared, "process") + " running" + node.on()
+		text := "the spare_shared setting leaves " + listing.Count(p.Spared, "process") + " running" + node.on()
 		problems = append(problems, ProblemProcessesSpared.about(node.Name, text))
 	}
 	if p.Unseen {

@@ -2,10 +2,11 @@
 
 package api
 
-// PathRefusal takes a POST with a RefusalReport. The answer is an empty object, whatever the agent has recorded.
+// PathRefusal accepts a POST of a RefusalReport. It responds with an empty object, regardless of what the agent
+// recorded.
 const PathRefusal = "/v1/session/refusal"
 
-// RefusalReport says that a user has asked for a service, and that the client has not even tried to connect.
+// RefusalReport says that a user requested a service, but the client didn't attempt to connect.
 type RefusalReport struct {
 	Service string `json:"service"`
 }

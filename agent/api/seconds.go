@@ -45,7 +45,7 @@ func (s *Seconds) UnmarshalJSON(b []byte) error {
 	}
 	f, err := strconv.ParseFloat(text, 64)
 	if err != nil || math.Abs(f) > math.MaxInt64/float64(time.Second) {
-		return fmt.Errorf("duration %s: want a number of seconds below 292 years", text)
+		return fmt.Errorf("duration %s: expected a number of seconds, less than 292 years", text)
 	}
 	*s = Seconds(math.Round(f * float64(time.Second)))
 	return nil

@@ -11,36 +11,37 @@ import (
 	"github.com/curfew-proxy/curfew/internal/session"
 )
 
-// RunningStatement describes database work that may still run, although its connection has ended.
+// RunningStatement describes database work that may still be running even though its connection is closed.
 type RunningStatement struct {
 	Node       string     `json:"node,omitempty"`
 	Session    session.ID `json:"session"`
 	Connection uint64     `json:"connection"` // ConnectionInfo.ID
-	User       string     `json:"user"`       // as lists show the name
+	User       string     `json:"user"`       // the display name
 	Service    string     `json:"service"`
-	Account    string     `json:"account,omitempty"` // at the database
-	// ServerID is the process ID in PostgreSQL, or the connection ID in MySQL. It is zero if it is unknown.
+	Account    string     `json:"account,omitempty"` // the database account
+	// ServerID is the process ID in PostgreSQL or the connection ID in MySQL. It is zero if unknown.
 	ServerID uint64 `json:"server_id,omitempty"`
-	Count    int    `json:"count"` // more than one if the client has sent several statements at once
-	Why      string `json:"why"`   // why the last attempt has not shown its end, for people
-	// Since is when the connection ended. Until is when the agent stops reporting it, unless the server still lists it.
+	Count    int    `json:"count"` // more than one if the client sent several statements together
+	Why      string `json:"why"`   // human-readable: why the last attempt couldn't confirm that it ended
+	// Since is when the connection closed. Until is when the agent will stop reporting the statement, unless the server
+	// still lists it.
 	Since time.Time `json:"since"`
 	Until time.Time `json:"until"`
 }
 
-// ClearRequest says that an administrator has checked at the server that some statements are over.
+// ClearRequest states that an administrator confirmed on the server that some statements are no longer running.
 type ClearRequest struct {
-	Connections []uint64 `json:"connections"` // RunningStatement.Connection; MaxListed at most
+	Connections []uint64 `json:"connections"` // RunningStatement.Connection; at most MaxListed
 	Reason      string   `json:"reason"`
 }
 
-// ClearResult is the answer to a ClearRequest.
+// ClearResult is the response to a ClearRequest.
 type ClearResult struct {
 	Cleared []RunningStatement `json:"cleared"`
-	Silent  []string           `json:"silent,omitempty"` // nodes that have not answered, or are too old for this
+	Silent  []string           `json:"silent,omitempty"` // nodes that didn't respond or are too old to support this request
 }
 
-// StatementSummary adds up the database statements of a kill over nodes.
+// StatementSummary adds up a kill's database statements across nodes.
 type StatementSummary struct {
 	Cancelled, MayRun int
 	Unchecked         []string // nodes that had connections and did not count their statements
@@ -78,7 +79,7 @@ func sumStatements(nodes ...KilledNode) (s StatementSummary) {
 func (s StatementSummary) String() string {
 	var parts []string
 	if s.Cancelled+s.MayRun > 0 {
-		parts = append(parts, fmt.Sprintf("%d cancelled, %d may still run", s.Cancelled, s.MayRun))
+		parts = append(parts, fmt.Sprintf("%d canceled, %d may still be running", s.Cancelled, s.MayRun))
 	}
 	if len(s.Unchecked) > 0 {
 		parts = append(parts, "not checked on "+strings.Join(s.Unchecked, ", "))

@@ -4,7 +4,8 @@ package api
 
 import "github.com/curfew-proxy/curfew/internal/session"
 
-// TrialRequest begins a trial: a sign-in that makes no session, and shows an operator how a provider behaves.
+// TrialRequest starts a trial, which is a sign-in that shows an administrator how a provider behaves without creating a
+// session.
 type TrialRequest struct {
 	Provider string `json:"provider,omitempty"` // may be empty if only one is configured
 }
@@ -13,9 +14,9 @@ type TrialRequest struct {
 type Trial struct {
 	ID       string `json:"id"`
 	Provider string `json:"provider"`
-	URL      string `json:"url"` // the page that the operator opens, in any browser
+	URL      string `json:"url"` // the page for the administrator to open in any browser
 	Done     bool   `json:"done"`
-	// Identity and Checks are set when it is done. Identity is nil if the sign-in has failed.
+	// Identity and Checks are set once the trial is done. Identity is nil if the sign-in failed.
 	Identity *session.Identity `json:"identity,omitempty"`
 	Checks   []Check           `json:"checks,omitempty"`
 }
@@ -25,7 +26,7 @@ type Check struct {
 	Name   string `json:"name"`
 	OK     bool   `json:"ok"`
 	Detail string `json:"detail,omitempty"`
-	Hint   string `json:"hint,omitempty"` // the remedy, or a limit of the result
-	// Untested comes with OK: nothing is known to be wrong, but it was not tried.
+	Hint   string `json:"hint,omitempty"` // how to fix the problem, or a caveat about the result
+	// Untested accompanies OK when there is no known problem, but the check wasn't performed.
 	Untested bool `json:"untested,omitempty"`
 }

@@ -81,7 +81,7 @@ func TestAFailedLockAdvisesTheSameLock(t *testing.T) {
 	} {
 		req.Lock = true
 		hint := Judge(req, silent).Problems[0].Hint
-		if !strings.Contains(hint, "run on that node: "+want+"; ") || !strings.HasSuffix(hint, req.LocalCommand()) {
+		if !strings.Contains(hint, "run this on that node: "+want+"; ") || !strings.HasSuffix(hint, req.LocalCommand()) {
 			t.Errorf("%+v: %s", req, hint)
 		}
 	}

@@ -17,6 +17,6 @@ func CheckVersion(path string) *Error {
 	if m == nil || m[1] == "1" {
 		return nil
 	}
-	return &Error{Code: CodeNotFound, Hint: "upgrade the agent, or use a client of its release",
-		Message: fmt.Sprintf("the request is for version %s of the API, and this agent has version 1", m[1])}
+	return &Error{Code: CodeNotFound, Hint: "upgrade the agent, or use a client from the same release",
+		Message: fmt.Sprintf("the request is for API version %s, but this agent supports version 1", m[1])}
 }

@@ -4,13 +4,14 @@ package api
 
 // Values of WayAround.State.
 const (
-	AroundOutside    = "listens-outside" // the server listens at an address that other hosts may reach
-	AroundLoopback   = "loopback-only"   // it listens only for the users of its host
-	AroundNotChecked = "not-checked"     // the node does not see its listeners
+	AroundOutside    = "listens-outside" // the server listens on an address that other hosts may be able to reach
+	AroundLoopback   = "loopback-only"   // the server only accepts connections from its own host
+	AroundNotChecked = "not-checked"     // the node can't see the server's listeners
 )
 
-// WayAround is what a node knows about ways to a service's server that do not lead through Curfew. It sees no firewall.
+// WayAround is what a node can tell about direct access to a service's server that bypasses Curfew. The node can't see
+// firewalls.
 type WayAround struct {
-	State string `json:"state"` // `listens-outside`, `loopback-only` or `not-checked`
-	Text  string `json:"text"`  // for people
+	State string `json:"state"` // `listens-outside`, `loopback-only`, or `not-checked`
+	Text  string `json:"text"`  // human-readable
 }
