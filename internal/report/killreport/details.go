@@ -37,7 +37,7 @@ func adviseClearing(v api.Verdict, res api.KillResult) api.Verdict {
 	v.Problems = slices.Clone(v.Problems)
 	for i, p := range v.Problems {
 		if p.Kind == api.ProblemStatementMayRun && advisesRepeat().MatchString(p.Hint) {
-			v.Problems[i].Hint = p.Hint + "; if it is gone there and still reported, first run: " +
+			v.Problems[i].Hint = sayRunAgain(p.Hint) + "; if it's gone from the server but still reported, first run: " +
 				"curfew clear-statement " + shell.Quote(fmt.Sprint(res.Running[0].Connection)) + " --reason TEXT"
 		}
 	}
@@ -46,19 +46,19 @@ func adviseClearing(v api.Verdict, res api.KillResult) api.Verdict {
 
 func describeStatement(s api.RunningStatement) string {
 	why, _, _ := strings.Cut(s.Why, phrase.LookForStatement) // the verdict has that advice
-	return "statement of " + NameStatement(s) + ": " + why
+	return NameStatement(s) + ": " + why
 }
 
 // NameStatement says how to find a statement, at its server and in commands.
 func NameStatement(s api.RunningStatement) string {
-	line := s.User + " on " + s.Service
+	line := s.User + "'s statement on " + s.Service
 	if s.Account != "" {
 		line += " as " + s.Account
 	}
 	if s.ServerID != 0 {
-		line += fmt.Sprintf(", ID %d at the server", s.ServerID)
+		return fmt.Sprintf("%s (server ID %d, connection %d)", line, s.ServerID, s.Connection)
 	}
-	return fmt.Sprintf("%s, connection %d", line, s.Connection)
+	return fmt.Sprintf("%s (connection %d)", line, s.Connection)
 }
 
 // addProcesses names the programs that are left, spared or shared. With all, it also names the others.
@@ -82,6 +82,6 @@ func (r *Report) addPassed(nodes []api.KilledNode) {
 	}
 
 	if len(passed) > 0 {
-		r.Details = append(r.Details, "passed over, and serving nobody until caught up: "+ShortenNames(passed))
+		r.Details = append(r.Details, "skipped, and not serving anyone until caught up: "+ShortenNames(passed))
 	}
 }

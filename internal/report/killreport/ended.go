@@ -26,10 +26,10 @@ func (c counts) String() string {
 	switch len(c) {
 	case 0:
 		return "nothing"
-	case 1:
-		return c[0]
+	case 1, 2:
+		return strings.Join(c, " and ")
 	}
-	return strings.Join(c[:len(c)-1], ", ") + " and " + c[len(c)-1]
+	return strings.Join(c[:len(c)-1], ", ") + ", and " + c[len(c)-1]
 }
 
 // describeEnded says what has ended on all nodes, and how fast.
@@ -44,9 +44,9 @@ func describeEnded(res api.KillResult, webRequests int, where string) (text stri
 	ended.add(res.AllProcesses().Ended, "process")
 
 	if len(ended) == 0 {
-		return "nothing had to end" + where, false
+		return "nothing to terminate" + where, false
 	}
-	return fmt.Sprintf("%s ended%s, in %s", ended, where, display.Took(slowest(res))), true
+	return fmt.Sprintf("%s ended%s in %s", ended, where, display.Took(slowest(res))), true
 }
 
 // describeForecast says what the kill of a dry run would do.
@@ -60,12 +60,12 @@ func describeForecast(req api.KillRequest, res api.KillResult) string {
 	}
 	found.add(res.Processes.Ended+res.Processes.Left, "process")
 
-	text := "this would end " + found.String() + OnOnlyMember(res.OnlyMember) + forPeople(res)
+	text := "this would terminate " + found.String() + forPeople(res) + OnOnlyMember(res.OnlyMember)
 	if n := res.Statements().MayRun; n > 0 {
-		text += ", and try to stop " + listing.Count(n, "statement")
+		text += " and try to cancel " + listing.Count(n, "statement")
 	}
 	if req.Connection != 0 {
-		text += "; the session would go on"
+		text += "; the session would stay active"
 	}
 	return text
 }
@@ -94,7 +94,7 @@ func OnOnlyMember(name string) string {
 	if name == "" {
 		return ""
 	}
-	return " on " + name + " (the only member)"
+	return " on " + name + " (the only node)"
 }
 
 // slowest returns the longest time that any node has reported.

@@ -18,12 +18,12 @@ var mayLeaveWork = []api.ProblemKind{
 
 // claimOver returns the words for a successful kill of a user's whole access. Proven says what it showed.
 func claimOver(w VerdictText, proven string, verdict api.Verdict) VerdictText {
-	w.Done = "Access is over: " + proven
+	w.Done = "Access terminated" + w.forPeople() + ": " + proven
 	switch {
 	case verdict.Has(api.ProblemSecondCluster):
-		w.After = "But the order has not reached a second cluster, if there is one."
+		w.After = "However, if there is a second cluster, the request didn't reach it."
 	case slices.ContainsFunc(mayLeaveWork, verdict.Has):
-		w.After = "But some statements or processes may still run."
+		w.After = "However, some statements or processes may still be running."
 	}
 	return w
 }

@@ -27,7 +27,8 @@ func (k Kill) Report() Report {
 	var r Report
 	if res.Noted {
 		r.Details = append(r.Details,
-			"a note is left for the agent: sessions that match and have no connection here end when it runs again")
+			"left a note for the agent, which will terminate matching sessions that have no connection on this "+
+				"host when it's running again")
 	}
 	r.addStatements(res)
 	r.addProcesses(processes, k.Verbose || res.DryRun)
@@ -73,7 +74,7 @@ func (k Kill) Missed() bool {
 
 // The words with which the verdict on a failure begins.
 const (
-	AccessDoubt     = "Access may not be over"
+	AccessDoubt     = "Access may not be fully terminated"
 	DryRunDoubt     = "The dry run is incomplete"
 	DrillDoubt      = "The drill is incomplete"
 	RemovalDoubt    = "The removal is incomplete"
@@ -100,7 +101,7 @@ func (k Kill) words(verdict api.Verdict) VerdictText {
 		res.People = peopleOfConnections(res)
 		res.PeopleCount = len(res.People)
 	}
-	ended, endedAny := describeEnded(res, 0, k.where()+forPeople(res))
+	ended, endedAny := describeEnded(res, 0, forPeople(res)+k.where())
 
 	w := VerdictText{Done: capitalize(ended), Doubt: doubtOf(req), Repeat: k.Repeat}
 	if len(res.People) > 0 {
@@ -117,55 +118,57 @@ func (k Kill) words(verdict api.Verdict) VerdictText {
 	case res.DryRun:
 		w.Partial = describeForecast(req, res)
 		w.Done = "Dry run: " + w.Partial
-		w.After = "Nothing has ended."
+		w.After = "Nothing was terminated."
 
 	case k.Local:
-		w.After = "Access may go on elsewhere, and statements may still run. " +
-			strings.TrimSuffix("When an agent answers, repeat the kill there: "+k.Repeat, ": ")
+		w.After = "Access may continue elsewhere, and statements may still be running. " +
+			strings.TrimSuffix("Once an agent responds, run a normal kill: "+k.Repeat, ": ")
 
 	case req.Connection != 0:
-		w.After = "The session goes on."
+		w.After = "The session is still live."
 
 	case res.Lock != nil && res.FoundNobody(): // the name may be misspelt
-		w.Done = "The lock is made, but it has matched nobody" + OnOnlyMember(res.OnlyMember)
+		w.Done = "The lock was created, but it didn't match anyone" + OnOnlyMember(res.OnlyMember)
 
 	case req.EndsWholeAccess():
-		return claimOver(w, ended, verdict)
+		proven, _ := describeEnded(res, 0, k.where())
+		return claimOver(w, proven, verdict)
 
 	case req.SpareProcesses:
-		w.After = "Jobs on SSH hosts go on."
+		w.After = "Jobs on SSH hosts keep running."
 
 	case req.Session != "":
-		w.After = "Any other sessions of that user go on."
+		w.After = "The user's other sessions aren't affected."
 
 	default:
-		w.After = "Sessions that do not match go on."
+		w.After = "Sessions that don't match aren't affected."
 	}
 	return w
 }
 
 // wordsForNothing is mostly for the repeat of a kill. A statement that is no longer listed was not always undone.
 func (k Kill) wordsForNothing(w VerdictText, verdict api.Verdict) VerdictText {
-	const mayHaveCommitted = "A statement that has ended by itself may have committed."
-	const mayBeForgotten = "But an earlier statement may still run: in the last week, a node has given up on one, " +
-		"or has lost its list in a crash. Look for it at the database."
+	const mayHaveCommitted = "A statement that finished on its own may have committed."
+	const mayBeForgotten = "However, an earlier statement may still be running, " +
+		"because a node gave up on one or lost its list in a crash within the last week. " +
+		"Look for it on the database server."
 
 	res := k.Result
 	onlyMember := OnOnlyMember(res.OnlyMember)
-	scope := onlyMember + forPeople(res)
+	scope := forPeople(res) + onlyMember
 
 	switch {
 	case k.Request.Connection != 0:
 		w.Done = "No live connection matches" + onlyMember
-		w.Partial = "no live connection matches on the nodes that answered"
+		w.Partial = "no live connection matches on the nodes that responded"
 		return w
 
 	case res.StatementsForgotten && k.Request.EndsWholeAccess():
 		w.After = mayBeForgotten
-		w = claimOver(w, "no session is live"+scope, verdict)
+		w = claimOver(w, "no live sessions"+onlyMember, verdict)
 
 	case res.StatementsForgotten:
-		w.Done = "That session has ended before" + scope
+		w.Done = "That session" + scope + " had already ended"
 		w.After = mayBeForgotten
 
 	case !res.AllClear:
@@ -173,14 +176,14 @@ func (k Kill) wordsForNothing(w VerdictText, verdict api.Verdict) VerdictText {
 
 	case k.Request.EndsWholeAccess():
 		w.After = mayHaveCommitted
-		w = claimOver(w, "no session is live"+scope+", and no statement runs now", verdict)
+		w = claimOver(w, "no live sessions or running statements"+onlyMember, verdict)
 
 	default:
-		w.Done = "That session has ended before, and no statement of its user runs now" + scope
+		w.Done = "That session had already ended, and no statements are running" + scope
 		w.After = mayHaveCommitted
 	}
 
-	w.Partial = "no live session matches on the nodes that answered"
+	w.Partial = "no live session matches on the nodes that responded"
 	return w
 }
 

@@ -71,7 +71,7 @@ func namePeople(res api.KillResult) string {
 
 		switch {
 		case p.UncheckedEmail != "":
-			name += " (unchecked address " + shell.Quote(listing.Shorten(p.UncheckedEmail, maxName)) + ")"
+			name += " (unverified address " + shell.Quote(listing.Shorten(p.UncheckedEmail, maxName)) + ")"
 		case p.Email == "" && p.UserName != "" && p.UserName != p.Subject:
 			name += " (signed in as " + shell.Quote(listing.Shorten(p.UserName, maxName)) + ")"
 		}
@@ -109,7 +109,8 @@ func (k Kill) namesakes() (warnings []string) {
 			command = "curfew kill --subject " + shell.Quote(address)
 		}
 
-		warnings = append(warnings, fmt.Sprintf("%s does not mean %s, who is still signed in; for that person, run: %s",
+		warnings = append(warnings, fmt.Sprintf("%s does not match %s, who is still signed in; "+
+			"if you meant that user, run: %s",
 			shell.Quote(k.Request.Subject), shell.Quote(address), command))
 	}
 	return warnings

@@ -13,28 +13,28 @@ import (
 
 func TestTheVerdictNamesAFewPeople(t *testing.T) {
 	kim := api.KilledPerson{Issuer: "idp", Subject: "1", Email: "kim@example.com"}
-	lee := api.KilledPerson{Issuer: "idp", Subject: "lee. Access is over"}
+	lee := api.KilledPerson{Issuer: "idp", Subject: "lee. Access terminated"}
 	twin := api.KilledPerson{Issuer: "other", Subject: "1", Email: kim.Email}
 	second := api.KilledPerson{Issuer: "idp", Subject: "2", Email: kim.Email}
 	guest := api.KilledPerson{Issuer: "idp", Subject: "guest", UncheckedEmail: kim.Email}
 
 	for want, people := range map[string][]api.KilledPerson{
 		`kim@example.com`: {kim},
-		`kim@example.com and "lee. Access is over"`:         {kim, lee},
+		`kim@example.com and "lee. Access terminated"`:      {kim, lee},
 		`kim@example.com (idp) and kim@example.com (other)`: {kim, twin},
 		`kim@example.com (1) and kim@example.com (2)`:       {kim, second},
-		`guest (unchecked address kim@example.com)`:         {guest},
-		`a, b, c and 2 more`:                                {{Subject: "a"}, {Subject: "b"}, {Subject: "c"}, kim, lee},
+		`guest (unverified address kim@example.com)`:        {guest},
+		`a, b, c, and 2 more`:                               {{Subject: "a"}, {Subject: "b"}, {Subject: "c"}, kim, lee},
 	} {
 		k := Kill{Request: alice, Result: onThreeNodes()}
 		k.Result.People = people
 		k.Result.PeopleCount = len(people)
-		if got := k.Report().Verdict; !strings.HasSuffix(got, " ended on 3 nodes for "+want+", in 185 ms.") {
+		if got := k.Report().Verdict; got != "Access terminated for "+want+": "+ended+"." {
 			t.Errorf("want %s in: %s", want, got)
 		}
 
 		k.Result.Nodes[2].State = api.KillSilent
-		if got := k.Report().Verdict; !strings.Contains(got, "no answer from c. This is about "+want+". A node") {
+		if got := k.Report().Verdict; !strings.Contains(got, "terminated for "+want+": no response from c. The node") {
 			t.Errorf("want %s in: %s", want, got)
 		}
 	}
@@ -47,7 +47,7 @@ func TestALocalKillNamesAllOfItsPeopleOrNone(t *testing.T) {
 		k.Result.Sessions = append(k.Result.Sessions, c.Session)
 		k.Result.Connections = append(k.Result.Connections, api.KilledConnection{ConnectionInfo: c})
 	}
-	if got := k.Report().Verdict; !strings.Contains(got, " on this host for kim and lee") {
+	if got := k.Report().Verdict; !strings.Contains(got, " for kim and lee on this host") {
 		t.Error(got)
 	}
 
@@ -70,7 +70,7 @@ func TestTheWarningAboutANamesakeEndsNoMoreThanTheOrder(t *testing.T) {
 		{Subject: "alex", Reason: "x", DryRun: true}: "curfew sessions --subject alex@example.com",
 		{Subject: "alex", Service: "db"}:             "curfew sessions --subject alex@example.com",
 	} {
-		want := "alex does not mean alex@example.com, who is still signed in; for that person, run: " + command
+		want := "alex does not match alex@example.com, who is still signed in; if you meant that user, run: " + command
 		if got := (Kill{Request: req, Result: res}).Report().Warnings; !slices.Equal(got, []string{want}) {
 			t.Errorf("%+v: got %q", req, got)
 		}
@@ -94,7 +94,7 @@ func TestTheWordsAgreeWithOver(t *testing.T) {
 		for _, judgedBy := range []string{"the command", "the agent"} {
 			verdict := api.Judge(alice, res)
 			line := Kill{Request: alice, Result: res}.Report().Verdict
-			if verdict.Over != c.over || verdict.Failed() == c.over || strings.HasPrefix(line, "Access is over") != c.over {
+			if verdict.Over != c.over || verdict.Failed() == c.over || strings.HasPrefix(line, "Access terminated") != c.over {
 				t.Errorf("%s, judged by %s: %+v, and %q", name, judgedBy, verdict, line)
 			}
 			res.Verdict = &verdict

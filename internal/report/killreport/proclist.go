@@ -58,12 +58,12 @@ func (r ProcessReport) counts() string {
 	}
 	switch {
 	case c.GoOn > 0 && r.DryRun:
-		parts = append(parts, fmt.Sprintf("%d would go on", c.GoOn))
+		parts = append(parts, fmt.Sprintf("%d would keep running", c.GoOn))
 	case c.GoOn > 0:
 		parts = append(parts, fmt.Sprintf("%d still running", c.GoOn))
 	}
 	if c.Lost > 0 && !r.DryRun { // killreport.Unseen has those of a dry run
-		parts = append(parts, fmt.Sprintf("%d lost track of", c.Lost))
+		parts = append(parts, fmt.Sprintf("%d lost by the kernel", c.Lost))
 	}
 	return strings.Join(parts, ", ")
 }

@@ -25,7 +25,7 @@ func DescribeDryRun(res api.KillResult) KillResult {
 	r := OfProcesses(res)
 	described := KillResult{KillResult: res, Lines: r.Lines(maxNamed), Notes: r.Notes(maxNamed)}
 	if counts := r.counts(); counts != "" {
-		described.Forecast = "Processes started through SSH: " + counts + "."
+		described.Forecast = "Processes started over SSH: " + counts + "."
 	}
 	return described
 }

@@ -16,11 +16,11 @@ import (
 func (r ProcessReport) Notes(limit int) (notes []string) {
 	switch shared := listing.Count(r.Counts.Shared, "process"); {
 	case r.Counts.Shared > 0 && r.DryRun:
-		notes = append(notes, "others may depend on "+shared+" of containers or mounts; "+
-			"to rescue one, run on its host: curfew keep --pid PID")
+		notes = append(notes, "others may depend on "+shared+
+			" belonging to containers or mounts; to keep one running, run this on its host: curfew keep --pid PID")
 	case r.Counts.Shared > 0:
-		notes = append(notes, "others may have depended on "+shared+" of containers or mounts; "+
-			"restart those, even if their status looks good")
+		notes = append(notes, "others may have depended on "+shared+
+			" belonging to containers or mounts; restart the containers or mounts, even if they look healthy")
 	}
 
 	notes = append(notes, describeFirst(r.Survivors.Revoked, limit, describeRevoked)...)
@@ -32,7 +32,7 @@ func describeFirst[T any](list []T, limit int, describe func(T) string) (notes [
 		notes = append(notes, describe(element))
 	}
 	if len(list) > limit {
-		notes = append(notes, fmt.Sprintf("and %d more like that", len(list)-limit))
+		notes = append(notes, fmt.Sprintf("and %d more like this", len(list)-limit))
 	}
 	return notes
 }
@@ -42,14 +42,15 @@ func describeRevoked(u api.RevokedUser) string {
 	if u.End.Message != "" {
 		why = " (" + u.End.Message + ")"
 	}
-	return fmt.Sprintf("%s still has %s%s after a revocation by the provider%s; to end the jobs: %s",
+	return fmt.Sprintf("%s still has %s%s after the provider revoked access%s; to kill the jobs, run: %s",
 		u.User, listing.Count(u.Processes, "process"), on(u.Node), why, u.Command)
 }
 
 func describeUnmarked(u api.UnmarkedProcesses) string {
 	var parts []string
 	if u.Service != "" {
-		parts = append(parts, "a connection to "+u.Service+on(u.Node)+" got no mark, so any jobs from it go on")
+		parts = append(parts, "a connection to "+u.Service+on(u.Node)+
+			" wasn't tagged, so any jobs started from it keep running")
 	}
 
 	if u.Count > 0 {
@@ -60,8 +61,8 @@ func describeUnmarked(u api.UnmarkedProcesses) string {
 		if u.Count > len(pids) {
 			pids = append(pids, "...")
 		}
-		parts = append(parts, fmt.Sprintf("the Unix user %s has %s%s without a mark, which no kill ends: PID %s",
-			u.UnixUser, listing.Count(u.Count, "process"), on(u.Node), strings.Join(pids, ", ")))
+		parts = append(parts, fmt.Sprintf("Unix user %s has %s%s, which kills can't reach: PID %s",
+			u.UnixUser, listing.Count(u.Count, "untracked process"), on(u.Node), strings.Join(pids, ", ")))
 	}
 	return strings.Join(parts, "; ")
 }

@@ -33,11 +33,11 @@ func TestReportSaysWhatToRestartAndWhatGoesOn(t *testing.T) {
 conmon as root on db1: 1 ended [shared: libpod-conmon-4f4f4f4f4f4f]
 sshfs as root on db2: 1 spared, PID 7 [shared: mount]
 and 2 more
-others may have depended on 1 process of containers or mounts; restart those, even if their status looks good
-bob still has 2 processes on db1 after a revocation by the provider (disabled); to end the jobs: curfew kill --subject u2
-the Unix user ann has 9 processes on db1 without a mark, which no kill ends: PID 8, 9, ...
-a connection to box got no mark, so any jobs from it go on
-and 1 more like that`
+others may have depended on 1 process belonging to containers or mounts; restart the containers or mounts, even if they look healthy
+bob still has 2 processes on db1 after the provider revoked access (disabled); to kill the jobs, run: curfew kill --subject u2
+Unix user ann has 9 untracked processes on db1, which kills can't reach: PID 8, 9, ...
+a connection to box wasn't tagged, so any jobs started from it keep running
+and 1 more like this`
 	if got != want {
 		t.Errorf("got:\n%s\nwant:\n%s", got, want)
 	}

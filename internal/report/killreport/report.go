@@ -1,21 +1,21 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package killreport puts the result of an order into words. The command line, curfew top and the dashboard all show
-// these words. Whether an order has succeeded is decided by api.Judge, and not here.
-// The hint for each kind of problem is in agent/api/problemkind.go.
+// Package killreport describes the result of a kill or another termination request. The command line, curfew top, and
+// the dashboard all show this text. The decision about whether a request succeeded belongs to api.Judge, and the hint
+// for each kind of problem is in agent/api/problemkind.go.
 //
-//	report.go      the verdict's sentence, for any order
-//	kill.go        what a kill or a lock has covered
-//	exceptions.go  the words for a kill without a failure, after which something may go on
-//	people.go      whose access it is about
-//	revocation.go  the same for grants, and for unlocks
-//	ended.go       the counts of what has ended
-//	details.go     the statements, processes and nodes that need attention
-//	warnings.go    how people may still have access
-//	response.go    the HTTP response for a verdict that isn't over
-//	unseen.go      what Curfew cannot see
+//	report.go      the verdict line for any request
+//	kill.go        what a kill or lock covered
+//	exceptions.go  the wording for a successful kill that may have left something running
+//	people.go      whose access was affected
+//	revocation.go  the same for revocations and unlocks
+//	ended.go       counts of what was terminated
+//	details.go     statements, processes, and nodes that need attention
+//	warnings.go    how users may still have access
+//	response.go    the HTTP response for a failed verdict
+//	unseen.go      what Curfew can't see
 //
-// The texts have names from strangers, and are not cleaned for terminals. A command always ends its text.
+// The text includes untrusted names and isn't sanitized for terminals. A suggested command always comes last.
 package killreport
 
 import (
@@ -56,9 +56,17 @@ type VerdictText struct {
 
 	Doubt   string // begins the verdict on a failure
 	Partial string // what the order has done despite a failure, or empty
-	People  string // whose access a failure is about, or empty
+	People  string // whose access the verdict is about, or empty
 	// Repeat is the command that repeats the order. It is empty for views that have no command line.
 	Repeat string
+}
+
+// forPeople returns " for " and the people, or nothing if they aren't known.
+func (w VerdictText) forPeople() string {
+	if w.People == "" {
+		return ""
+	}
+	return " for " + w.People
 }
 
 const (
@@ -130,28 +138,47 @@ func (r *Report) fail(failures []api.OrderProblem, w VerdictText) {
 			hints = append(hints, p.Hint)
 		}
 	}
-	r.Hints = append(r.Hints, hints[1:]...)
+	for _, hint := range hints[1:] {
+		r.Hints = append(r.Hints, sayRunAgain(hint))
+	}
 
 	if len(texts) > maxFailures {
 		r.Details = append(r.Details, texts[maxFailures:]...)
-		texts = append(texts[:maxFailures], listing.Count(len(texts)-maxFailures, "further failure"))
+		texts = append(texts[:maxFailures], listing.Count(len(texts)-maxFailures, "more failure"))
 	}
 	if n := len(r.Warnings); n > 0 {
-		texts = append(texts, "also "+listing.Count(n, "warning"))
+		texts = append(texts, "plus "+listing.Count(n, "warning"))
 	}
 
-	next := hints[0]
-	if w.Repeat != "" && advisesRepeat().MatchString(next) {
+	next := sayRunAgain(hints[0])
+	if w.Repeat != "" && advisesRepeat().MatchString(hints[0]) {
 		next += ": " + w.Repeat
 	}
-
-	message := strings.Join(texts, "; ")
-	if w.People != "" {
-		message = strings.TrimSuffix(message, ".") + ". This is about " + w.People
+	if len(texts) == 1 {
+		next = referBack(next, texts[0])
 	}
 
 	r.Level = Bad
-	r.Verdict = OfError(w.Doubt, message, next)
+	r.Verdict = OfError(w.Doubt+w.forPeople(), strings.Join(texts, "; "), next)
+}
+
+// referBack uses a pronoun in a hint about statements. The hint must directly follow the text that counts them.
+func referBack(hint, text string) string {
+	rest, ok := strings.CutPrefix(hint, "stop the statement ")
+	switch {
+	case !ok:
+		return hint
+	case strings.HasPrefix(text, "1 "):
+		return "stop it " + rest
+	}
+	return "stop them " + rest
+}
+
+// sayRunAgain rewords the end of a hint that advisesRepeat matches. Agents must keep sending the released phrase.
+func sayRunAgain(hint string) string {
+	return advisesRepeat().ReplaceAllStringFunc(hint, func(step string) string {
+		return "run" + strings.TrimPrefix(step, "repeat") + " again"
+	})
 }
 
 // advisesRepeat matches a hint whose last step is the order itself. Agents do not know the command line.

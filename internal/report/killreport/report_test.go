@@ -24,25 +24,25 @@ func onThreeNodes() api.KillResult {
 	return res
 }
 
-const ended = "1 session, 3 connections and 2 statements ended on 3 nodes, in 185 ms"
+const ended = "1 session, 3 connections, and 2 statements ended on 3 nodes in 185 ms"
 
 func TestOnlyAPersonsWholeAccessIsOver(t *testing.T) {
-	const over = "Access is over: " + ended + "."
-	const others = ended + ". Sessions that do not match go on."
+	const over = "Access terminated: " + ended + "."
+	const others = ended + ". Sessions that don't match aren't affected."
 
 	for req, want := range map[api.KillRequest]string{
 		alice:                                    over,
 		{Issuer: "idp", Subject: "alice"}:        over,
 		{Session: "aaaa", Lock: true}:            over,
 		{All: true}:                              over,
-		{Session: "aaaa"}:                        ended + ". Any other sessions of that user go on.",
-		{Session: "aaaa", Subject: "alice"}:      ended + ". Any other sessions of that user go on.",
+		{Session: "aaaa"}:                        ended + ". The user's other sessions aren't affected.",
+		{Session: "aaaa", Subject: "alice"}:      ended + ". The user's other sessions aren't affected.",
 		{Subject: "alice", Service: "db"}:        others,
 		{Subject: "alice", Where: "true"}:        others,
 		{Group: "dba"}:                           others,
 		{Node: "b"}:                              others,
-		{Subject: "alice", SpareProcesses: true}: ended + ". Jobs on SSH hosts go on.",
-		{Connection: 7}:                          ended + ". The session goes on.",
+		{Subject: "alice", SpareProcesses: true}: ended + ". Jobs on SSH hosts keep running.",
+		{Connection: 7}:                          ended + ". The session is still live.",
 	} {
 		got := Kill{Request: req, Result: onThreeNodes()}.Report()
 		if got.Verdict != want || got.Level != Good || len(got.Details)+len(got.Warnings)+len(got.Hints) > 0 {
@@ -65,71 +65,89 @@ func TestVerdictsOnKills(t *testing.T) {
 			k.Result.Unrecorded = "disk full"
 			k.Result.ComeBack = []api.ComeBack{{Name: "alice", Subject: "alice", Why: api.ComeBackUnchecked}}
 			k.Result.Survivors.Unmarked = []api.UnmarkedProcesses{{Service: "ssh"}}
-		}, Warn, "Access is over: " + ended + ", with 3 warnings."},
+		}, Warn, "Access terminated: " + ended + ", with 3 warnings."},
 
 		{"a removed node", func(k *Kill) { k.Result.RemovedMayServe = []string{"d"} },
-			Bad, "Access may not be over: a removed node may still be serving users; also 1 warning. " +
+			Bad, "Access may not be fully terminated: a removed node may still be serving users; plus 1 warning. " +
 				"Stop its agent or shut down its host, then run: curfew cluster confirm-stopped NODE"},
 
 		{"a repeat, and a created session", func(k *Kill) {
 			k.Result = api.KillResult{AllClear: true, Created: make([]api.CreatedSession, 1)}
-		}, Bad, "Access may not be over: a session created by or for the user is still live; also 1 warning. " +
+		}, Bad, "Access may not be fully terminated: a session created by or for the user is still live; plus 1 warning. " +
 			"Kill that session too, by its ID."},
 
 		{"a power cut", func(k *Kill) { k.Result.StatementsUnknownOn = []string{"b"} },
-			Warn, "Access is over: " + ended + ", with 1 warning. But some statements or processes may still run."},
+			Warn, "Access terminated: " + ended + ", with 1 warning. However, some statements or processes may still be running."},
 
 		{"a statement in a repeat", func(k *Kill) {
 			k.Result = api.KillResult{Verified: true, StatementsMayRun: 1, Running: []api.RunningStatement{{Connection: 7}}}
-		}, Bad, "Access may not be over: 1 statement may still run. Stop the statement at the database, and " +
-			"repeat the kill; if it is gone there and still reported, first run: curfew clear-statement 7 --reason TEXT"},
+		}, Bad, "Access may not be fully terminated: 1 statement may still be running. Stop it on the database server, " +
+			"then run the kill again; if it's gone from the server but still reported, first run: " +
+			"curfew clear-statement 7 --reason TEXT"},
 
 		{"what cannot be seen is no warning", func(k *Kill) { k.Result.TCPServices = []string{"mongo"} },
-			Good, "Access is over: " + ended + "."},
+			Good, "Access terminated: " + ended + "."},
 
 		{"a statement", func(k *Kill) { k.Result.Nodes[1].StatementsMayRun = 1 }, Bad,
-			"Access may not be over: 1 statement may still run on b. " +
-				"Stop the statement at the database, and repeat the kill: " + repeat},
+			"Access may not be fully terminated: 1 statement may still be running on b. " +
+				"Stop it on the database server, then run the kill again: " + repeat},
+
+		{"several statements", func(k *Kill) { k.Result.Nodes[1].StatementsMayRun = 2 }, Bad,
+			"Access may not be fully terminated: 2 statements may still be running on b. " +
+				"Stop them on the database server, then run the kill again: " + repeat},
+
+		{"a statement and another failure", func(k *Kill) {
+			k.Result.Nodes[1].StatementsMayRun = 1
+			k.Result.Nodes[2] = silent
+		}, Bad, "Access may not be fully terminated: 1 statement may still be running on b; no response from c. " +
+			"Stop the statement on the database server, then run the kill again: " + repeat},
+
+		{"a statement, from an agent of 324844d4", func(k *Kill) {
+			k.Result.Verdict = &api.Verdict{Problems: []api.OrderProblem{{Kind: api.ProblemStatementMayRun,
+				Text: "1 statement may still run on b", Hint: "stop the statement at the database, and repeat the kill"}}}
+		}, Bad, "Access may not be fully terminated: 1 statement may still run on b. " +
+			"Stop it at the database, and run the kill again: " + repeat},
 
 		{"a statement, without a command line", func(k *Kill) {
 			k.Result.Nodes[1].StatementsMayRun = 1
 			k.Request = api.KillRequest{Session: "aaaa"}
 			k.Repeat = ""
-		}, Bad, "The kill is incomplete: 1 statement may still run on b. " +
-			"Stop the statement at the database, and repeat the kill."},
+		}, Bad, "The kill is incomplete: 1 statement may still be running on b. " +
+			"Stop it on the database server, then run the kill again."},
 
 		{"a silent node and a warning", func(k *Kill) {
 			k.Result.Nodes[2] = silent
 			k.Result.Unrecorded = "disk full"
-		}, Bad, "Access may not be over: no answer from c; also 1 warning. A node ends the sessions as soon as it answers, " +
-			"and at their deadlines in any case; to end them now, run on that node: curfew kill --local --subject alice"},
+		}, Bad, "Access may not be fully terminated: no response from c; plus 1 warning. " +
+			"The node will terminate the sessions when it recovers, or at their deadlines at the latest; " +
+			"to terminate them now, run this on that node: curfew kill --local --subject alice"},
 
 		{"no wait", func(k *Kill) { k.Result.Nodes = []api.KilledNode{k.Result.Nodes[0], {Name: "b", State: api.KillSent}} },
-			Bad, "Access may not be over: the kill has taken effect here, but may not have on b. " +
-				"Leave out --no-wait to wait for all nodes."},
+			Bad, "Access may not be fully terminated: the kill took effect here, but may not have on b. " +
+				"Omit --no-wait to wait for all nodes."},
 
 		{"without the agent", func(k *Kill) {
 			k.Local = true
 			k.Result.Nodes = nil
-		}, Warn, "1 session and 1 connection ended on this host, in 1 ms. Access may go on elsewhere, and statements may " +
-			"still run. When an agent answers, repeat the kill there: " + repeat},
+		}, Warn, "1 session and 1 connection ended on this host in 1 ms. Access may continue elsewhere, and statements may " +
+			"still be running. Once an agent responds, run a normal kill: " + repeat},
 
 		{"a dry run", func(k *Kill) {
 			k.Result = api.KillResult{DryRun: true, Sessions: k.Result.Sessions, Connections: make([]api.KilledConnection, 2),
 				Processes: api.ProcessCounts{Ended: 3}}
-		}, Good, "Dry run: this would end 1 session with all connections (2 on this node) and 3 processes. " +
-			"Nothing has ended."},
+		}, Good, "Dry run: this would terminate 1 session with all connections (2 on this node) and 3 processes. " +
+			"Nothing was terminated."},
 
 		{"a repeat", func(k *Kill) { k.Result = api.KillResult{AllClear: true} }, Good,
-			"Access is over: no session is live, and no statement runs now. " +
-				"A statement that has ended by itself may have committed."},
+			"Access terminated: no live sessions or running statements. " +
+				"A statement that finished on its own may have committed."},
 
 		{"an unknown name", func(k *Kill) { k.Result = api.KillResult{} }, Warn, "No live session matches."},
 
 		{"a lock on an unknown name", func(k *Kill) {
 			k.Request.Lock = true
 			k.Result = api.KillResult{Verified: true, Lock: &api.Lock{Subject: "alcie"}}
-		}, Warn, "The lock is made, but it has matched nobody, with 1 warning."},
+		}, Warn, "The lock was created, but it didn't match anyone, with 1 warning."},
 	} {
 		k := Kill{Request: alice, Result: onThreeNodes(), Repeat: repeat}
 		c.change(&k)
@@ -155,13 +173,13 @@ func TestOnlyTheGrantsOfAKilledPersonOpenNothing(t *testing.T) {
 
 	for req, want := range map[api.KillRequest]int{alice: 1, {Session: "aaaa"}: 0, {All: true}: 2} {
 		warnings := Kill{Request: req, Result: res}.Report().Warnings
-		if strings.Count(strings.Join(warnings, "\n"), "opens nothing") != want {
+		if strings.Count(strings.Join(warnings, "\n"), "can't use it") != want {
 			t.Errorf("%+v: %q", req, warnings)
 		}
 	}
 
 	res.RemovedMayServe = []string{"d"}
-	if r := (Kill{Request: alice, Result: res}).Report(); strings.Contains(r.Warnings[0], "opens nothing") {
+	if r := (Kill{Request: alice, Result: res}).Report(); strings.Contains(r.Warnings[0], "can't use it") {
 		t.Errorf("a removed node still admits her: %q", r.Warnings)
 	}
 }
@@ -176,7 +194,8 @@ func TestEachOfManyFailuresIsNamedOnce(t *testing.T) {
 
 	r := Kill{Request: alice, Result: res}.Report()
 	all := strings.Join(slices.Concat(r.Details, r.Hints, []string{r.Verdict}), "\n")
-	for _, want := range []string{"run on a", "run on c", "run on e", "no answer from f", "kill --local", "3 further failures"} {
+	for _, want := range []string{"running on a", "running on c", "running on e", "no response from f", "kill --local",
+		"3 more failures"} {
 		if strings.Count(all, want) != 1 {
 			t.Errorf("want %q once in:\n%s", want, all)
 		}
@@ -190,8 +209,8 @@ func TestOneLineHasAllThatCurfewCannotSee(t *testing.T) {
 	res.Kubernetes = []string{"kube"}
 	res.Nodes[0].StatementsChecked = false
 
-	const want = "out of Curfew's sight, and may go on: work that was begun in mongo; statements on a; " +
-		"processes started through box; pods and tokens made through kube; see docs/guides/kills.md#what-curfew-cannot-see"
+	const want = "not visible to Curfew and may still be running: operations started in mongo; statements on a; " +
+		"processes started through box; pods and tokens created through kube; see docs/guides/kills.md#what-curfew-cannot-see"
 	if got := (Kill{Request: alice, Result: res}).Report().Unseen; got != want {
 		t.Errorf("got %q", got)
 	}
@@ -202,9 +221,9 @@ func TestARevocationSaysThatAnotherGrantStays(t *testing.T) {
 	res := api.RevokeResult{Grant: grant, Requests: 2, Remaining: []api.Grant{grant}, Result: api.KillResult{Verified: true}}
 
 	r := OfRevocation(res, "")
-	const want = "Revoked the grant prod of alice: 2 web requests ended, in 1 ms, with 1 warning. " +
-		"But access goes on, through another grant."
-	const warning = "alice keeps the grant prod from bob for 60 more minutes; to end it: curfew revoke g1"
+	const want = "Revoked alice's prod grant: 2 web requests ended in 1 ms, with 1 warning. " +
+		"However, another grant still allows access."
+	const warning = "alice keeps the grant prod from bob for 60 more minutes; to revoke it, run: curfew revoke g1"
 	if r.Verdict != want || !slices.Equal(r.Warnings, []string{warning}) {
 		t.Errorf("got %+v", r)
 	}

@@ -17,16 +17,16 @@ func OfRevocation(res api.RevokeResult, repeat string) Report {
 	r.Unseen = describeUnseen(res.Result, res.SSHServices)
 	r.Warnings = append(finishedStatements(res.Result), GrantsLeft(res.Remaining, nil)...)
 
-	what := "the grant " + res.Grant.Name + " of " + Holder(res.Grant)
+	what := Holder(res.Grant) + "'s " + res.Grant.Name + " grant"
 	if len(res.Older) > 0 {
 		what += fmt.Sprintf(" (%d grants)", len(res.Older)+1)
 	}
 	ended, _ := describeEnded(res.Result, res.Requests, where(res.Result))
 
-	w := VerdictText{Done: "Revoked " + what + ": " + ended, After: "The sessions go on.", Doubt: RevocationDoubt,
+	w := VerdictText{Done: "Revoked " + what + ": " + ended, After: "The sessions are still live.", Doubt: RevocationDoubt,
 		Partial: "revoked " + what + ": " + ended, Repeat: repeat}
 	if len(res.Remaining) > 0 {
-		w.After = "But access goes on, through another grant."
+		w.After = "However, another grant still allows access."
 	}
 
 	r.conclude(adviseClearing(res.Result.Judged(api.KillRequest{}), res.Result), w)
@@ -44,7 +44,7 @@ func OfUnlock(res api.UnlockResult, verdict api.Verdict, target func(*api.Lock) 
 	var r Report
 	r.addPassed(res.Nodes)
 	for _, l := range firstOf(res.Remaining) {
-		stays := fmt.Sprintf("lock %s on %s stays", l.ID, l.Target())
+		stays := fmt.Sprintf("lock %s on %s remains in effect", l.ID, l.Target())
 		if slices.ContainsFunc(res.Lifted, func(lifted api.Lock) bool { return lifted.Group == l.Group }) {
 			r.Warnings = append(r.Warnings, stays)
 		} else { // nobody knows whether the person is in that group
@@ -53,6 +53,6 @@ func OfUnlock(res api.UnlockResult, verdict api.Verdict, target func(*api.Lock) 
 	}
 
 	r.conclude(verdict, VerdictText{Done: "Lifted " + lifted, Doubt: UnlockDoubt,
-		Partial: "lifted " + lifted + " on the nodes that answered"})
+		Partial: "lifted " + lifted + " on the nodes that responded"})
 	return r
 }

@@ -10,13 +10,13 @@ import (
 )
 
 const (
-	unseenLead = "out of Curfew's sight, and may go on: "
+	unseenLead = "not visible to Curfew and may still be running: "
 	unseenPage = "; see docs/guides/kills.md#what-curfew-cannot-see"
 )
 
 // UnseenLocally is Report.Unseen for a kill without the agent, which reads no configuration.
-const UnseenLocally = unseenLead + "work behind tcp services; processes on untracked SSH hosts; " +
-	"pods and tokens in Kubernetes" + unseenPage
+const UnseenLocally = unseenLead +
+	"operations started in tcp services; processes on untracked SSH hosts; pods and tokens in Kubernetes" + unseenPage
 
 // maxUnseen limits each list of api.UnseenWork, so that it fits into an audit record.
 const maxUnseen = 10
@@ -53,17 +53,17 @@ func describeUnseen(res api.KillResult, ssh []string) string {
 		}
 	}
 
-	add("work that was begun in", res.TCPServices)
+	add("operations started in", res.TCPServices)
 	add("statements on", res.Statements().Unchecked)
 	add("processes started through", ssh)
-	add("pods and tokens made through", res.Kubernetes)
+	add("pods and tokens created through", res.Kubernetes)
 
 	// Any other order has a problem for these.
 	if res.DryRun && res.Processes.Unseen {
-		parts = append(parts, "processes on stopped or silent nodes")
+		parts = append(parts, "processes on stopped or unreachable nodes")
 	}
 	if res.DryRun && res.Processes.Lost > 0 {
-		parts = append(parts, listing.Count(res.Processes.Lost, "process")+" of which the kernel has lost track")
+		parts = append(parts, listing.Count(res.Processes.Lost, "process")+" that the kernel lost track of")
 	}
 	if res.DryRun && res.Processes.Error != "" {
 		parts = append(parts, "processes that were not checked ("+res.Processes.Error+")")

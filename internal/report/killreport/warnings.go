@@ -25,18 +25,20 @@ func (k Kill) waysBack() (warnings []string) {
 		if !c.Session.IsZero() {
 			lock = "curfew kill --lock " + c.Session.Short() + " --reason " + shell.Quote(reason)
 		}
-		warn("%s; to prevent that: %s", c, lock)
+		warn("%s; to prevent this, run: %s", c, lock)
 	}
 	if len(res.ComeBack) > maxListed {
-		warn("more users can come back; -o json lists up to %d", api.MaxListed)
+		warn("more users can sign in again; -o json lists up to %d", api.MaxListed)
 	}
 
 	for _, s := range firstOf(res.Spared) {
-		warn("%s has had that name too, and was spared; the sessions go on: curfew sessions --subject %s",
+		warn("%s also had that name but was spared; to see the sessions that are still live, run: "+
+			"curfew sessions --subject %s",
 			s.Name, shell.Quote(s.Subject))
 	}
 	for _, s := range res.Created {
-		warn("%s has created a session for %s, which goes on; to end it: curfew kill %s", s.Creator, s.Subject, s.ID.Short())
+		warn("%s created a session for %s, which is still live; to terminate it, run: "+
+			"curfew kill %s", s.Creator, s.Subject, s.ID.Short())
 	}
 	warnings = append(warnings, GrantsLeft(res.Grants, k.hasSignedOut)...)
 
@@ -49,14 +51,15 @@ func (k Kill) waysBack() (warnings []string) {
 			"curfew unlock %s", l.Target(), l.ID)
 	}
 	if l := res.Lock; l != nil && l.Subject != "" && len(l.Users) == 0 {
-		advice := "it holds for whoever signs in with that name, but not for a user who was renamed or withholds it"
+		advice := "the lock will apply to anyone who signs in with it, " +
+			"but not to a user who is renamed first or withholds the name"
 		if len(res.Near) > 0 {
 			advice += "; did you mean: " + strings.Join(res.Near, ", ")
 		}
-		warn("no known user has the name of this lock: %s", advice)
+		warn("no known user has this name; %s", advice)
 	}
 	if l := res.Lock; l != nil && l.Group != "" && len(res.Sessions) == 0 {
-		warn("no live session has the group of this lock: check its spelling, in which letter case counts")
+		warn("no live session belongs to this group; check the spelling, which is case-sensitive")
 	}
 	return warnings
 }
@@ -74,8 +77,8 @@ func finishedStatements(res api.KillResult) []string {
 	if res.StatementsMayHaveCommitted == 0 {
 		return nil
 	}
-	return []string{listing.Count(res.StatementsMayHaveCommitted, "statement") + " finished without a cancel, " +
-		"and may have committed; see: curfew audit --action statement"}
+	return []string{listing.Count(res.StatementsMayHaveCommitted, "statement") +
+		" finished without being canceled and may have committed; see: curfew audit --action statement"}
 }
 
 // GrantsLeft returns a warning for each grant that a command has left in force. IsSignedOut may be nil.
@@ -83,13 +86,13 @@ func GrantsLeft(list []api.Grant, isSignedOut func(holder session.Identity) bool
 	for _, g := range firstOf(list) {
 		keeps := fmt.Sprintf("%s keeps the grant %s from %s for %s", Holder(g), g.Name, g.By, display.More(g.Left.Duration()))
 		if isSignedOut != nil && isSignedOut(g.User) {
-			keeps += ", but it opens nothing without a new sign-in"
+			keeps += ", but can't use it without signing in again"
 		}
-		warnings = append(warnings, keeps+"; to end it: curfew revoke "+shell.Quote(g.ID))
+		warnings = append(warnings, keeps+"; to revoke it, run: curfew revoke "+shell.Quote(g.ID))
 	}
 
 	if len(list) > maxListed {
-		warnings = append(warnings, "more grants stay in force; list them with: curfew grants")
+		warnings = append(warnings, "more grants remain in effect; list them with: curfew grants")
 	}
 	return warnings
 }

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package text formats values for people at a terminal.
+// Package text formats values for display in a terminal.
 package text
 
 import (
@@ -14,7 +14,7 @@ func Activity(a api.ConnectionActivity) string {
 		return "ignored"
 	}
 	if a.Watched {
-		return display.Ago(a.Last) + " (person)"
+		return display.Ago(a.Last) + " (input)"
 	}
 	return display.Ago(a.Last)
 }
