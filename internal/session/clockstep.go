@@ -20,7 +20,7 @@ type ClockSteps struct {
 // clockStepError is ErrSuspended with another cause.
 type clockStepError struct{}
 
-func (clockStepError) Error() string        { return "the wall clock has jumped past the end of the session" }
+func (clockStepError) Error() string        { return "the wall clock jumped past the session's expiration" }
 func (clockStepError) Is(target error) bool { return target == ErrSuspended }
 
 var errClockStep = Refuse(ReasonClockStep, clockStepError{})

@@ -30,19 +30,20 @@ func (l Leg) String() string {
 	return fmt.Sprintf("leg %d", uint8(l))
 }
 
-// Tuple identifies a TCP socket by its addresses, as the local host sees them.
+// Tuple identifies a TCP socket by its addresses, as seen from the local host.
 type Tuple struct {
 	Local  netip.AddrPort `json:"local"`
 	Remote netip.AddrPort `json:"remote"`
 }
 
-// Socket identifies one TCP socket. The addresses of a closed socket can be used again, but its cookie (SO_COOKIE) is
-// unique until the next boot.
+// Socket identifies one TCP socket. A closed socket's addresses can be reused, but its cookie (SO_COOKIE) is unique
+// until the next boot.
 type Socket struct {
 	Tuple  Tuple  `json:"tuple"`
 	Cookie uint64 `json:"cookie"`
-	Leg    Leg    `json:"leg"` // 1: towards the client; 2: towards the upstream
-	// Interface is the index of the network device that the socket is bound to (VRF hosts), 0 if to none.
+	Leg    Leg    `json:"leg"` // 1 for the client side, 2 for the upstream side
+	// Interface is the index of the network device that the socket is bound to (on VRF hosts), or 0 if it isn't bound
+	// to one.
 	Interface uint32 `json:"interface,omitempty"`
 }
 

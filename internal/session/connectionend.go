@@ -9,8 +9,8 @@ import (
 
 // Why policy ends a connection at a time that was known before. They come with ReasonPolicy.
 var (
-	ErrTimeOver     = errors.New("the time that policy allows is over")
-	ErrEngineSilent = errors.New("the policy engine has not answered for too long")
+	ErrTimeOver     = errors.New("the time allowed by policy ran out")
+	ErrEngineSilent = errors.New("the policy engine was unreachable for too long")
 )
 
 // ErrSignInTooOld is in a refusal by a rule that would allow the user after an extension of the session.

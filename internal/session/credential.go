@@ -33,7 +33,7 @@ func (c *Credential) UnmarshalText(b []byte) error { return decodeHex(c[:], b) }
 // decodeHex decodes hexadecimal digits. It returns an error if their number does not fit.
 func decodeHex(to, digits []byte) error {
 	if hex.DecodedLen(len(digits)) != len(to) {
-		return fmt.Errorf("want %d hexadecimal digits, have %d", hex.EncodedLen(len(to)), len(digits))
+		return fmt.Errorf("expected %d hexadecimal digits, got %d", hex.EncodedLen(len(to)), len(digits))
 	}
 	_, err := hex.Decode(to, digits)
 	return err

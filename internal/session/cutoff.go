@@ -168,7 +168,7 @@ func checkDated(w *Cutoff) error {
 	case w.End.At.IsZero():
 		return errors.New("it has no date")
 	case w.Subject == "" || w.SID != "":
-		return errors.New("it needs a subject, and no session of a provider")
+		return errors.New("it needs a subject and can't have a provider session")
 	}
 	return nil
 }

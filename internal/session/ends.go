@@ -17,11 +17,11 @@ func (endRule) check(w *Cutoff) error {
 	switch {
 	case w.plainIssuer() == "":
 		if w.SID != "" || w.Fresh != 0 {
-			return errors.New("a provider's session and a fresh sign-in need an issuer")
+			return errors.New("a provider session or fresh sign-in needs an issuer")
 		}
 	case w.SID == UnnamedSID:
 		if w.Subject == "" || w.Fresh != 0 {
-			return errors.New("unnamed sessions need a subject, and no fresh sign-in")
+			return errors.New("unnamed sessions need a subject and can't require a fresh sign-in")
 		}
 	case (w.Subject == "") == (w.SID == ""):
 		return errors.New("an issuer needs either a subject or a session")

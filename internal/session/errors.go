@@ -11,20 +11,20 @@ import (
 var (
 	ErrUnknownKey = errors.New("no session for this client key")
 	ErrTooMany    = errors.New("too many") // sessions or connections
-	ErrKeyInUse   = errors.New("has a live session already: sign out first, or use a fresh key")
+	ErrKeyInUse   = errors.New("already has a live session; sign out first, or use a new key")
 	// ErrCutoff means that a cutoff has ended all sessions of the user that are as old as the new one.
-	ErrCutoff = errors.New("all sessions of the identity up to now were ended: try again")
+	ErrCutoff = errors.New("all earlier sessions for this identity were terminated; try again")
 	// ErrNotFresh means that the user must authenticate again: see Cutoff.Fresh.
-	ErrNotFresh = errors.New("the user has to be authenticated anew")
+	ErrNotFresh = errors.New("the user must reauthenticate")
 	// ErrCredentialUsed means that a session with another client key was created with the same token.
-	ErrCredentialUsed = errors.New("the token has been used with another key")
-	ErrExists         = errors.New("exists already")
+	ErrCredentialUsed = errors.New("the token was already used with another key")
+	ErrExists         = errors.New("already exists")
 	ErrNotFound       = errors.New("no such session")
 	// ErrAddressShared means that sessions of several users are bound to an address.
-	ErrAddressShared = errors.New("several people are bound to this address: sign in again when the others have signed out, " +
-		"or use curfew connect SERVICE")
+	ErrAddressShared = errors.New("several users are bound to this address; sign in again after the others sign " +
+		"out, or use curfew connect SERVICE")
 	// ErrStale means that policy or claims may have changed while a connection was being admitted.
-	ErrStale = errors.New("policy or claims have changed")
+	ErrStale = errors.New("policy or claims changed")
 )
 
 // EndedError means that a session has ended.
@@ -34,7 +34,7 @@ type EndedError struct {
 }
 
 func (e *EndedError) Error() string {
-	msg := fmt.Sprintf("session %s has ended: %s", e.ID.Short(), e.End.Reason)
+	msg := fmt.Sprintf("session %s ended: %s", e.ID.Short(), e.End.Reason)
 	if e.End.Message != "" {
 		msg += " (" + e.End.Message + ")"
 	}

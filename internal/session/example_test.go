@@ -57,7 +57,7 @@ func Example() {
 	// Output:
 	// the key belongs to alice
 	// ended the session of alice
-	// refused: an operator ended it (killed): "laptop stolen"
+	// refused: an administrator terminated it (killed): "laptop stolen"
 }
 
 // Run ends each session at its deadline.
@@ -86,5 +86,5 @@ func ExampleTable_Run() {
 	}
 
 	// Output:
-	// its time was up (absolute-timeout)
+	// it reached its time limit (absolute-timeout)
 }

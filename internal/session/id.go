@@ -32,7 +32,7 @@ func ParseID(s string) (ID, error) {
 	var id ID
 	b, err := idEncoding.DecodeString(strings.ToLower(s))
 	if err != nil || len(b) != len(id) {
-		return id, fmt.Errorf("session id %q: want 26 characters of 0-9a-z without i, l, o, u", s)
+		return id, fmt.Errorf("session id %q: expected 26 characters from 0-9a-z, excluding i, l, o, and u", s)
 	}
 	copy(id[:], b)
 	return id, nil

@@ -8,7 +8,8 @@ import (
 	"time"
 )
 
-// Identity describes the user of a session, as the provider or an operator reported it. Issuer and Subject together identify the user.
+// Identity describes a session's user, as reported by the provider or an administrator. Issuer and Subject together
+// identify the user.
 //
 // Do not modify an Identity that is in a Session.
 type Identity struct {
@@ -20,25 +21,26 @@ type Identity struct {
 	ACR      string    `json:"acr,omitempty"`
 	AMR      []string  `json:"amr,omitempty"`
 	AuthTime time.Time `json:"auth_time,omitzero"`
-	// UserName is the name with which the user signs in at the provider: the claim preferred_username, or else upn.
+	// UserName is the name that the user signs in to the provider with: the preferred_username claim, or else upn.
 	UserName string `json:"user_name,omitempty"`
-	// UPN is the claim upn, if it differs from UserName.
+	// UPN is the upn claim, if it differs from UserName.
 	UPN string `json:"upn,omitempty"`
-	// EmailUnverified means that the provider has not checked that Email belongs to the user. Such an address selects
-	// whom to end, and never whom to let in.
+	// EmailUnverified means that the provider hasn't verified that Email belongs to the user. An unverified address can
+	// be used to terminate access, but never to allow it.
 	//
 	// See Verified.
 	EmailUnverified bool `json:"email_unverified,omitempty"`
-	// EmailDoubted means that the provider also passes on unchecked addresses, and didn't vouch for Email. Such an
-	// address counts as unverified.
+	// EmailDoubted means that the provider also passes along unverified addresses and didn't vouch for Email, so the
+	// address is treated as unverified.
 	EmailDoubted bool `json:"email_doubted,omitempty"`
-	// EmailVouched means that such a provider has vouched for Email, or the operator trusts its addresses.
+	// EmailVouched means that a provider that passes along unverified addresses vouched for Email, or that the
+	// administrator trusts the provider's addresses.
 	EmailVouched bool `json:"email_vouched,omitempty"`
 }
 
 // ErrUnverifiedEmail tells a user with an unverified address why access may have been refused.
-var ErrUnverifiedEmail = errors.New("the provider has not verified your address, so policy does not see it; " +
-	"verify it there, or ask the operator for trust_unverified_email")
+var ErrUnverifiedEmail = errors.New("the provider hasn't verified your email address, so policy can't see it; " +
+	"verify it with the provider, or ask an administrator to set trust_unverified_email")
 
 // HasUnverifiedEmail reports whether Email could be somebody else's.
 func (i Identity) HasUnverifiedEmail() bool { return i.EmailUnverified || i.EmailDoubted }

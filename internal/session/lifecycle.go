@@ -25,7 +25,7 @@ func (t *Table) Attach(c *Connection) (number uint64, ends Instant, err error) {
 		return 0, 0, err
 	}
 	if len(e.conns) >= t.cfg.MaxConns {
-		return 0, 0, fmt.Errorf("%w connections: the limit for a session is %d", ErrTooMany, t.cfg.MaxConns)
+		return 0, 0, fmt.Errorf("%w connections: the limit per session is %d", ErrTooMany, t.cfg.MaxConns)
 	}
 	t.attachLocked(e, c)
 	now := t.cfg.Clock.Boot()

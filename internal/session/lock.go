@@ -73,9 +73,9 @@ type LockedError struct {
 
 func (e *LockedError) Error() string {
 	if strings.HasPrefix(e.End.By, "scim/") {
-		return "the user directory has deactivated your account"
+		return "your account was deactivated in the user directory"
 	}
-	text := "an operator has locked you out"
+	text := "an administrator locked you out"
 	if !e.Until.IsZero() {
 		text += " until " + e.Until.UTC().Format("2006-01-02 15:04 MST")
 	}

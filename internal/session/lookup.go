@@ -98,7 +98,8 @@ func (t *Table) Get(prefix string) (Session, []*Connection, error) {
 	var found *entry
 	for e := range t.withPrefixLocked(prefix) {
 		if found != nil {
-			return Session{}, nil, fmt.Errorf("session %q: %w: several begin so, give more of it", prefix, ErrNotFound)
+			return Session{}, nil, fmt.Errorf("session %q: %w: several sessions match, "+
+				"so give more characters", prefix, ErrNotFound)
 		}
 		found = e
 	}

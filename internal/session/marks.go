@@ -47,7 +47,7 @@ func mergeMarks(a, b Cutoff) Cutoff {
 // sessionEnd returns the end of the sessions that a cutoff ends. A mark has names in the place of a message.
 func (w *storedCutoff) sessionEnd() End {
 	if is[markRule](w) {
-		const why = "it began after a kill, without a new authentication"
+		const why = "it started after a kill, without reauthentication"
 		end := End{Reason: ReasonKilled, By: w.End.By, Message: why, At: w.End.At}
 		if w.End.Reason == ReasonMaintenance {
 			end.Reason = ReasonMaintenance

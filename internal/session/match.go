@@ -23,7 +23,7 @@ func (m Match) Check() error {
 		return errors.New("there is neither a subject nor a session")
 	}
 	if m.SID != "" && m.Issuer == "" {
-		return errors.New("there is a session of a provider, but no provider")
+		return errors.New("there is a provider session, but no provider")
 	}
 	if m.Unnamed && (m.Subject == "" || m.Issuer == "" || m.SID != "") {
 		return errors.New("unnamed sessions need a subject and a provider")

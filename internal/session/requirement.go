@@ -33,18 +33,18 @@ func (r Requirement) Missing(id Identity, now time.Time) string {
 	}
 	for _, method := range r.AMR {
 		if !slices.Contains(id.AMR, method) {
-			lacks = append(lacks, "amr lacks "+method)
+			lacks = append(lacks, "amr doesn't include "+method)
 		}
 	}
 	if r.MaxAge > 0 {
 		age := now.Sub(id.AuthTime).Round(time.Second) // the longest possible if AuthTime is zero
 		switch {
 		case id.AuthTime.IsZero():
-			lacks = append(lacks, "the provider does not say when you were authenticated (auth_time)")
+			lacks = append(lacks, "the provider doesn't report when you authenticated (auth_time)")
 		case age > r.MaxAge+AuthLeeway:
-			lacks = append(lacks, fmt.Sprintf("you were authenticated %s ago, more than %s", age, r.MaxAge))
+			lacks = append(lacks, fmt.Sprintf("you authenticated %s ago, but the limit is %s", age, r.MaxAge))
 		case age < -AuthLeeway:
-			lacks = append(lacks, fmt.Sprintf("you were authenticated %s in the future (auth_time)", -age))
+			lacks = append(lacks, fmt.Sprintf("your authentication time is %s in the future (auth_time)", -age))
 		}
 	}
 	return strings.Join(lacks, "; ")

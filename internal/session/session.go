@@ -53,13 +53,13 @@ type Session struct {
 	Ended *End `json:"ended,omitempty"`
 }
 
-// End says how a session ended.
+// End describes how a session ended.
 //
 // Do not modify it.
 type End struct {
 	Reason  Reason    `json:"reason"`
-	By      string    `json:"by,omitempty"`      // for example "root@control" or an issuer; empty for timeouts
-	Message string    `json:"message,omitempty"` // text from an operator
+	By      string    `json:"by,omitempty"`      // for example, "root@control" or an issuer; empty for timeouts
+	Message string    `json:"message,omitempty"` // text from an administrator
 	At      time.Time `json:"at"`
 }
 

@@ -19,7 +19,7 @@ import (
 // test/oracles/models/news.pml checks this rule. clockstep.go has a third reason for a suspension.
 
 // ErrSuspended is in the error for a session that this node refuses, although it may live on at other nodes.
-var ErrSuspended = errors.New("this node has had no news of the session from its cluster for too long")
+var ErrSuspended = errors.New("this node hasn't had an update on the session from its cluster for too long")
 
 var errNoNews = Refuse(ReasonNoNews, ErrSuspended)
 

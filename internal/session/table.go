@@ -146,10 +146,10 @@ func FirstNumber(now Instant) uint64 { return uint64(now) / uint64(time.Microsec
 // cutoff has ended all such sessions, a *LockedError, or the error of the store. The session was not added then.
 func (t *Table) Create(s Session, absolute time.Duration) (Session, error) {
 	if s.Key.IsZero() || s.Identity.Subject == "" || absolute <= 0 {
-		return Session{}, fmt.Errorf("create session: key, subject and a positive absolute timeout are required")
+		return Session{}, fmt.Errorf("create session: key, subject, and a positive absolute timeout are required")
 	}
 	if absolute > MaxLifetime {
-		return Session{}, fmt.Errorf("create session: %v is too long, a session lasts at most %v", absolute, MaxLifetime)
+		return Session{}, fmt.Errorf("create session: %v is too long; a session can last at most %v", absolute, MaxLifetime)
 	}
 	now, wall := t.cfg.Clock.Boot(), t.cfg.Clock.Wall()
 	if s.ID.IsZero() {

@@ -23,12 +23,12 @@ func (t *Table) Validate(id ID, identity Identity) error {
 	}
 	if !sameIdentity(e.identity.Identity, identity) {
 		t.mu.Unlock()
-		return fmt.Errorf("session %s is not of %q at %q", id.Short(), identity.Subject, identity.Issuer)
+		return fmt.Errorf("session %s doesn't belong to %q at %q", id.Short(), identity.Subject, identity.Issuer)
 	}
 	at, known := t.remoteOf(e, t.cfg.Clock.Boot())
 	if !known {
 		t.mu.Unlock()
-		return fmt.Errorf("session %s: the clock of the node that created it is not known", id.Short())
+		return fmt.Errorf("session %s: the clock of the node that created it is unknown", id.Short())
 	}
 	r := t.recordLocked(e)
 	r.Identity, r.Validated = identity, max(at, r.Validated+1)

@@ -37,7 +37,7 @@ func (l *List) saveLocked(it *item) {
 		return
 	}
 	if err := l.write(savedEntry{it.Entry, it.unreported}); err != nil {
-		l.cfg.Log.Error("a statement that may still run is not saved: a restart forgets it",
+		l.cfg.Log.Error("a statement that may still be running was not saved: a restart will forget it",
 			"session", it.Session, "service", it.Service, "error", err)
 		return
 	}
@@ -104,7 +104,7 @@ func (l *List) loadLocked(key string, tried session.Instant) {
 
 	var e savedEntry
 	if err := json.Unmarshal(content, &e); err != nil || e.Key != key {
-		l.cfg.Log.Error("the file of a statement that may still run is damaged", "file", l.pathOf(key), "error", err)
+		l.cfg.Log.Error("the file for a statement that may still be running is damaged", "file", l.pathOf(key), "error", err)
 		l.deleteFile(key)
 		return
 	}

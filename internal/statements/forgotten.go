@@ -96,6 +96,6 @@ func (l *List) saveForgottenLocked() {
 
 	content, _ := json.Marshal(l.forgotten.notes) // none of its types can fail
 	if err := atomicfile.Write(filepath.Join(l.cfg.Dir, forgottenFile), content); err != nil {
-		l.cfg.Log.Error("the note of an expired statement is not saved", "error", err)
+		l.cfg.Log.Error("the note about an expired statement was not saved", "error", err)
 	}
 }

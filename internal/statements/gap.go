@@ -102,6 +102,6 @@ func (l *List) saveGapLocked(note gapNote) {
 		err = atomicfile.Write(filepath.Join(l.cfg.Dir, gapFile), content)
 	}
 	if err != nil {
-		l.cfg.Log.Error("the note for a power cut is not saved", "error", err)
+		l.cfg.Log.Error("the marker for detecting a power failure was not saved", "error", err)
 	}
 }

@@ -1,21 +1,22 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package statements keeps a node's list of database statements that may still run although their connections have
-// ended. An entry outlives its connection, its session and the proxy process. The package speaks no database protocol.
+// Package statements keeps a node's list of database statements that may still be running even though their connections
+// are closed. An entry outlives its connection, its session, and the proxy process. The package doesn't speak any
+// database protocol.
 //
 //	list.go   the entries and their limits
-//	retry.go  further attempts to stop them, and their expiry
-//	slow.go   cancels that take longer than the report of their connection's end
-//	count.go  which statements count as cancelled, and which may have committed
-//	locks.go  relays that keep the locks for which statements may wait
-//	turns.go  the order of first cancels
-//	await.go  entries whose relays wait for the server's answer
-//	clear.go  entries that an administrator has checked
-//	files.go  a file for each entry, which other proxy processes read
-//	slots.go  which open connections are busy, for the process after a crash
-//	gap.go    the time after a power cut, in which the slots are missing
+//	retry.go  further attempts to stop them, and their expiration
+//	slow.go   cancellations that finish after their connection was reported closed
+//	count.go  which statements count as canceled, and which may have committed
+//	locks.go  relays that hold locks that statements may be waiting for
+//	turns.go  the order of first cancellation attempts
+//	await.go  entries whose relays are waiting for the server's response
+//	clear.go  entries that an administrator checked
+//	files.go  one file per entry, which other proxy processes read
+//	slots.go  which open connections are busy, for the process that takes over after a crash
+//	gap.go    the period after a power failure, when the slots are missing
 //
-// forgotten.go remembers whose entries have expired.
+// forgotten.go remembers whose entries expired.
 package statements
 
 import (
@@ -331,7 +332,7 @@ func (l *List) countLocked(e Entry) {
 		sum.Connection = e.Connection // for Clear
 		sum.Service = e.Service
 		sum.Since = e.Since
-		sum.Why = "there are too many statements to list; find them in the audit trail, and end them at their servers"
+		sum.Why = "there are too many statements to list; find them in the audit log and stop them on their servers"
 		it = l.insertLocked(sum, 0)
 	}
 	it.Count += e.Count

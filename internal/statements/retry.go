@@ -28,16 +28,16 @@ var (
 	// ErrStillListed is a sign that the statement runs, so its Lifetime begins anew.
 	ErrStillListed = errors.New("the server still lists the statement")
 	// ErrNotTried says that nothing was sent, so the pause does not grow.
-	ErrNotTried = errors.New("the server cannot be asked now")
+	ErrNotTried = errors.New("the server can't be queried right now")
 	// ErrNotVisible says that nothing more can be done or learnt: there is no login, the upstream has closed the
 	// connection by itself, and a cancel was delivered if the protocol has one. A server closes only when the statement
 	// is over, but a balancer or a pooler does so earlier. The entry stays as a warning.
-	ErrNotVisible = errors.New("the upstream has closed the connection without an answer")
+	ErrNotVisible = errors.New("the upstream closed the connection without responding")
 )
 
 // Explain returns the value for Entry.Why.
 func Explain(err error) string {
-	return err.Error() + phrase.LookForStatement + " at the server, and end it there"
+	return err.Error() + phrase.LookForStatement + " on the server and stop it there"
 }
 
 // Stop tries again to stop the selected entries whose last attempt began before since. It waits until ctx is done at

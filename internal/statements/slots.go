@@ -54,7 +54,7 @@ func (c *slotContent) entry() Entry {
 	e.Owner.Identity = session.Identity{Issuer: c.Issuer, Subject: c.Subject}
 	e.RunningStatement = api.RunningStatement{Session: c.Session, Connection: c.Connection, Service: c.Service,
 		Account: c.Account, ServerID: c.ServerID, Count: 1,
-		Why: Explain(errors.New("the proxy process has stopped during the statement"))}
+		Why: Explain(errors.New("the proxy process stopped while the statement was running"))}
 	return e
 }
 
@@ -130,7 +130,7 @@ func (s *Slot) Free() {
 
 func (f *slotFile) take(size int) ([]byte, error) {
 	if size > growBy {
-		return nil, fmt.Errorf("the description of the connection has %d bytes", size)
+		return nil, fmt.Errorf("the connection's description is %d bytes long", size)
 	}
 	f.mu.Lock()
 	defer f.mu.Unlock()

@@ -75,7 +75,7 @@ func (j *journal) add(id session.ID) error {
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	if len(j.used) == journalSlots {
-		return errors.New("the journal of ended sessions is full: make room on the disk")
+		return errors.New("the journal of ended sessions is full; free up disk space")
 	}
 	slot := binary.BigEndian.AppendUint32(slices.Clone(id[:]), crc32.Checksum(id[:], castagnoli()))
 	_, err := j.file.WriteAt(slot, int64(len(j.used)*slotSize))

@@ -85,7 +85,7 @@ func (s *Store) raiseMark(count uint64) {
 	if err == nil {
 		s.mark.count, s.mark.written = count, true
 	} else {
-		s.cfg.OnError(fmt.Errorf("a restored backup may not be noticed: write %s: %w", s.cfg.Mark.Name(), err))
+		s.cfg.OnError(fmt.Errorf("a restore from backup might go undetected: write %s: %w", s.cfg.Mark.Name(), err))
 	}
 }
 

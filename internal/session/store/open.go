@@ -47,7 +47,7 @@ func openDB(path string) (db *bbolt.DB, err error) {
 const lockWait = time.Second
 
 func inUse(path string) error {
-	return fmt.Errorf("%s is in use: another agent runs with this state directory", path)
+	return fmt.Errorf("%s is in use: another agent is running with this state directory", path)
 }
 
 // checkAlone calls checkPages with the lock of bbolt, so that no other process writes to the file.

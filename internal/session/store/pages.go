@@ -109,11 +109,11 @@ func (c *pageChecker) page(id uint64) ([]byte, error) {
 	}
 	overflow := uint64(order.Uint32(header[12:]))
 	if have := order.Uint64(header); have != id || overflow >= c.pages-id {
-		return nil, fmt.Errorf("page %d says that it is page %d and %d more", id, have, overflow)
+		return nil, fmt.Errorf("page %d claims to be page %d with %d overflow pages", id, have, overflow)
 	}
 	for i := id; i <= id+overflow; i++ {
 		if c.seen[i] {
-			return nil, fmt.Errorf("page %d is pointed to twice", i)
+			return nil, fmt.Errorf("page %d is referenced twice", i)
 		}
 		c.seen[i] = true
 	}
@@ -137,7 +137,7 @@ func (c *pageChecker) checkFreelist(id uint64) error {
 		count, entries = order.Uint64(entries), entries[8:]
 	}
 	if order.Uint16(b[8:]) != flagFreelist || count > uint64(len(entries)/8) {
-		return fmt.Errorf("page %d is no list of %d free pages", id, count)
+		return fmt.Errorf("page %d is not a list of %d free pages", id, count)
 	}
 	for i := range count {
 		if free := order.Uint64(entries[i*8:]); free < 2 || free >= c.pages {

@@ -128,7 +128,7 @@ func decode(b []byte) (r record, err error) {
 	}
 	tombstone := r.Key.IsZero() && r.Ended != nil
 	if r.ID.IsZero() || r.Deadline.IsZero() || !tombstone && (r.Key.IsZero() || r.Identity.Subject == "") {
-		return r, fmt.Errorf("%w: a record lacks its id, key, subject or deadline", ErrCorrupt)
+		return r, fmt.Errorf("%w: a record is missing its id, key, subject, or deadline", ErrCorrupt)
 	}
 	return r, nil
 }
@@ -229,8 +229,8 @@ func damaged(path string, err error) error {
 	if !errors.Is(err, ErrCorrupt) {
 		err = fmt.Errorf("%w: %w", ErrCorrupt, err)
 	}
-	return fmt.Errorf("%s: %w. Move the file away and start again: then all users must sign in again, "+
-		"and an agent without a cluster has lost its locks", path, err)
+	return fmt.Errorf("%s: %w. Move the file elsewhere and start the agent again. "+
+		"All users will have to sign in again, and a standalone agent will lose its locks", path, err)
 }
 
 // get returns one session from the file. If the file lacks it, the result is a tombstone that still needs its end.

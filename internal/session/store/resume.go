@@ -52,7 +52,7 @@ func (s *Store) CheckResumable() error {
 	now, err := os.Stat(path)
 	_, noted := os.Lstat(filepath.Join(s.cfg.Dir, RestoredName))
 	if err != nil || !os.SameFile(now, s.file) || !errors.Is(noted, fs.ErrNotExist) {
-		return fmt.Errorf("%s was replaced or restored while the agent ran", path)
+		return fmt.Errorf("%s was replaced or restored while the agent was running", path)
 	}
 	return nil
 }

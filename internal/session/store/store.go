@@ -1,9 +1,9 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package store keeps sessions across restarts of the agent, in a bbolt file.
+// Package store keeps sessions in a bbolt file so that they survive agent restarts.
 //
-// Instants of CLOCK_BOOTTIME mean nothing after a reboot, so each session also has its times by the wall clock. The file has the
-// latest wall time, so that a clock that was set back lengthens a session at most by the time that the agent was down.
+// CLOCK_BOOTTIME instants are meaningless after a reboot, so each session also stores its wall clock times. The file
+// records the latest wall time, so setting the clock back can extend a session by no more than the agent's downtime.
 package store
 
 import (
@@ -167,7 +167,7 @@ func (s *Store) prepare() error {
 		case !anyFormat().MatchString(have):
 			return fmt.Errorf("%w: it has format %q", ErrCorrupt, have)
 		default:
-			return fmt.Errorf("%w: it has format %q, not %q: use the version that wrote it", ErrFormat, have, format)
+			return fmt.Errorf("%w: it has format %q instead of %q; use the version that wrote it", ErrFormat, have, format)
 		}
 	})
 	switch {

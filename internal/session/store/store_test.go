@@ -204,7 +204,7 @@ func TestDamagedFile(t *testing.T) {
 		}
 		s, err := Open(Config{Dir: dir, BootID: "a", Clock: clock, OnError: func(error) {}})
 		if err != nil {
-			if (!errors.Is(err, ErrCorrupt) || !strings.Contains(err.Error(), "Move the file away")) && !errors.Is(err, ErrFormat) {
+			if (!errors.Is(err, ErrCorrupt) || !strings.Contains(err.Error(), "Move the file elsewhere")) && !errors.Is(err, ErrFormat) {
 				t.Fatalf("unclear error: %v", err)
 			}
 			refused++
