@@ -85,7 +85,7 @@ func (a answer) found() bool {
 // check checks an answer of another node.
 func (a answer) check() error {
 	if !a.valid() {
-		return errors.New("the answer is not valid")
+		return errors.New("invalid response")
 	}
 	return nil
 }

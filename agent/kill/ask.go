@@ -183,7 +183,7 @@ func (r *run) addAnswers(all answers) {
 			res.Nodes = append(res.Nodes, inState(a.from, api.KillSilent))
 		case a.silent && res.Nodes[i].State == api.KillAcknowledged:
 			res.Nodes[i].State = api.KillUnconfirmed
-			res.Nodes[i].Error = "no answer about statements and processes"
+			res.Nodes[i].Error = "no response about statements and processes"
 		}
 
 		switch {

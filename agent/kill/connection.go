@@ -120,7 +120,7 @@ func (x *Executor) addCut(result *api.KillResult, out *terminator.Outcome, err e
 	x.add(result, out)
 	if err := errors.Join(err, out.Err); err != nil {
 		result.Verified = false
-		result.Failure = "the end of the connection could not be verified: " + firstLine(err)
+		result.Failure = "could not verify that the connection was closed: " + firstLine(err)
 	}
 }
 

@@ -64,7 +64,7 @@ func (r *run) nodesOrSelf() []api.KilledNode {
 }
 
 // errGrantLeft fails the revocation of all grants of a name.
-var errGrantLeft = errors.New("another grant of this name was given meanwhile, or had not reached this node")
+var errGrantLeft = errors.New("another grant with this name was given in the meantime, or hadn't reached this node yet")
 
 // Revoke ends grants on all nodes, and proves the end of what needed them. There must be at least one, and all must
 // have the same holder and name. The last one becomes the Grant of the result.
@@ -168,21 +168,22 @@ func (r *run) wordForRevocation(verdict *api.Verdict) {
 		isStopped := slices.ContainsFunc(r.result.Nodes, func(n api.KilledNode) bool { return n.ID == p.NodeID && n.Stopped })
 		switch {
 		case p.Kind == api.ProblemNodeSilent && isStopped:
-			p.Hint = "a stopped node serves nobody, but has not stored this order: start it while this node runs, " +
-				"and repeat the revocation; if it is gone for good: curfew cluster remove NODE"
+			p.Hint = "a stopped node isn't serving anyone, but it hasn't stored this request; " +
+				"start it while this node is running, then run the revocation again; if it's gone permanently, " +
+				"run: curfew cluster remove NODE"
 		case p.Kind == api.ProblemNodeSilent && r.revokeAgain.ID == "":
-			p.Hint = "the node may have further grants, so repeat this command when it answers; " +
-				"to end them now, run " + phrase.OnThatNode + ": " + repeat
+			p.Hint = "the node may have other grants, so run this command again when it recovers; " +
+				"to revoke them now, run this " + phrase.OnThatNode + ": " + repeat
 		case p.Kind == api.ProblemNodeSilent:
-			p.Hint = "a node ends the grant as soon as it answers, and at its time in any case; " +
-				"to end it now, run " + phrase.OnThatNode + ": " + repeat
+			p.Hint = "the node will drop the grant when it recovers, or when the grant expires at the latest; " +
+				"to revoke it now, run this " + phrase.OnThatNode + ": " + repeat
 		case p.Text == errGrantLeft.Error():
-			p.Hint = "repeat the revocation: " + repeat
+			p.Hint = "run the revocation again: " + repeat
 		case p.Kind == api.ProblemConnectionLeft:
-			p.Hint = "it passes no data; to end the sessions of " + shell.Quote(r.revoked.Holder.Label()) +
-				": curfew kill --subject " + shell.Quote(r.revoked.Holder.Subject)
+			p.Hint = "the socket passes no data; to terminate all sessions for " + shell.Quote(r.revoked.Holder.Label()) +
+				", run: curfew kill --subject " + shell.Quote(r.revoked.Holder.Subject)
 		case p.Kind == api.ProblemStatementMayRun:
-			p.Hint = "stop the statement at the database, and " + phrase.RepeatRevocation
+			p.Hint = "stop the statement on the database server, then " + phrase.RepeatRevocation
 		case p.Kind == api.ProblemNotVerified && p.Node == "" && r.result.Failure == "":
 			p.Text = "the revocation could not be verified"
 		}

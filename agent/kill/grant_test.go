@@ -46,7 +46,7 @@ func TestRevocationHearsOfAnExtensionAtAnotherMember(t *testing.T) {
 		if v.Over != wantOver || v.Failed() == wantOver || len(res.Remaining) != 1 || res.Remaining[0].ID != "second" {
 			t.Fatalf("%s: %+v, and %+v remain", req.Command(), *v, res.Remaining)
 		}
-		if !wantOver && v.Problems[0].Hint != "repeat the revocation: curfew revoke --issuer sso alice prod" {
+		if !wantOver && v.Problems[0].Hint != "run the revocation again: curfew revoke --issuer sso alice prod" {
 			t.Errorf("the hint is: %s", v.Problems[0].Hint)
 		}
 	}

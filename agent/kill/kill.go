@@ -1,25 +1,26 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package kill carries out everything that takes access away: kills, locks, webhooks, deactivations, security events,
-// sign-outs, removals and revocations. Each takes the same steps, and gets its verdict from api.Judge.
+// Package kill carries out every request that takes access away: kills, locks, webhooks, deactivations, security
+// events, sign-outs, removals, and revocations. They all follow the same steps and get their verdict from api.Judge.
 //
-//	resolve.go, selector.go   whom an order means
-//	people.go, programs.go    whose access the result is about
-//	end.go, lock.go           cutoffs, locks and the session table; repeatedlock.go for retries
-//	prove.go                  sockets, disks and members
-//	ask.go, statements.go     statements that may still run, on all nodes; stopped.go for stopped ones
-//	answer.go, clear.go       what each node says about them; those that an administrator has checked
-//	processes.go              what people have started through SSH, on all nodes
-//	used.go, unseen.go        where people may have left work that Curfew cannot see
-//	connection.go             the kill of one connection
-//	grant.go, revokedcuts.go  the revocation of a grant; what each node has ended for it
-//	record.go                 the audit record, the event and the metric
+//	resolve.go, selector.go   whom a request applies to
+//	people.go, programs.go    whose access the result describes
+//	end.go, lock.go           cutoffs, locks, and the session table; repeatedlock.go handles retries
+//	prove.go                  sockets, disks, and nodes
+//	ask.go, statements.go     statements that may still be running on any node; stopped.go covers stopped nodes
+//	answer.go, clear.go       what each node reports about them; statements that an administrator checked
+//	processes.go              processes that users started over SSH on any node
+//	used.go, unseen.go        where users may have left work that Curfew can't see
+//	connection.go             killing a single connection
+//	grant.go, revokedcuts.go  revoking a grant; what each node closed as a result
+//	record.go                 the audit record, event, and metric
 //
-// The package touches no socket: package terminator does. Package quorum decides which members must confirm.
+// This package never touches a socket; that's package terminator's job. Package quorum decides which nodes must
+// confirm.
 //
-// A statement belongs to its person. So the end of one session also stops and reports what the person's earlier
-// connections have left behind. Members remember the newest 100 statements of a removed or stopped node, for up to an
-// hour. With more than that at a stopped node, the orders about other people fail, too.
+// A statement belongs to its user, so terminating one session also stops and reports anything left behind by that
+// user's earlier connections. Nodes remember the 100 newest statements of a removed or stopped node for up to an hour.
+// If a stopped node had more than that, requests about other users also fail.
 package kill
 
 import (

@@ -14,8 +14,8 @@ import (
 	"github.com/curfew-proxy/curfew/internal/session"
 )
 
-var errTooManyLocks = &api.Error{Code: api.CodeTooMany, Message: fmt.Sprintf("there are %d locks already", session.MaxLocks),
-	Hint: "lift those of people who are disabled at the provider: curfew unlock LOCK"}
+var errTooManyLocks = &api.Error{Code: api.CodeTooMany, Message: fmt.Sprintf("there are already %d locks", session.MaxLocks),
+	Hint: "lift the locks on users who are disabled at the provider: curfew unlock LOCK"}
 
 // newLock returns the lock that a kill asks for. Locks are those in force.
 func (x *Executor) newLock(req api.KillRequest, end session.End, locks []session.Lock) (*session.Lock, error) {
@@ -24,8 +24,8 @@ func (x *Executor) newLock(req api.KillRequest, end session.End, locks []session
 	if req.Session != "" {
 		s, _, err := x.Table.Get(req.Session)
 		if err != nil || s.Identity.Subject == "" {
-			return nil, &api.Error{Code: api.CodeNotFound, Message: "this node does not know the user of that session",
-				Hint: "name the user: curfew lock --subject NAME --reason TEXT"}
+			return nil, &api.Error{Code: api.CodeNotFound, Message: "this node has no record of that session's user",
+				Hint: "lock the user by name: curfew lock --subject NAME --reason TEXT"}
 		}
 		l.Users = []session.Identity{s.Identity}
 	}
@@ -113,7 +113,7 @@ func (x *Executor) Unlock(ctx context.Context, req api.UnlockRequest, by api.Cal
 	res.Remaining = slices.DeleteFunc(x.Locks(), func(l api.Lock) bool { return !overlaps(&l, res.Lifted) })
 	if lifted.Err != nil {
 		return res, &api.Error{Code: api.CodeInternal, Hint: api.HintUnstored, Cause: lifted.Err,
-			Message: "the locks are lifted, but may come back after a restart: not stored on this node: " +
+			Message: "the locks were lifted, but a restart could restore them: not stored on this node: " +
 				lifted.Unstored + whoStored(res.Nodes)}
 	}
 	return res, nil
@@ -180,7 +180,7 @@ func overlaps(l *api.Lock, others []api.Lock) bool {
 }
 
 func noLock(locks []api.Lock, req api.UnlockRequest) error {
-	e := &api.Error{Code: api.CodeNotFound, Message: "this node knows no such lock", Hint: "list them with: curfew locks"}
+	e := &api.Error{Code: api.CodeNotFound, Message: "no such lock on this node", Hint: "list them with: curfew locks"}
 	var names []candidate
 	for _, l := range locks {
 		if req.Group != "" && l.Group != "" {

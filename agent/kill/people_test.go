@@ -137,7 +137,7 @@ func TestAHungMemberLeavesTimeForTheOthers(t *testing.T) {
 		defer cancel()
 
 		res := unrecordedKill(ctx, x, api.KillRequest{Subject: "alice", Timeout: api.Seconds(time.Minute)})
-		if got := res.Verdict.String(); got != "no answer from hung" {
+		if got := res.Verdict.String(); got != "no response from hung" {
 			t.Errorf("the verdict is: %s", got)
 		}
 	})

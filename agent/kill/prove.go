@@ -107,7 +107,7 @@ func (r *run) collect(ctx context.Context) {
 	r.result.Sessions = union(r.result.Sessions, r.elsewhere) // some have ended before they arrived
 	r.result.Took = api.Seconds(r.Clock.Boot().Sub(r.began))
 	if unknown > 0 {
-		missing := fmt.Errorf("%d sessions of other nodes have not reached this one, and may go on", unknown)
+		missing := fmt.Errorf("%d sessions from other nodes haven't reached this node and may still be live", unknown)
 		r.proofErr = errors.Join(r.proofErr, missing)
 	}
 	if r.proofErr != nil {

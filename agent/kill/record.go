@@ -74,11 +74,11 @@ func (r *run) judge() {
 		case p.Kind == api.ProblemRemovedNode:
 			verdict.Problems[i].Text += members.FormerNote(p.Node)
 		case p.Kind == api.ProblemStatementMayRun && p.NodeID == "" && r.isRemoved(p.Node):
-			verdict.Problems[i].Hint = "stop the statement at the database, and then run: " +
+			verdict.Problems[i].Hint = "stop the statement on the database server, then run: " +
 				"curfew cluster confirm-stopped " + shell.Quote(p.Node)
 		case p.Kind == api.ProblemNodeSilent && members.OwnRemoval() != nil:
-			verdict.Problems[i].Hint = "this node was removed from the cluster, so its orders reach no member: " +
-				"repeat the command on a member"
+			verdict.Problems[i].Hint = "this node was removed from the cluster, " +
+				"so its requests don't reach any other node; run the command again on a node in the cluster"
 		}
 	}
 	r.result.Verdict = &verdict

@@ -48,9 +48,9 @@ func (x *Executor) selector(req api.KillRequest) (sel session.Selector, whereErr
 			return nil
 		}
 		return &api.Error{Code: api.CodeBadRequest,
-			Message: fmt.Sprintf("where: the expression fails for %d sessions, no session was killed: %v",
+			Message: fmt.Sprintf("where: the expression failed for %d sessions, so no sessions were killed: %v",
 				len(failed), failed[0]),
-			Hint: "guard fields that may be missing, as in: has(identity.email) && identity.email == \"...\""}
+			Hint: `guard fields that may be missing, for example: has(identity.email) && identity.email == "..."`}
 	}, nil
 }
 

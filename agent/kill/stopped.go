@@ -101,7 +101,7 @@ func leftoverOf(r api.RunningStatement, owners map[uint64]person) leftover {
 func encodeLeftovers(running []api.RunningStatement, owners map[uint64]person) []byte {
 	var lines bytes.Buffer
 	encoder := json.NewEncoder(&lines) // nothing in a leftover can fail to encode
-	rest := leftover{Rest: true, RunningStatement: api.RunningStatement{User: "further users", Service: "any service"}}
+	rest := leftover{Rest: true, RunningStatement: api.RunningStatement{User: "someone else", Service: "any service"}}
 
 	for i, r := range newest(running, len(running)) {
 		if i < maxLeftovers {
@@ -151,7 +151,8 @@ func (x *Executor) addLeftovers(a answer, published []byte, why string, isMeant 
 
 // answerForStopped adds the answers of the stopped nodes.
 func (x *Executor) answerForStopped(q question, all answers) {
-	const why = "its node has stopped; end the statement at the server, and start the node so that it can see the end"
+	const why = "its node is stopped; stop the statement on the server, " +
+		"then start the node so it can confirm that the statement ended"
 	for id, published := range x.Members.LeftoversOfStopped() {
 		node := roster.Member{ID: id, Name: x.Fanout.Members.NameOf(id), State: roster.Stopped}
 		isMeant := x.leftoversOf(q, node.Name)
@@ -186,7 +187,7 @@ func (x *Executor) leftoversOf(q question, node string) leftoverFilter {
 // answersOfRemoved answers for those removed nodes that have left selected statements.
 func (x *Executor) answersOfRemoved(published map[string][]byte,
 	filterFor func(node string) leftoverFilter) removedAnswers {
-	const why = "its node was removed, so nobody can see its end"
+	const why = "its node was removed, so Curfew can't see whether it ended"
 
 	all := removedAnswers{}
 	for node, leftovers := range published {

@@ -19,12 +19,12 @@ func firstLine(err error) string {
 
 // unstoredKill says what a kill has done that this node could not store.
 func unstoredKill(res *api.KillResult, lock bool) error {
-	done := "the sessions have ended, but may come back after a restart"
+	done := "the sessions were terminated, but a restart could restore them"
 	switch {
 	case lock:
-		done = "the lock holds and its sessions have ended, but a restart may undo both"
+		done = "the lock is in effect and its sessions were terminated, but a restart could undo both"
 	case len(res.Sessions) == 0:
-		done = "no live session matches, and a restart may forget the kill"
+		done = "no live session matches, and a restart could undo the kill"
 	}
 	return fmt.Errorf("%s: not stored on this node: %s%s", done, res.Unstored, whoStored(res.Nodes))
 }

@@ -2,19 +2,19 @@
 
 //go:build linux
 
-// Package logins decides when the processes that people have started through SSH end. A login stands for all
-// connections of one session to one service. It belongs to the session's person, and outlives the session.
+// Package logins decides when to kill the processes that users started over SSH. A login represents all of one
+// session's connections to one service. It belongs to the session's user and outlives the session.
 //
-//	owner.go       what the kernel's record of a login says about that session
-//	tracker.go     claims connections, and keeps a copy of the records
-//	review.go      the rules: which logins end, and how
-//	revocation.go  notes whose provider has ended a session
-//	orders.go      what an order has ended, or would end
-//	record.go      what the audit trail gets
-//	report.go      describes processes for people; survivors.go those that go on
-//	local.go       "curfew kill --local", which needs no agent
+//	owner.go       what the kernel's record of a login says about its session
+//	tracker.go     claims connections and keeps a copy of the records
+//	review.go      the rules for which logins are terminated, and how
+//	revocation.go  tracks users whose provider terminated a session
+//	orders.go      what a termination request killed, or would kill
+//	record.go      what goes into the audit log
+//	report.go      describes processes; survivors.go describes those that keep running
+//	local.go       "curfew kill --local", which works without the agent
 //
-// The package sends no signal. Package reaper does, in the privileged process.
+// This package never sends signals. Package reaper does that in the privileged process.
 package logins
 
 import (
@@ -72,7 +72,7 @@ func (o owner) encode() ([]byte, error) {
 		case len(o.Names) > 0:
 			o.Names = o.Names[:len(o.Names)-1]
 		default:
-			return nil, errors.New("the names of the user are too long for the record of a login")
+			return nil, errors.New("the user's names are too long for a login record")
 		}
 	}
 }

@@ -42,7 +42,7 @@ func (r *reporter) addOutcome(o *owner, status *reaper.Status, withEnded bool) {
 
 	outcome := status.Outcome
 	if outcome == nil {
-		r.Error = "the privileged process has not begun to end them"
+		r.Error = "the privileged process hasn't started killing them"
 		return
 	}
 

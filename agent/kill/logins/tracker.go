@@ -134,7 +134,7 @@ func (t *Tracker) claim(c *session.Connection, s session.Session, service string
 	}
 	if id == 0 && others >= MaxPerPerson {
 		return session.Refuse(session.ReasonTooMany,
-			fmt.Errorf("%d sessions of this user have processes on this host; see: curfew processes", others))
+			fmt.Errorf("this user has processes from %d sessions on this host; see: curfew processes", others))
 	}
 
 	// The Keeper uses the owner only for a new login.
@@ -145,7 +145,7 @@ func (t *Tracker) claim(c *session.Connection, s session.Session, service string
 		l.id, err = t.Keeper.Claim(context.Background(), service, upstream, record)
 	}
 	if err != nil {
-		return fmt.Errorf("track the processes of the login: %w", err)
+		return fmt.Errorf("track the login's processes: %w", err)
 	}
 
 	if l.id != id {
@@ -293,7 +293,7 @@ func (t *Tracker) noteResult(err error) {
 	}
 
 	if last := t.failure.Swap(new(err.Error())); last == nil || *last != err.Error() {
-		t.Log.Error("processes of SSH logins may go on after their end", "error", err)
+		t.Log.Error("processes of terminated SSH logins may still be running", "error", err)
 	}
 }
 
@@ -301,12 +301,13 @@ func (t *Tracker) noteResult(err error) {
 func (t *Tracker) Problems() (list []api.Problem) {
 	const about = "processes"
 	if failure := t.failure.Load(); failure != nil {
-		list = append(list, api.Problem{About: about, Text: "they may go on after their end: " + *failure,
+		list = append(list, api.Problem{About: about, Text: "they may keep running after their login is terminated: " +
+			*failure,
 			Hint: "see the agent's log: " + phrase.AgentLog})
 	}
 	if n := t.survivors.Load(); n > 0 {
 		list = append(list, api.Problem{About: about, Text: fmt.Sprintf("%d still exist after SIGKILL", n),
-			Hint: "they usually wait for a disk or a network file system; see: curfew processes"})
+			Hint: "they're usually blocked on a disk or network file system; see: curfew processes"})
 	}
 	return list
 }

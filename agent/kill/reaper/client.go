@@ -59,7 +59,7 @@ func (c *Client) Claim(ctx context.Context, service string, upstream syscall.Con
 	case c.claims <- struct{}{}:
 		defer func() { <-c.claims }()
 	case <-waiting.Done():
-		return 0, errors.New("too many logins wait for the privileged process")
+		return 0, errors.New("too many logins are waiting for the privileged process")
 	}
 
 	claim := request{verb: verbClaim, service: service, login: r.Login, owner: r.Owner, deadline: r.Deadline}
@@ -119,7 +119,7 @@ func (c *Client) ask(ctx context.Context, r request, socket syscall.Conn) (answe
 		}
 
 		if !wait.For(ctx, retryPause) {
-			return answer{}, fmt.Errorf("no answer from the privileged process: %w", err)
+			return answer{}, fmt.Errorf("no response from the privileged process: %w", err)
 		}
 	}
 }

@@ -1,20 +1,22 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package reaper is the privileged side of ending what SSH logins have started. Package procmark explains logins,
-// claims and marks. Package logins, in the proxy process, decides which logins end.
+// Package reaper is the privileged side of killing the processes that SSH logins started. Package procmark explains
+// logins, claims, and process tags, and package logins, which runs in the proxy process, decides which logins to
+// terminate.
 //
-//	reaper.go    ends the processes of logins, also for "curfew kill --local"
-//	ending.go    the state of one login's end
-//	spare.go     lets shared processes outlive that end
-//	list.go      what logins have running, and what runs beside them without a mark
-//	keeper.go    takes claims, and watches deadlines
-//	collect.go   deletes the records that are no longer needed
+//	reaper.go    kills the processes of logins, including for "curfew kill --local"
+//	ending.go    the state of one login's termination
+//	spare.go     lets shared processes survive that termination
+//	list.go      lists the processes of logins, and the untracked processes alongside them
+//	keeper.go    accepts claims and watches deadlines
+//	collect.go   deletes records that are no longer needed
 //	peer.go      finds sshd's end of a connection
 //	server.go    serves the socket in the run directory
 //	client.go    the proxy process's end of that socket
-//	message.go   the format of requests and answers
-//	selftest.go  the tests of "curfew doctor"
+//	message.go   the request and response format
+//	selftest.go  the tests for "curfew doctor"
 //
-// The proxy process may be hostile. So it never names a process or one of sshd's sockets: it can only hand over a
-// connection of its own, and name the logins that came from such connections. The package does not read Login.Owner.
+// Because the proxy process may be hostile, it never gets to name a process or one of sshd's sockets. It can only hand
+// over one of its own connections and name the logins that came from those connections. This package doesn't read
+// Login.Owner.
 package reaper

@@ -192,7 +192,7 @@ func (e *ending) outcome() Outcome {
 	case e.err != nil:
 		o.Error = e.err.Error()
 	case e.done == 0 && o.Left == 0 && (e.outrun || !e.warned):
-		o.Error = "no pass has shown yet that none is left"
+		o.Error = "no scan has confirmed yet that none are left"
 	}
 	return o
 }

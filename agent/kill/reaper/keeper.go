@@ -92,7 +92,7 @@ func (k *Keeper) deleteLocked(login uint64) error {
 func (k *Keeper) claim(fd int, r request) (uint64, error) {
 	service, isTracked := (*k.services.Load())[r.service]
 	if !isTracked {
-		return 0, fmt.Errorf("the service %q does not have the setting processes", r.service)
+		return 0, fmt.Errorf("service %q doesn't have the processes setting", r.service)
 	}
 	peer, err := PeerOf(fd, service.Upstream)
 	if err != nil {
@@ -229,7 +229,7 @@ func (k *Keeper) applyDeadlines() (next session.Instant) {
 			continue
 		}
 		if err := k.reaper.Begin(login, true); err != nil {
-			k.log.Error("processes not ended at their deadline", "login", login, "error", err)
+			k.log.Error("processes not killed at their deadline", "login", login, "error", err)
 		}
 	}
 	return next

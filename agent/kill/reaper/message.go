@@ -87,7 +87,7 @@ func readRequest(from io.Reader) (request, error) {
 	}
 	switch {
 	case h.Version != version:
-		return request{}, errors.New("the request is from another version of Curfew: restart the agent")
+		return request{}, errors.New("the request is from a different version of Curfew; restart the agent")
 	case int(h.Owner) > procmark.MaxOwner || h.Logins > maxLogins:
 		return request{}, fmt.Errorf("a request with %d logins and an owner of %d bytes", h.Logins, h.Owner)
 	}

@@ -19,8 +19,8 @@ import (
 )
 
 // errNotHere means that the other end of a connection is not a socket of this host.
-var errNotHere = errors.New("the connection does not end on this host, or sshd has closed it; " +
-	"processes works only with an sshd on the agent's own host")
+var errNotHere = errors.New("the other end of the connection isn't on this host, or sshd closed it; " +
+	"the processes setting only works with an sshd on the agent's own host")
 
 // PeerOf returns the other end of the TCP connection fd, which must lead to upstream: a host and a port.
 func PeerOf(fd int, upstream string) (session.Socket, error) {
@@ -32,7 +32,7 @@ func PeerOf(fd int, upstream string) (session.Socket, error) {
 		return session.Socket{}, err
 	}
 	if !leadsTo(own.Remote, upstream) {
-		return session.Socket{}, fmt.Errorf("the connection leads to %s, and not to the upstream %s", own.Remote, upstream)
+		return session.Socket{}, fmt.Errorf("the connection goes to %s instead of the upstream %s", own.Remote, upstream)
 	}
 
 	peer, found, err := bpf.FindSocket(session.Tuple{Local: own.Remote, Remote: own.Local})

@@ -88,7 +88,7 @@ func endTestLogin(marks *procmark.Marks, login uint64) error {
 		}
 
 		if !wait.For(ctx, retryPause) {
-			return errors.New("the kernel has not marked a new process")
+			return errors.New("the kernel didn't tag a new process")
 		}
 	}
 
@@ -97,7 +97,7 @@ func endTestLogin(marks *procmark.Marks, login uint64) error {
 	}
 	r.Wait(ctx, []uint64{login})
 	if outcome, _ := r.Outcome(login); outcome.Done == 0 || outcome.Ended != 1 {
-		return fmt.Errorf("a marked process was not ended: %s", outcome.Error)
+		return fmt.Errorf("a tagged process wasn't killed: %s", outcome.Error)
 	}
 	return nil
 }
@@ -166,7 +166,7 @@ func ExamineUpstream(ctx context.Context, upstream string) (detail string, err e
 
 	greeting, _, err := bufio.NewReader(conn).ReadLine() // so the server has accepted the connection
 	if err != nil {
-		return "", fmt.Errorf("%s sends no greeting: %w", upstream, err)
+		return "", fmt.Errorf("%s sent no greeting: %w", upstream, err)
 	}
 	if sshpenalty.IsRefusal(greeting) {
 		return "", sshpenalty.ErrTurnedAway
@@ -182,11 +182,11 @@ func ExamineUpstream(ctx context.Context, upstream string) (detail string, err e
 	case err != nil:
 		return "", err
 	case slices.ContainsFunc(programs, procmark.IsSSHD):
-		return "sshd on this host takes the connections to " + upstream, nil
+		return "sshd on this host accepts the connections to " + upstream, nil
 	case len(programs) == 0:
-		return "", fmt.Errorf("no process of root is seen to take the connections to %s", upstream)
+		return "", fmt.Errorf("found no root process accepting the connections to %s", upstream)
 	}
-	return "", fmt.Errorf("%q takes the connections to %s, so no process gets a mark", programs[0], upstream)
+	return "", fmt.Errorf("%q accepts the connections to %s, so no processes will be tagged", programs[0], upstream)
 }
 
 // holdersOf returns the names of root's processes that have a socket open.

@@ -141,7 +141,7 @@ func (k *Keeper) carryOut(ctx context.Context, r request, socket int) (a answer,
 			k.await(waiting, r.logins)
 		}
 	default:
-		err = fmt.Errorf("a request of the kind %d", r.verb)
+		err = fmt.Errorf("unknown request kind %d", r.verb)
 	}
 	return a, err
 }

@@ -2,10 +2,10 @@
 
 //go:build linux
 
-// Package revocation turns what providers say into orders (revoker.go), and ends sessions whose provider is silent or
-// removed (provider.go). Package signals receives the messages of providers.
+// Package revocation turns messages from providers into termination requests (revoker.go), and terminates sessions
+// whose provider is unreachable or was removed (provider.go). Package signals receives the providers' messages.
 //
-// Package kill carries out all orders, on every node and also for sessions that are being created.
+// Package kill carries out the requests on every node, including for sessions that are still being created.
 package revocation
 
 import (
@@ -96,7 +96,7 @@ func (r *Revoker) EndUntilFresh(ctx context.Context, who session.Match, end sess
 		return 0, err
 	}
 	if who.Issuer == "" || !who.ID.IsZero() || who.Unnamed {
-		return 0, errors.New("a fresh sign-in can be asked of a user, or of a session, of a provider")
+		return 0, errors.New("a fresh sign-in can only be required for a provider's user or session")
 	}
 	return r.signal(ctx, kill.Request{Who: []session.Match{who}, End: end, FreshSince: &since, Proof: kill.Later})
 }
@@ -117,7 +117,7 @@ func (r *Revoker) Reconsider(ctx context.Context, who session.Match) (int, error
 	ids, err := r.ReconsiderHere(ctx, who)
 	if r.Cluster != nil {
 		if silent := r.Cluster.Reconsider(ctx, who); len(silent) > 0 {
-			err = errors.Join(err, fmt.Errorf("nodes that do not answer: %v", silent))
+			err = errors.Join(err, fmt.Errorf("unreachable nodes: %v", silent))
 		}
 	}
 	return len(ids), err
@@ -146,7 +146,7 @@ func (r *Revoker) beganHere(s *session.Session) bool {
 // cannot ask the provider what.
 func (r *Revoker) endWithoutTokens(ctx context.Context, ids []session.ID) error {
 	end := session.End{Reason: session.ReasonUnvalidated,
-		Message: "its claims have changed, and the provider cannot be asked"}
+		Message: "its claims changed, and the provider can't be queried"}
 	_, err := r.endSessions(ctx, slices.DeleteFunc(slices.Clone(ids), r.HasTokens), end)
 	return err
 }

@@ -30,11 +30,11 @@ const (
 func read[T any](r *http.Request, parse func([]byte) (T, error)) (none T, _ error) {
 	ct, _, err := mime.ParseMediaType(r.Header.Get("Content-Type"))
 	if err != nil || ct != contentType && ct != "application/json" {
-		return none, &requestError{http.StatusUnsupportedMediaType, "", "the content type is not " + contentType}
+		return none, &requestError{http.StatusUnsupportedMediaType, "", "the content type must be " + contentType}
 	}
 	body, err := io.ReadAll(r.Body)
 	if err != nil {
-		return none, &requestError{http.StatusRequestEntityTooLarge, "", "the body is too big, or incomplete"}
+		return none, &requestError{http.StatusRequestEntityTooLarge, "", "the body is too large or incomplete"}
 	}
 	return parse(body)
 }
@@ -52,7 +52,7 @@ func parseObject(raw []byte) (members, error) {
 	for name, value := range c {
 		short := attributeName(name)
 		if _, dup := o[short]; dup {
-			return nil, badRequest("invalidSyntax", "two members are called %s", jose.Printable(short))
+			return nil, badRequest("invalidSyntax", "duplicate attribute %s", jose.Printable(short))
 		}
 		o[short] = value
 	}
@@ -81,7 +81,7 @@ func parseName(attribute string, raw json.RawMessage) (string, error) {
 	s, ok := parseText(raw)
 	s = strings.Trim(s, "\t\r\n")
 	if !ok || !isName(s) {
-		return "", badRequest("invalidValue", "%s is not a printable string of up to %d bytes",
+		return "", badRequest("invalidValue", "%s must be a printable string of up to %d bytes",
 			attribute, directory.MaxName)
 	}
 	return s, nil
@@ -125,13 +125,13 @@ func operationsOf(op string, raw []byte) ([]operation, error) {
 		}
 		for name, value := range nested {
 			if _, dup := o[name]; dup {
-				return nil, badRequest("invalidSyntax", "two members are called %s", jose.Printable(name))
+				return nil, badRequest("invalidSyntax", "duplicate attribute %s", jose.Printable(name))
 			}
 			o[name] = value
 		}
 	}
 	if len(o) > maxAttributes {
-		return nil, badRequest("invalidSyntax", "an object has more than %d members", maxAttributes)
+		return nil, badRequest("invalidSyntax", "an object has more than %d attributes", maxAttributes)
 	}
 	var list []operation
 	for _, name := range slices.Sorted(maps.Keys(o)) {
@@ -181,9 +181,9 @@ func parseOperation(raw []byte) ([]operation, error) {
 	text, ok := parseText(o["path"])
 	switch {
 	case op != opAdd && op != opReplace && op != opRemove:
-		return nil, badRequest("invalidSyntax", "op is none of add, replace and remove")
+		return nil, badRequest("invalidSyntax", "op must be add, replace, or remove")
 	case !ok:
-		return nil, badRequest("invalidSyntax", "path is not a string")
+		return nil, badRequest("invalidSyntax", "path must be a string")
 	case text == "":
 		return operationsOf(op, o["value"])
 	}

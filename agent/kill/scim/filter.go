@@ -41,7 +41,7 @@ type filter struct {
 // skeleton replaces the strings of a filter or a path by their indexes in texts, and runs of spaces by one.
 func skeleton(text string) (_ string, texts []string, err error) {
 	if len(text) > maxFilter {
-		return "", nil, errors.New("it is too long")
+		return "", nil, errors.New("too long")
 	}
 	text = quoted().ReplaceAllStringFunc(text, func(literal string) string {
 		var s string
@@ -54,22 +54,22 @@ func skeleton(text string) (_ string, texts []string, err error) {
 	text = strings.Join(strings.Fields(text), " ")
 	switch {
 	case len(text) > maxSkeleton || strings.Count(text, "(")+strings.Count(text, "[") > maxBrackets:
-		err = errors.New("it is too complex")
+		err = errors.New("too complex")
 	case strings.Count(text, `"`) != 2*len(texts):
-		err = errors.New("a string has no end")
+		err = errors.New("unterminated string")
 	}
 	return text, texts, err
 }
 
 func parseFilter(text string) (f filter, err error) {
 	if text, f.texts, err = skeleton(text); err != nil {
-		return f, badRequest("invalidFilter", "the filter is refused: %v", err)
+		return f, badRequest("invalidFilter", "invalid filter: %v", err)
 	}
 	if text == "" {
 		return f, nil
 	}
 	if f.root, err = grammar.ParseFilter([]byte(afterBrackets().ReplaceAllString(text, "[$1 and $2]"))); err != nil {
-		return f, badRequest("invalidFilter", "the filter does not follow RFC 7644, section 3.4.2.2")
+		return f, badRequest("invalidFilter", "the filter doesn't conform to RFC 7644, section 3.4.2.2")
 	}
 	return f, nil
 }

@@ -71,7 +71,7 @@ func groupChangeOf(ops []operation) (*groupChange, error) {
 // editMembers notes an operation on members.
 func (c *groupChange) editMembers(o *operation) error {
 	if o.malformed {
-		return badRequest("invalidPath", "the path of members does not follow RFC 7644, section 3.5.2")
+		return badRequest("invalidPath", "the members path doesn't conform to RFC 7644, section 3.5.2")
 	}
 	ids, err := parseReferences(o.value)
 	selected := o.where.allowed("value")
@@ -103,7 +103,7 @@ func parseReferences(raw json.RawMessage) ([]string, error) {
 		}
 		var ok bool
 		if ids[i], ok = parseText(o["value"]); !ok {
-			return nil, badRequest("invalidValue", "the value of a member is not a string")
+			return nil, badRequest("invalidValue", "a group member's value must be a string")
 		}
 	}
 	return ids, nil

@@ -24,8 +24,8 @@ import (
 // maxLockLoad limits the names and subjects in the locks of one client: see session.Table.LocksOf.
 const maxLockLoad = 100_000
 
-var errManyLocks = fmt.Errorf("the client's locks have %d names and subjects: "+
-	"lift those of people who are gone with `curfew unlock LOCK`, which frees room after 30 days", maxLockLoad)
+var errManyLocks = fmt.Errorf("the client's locks cover %d names and subjects; "+
+	"use `curfew unlock LOCK` for users who have left, which frees up space after 30 days", maxLockLoad)
 
 func ownerOf(k directory.Key) string {
 	sum := sha256.Sum256([]byte(k.ID))
@@ -87,7 +87,7 @@ func holds(l *session.Lock, u session.Identity) bool {
 func (p *Provisioner) wantedLocks(r *directory.Record, t targets, warn bool) []session.Lock {
 	people := p.people(t)
 	if warn && len(people) == 0 {
-		p.Log.Warn("no session of the last 30 days matches a deactivated user", "subject", label(r),
+		p.Log.Warn("no session in the last 30 days matches a deactivated user", "subject", label(r),
 			"hint", "if the user has signed in, check user_name and external_id")
 	}
 	locks := make([]session.Lock, max(len(t.names), 1))
@@ -158,10 +158,10 @@ func (p *Provisioner) releaseNames(ctx context.Context, r *directory.Record) err
 			if err := p.Orders.Do(ctx, o).Err; err != nil {
 				return err
 			}
-			p.Log.Warn("a new user has the name of a locked one, who stays locked out", "subject", label(r),
-				"hint", "if both are the same person: curfew unlock "+rest.ID)
+			p.Log.Warn("a new user has the same name as a locked user, who stays locked out", "subject", label(r),
+				"hint", "if they are the same user, run: curfew unlock "+rest.ID)
 		}
-		if err := p.unlock(ctx, []session.Lock{l}, "another user has the name now"); err != nil {
+		if err := p.unlock(ctx, []session.Lock{l}, "another user now has this name"); err != nil {
 			return err
 		}
 	}

@@ -138,8 +138,9 @@ func badRequest(kind, format string, args ...any) error {
 }
 
 var (
-	errNoResource = &requestError{http.StatusNotFound, "", "there is no such resource"}
-	errTaken      = &requestError{http.StatusConflict, "uniqueness", "a resource with this name exists: look it up"}
+	errNoResource = &requestError{http.StatusNotFound, "", "no such resource"}
+	errTaken      = &requestError{http.StatusConflict, "uniqueness", "a resource with this name already exists; " +
+		"look it up instead"}
 )
 
 // fail answers with an error. It logs and counts the error, unless a resource was not found.
@@ -149,7 +150,7 @@ func (p *Provisioner) fail(w http.ResponseWriter, r *http.Request, err error) {
 	case !refused:
 		p.Counts.Inc(Failed)
 		p.Log.Error("provisioning", "outcome", Failed, "method", r.Method, "error", err)
-		e = &requestError{http.StatusServiceUnavailable, "", "the request is not carried out on all nodes: try again"}
+		e = &requestError{http.StatusServiceUnavailable, "", "the request wasn't carried out on all nodes; try again"}
 		if notOver, ok := errors.AsType[notOverError](err); ok {
 			e.detail = notOver.Error() + "; try again"
 		}

@@ -17,7 +17,9 @@ const maxStatementWait = time.Hour
 // notOverError has the verdict on a deactivation that the client must repeat.
 type notOverError struct{ verdict api.Verdict }
 
-func (e notOverError) Error() string { return "access may not be over: " + e.verdict.String() }
+func (e notOverError) Error() string {
+	return "access may not be fully terminated: " + e.verdict.String()
+}
 
 // mustRepeat returns why the client must repeat a deactivation, or nil.
 func mustRepeat(res kill.Result, now time.Time) error {

@@ -151,7 +151,7 @@ func (p *Provisioner) find(kind directory.Kind) handler {
 func parseQuery(raw string) (f filter, start, count int, _ error) {
 	query, err := url.ParseQuery(raw) // a filter that is left out would match everybody
 	if err != nil {
-		return f, 0, 0, badRequest("invalidFilter", "the query is not encoded as in a URL")
+		return f, 0, 0, badRequest("invalidFilter", "the query isn't URL-encoded")
 	}
 	start, count = 1, maxResults
 	for name, to := range map[string]*int{"startIndex": &start, "count": &count} {
@@ -162,7 +162,7 @@ func parseQuery(raw string) (f filter, start, count int, _ error) {
 		}
 	}
 	if f, err = parseFilter(query.Get("filter")); err == nil && f.uses("members") {
-		err = badRequest("invalidFilter", "the members of groups are not stored")
+		err = badRequest("invalidFilter", "group members aren't stored")
 	}
 	return f, max(start, 1), min(count, maxResults), err
 }

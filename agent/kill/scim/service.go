@@ -1,10 +1,10 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package scim serves SCIM 2.0 (RFC 7643 and 7644) to clients that package signals has authenticated. It keeps their
-// users and groups in package directory, locks users out while they are inactive, and checks sessions again when a
-// change of groups matters.
+// Package scim serves SCIM 2.0 (RFC 7643 and 7644) to clients that package signals has authenticated. It stores their
+// users and groups in package directory, locks users out while they're inactive, and rechecks sessions after a relevant
+// group change.
 //
-// It creates no session. It locks only users of a client's issuer, and lifts only that client's locks.
+// It never creates sessions. It only locks users from a client's issuer, and only lifts that client's own locks.
 package scim
 
 import (

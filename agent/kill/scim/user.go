@@ -17,7 +17,7 @@ import (
 )
 
 var errNoTarget = badRequest("invalidValue",
-	"neither userName nor externalId identifies the user: see user_name and external_id in the agent's configuration")
+	"neither userName nor externalId identifies the user; see user_name and external_id in the agent's configuration")
 
 // isActive reports whether a user may sign in, as far as this client decides. In doubt the lock wins.
 func (p *Provisioner) isActive(r *directory.Record) bool {

@@ -57,7 +57,7 @@ func changeOf(ops []operation) (*userChange, error) {
 		case "active":
 			active, ok := parseBool(o.newValue())
 			if !ok {
-				return nil, badRequest("invalidValue", "active is neither true nor false")
+				return nil, badRequest("invalidValue", "active must be true or false")
 			}
 			c.activates, c.deactivates = c.activates || active, c.deactivates || !active
 		case "username":

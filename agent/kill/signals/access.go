@@ -68,13 +68,13 @@ func (a *accessTokens) get(ctx context.Context) (*oauth2.Token, error) {
 	}
 	token, err := a.oauth.Token(context.WithValue(ctx, oauth2.HTTPClient, a.client))
 	if answer, ok := errors.AsType[*oauth2.RetrieveError](err); ok { // its text quotes the answer
-		return nil, fmt.Errorf("%s answered %d", a.oauth.TokenURL, answer.Response.StatusCode)
+		return nil, fmt.Errorf("%s responded with status %d", a.oauth.TokenURL, answer.Response.StatusCode)
 	}
 	if err != nil {
 		return nil, err
 	}
 	if token.Type() != "Bearer" || !bearerToken().MatchString(token.AccessToken) {
-		return nil, errors.New("the answer has no bearer token")
+		return nil, errors.New("the response has no bearer token")
 	}
 	a.current.Store(token)
 	return token, nil

@@ -29,22 +29,25 @@ var streamStatuses = map[string]string{api.StreamsEnable: statusEnabled, api.Str
 func (s *Admin) Streams(ctx context.Context, req api.StreamsRequest) ([]api.StreamInfo, error) {
 	of, err := s.Signals.current.Load().Streams(req.Transmitter)
 	if err != nil {
-		return nil, &api.Error{Code: api.CodeNotFound, Message: err.Error(), Hint: "want a name from signals: in the configuration"}
+		return nil, &api.Error{Code: api.CodeNotFound, Message: err.Error(), Hint: "use a name from the signals " +
+			"section of the configuration"}
 	}
 	list, err := s.do(ctx, of, req)
 	if err == nil {
 		return list, nil
 	}
-	e := &api.Error{Code: api.CodeUnavailable, Message: err.Error(), Cause: err, Hint: "the transmitter refuses the request, or does not answer: see its log, and docs/guides/signals.md"}
+	e := &api.Error{Code: api.CodeUnavailable, Message: err.Error(), Cause: err, Hint: "the transmitter refused " +
+		"the request or didn't respond; see its log and docs/guides/signals.md"}
 	switch {
 	case errors.Is(err, ErrNoEndpoint):
-		e.Hint = "set the stream up in the transmitter's console"
+		e.Hint = "set up the stream in the transmitter's console"
 	case errors.Is(err, ErrSubject):
-		e.Code, e.Hint = api.CodeBadRequest, `want an address, or {"format":"iss_sub","iss":ISSUER,"sub":SUBJECT}`
+		e.Code, e.Hint = api.CodeBadRequest, `expected an email address or {"format":"iss_sub","iss":ISSUER,"sub":SUBJECT}`
 	case errors.Is(err, ErrPending):
-		e.Hint = "look again later: curfew streams list " + shell.Args(req.Transmitter)
+		e.Hint = "check again later: curfew streams list " + shell.Args(req.Transmitter)
 	case req.Do == api.StreamsVerify:
-		e.Hint = "check that the transmitter can reach this agent and trusts its certificate; in a cluster, another node may have got the event"
+		e.Hint = "check that the transmitter can reach this agent and trusts its certificate; in a cluster, " +
+			"another node may have received the event"
 	}
 	return nil, e
 }
@@ -76,7 +79,7 @@ func (s *Admin) create(ctx context.Context, of *Streams, req api.StreamsRequest)
 	}
 	info := streamInfo(created)
 	if of.NeedsSubjects(ctx) {
-		info.Hint = "this transmitter sends events only about subjects that were added: curfew streams add " +
+		info.Hint = "this transmitter only sends events about subjects that you add: curfew streams add " +
 			shell.Args(req.Transmitter, created.ID, "ADDRESS")
 	}
 	return []api.StreamInfo{info}, nil

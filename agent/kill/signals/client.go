@@ -19,7 +19,9 @@ type statusError struct {
 	retryAfter time.Duration // from the header Retry-After, or 0
 }
 
-func (e *statusError) Error() string { return fmt.Sprintf("the transmitter answered %d", e.status) }
+func (e *statusError) Error() string {
+	return fmt.Sprintf("the transmitter responded with status %d", e.status)
+}
 
 // send sends a request with the agent's credentials, and with JSON if body is not nil. It returns the answer if its status is one
 // of want, and otherwise a *statusError. Errors do not quote the answer.

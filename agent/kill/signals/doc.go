@@ -1,10 +1,10 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package signals receives messages that end sessions: security events of the OpenID Shared Signals Framework (RFC
-// 8417) by push and by poll, users that are deactivated by SCIM, and a webhook. It checks which sender may end whose
-// sessions, and manages streams of events at transmitters.
+// Package signals receives messages that terminate sessions: pushed or polled security events from the OpenID Shared
+// Signals Framework (RFC 8417), SCIM deactivations, and webhook calls. It checks which sender is allowed to terminate
+// whose sessions, and manages event streams at transmitters.
 //
-// It knows neither the session table nor the cluster. It ends sessions through the interface Sessions. It creates
-// no session, so a stolen transmitter can only end sessions of the configured issuers. Package agent/kill/scim
-// serves the SCIM requests that it has authenticated.
+// It has no access to the session table or the cluster, and terminates sessions through the Sessions interface. It
+// never creates sessions, so a compromised transmitter can only terminate sessions from the configured issuers. Package
+// agent/kill/scim serves SCIM requests once this package has authenticated them.
 package signals

@@ -118,7 +118,7 @@ func (s *set) targets(who subjects, critical []string) ([]session.Match, error) 
 	}
 	switch {
 	case len(list) == 0:
-		return nil, errors.New("it has no subject")
+		return nil, errors.New("the event has no subject")
 	case len(all) == 0:
 		return nil, none
 	}

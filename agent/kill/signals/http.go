@@ -57,7 +57,7 @@ func readBody(w http.ResponseWriter, r *http.Request, most int64) ([]byte, error
 	body, err := io.ReadAll(http.MaxBytesReader(w, r.Body, most))
 	var tooBig *http.MaxBytesError
 	if errors.As(err, &tooBig) {
-		return nil, errors.New("the body is too big")
+		return nil, errors.New("the body is too large")
 	}
 	return body, err
 }

@@ -118,7 +118,7 @@ func (p *poller) takeNamed(ctx context.Context, s delivered) error {
 	c, err := jose.Unverified(s.token)
 	if err == nil {
 		if jti, _ := c.Text("jti"); jti != s.jti {
-			err = errors.New("its claim jti is not the name that it was delivered under")
+			err = errors.New("the event's jti claim doesn't match the name it was delivered under")
 		}
 	}
 	if err != nil {
@@ -155,7 +155,7 @@ func (p *poller) exchange(ctx context.Context, q pollRequest) (sets []delivered,
 		return nil, false, err
 	}
 	if sets, more, err = parseSets(answer); err != nil {
-		return nil, false, fmt.Errorf("the answer: %w", err)
+		return nil, false, fmt.Errorf("response: %w", err)
 	}
 	return sets, more, nil
 }
@@ -167,15 +167,15 @@ func parseSets(answer []byte) (sets []delivered, more bool, err error) {
 		return nil, false, err
 	}
 	if raw, has := c["moreAvailable"]; has && json.Unmarshal(raw, &more) != nil {
-		return nil, false, errors.New("moreAvailable is neither true nor false")
+		return nil, false, errors.New("moreAvailable must be true or false")
 	}
 	var byName map[string]*string
 	if raw, has := c["sets"]; !has || json.Unmarshal(raw, &byName) != nil || byName == nil {
-		return nil, false, errors.New("sets is not an object of strings")
+		return nil, false, errors.New("sets must be an object with string values")
 	}
 	for jti, token := range byName {
 		if token == nil {
-			return nil, false, errors.New("sets is not an object of strings")
+			return nil, false, errors.New("sets must be an object with string values")
 		}
 		sets = append(sets, delivered{jti, *token})
 	}

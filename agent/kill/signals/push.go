@@ -16,14 +16,14 @@ import (
 func (s *Signals) push(w http.ResponseWriter, r *http.Request) {
 	to := s.receivers[r.PathValue("name")]
 	if to == nil || len(to.tokens) == 0 {
-		writeError(w, http.StatusNotFound, api.CodeNotFound, "no transmitter of this name may push events here")
+		writeError(w, http.StatusNotFound, api.CodeNotFound, "no transmitter with this name is allowed to push events here")
 		return
 	}
 	token, _ := bearer.Token(r)
 	switch s.checkers.push.admit(r, to.tokens.Accept(token)) {
 	case limited:
 		s.cfg.Counts.Inc(EventLimited)
-		writeError(w, http.StatusTooManyRequests, api.CodeTooMany, "too many attempts from this address were refused")
+		writeError(w, http.StatusTooManyRequests, api.CodeTooMany, "too many failed attempts from this address")
 		return
 	case denied:
 		code := codeUnknown
@@ -32,7 +32,7 @@ func (s *Signals) push(w http.ResponseWriter, r *http.Request) {
 		}
 		s.cfg.Counts.Inc(EventUnauthenticated)
 		to.log.Warn("security event", "outcome", EventUnauthenticated, "source", source(r), "code", code)
-		writeRefusal(w, refuse(code, "the bearer token is not that of this transmitter"))
+		writeRefusal(w, refuse(code, "the bearer token doesn't belong to this transmitter"))
 		return
 	}
 	body, err := readSET(w, r)
@@ -55,16 +55,16 @@ func answer(w http.ResponseWriter, err error) {
 	case errors.Is(err, errFull):
 		writeError(w, http.StatusTooManyRequests, api.CodeTooMany, err.Error())
 	case errors.Is(err, jose.ErrNoKeys):
-		writeError(w, http.StatusServiceUnavailable, api.CodeUnavailable, "the transmitter's keys are not available: try again")
+		writeError(w, http.StatusServiceUnavailable, api.CodeUnavailable, "the transmitter's keys are unavailable; try again")
 	default:
-		writeError(w, http.StatusServiceUnavailable, api.CodeUnavailable, "the event "+errNotDone.Error()+": try again")
+		writeError(w, http.StatusServiceUnavailable, api.CodeUnavailable, "the event "+errNotDone.Error()+"; try again")
 	}
 }
 
 // readSET reads the body of a push, which is a SET.
 func readSET(w http.ResponseWriter, r *http.Request) (string, error) {
 	if ct, _, err := mime.ParseMediaType(r.Header.Get("Content-Type")); err != nil || ct != "application/secevent+jwt" {
-		return "", errors.New("the content type is not application/secevent+jwt")
+		return "", errors.New("the content type must be application/secevent+jwt")
 	}
 	body, err := readBody(w, r, jose.MaxToken)
 	return string(body), err

@@ -24,7 +24,7 @@ import (
 const actTimeout = 30 * time.Second
 
 // errNotDone means that some sessions could not be ended.
-var errNotDone = errors.New("could not be carried out on all sessions")
+var errNotDone = errors.New("could not be applied to all sessions")
 
 // receiver handles the events of one transmitter, by push and by poll. It is safe for concurrent use.
 type receiver struct {
@@ -117,7 +117,7 @@ func (r *receiver) act(ctx context.Context, log *slog.Logger, s *set) error {
 	case verification == nil && update == nil:
 		return r.actOnSubject(ctx, log, s)
 	case len(s.events) > 1: // otherwise the event about a user would be lost
-		return r.failed(log, refuse(codeRequest, "it is about a stream and about a user"))
+		return r.failed(log, refuse(codeRequest, "the event is about both a stream and a user"))
 	case update != nil:
 		return r.streamUpdated(log, s, update)
 	}
@@ -186,7 +186,7 @@ func describe(targets []session.Match) string {
 	for _, m := range targets {
 		switch {
 		case m.SID != "":
-			names = append(names, "a session of the provider")
+			names = append(names, "a provider session")
 		case m.Subject != "":
 			names = append(names, m.Subject)
 		default:

@@ -15,10 +15,10 @@ const maxReplays = 1 << 17
 
 // errFull is returned when no more events can be remembered. The event has no effect, and the transmitter has to send
 // it again.
-var errFull = errors.New("too many events within their maximum age: try again later")
+var errFull = errors.New("too many events within the maximum event age; try again later")
 
 // errReused means that another SET had the same jti.
-var errReused = errors.New("claim jti was used by another event")
+var errReused = errors.New("the jti claim was already used by another event")
 
 type digest [sha256.Size / 2]byte
 
@@ -87,7 +87,7 @@ func (r *replayCache) once(ctx context.Context, jti string, content digest, act 
 	r.running[name] = f
 	r.mu.Unlock()
 
-	f.err = errors.New("the event was not carried out") // for those who wait, if act panics
+	f.err = errors.New("the event wasn't applied") // for those who wait, if act panics
 	defer func() { r.finish(name, f) }()
 	f.err = act()
 	return false, f.err

@@ -39,18 +39,18 @@ func (s *Signals) scim(w http.ResponseWriter, r *http.Request) {
 	name := r.PathValue("name")
 	p := s.provisioners[name]
 	if p == nil {
-		scim.WriteError(w, http.StatusNotFound, "there is no provisioner of this name")
+		scim.WriteError(w, http.StatusNotFound, "no provisioner has this name")
 		return
 	}
 	token, _ := bearer.Token(r)
 	switch s.checkers.scim.admit(r, p.tokens.Accept(token)) {
 	case limited:
 		s.cfg.Counts.Inc(ScimLimited)
-		scim.WriteError(w, http.StatusTooManyRequests, "too many attempts from this address were refused")
+		scim.WriteError(w, http.StatusTooManyRequests, "too many failed attempts from this address")
 	case denied:
 		s.cfg.Counts.Inc(ScimUnauthenticated)
 		s.cfg.Log.Warn("provisioning", "provisioner", name, "outcome", ScimUnauthenticated, "source", source(r))
-		scim.WriteError(w, http.StatusUnauthorized, "the bearer token is not that of this provisioner")
+		scim.WriteError(w, http.StatusUnauthorized, "the bearer token doesn't belong to this provisioner")
 	default:
 		p.handler.ServeHTTP(w, r)
 	}

@@ -87,7 +87,7 @@ func (s *setReader) read(ctx context.Context, token string) (*set, error) {
 	}
 	if jose.CheckType(token, jose.TypeSecurity) != nil {
 		if err := out.checkGeneric(c); err != nil {
-			return nil, refuse(codeRequest, "its type is not %s, and %w", jose.TypeSecurity, err)
+			return nil, refuse(codeRequest, "the token's type isn't %s, and %w", jose.TypeSecurity, err)
 		}
 	}
 	return out, nil
@@ -102,13 +102,13 @@ var foreignClaims = []string{"nonce", "sid", "azp", "auth_time", "at_hash", "c_h
 func (out *set) checkGeneric(c jose.Claims) error {
 	for _, name := range foreignClaims {
 		if _, has := c[name]; has {
-			return fmt.Errorf("it has the claim %s of another kind of token", name)
+			return fmt.Errorf("it has the %s claim, which belongs to another kind of token", name)
 		}
 	}
 	for name := range out.events {
 		if !strings.HasPrefix(name, ssfTypes) && !strings.HasPrefix(name, caepTypes) &&
 			!strings.HasPrefix(name, riscTypes) {
-			return fmt.Errorf("its event %q is not of SSF, CAEP or RISC", jose.Printable(name))
+			return fmt.Errorf("its event %q isn't an SSF, CAEP, or RISC event", jose.Printable(name))
 		}
 	}
 	return nil
@@ -123,13 +123,13 @@ func (s *setReader) checkInstants(c jose.Claims) error {
 	case err != nil:
 		return err
 	case iat.IsZero():
-		return errors.New("claim iat is missing")
+		return errors.New("the iat claim is missing")
 	case iat.After(now.Add(jose.Leeway)):
-		return fmt.Errorf("claim iat is %s in the future: are the clocks right?", iat.Sub(now).Round(time.Second))
+		return fmt.Errorf("the iat claim is %s in the future; check the clocks", iat.Sub(now).Round(time.Second))
 	case now.Sub(iat) > s.maxAge:
-		return fmt.Errorf("was issued %s ago, more than %s", now.Sub(iat).Round(time.Second), s.maxAge)
+		return fmt.Errorf("the token was issued %s ago, but the limit is %s", now.Sub(iat).Round(time.Second), s.maxAge)
 	case nbf.After(now.Add(jose.Leeway)):
-		return errors.New("claim nbf is in the future")
+		return errors.New("the nbf claim is in the future")
 	}
 	return nil
 }
@@ -138,7 +138,7 @@ func (s *setReader) checkInstants(c jose.Claims) error {
 func (s *setReader) checkOthers(c jose.Claims) error {
 	for _, name := range []string{"exp", "sub"} {
 		if _, has := c[name]; has {
-			return fmt.Errorf("has a claim %s, which security events must not have", name)
+			return fmt.Errorf("the token has the %s claim, which security events must not have", name)
 		}
 	}
 	return nil
@@ -151,15 +151,15 @@ func (out *set) readClaims(c jose.Claims) error {
 		return err
 	}
 	if out.jti, err = c.Text("jti"); err != nil || out.jti == "" || len(out.jti) > jose.MaxText || !jose.IsPrintable(out.jti) {
-		return errors.New("claim jti is missing, too long, not printable or not a string")
+		return errors.New("the jti claim is missing, too long, not printable, or not a string")
 	}
 	out.subject = c["sub_id"]
 	events, err := jose.ParseClaims(c["events"])
 	if err != nil {
-		return fmt.Errorf("claim events: %w", err)
+		return fmt.Errorf("events claim: %w", err)
 	}
 	if len(events) == 0 || len(events) > maxEvents {
-		return fmt.Errorf("claim events has %d events, want 1 to %d", len(events), maxEvents)
+		return fmt.Errorf("the events claim has %d events, expected 1 to %d", len(events), maxEvents)
 	}
 	out.events = make(map[string]jose.Claims, len(events))
 	for name, payload := range events {

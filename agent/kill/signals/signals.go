@@ -97,7 +97,7 @@ func (s *Signals) addTransmitter(t Transmitter) error {
 func (s *Signals) addHook(w Webhook) error {
 	for _, token := range w.Tokens {
 		if h := s.hookOf(token); h != nil {
-			return fmt.Errorf("tokens: webhook %s has the same", h.cfg.Name)
+			return fmt.Errorf("tokens: webhook %s has the same token", h.cfg.Name)
 		}
 	}
 	s.hooks = append(s.hooks, hook{w, bearer.NewSecrets(w.Tokens)})
@@ -110,7 +110,7 @@ func (s *Signals) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	h.Set("Cache-Control", "no-store")
 	h.Set("X-Content-Type-Options", "nosniff")
 	if r.TLS == nil { // a bug: anybody could read the tokens
-		writeError(w, http.StatusForbidden, api.CodeForbidden, "this is served over TLS only")
+		writeError(w, http.StatusForbidden, api.CodeForbidden, "this endpoint requires TLS")
 		return
 	}
 	s.mux.ServeHTTP(w, r)

@@ -91,19 +91,20 @@ func (q *StreamRequest) body(t *Transmitter, id string) (map[string]any, error) 
 func readStream(raw []byte, t *Transmitter) (Stream, error) {
 	var s Stream
 	if err := unmarshal(raw, &s); err != nil {
-		return s, fmt.Errorf("the stream: %w", err)
+		return s, fmt.Errorf("stream: %w", err)
 	}
 	s.Delivery.Authorization = ""
 	audience := jose.Printable(fmt.Sprint([]string(s.Audience)))
 	switch {
 	case s.ID == "" || len(s.ID) > maxIdentifier || !jose.IsPrintable(s.ID):
-		return s, errors.New("the stream_id is missing, too long or not printable")
+		return s, errors.New("stream_id is missing, too long, or not printable")
 	case s.Issuer != t.Issuer:
 		return s, fmt.Errorf("the stream belongs to issuer %q, not to %q", jose.Printable(s.Issuer), t.Issuer)
 	case !slices.Contains(s.Audience, t.Audience):
-		return s, fmt.Errorf("the stream is for the audience %q: if that is this agent, configure it as audience", audience)
+		return s, fmt.Errorf("the stream's audience is %q; if that refers to this agent, "+
+			"use it as the audience setting", audience)
 	case len(s.Audience) > 1:
-		return s, fmt.Errorf("the stream is for several audiences, %q: its events would be refused", audience)
+		return s, fmt.Errorf("the stream has several audiences (%q), so its events would be refused", audience)
 	}
 	return s, nil
 }
@@ -112,7 +113,7 @@ func readStream(raw []byte, t *Transmitter) (Stream, error) {
 func readStreams(raw []byte, t *Transmitter) ([]Stream, error) {
 	var list []json.RawMessage
 	if json.Unmarshal(raw, &list) != nil {
-		return nil, errors.New("the streams are not a list")
+		return nil, errors.New("expected a list of streams")
 	}
 	streams := make([]Stream, len(list))
 	for i, one := range list {

@@ -22,11 +22,11 @@ const cleanUpTimeout = 10 * time.Second
 // Errors of Streams.
 var (
 	// ErrNoEndpoint means that the transmitter does not offer this request.
-	ErrNoEndpoint = errors.New("the transmitter has no endpoint for that")
+	ErrNoEndpoint = errors.New("the transmitter has no endpoint for this operation")
 	// ErrPending means that the transmitter has accepted the request, but has not carried it out yet.
-	ErrPending = errors.New("the transmitter has not carried it out yet: look again later")
+	ErrPending = errors.New("the transmitter hasn't completed the request yet; check again later")
 	// ErrSubject means that the agent could not find the sessions of a subject.
-	ErrSubject = errors.New("no session could be found for this subject")
+	ErrSubject = errors.New("this subject can't be matched to any session")
 )
 
 // Streams manages the streams of one transmitter, as a client of its API: SSF 1.0, section 8. Its errors do not quote the
@@ -37,7 +37,7 @@ type Streams struct{ *receiver }
 func (s *Signals) Streams(transmitter string) (*Streams, error) {
 	r := s.receivers[transmitter]
 	if r == nil {
-		return nil, fmt.Errorf("no transmitter is called %q", transmitter)
+		return nil, fmt.Errorf("no transmitter is named %q", transmitter)
 	}
 	return &Streams{r}, nil
 }
@@ -52,7 +52,7 @@ func (s *Streams) NeedsSubjects(ctx context.Context) bool {
 func (s *Streams) Create(ctx context.Context, q StreamRequest) (Stream, error) {
 	created, err := s.put(ctx, "create stream", http.MethodPost, "", q)
 	if err == nil && created.Delivery.Method != q.Method {
-		err = errors.New("the transmitter has chosen another method of delivery")
+		err = errors.New("the transmitter chose a different delivery method")
 	}
 	if err == nil {
 		return created, nil
@@ -127,10 +127,10 @@ func (s *Streams) SetStatus(ctx context.Context, id, status, reason string) (Str
 func readStatus(raw []byte, id string) (StreamStatus, error) {
 	var now StreamStatus
 	if err := unmarshal(raw, &now); err != nil {
-		return now, fmt.Errorf("the status: %w", err)
+		return now, fmt.Errorf("status: %w", err)
 	}
 	if !slices.Contains(statuses, now.Status) || now.ID != "" && now.ID != id { // before SSF 1.0 the answer did not name the stream
-		return now, errors.New("the status is unknown, or belongs to another stream")
+		return now, errors.New("the status is unknown or belongs to another stream")
 	}
 	now.ID, now.Reason = id, jose.Printable(now.Reason)
 	return now, nil
@@ -168,7 +168,7 @@ func (s *Streams) Verify(ctx context.Context, id string) error {
 	case <-arrived:
 		return nil
 	case <-ctx.Done():
-		return fmt.Errorf("verify stream: the verification event has not arrived at this node: %w", ctx.Err())
+		return fmt.Errorf("verify stream: the verification event didn't arrive at this node: %w", ctx.Err())
 	}
 }
 

@@ -88,7 +88,7 @@ func formatOf(c jose.Claims) (string, error) {
 	case c["user"] != nil || c["session"] != nil || c["device"] != nil || c["tenant"] != nil:
 		return "complex", nil
 	}
-	return "", errors.New("subject: it has no format")
+	return "", errors.New("subject: format is missing")
 }
 
 // complex returns the sessions for a complex subject. It uses only the members for the session and the user. Others,
@@ -107,7 +107,7 @@ func (s subjects) complex(c jose.Claims, critical []string) ([]session.Match, er
 		}
 	}
 	if c["user"] == nil {
-		return nil, &unmatched{EventUnmapped, "the subject has neither a user nor a session that is known here"}
+		return nil, &unmatched{EventUnmapped, "the subject doesn't identify a user or session that Curfew recognizes"}
 	}
 	if err := understood(c, critical, "user"); err != nil {
 		return nil, err
@@ -131,7 +131,7 @@ func namesAllSessions(raw json.RawMessage) bool {
 func understood(c jose.Claims, critical []string, names ...string) error {
 	for name := range c {
 		if slices.Contains(critical, name) && !slices.Contains(names, name) {
-			return &unmatched{EventCritical, fmt.Sprintf("the subject has a critical member %s, which is unknown here", name)}
+			return &unmatched{EventCritical, fmt.Sprintf("the subject has an unsupported critical member, %s", name)}
 		}
 	}
 	return nil
@@ -148,7 +148,7 @@ func (s subjects) member(c jose.Claims, name string, as role) ([]session.Match, 
 		return nil, err
 	}
 	if format == "complex" {
-		return nil, fmt.Errorf("subject: %s is complex itself", name)
+		return nil, fmt.Errorf("subject: %s is itself a complex subject", name)
 	}
 	return s.simple(m, format, as)
 }
@@ -173,14 +173,14 @@ func (s subjects) simple(c jose.Claims, format string, as role) ([]session.Match
 			as = s.opaque
 		}
 		if as == sessionRole && !s.sessions {
-			return nil, &unmatched{EventUnmapped, "the subject is a session of the transmitter"}
+			return nil, &unmatched{EventUnmapped, "the subject is one of the transmitter's own sessions"}
 		}
 		return s.atEach(func(iss string) session.Match { return matchOf(iss, id, as) }), nil
 	case "aliases":
 		return s.aliases(c, as)
 	}
 	// account, phone_number, did, uri, jwt_id, saml_assertion_id, ip-addresses: sessions have none of these.
-	return nil, &unmatched{EventUnmapped, fmt.Sprintf("subjects of format %q are unknown here", jose.Printable(format))}
+	return nil, &unmatched{EventUnmapped, fmt.Sprintf("subject format %q isn't supported", jose.Printable(format))}
 }
 
 func (s subjects) issSub(c jose.Claims, as role) ([]session.Match, error) {
@@ -196,7 +196,8 @@ func (s subjects) issSub(c jose.Claims, as role) ([]session.Match, error) {
 		}
 	}
 	if len(found) == 0 {
-		return nil, &unmatched{EventForeign, fmt.Sprintf("the transmitter may not end sessions of users of %q", jose.Printable(iss))}
+		return nil, &unmatched{EventForeign, fmt.Sprintf("the transmitter isn't allowed to terminate sessions of "+
+			"users from %q", jose.Printable(iss))}
 	}
 	return found, nil
 }
@@ -215,7 +216,7 @@ func (s subjects) standsFor(named, configured string) bool {
 func (s subjects) aliases(c jose.Claims, as role) ([]session.Match, error) {
 	var list []json.RawMessage
 	if json.Unmarshal(c["identifiers"], &list) != nil || len(list) == 0 || len(list) > maxAliases {
-		return nil, fmt.Errorf("subject: want identifiers, 1 to %d", maxAliases)
+		return nil, fmt.Errorf("subject: expected 1 to %d identifiers", maxAliases)
 	}
 	var found []session.Match
 	var none *unmatched
@@ -229,7 +230,7 @@ func (s subjects) aliases(c jose.Claims, as role) ([]session.Match, error) {
 			return nil, err
 		}
 		if format == "aliases" || format == "complex" {
-			return nil, fmt.Errorf("subject: an identifier of format %s within aliases", format)
+			return nil, fmt.Errorf("subject: aliases can't contain an identifier with format %s", format)
 		}
 		some, err := s.simple(alias, format, as)
 		if err != nil && !errors.As(err, &none) {
@@ -265,7 +266,7 @@ func identifier(c jose.Claims, name string, most int) (string, error) {
 	case err != nil:
 		return "", fmt.Errorf("subject: %w", err)
 	case v == "" || len(v) > most || !jose.IsPrintable(v):
-		return "", fmt.Errorf("subject: %s is missing, too long or not printable", name)
+		return "", fmt.Errorf("subject: %s is missing, too long, or not printable", name)
 	}
 	return v, nil
 }

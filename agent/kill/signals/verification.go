@@ -92,7 +92,7 @@ func (v *verifications) arrive(subject json.RawMessage, payload jose.Claims) err
 		return nil
 	}
 	if stream != "" && stream != w.stream {
-		return refuse(codeRequest, "the event is about another stream than the request")
+		return refuse(codeRequest, "the event and the request are for different streams")
 	}
 	delete(v.waiting, state)
 	close(w.arrived)
@@ -109,7 +109,7 @@ func streamOf(subject json.RawMessage) (string, error) {
 		return "", err
 	}
 	if format, err := formatOf(c); err != nil || format != "opaque" {
-		return "", errors.New("the subject of an event about a stream is not opaque")
+		return "", errors.New("the subject of a stream event must be opaque")
 	}
 	return identifier(c, "id", maxIdentifier)
 }

@@ -61,7 +61,7 @@ func (s *Signals) kill(w http.ResponseWriter, r *http.Request) {
 	switch s.checkers.kill.admit(r, h != nil) {
 	case limited:
 		s.cfg.Counts.Inc(WebhookLimited)
-		writeError(w, http.StatusTooManyRequests, api.CodeTooMany, "too many attempts from this address were refused")
+		writeError(w, http.StatusTooManyRequests, api.CodeTooMany, "too many failed attempts from this address")
 		return
 	case denied:
 		s.cfg.Counts.Inc(WebhookUnauthenticated)
@@ -93,9 +93,9 @@ func (s *Signals) kill(w http.ResponseWriter, r *http.Request) {
 		log.Error("webhook", "outcome", WebhookFailed, "error", res.Problems())
 
 		answer := api.Error{Code: api.CodeUnavailable, Verdict: res.Verdict,
-			Message: "the kill " + errNotDone.Error() + ": try again"}
+			Message: "the kill " + errNotDone.Error() + "; try again"}
 		if res.Verdict != nil {
-			answer.Message = "access may not be over: " + res.Verdict.String() + "; try again"
+			answer.Message = "access may not be fully terminated: " + res.Verdict.String() + "; try again"
 		}
 		w.Header().Set("Retry-After", retryAfter)
 		writeJSON(w, "application/json", http.StatusServiceUnavailable, answer)
@@ -113,7 +113,7 @@ func (s *Signals) kill(w http.ResponseWriter, r *http.Request) {
 
 func (h *hook) read(w http.ResponseWriter, r *http.Request) (session.Match, string, error) {
 	if ct, _, err := mime.ParseMediaType(r.Header.Get("Content-Type")); err != nil || ct != "application/json" {
-		return session.Match{}, "", errors.New("the content type is not application/json")
+		return session.Match{}, "", errors.New("the content type must be application/json")
 	}
 	body, err := readBody(w, r, maxKillBody)
 	if err != nil {
@@ -137,13 +137,13 @@ func (h *hook) parse(body []byte) (who session.Match, reason string, err error) 
 	fields := map[string]string{}
 	for name, raw := range c {
 		if !slices.Contains(killFields, name) {
-			return who, "", fmt.Errorf("member %q is unknown", jose.Printable(name))
+			return who, "", fmt.Errorf("unknown field %q", jose.Printable(name))
 		}
 		if (name == "subject" || name == "email") && isBlank(raw) { // a template has no value, and the other may do
 			continue
 		}
 		if fields[name], err = parseSelector(raw); err != nil {
-			return who, "", fmt.Errorf("member %s %w", name, err)
+			return who, "", fmt.Errorf("field %s %w", name, err)
 		}
 	}
 
@@ -157,7 +157,7 @@ func (h *hook) parse(body []byte) (who session.Match, reason string, err error) 
 
 	if h.cfg.Issuer != "" {
 		if who.Issuer != "" && who.Issuer != h.cfg.Issuer {
-			return who, "", errors.New("this webhook may not end sessions of that issuer")
+			return who, "", errors.New("this webhook isn't allowed to terminate sessions from that issuer")
 		}
 		who.Issuer = h.cfg.Issuer
 	}
@@ -183,9 +183,9 @@ func parseSelector(raw json.RawMessage) (string, error) {
 
 	switch {
 	case err != nil || text == "" || len(text) > 4*jose.MaxText || strings.ContainsFunc(text, unicode.IsControl):
-		return "", errors.New("is empty, too long, not printable or not a string")
+		return "", errors.New("is empty, too long, not printable, or not a string")
 	case strings.ContainsRune(text, utf8.RuneError):
-		return "", errors.New("is not UTF-8")
+		return "", errors.New("isn't valid UTF-8")
 	}
 	return text, nil
 }

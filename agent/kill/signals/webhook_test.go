@@ -46,7 +46,7 @@ func TestWebhook(t *testing.T) {
 			"end name alice at " + provider},
 		{"bound, without", boundToken, `{"subject":"alice"}`, "end name alice at " + provider},
 		{"bound, with the old token", "old" + boundToken, `{"sid":"s1"}`, "end sid s1 at " + provider},
-		{"bound, another issuer", boundToken, `{"issuer":"https://x.example","subject":"alice"}`, "!may not end sessions of that issuer"},
+		{"bound, another issuer", boundToken, `{"issuer":"https://x.example","subject":"alice"}`, "!isn't allowed to terminate sessions from that issuer"},
 		{"spaces around a subject", anyToken, `{"subject":" alice\r\n"}`, "end name alice"},
 		{"spaces around an address", anyToken, `{"email":"a@x.example\u00a0"}`, "end email a@x.example"},
 		{"a blank subject", anyToken, `{"subject":" ","email":"a@x.example"}`, "end email a@x.example"},
@@ -62,8 +62,8 @@ func TestWebhook(t *testing.T) {
 		{"empty session", anyToken, `{"subject":"alice","session":""}`, "!session is empty"},
 		{"null", anyToken, `{"subject":"alice","email":null}`, "end name alice"},
 		{"number", anyToken, `{"subject":1}`, "!not a string"},
-		{"unknown member", anyToken, `{"subject":"alice","group":"dba"}`, `!member "group" is unknown`},
-		{"in capitals", anyToken, `{"Subject":"alice"}`, `!member "Subject" is unknown`},
+		{"unknown member", anyToken, `{"subject":"alice","group":"dba"}`, `!unknown field "group"`},
+		{"in capitals", anyToken, `{"Subject":"alice"}`, `!unknown field "Subject"`},
 		{"twice", anyToken, `{"subject":"alice","subject":"bob"}`, "!same but for case"},
 		{"in two cases", anyToken, `{"subject":"alice","SUBJECT":"bob"}`, "!same but for case"},
 		{"control characters", anyToken, `{"subject":"a\u0000"}`, "!not printable"},
@@ -73,7 +73,7 @@ func TestWebhook(t *testing.T) {
 		{"array", anyToken, `[{"subject":"alice"}]`, "!not a JSON object"},
 		{"two objects", anyToken, `{"subject":"alice"}{}`, "!followed by more"},
 		{"empty", anyToken, ``, "!not a JSON object"},
-		{"huge", anyToken, `{"subject":"` + strings.Repeat("a", 1<<20) + `"}`, "!too big"},
+		{"huge", anyToken, `{"subject":"` + strings.Repeat("a", 1<<20) + `"}`, "!too large"},
 		{"not UTF-8", anyToken, "{\"subject\":\"\xff\"}", "!UTF-8"},
 	} {
 		w := postKill(s, tc.token, tc.body)
@@ -130,7 +130,7 @@ func TestWebhookNamesWorkThatMayContinue(t *testing.T) {
 	s := newRig(t).signals(withHooks, func(c *Config) { c.Orders = leavesWork{} })
 
 	body := postKill(s, anyToken, `{"subject":"alice"}`).Body.String()
-	if !strings.Contains(body, `"tcp_services":["mongo"]`) || !strings.Contains(body, "work that was begun in mongo") {
+	if !strings.Contains(body, `"tcp_services":["mongo"]`) || !strings.Contains(body, "operations started in mongo") {
 		t.Errorf("answer: %s", body)
 	}
 }

@@ -45,12 +45,13 @@ const noteTimeout = 2 * time.Second
 // can only use All, Session and Subject. With All, KillLocal also kills the proxy process. It needs root.
 func KillLocal(b BreakGlass, req api.KillRequest) (api.KillResult, error) {
 	if req.Empty() || !req.Plain() {
-		return api.KillResult{}, &api.Error{Code: api.CodeBadRequest, Message: "--local can choose by session and subject only",
-			Hint: "choose with a session, --subject or --all"}
+		return api.KillResult{}, &api.Error{Code: api.CodeBadRequest, Message: "--local can only select by " +
+			"session or subject",
+			Hint: "specify a session, --subject, or --all"}
 	}
 	if req.SpareProcesses {
-		return api.KillResult{}, &api.Error{Code: api.CodeBadRequest, Hint: "leave out one of the two",
-			Message: "--spare-processes needs the agent, so it does not work with --local"}
+		return api.KillResult{}, &api.Error{Code: api.CodeBadRequest, Hint: "omit one of them",
+			Message: "--spare-processes requires the agent, so it doesn't work with --local"}
 	}
 
 	req.Reason = session.CleanMessage(req.Reason)
@@ -67,7 +68,7 @@ func KillLocal(b BreakGlass, req api.KillRequest) (api.KillResult, error) {
 	}
 	pinned, instance, err := b.open(info, infoErr)
 	if e, ok := errors.AsType[*api.Error](err); ok && e.Code == api.CodeUnavailable {
-		e.Message += ": nothing was ended"
+		e.Message += ", so nothing was terminated"
 	}
 	if err != nil {
 		return api.KillResult{}, b.endProcessesAlone(info, req, err)
@@ -93,11 +94,12 @@ func KillLocal(b BreakGlass, req api.KillRequest) (api.KillResult, error) {
 
 	result.Noted = infoErr == nil
 	if err == nil && infoErr != nil {
-		err = fmt.Errorf("instance %s: the connections are ended, but the agent has no note of it "+
-			"and may admit these users again: %w", instance, infoErr)
+		err = fmt.Errorf("instance %s: the connections were closed, but the agent wasn't notified and may let "+
+			"these users back in: %w", instance, infoErr)
 	}
 	if err == nil && matcher.unsure() {
-		err = errUnsure(req, matcher, fmt.Sprintf("sessions ended: %d; the agent ends the rest as soon as it runs",
+		err = errUnsure(req, matcher, fmt.Sprintf("sessions terminated: %d; the agent will terminate the rest as "+
+			"soon as it's running",
 			len(result.Sessions)))
 	}
 	return result, err
@@ -117,7 +119,7 @@ func (b BreakGlass) open(info rundir.Info, infoErr error) (_ *bpf.Pinned, instan
 		pinned, err = bpf.OpenPinned(instance, info.PID)
 	}
 	if errors.Is(err, os.ErrNotExist) {
-		err = fmt.Errorf("%w (hint: an agent with enforcement: userspace has nothing in the kernel; leave out --local)", err)
+		err = fmt.Errorf("%w (hint: an agent with enforcement: userspace keeps nothing in the kernel, so omit --local)", err)
 	}
 	if err != nil {
 		return nil, "", fmt.Errorf("instance %s: %w", instance, err)
@@ -164,7 +166,8 @@ func (b BreakGlass) note(state string, k localKill) error {
 		}
 		return nil
 	case <-time.After(noteTimeout):
-		return fmt.Errorf("write a note for the agent: %s does not answer within %v; the note is written when it does", state, noteTimeout)
+		return fmt.Errorf("write a note for the agent: %s didn't respond within %v; "+
+			"the note will be written when it does", state, noteTimeout)
 	}
 }
 
@@ -181,14 +184,15 @@ func NoteLocalKill(state string, r io.Reader) error {
 func errUnsure(req api.KillRequest, m *localMatcher, done string) error {
 	if !m.byID {
 		return &api.Error{Code: api.CodeUnavailable,
-			Message: fmt.Sprintf("session %s may go on under a later ID: of %d sessions the kernel lacks earlier IDs, "+
-				"because they are many or the agent is older; %s", req.Session, m.extended, done),
-			Hint: "name the user with --subject, or end all sessions on this host: curfew kill --local --all"}
+			Message: fmt.Sprintf("session %s may still be live under a newer ID: "+
+				"the kernel is missing the earlier IDs of %d sessions, "+
+				"because there are too many or the agent is an older version; %s", req.Session, m.extended, done),
+			Hint: "select the user with --subject, or terminate all sessions on this host: curfew kill --local --all"}
 	}
 	return &api.Error{Code: api.CodeUnavailable,
-		Message: fmt.Sprintf("%q may have more connections: of %d other sessions the kernel lacks names, "+
-			"because they do not fit or the agent is older; %s", req.Subject, m.unnamed, done),
-		Hint: "name the user by the subject, or end all sessions on this host: curfew kill --local --all"}
+		Message: fmt.Sprintf("%q may have more connections: the kernel is missing the names for %d other sessions, "+
+			"because they don't fit or the agent is an older version; %s", req.Subject, m.unnamed, done),
+		Hint: "select the user by subject, or terminate all sessions on this host: curfew kill --local --all"}
 }
 
 func previewLocal(pinned *bpf.Pinned, req api.KillRequest) (api.KillResult, error) {
@@ -212,7 +216,7 @@ func previewLocal(pinned *bpf.Pinned, req api.KillRequest) (api.KillResult, erro
 	}
 
 	if err == nil && matcher.unsure() {
-		err = errUnsure(req, matcher, fmt.Sprintf("sessions that match: %d", len(result.Sessions)))
+		err = errUnsure(req, matcher, fmt.Sprintf("matching sessions: %d", len(result.Sessions)))
 	}
 	return result, err
 }
@@ -255,7 +259,7 @@ func localResult(r bpf.PinnedReport, took time.Duration) api.KillResult {
 	return result
 }
 
-const stoppedHint = "an agent that was stopped has no connections, but its sessions go on at its next start: kill them then"
+const stoppedHint = "a stopped agent has no connections, but its sessions resume when it starts, so kill them then"
 
 func (b BreakGlass) instance(info rundir.Info) (string, error) {
 	if b.Instance != "" {
@@ -266,8 +270,9 @@ func (b BreakGlass) instance(info rundir.Info) (string, error) {
 	}
 	if b.RunNamed {
 		return "", &api.Error{Code: api.CodeUnavailable,
-			Message: fmt.Sprintf("%s is not the run directory of an agent that runs", b.Run),
-			Hint:    "correct --run (it is run in the agent's configuration), or name the agent with --instance; " + stoppedHint}
+			Message: fmt.Sprintf("%s isn't the run directory of a running agent", b.Run),
+			Hint: "fix --run (the run setting in the agent's configuration), or select the agent with --instance; " +
+				stoppedHint}
 	}
 	names, err := bpf.Instances()
 	switch {
@@ -277,7 +282,8 @@ func (b BreakGlass) instance(info rundir.Info) (string, error) {
 		return "", &api.Error{Code: api.CodeUnavailable, Message: "no agent has pinned anything on this host",
 			Hint: "is this the right host? If so, " + stoppedHint}
 	case len(names) > 1:
-		return "", &api.Error{Code: api.CodeBadRequest, Message: fmt.Sprintf("several agents are on this host: %s", strings.Join(names, ", ")),
+		return "", &api.Error{Code: api.CodeBadRequest, Message: fmt.Sprintf("this host has "+
+			"several agents: %s", strings.Join(names, ", ")),
 			Hint: "choose one with --instance"}
 	}
 	return names[0], nil

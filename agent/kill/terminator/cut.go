@@ -33,7 +33,7 @@ func (t *Terminator) StartCut(c *session.Connection, why error) (wait func(conte
 	j := t.shutConnection(c, why)
 	if j == nil {
 		return func(context.Context) (Outcome, error) {
-			return Outcome{}, errors.New("the agent is being upgraded: try again")
+			return Outcome{}, errors.New("the agent is being upgraded; try again")
 		}
 	}
 
@@ -75,7 +75,7 @@ func (t *Terminator) reportCut(c *session.Connection, why error) {
 func (t *Terminator) finishCut(j *job) {
 	c := j.Conns[0]
 	if t.Destroy != nil && !j.outcome.Verified {
-		t.Log.Error("connection not ended", "session", c.Session(), "connection", c.ID, "error", j.outcome.Err)
+		t.Log.Error("connection not closed", "session", c.Session(), "connection", c.ID, "error", j.outcome.Err)
 		c.Relay.Abort()
 	}
 	if len(j.cancels) > 0 && !j.repeated {

@@ -121,7 +121,7 @@ func (t *Terminator) Wait(ctx context.Context, number uint64) (Outcome, error) {
 	j := t.pending[number]
 	t.mu.Unlock()
 	if j == nil {
-		return Outcome{}, errors.New("the end of this session is not under way")
+		return Outcome{}, errors.New("this session isn't being terminated")
 	}
 	return j.wait(ctx)
 }

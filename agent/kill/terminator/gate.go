@@ -82,7 +82,7 @@ func (g *gate) forget(number uint64) {
 	delete(g.entries, number)
 }
 
-var errEnded = errors.New("the session ended meanwhile")
+var errEnded = errors.New("the session ended in the meantime")
 
 // admit opens the session's entry, or moves its deadline, and tags both sockets.
 func (g *gate) admit(number uint64, c *session.Connection, client, upstream *net.TCPConn) error {

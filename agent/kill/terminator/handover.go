@@ -25,7 +25,7 @@ type Entry struct {
 	Timeout  session.Reason // of an end at Deadline
 }
 
-var errNoteWaits = errors.New("a note of kill --local waits for the next process")
+var errNoteWaits = errors.New("a note from kill --local is waiting for the next process")
 
 // LeaveNotes leaves all further notes of "curfew kill --local" to the next process. While there is one, no connection
 // is admitted.

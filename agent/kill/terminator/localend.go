@@ -51,7 +51,7 @@ func (t *Terminator) endedInKernel(id session.ID, number uint64) {
 	if err := t.ApplyLocalKills(); errors.Is(err, errNoteWaits) {
 		return // the next process applies it
 	} else if err != nil { // the note has the operator's reason
-		t.Log.Error("local kills not applied: their sessions may go on", "error", err)
+		t.Log.Error("local kills not applied: their sessions may still be live", "error", err)
 	}
 	end := session.End{Reason: session.ReasonKilled, By: byLocalKill}
 	if timeout, over := t.gate.timedOut(number, t.Clock.Boot()); over {
@@ -76,7 +76,7 @@ func (t *Terminator) watchLocalKills(ctx context.Context) error {
 			now = err.Error()
 		}
 		if now != last && now != "" { // log each error once
-			t.Log.Error("local kills not applied: their sessions may go on", "error", now)
+			t.Log.Error("local kills not applied: their sessions may still be live", "error", now)
 		}
 		last = now
 	})

@@ -38,7 +38,7 @@ func TestLabelsMatchAsTheTableDoes(t *testing.T) {
 
 func TestWrongRunDirectoryMeansNoOtherAgent(t *testing.T) {
 	_, err := KillLocal(BreakGlass{Run: t.TempDir(), RunNamed: true}, api.KillRequest{Subject: "nobody", DryRun: true})
-	if err == nil || !strings.Contains(err.Error(), "is not the run directory of an agent") {
+	if err == nil || !strings.Contains(err.Error(), "isn't the run directory of a running agent") {
 		t.Errorf("got %v", err)
 	}
 }

@@ -67,7 +67,7 @@ func (k localKill) write(state string) error {
 		if err != nil || kept {
 			break
 		}
-		err = errors.New("the file is taken away again and again")
+		err = errors.New("the file keeps getting removed")
 	}
 	if err != nil {
 		return fmt.Errorf("write a note for the agent: %w", err)
@@ -87,7 +87,7 @@ func appendLine(path string, line []byte, sync func(*os.File) error) (kept bool,
 	wrote, err := f.Stat()
 	if err == nil {
 		if stat, ok := wrote.Sys().(*syscall.Stat_t); !ok || !wrote.Mode().IsRegular() || stat.Nlink > 1 {
-			err = fmt.Errorf("%s is not a plain file: remove it", path)
+			err = fmt.Errorf("%s isn't a regular file; remove it", path)
 		}
 	}
 	if err == nil && wrote.Size() == 0 {
@@ -240,7 +240,7 @@ func applyLines(path string, from int64, end func(localKill) error) (n int64, er
 		}
 		var k localKill
 		if err := json.Unmarshal(bytes.TrimSpace(line), &k); err != nil {
-			k = localKill{All: true, Reason: "a line of " + localKillsFile + " cannot be read"} // when in doubt, end
+			k = localKill{All: true, Reason: "unreadable line in " + localKillsFile} // when in doubt, end
 		}
 		errs = append(errs, end(k))
 		n += int64(len(line))

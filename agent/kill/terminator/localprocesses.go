@@ -95,13 +95,13 @@ func (b BreakGlass) endProcessesAlone(info rundir.Info, req api.KillRequest, noG
 		return noGate
 	}
 
-	done := fmt.Sprintf("processes ended: %d, left: %d", result.Processes.Ended, result.Processes.Left+result.Processes.Lost)
+	done := fmt.Sprintf("processes killed: %d, left: %d", result.Processes.Ended, result.Processes.Left+result.Processes.Lost)
 	if req.DryRun {
-		done = fmt.Sprintf("processes that match: %d", result.Processes.Ended)
+		done = fmt.Sprintf("matching processes: %d", result.Processes.Ended)
 	}
 	if result.Processes.Spared > 0 {
 		done += fmt.Sprintf(", shared and spared: %d", result.Processes.Spared)
 	}
 	return &api.Error{Code: api.CodeUnavailable, Cause: noGate, Hint: stoppedHint,
-		Message: "the agent " + instance + " is stopped, so no session was ended; " + done}
+		Message: "agent " + instance + " is stopped, so no sessions were terminated; " + done}
 }

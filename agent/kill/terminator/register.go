@@ -14,7 +14,7 @@ import (
 	"github.com/curfew-proxy/curfew/internal/session"
 )
 
-var errEndingAll = errors.New("all sessions are being ended")
+var errEndingAll = errors.New("all sessions are being terminated")
 
 // Register implements proxy.Gate: it ties both sockets of a connection to its session.
 func (t *Terminator) Register(c *session.Connection, client, upstream *net.TCPConn) (release func(session.Reason, error), err error) {
@@ -138,7 +138,7 @@ func (t *Terminator) Moved(id session.ID, number uint64) {
 // Relabel is session.Observer.AliasesChanged: it lets "curfew kill --local" find a session by its user's new names.
 func (t *Terminator) Relabel(id session.ID, number uint64) {
 	if err := t.gate.relabel(number, id); err != nil && !errors.Is(err, bpf.ErrGone) {
-		t.Log.Error("names not changed in the kernel: kill --local knows the old ones", "session", id, "error", err)
+		t.Log.Error("names not changed in the kernel: kill --local still uses the old ones", "session", id, "error", err)
 	}
 }
 

@@ -60,7 +60,7 @@ func (t *Terminator) awaitCancels(ctx context.Context,
 			select {
 			case <-j.done:
 			default:
-				e.Why = "the connection is still being ended; repeat the order"
+				e.Why = "the connection is still being closed; run the command again"
 				unsettled = append(unsettled, e.RunningStatement)
 			}
 		}

@@ -2,29 +2,31 @@
 
 //go:build linux
 
-// Package terminator ends connections. It ties each connection to its session in the kernel, and carries out the end of a
-// session: shut the gate, cancel running statements, destroy the sockets, check that none is left, report.
+// Package terminator closes connections. It ties each connection to its session in the kernel and carries out a
+// session's termination: close the gate, cancel running statements, destroy the sockets, verify that none are left, and
+// report.
 //
-// It decides nothing. The session table says when a session ends, and policy says which connection may go on.
+// It doesn't make decisions. The session table says when a session ends, and policy says which connections can stay
+// open.
 //
 //	register.go   registers connections in the kernel
-//	upstreams.go  registers the further upstream sockets of browsers
-//	end.go        ends sessions
-//	cut.go        ends single connections
-//	destroy.go    has the sockets of both destroyed
-//	deadline.go   keeps the deadlines of connections
-//	idle.go       ends connections that are idle for longer than their service allows
-//	cancel.go     cancels the running statements of connections
-//	locks.go      keeps the locks of idle connections meanwhile; cancelphases.go says for how long
-//	statements.go finds the statements that may still run, for an order
-//	gate.go       entries of sessions in the kernel
-//	localkill.go  notes of "curfew kill --local" to the agent
-//	localend.go   applies these notes
-//	notewatch.go  waits for these notes
-//	handover.go   gives the entries to the process that an upgrade starts
-//	label.go      names of users in the kernel, for that command
-//	breakglass.go "curfew kill --local" itself, which needs no agent
-//	localprocesses.go  its part for the processes of SSH logins
+//	upstreams.go  registers browsers' additional upstream sockets
+//	end.go        terminates sessions
+//	cut.go        closes individual connections
+//	destroy.go    has the sockets destroyed in both cases
+//	deadline.go   enforces connection deadlines
+//	idle.go       closes connections that are idle for longer than their service allows
+//	cancel.go     cancels a connection's running statements
+//	locks.go      holds the locks of idle connections in the meantime; cancelphases.go says for how long
+//	statements.go finds the statements that may still be running after a termination request
+//	gate.go       session entries in the kernel
+//	localkill.go  notes from "curfew kill --local" to the agent
+//	localend.go   applies those notes
+//	notewatch.go  waits for those notes
+//	handover.go   hands the entries to the process that an upgrade starts
+//	label.go      users' names in the kernel, for "curfew kill --local"
+//	breakglass.go "curfew kill --local" itself, which works without the agent
+//	localprocesses.go  the part of that command that handles the processes of SSH logins
 package terminator
 
 import (

@@ -13,7 +13,7 @@ import (
 	"github.com/curfew-proxy/curfew/internal/session"
 )
 
-var errCut = errors.New("the connection was cut meanwhile")
+var errCut = errors.New("the connection was closed in the meantime")
 
 // RegisterUpstream implements proxy.Gate: it ties a further upstream socket to the session of a registered
 // connection. A session can have as many such sockets as connections.
@@ -56,7 +56,7 @@ func (g *gate) admitUpstream(c *session.Connection, upstream *net.TCPConn) (rele
 		return nil, errEnded
 	}
 	if limit := g.table.MaxConns(); e.further >= limit {
-		return nil, fmt.Errorf("%w upstream connections: the limit for a session is %d", session.ErrTooMany, limit)
+		return nil, fmt.Errorf("%w upstream connections: the limit per session is %d", session.ErrTooMany, limit)
 	}
 	var socket session.Socket
 	if g.kernel == nil {

@@ -1,9 +1,9 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package directory keeps the users and groups that SCIM clients have provisioned: in memory, on the disk, and on all
-// nodes of a cluster. Of two versions of a record the newer one wins, and keeps the names of the other.
+// Package directory stores the users and groups that SCIM clients provisioned, in memory, on disk, and on every node in
+// a cluster. When a record has two versions, the newer one wins but keeps the older one's names.
 //
-// It knows neither HTTP nor locks. A record from another node never ends a session and never lets anybody in.
+// It doesn't deal with HTTP or locks. A record from another node never terminates a session or lets anyone in.
 package directory
 
 import (
@@ -27,7 +27,7 @@ const (
 )
 
 // ErrFull means that a record was not stored because of a limit.
-var ErrFull = fmt.Errorf("a client can store %d users and groups, of %d KiB each and %d MiB in all",
+var ErrFull = fmt.Errorf("a client can store up to %d users and groups, with a limit of %d KiB each and %d MiB in total",
 	maxRecords, maxRecord>>10, maxBytes>>20)
 
 // Disk stores records as JSON. A nil value deletes its key.
@@ -240,7 +240,7 @@ func (d *Directory) expire() error {
 // addOf is add for records from another node, which must be of the client that was asked about.
 func (d *Directory) addOf(client string, list []Record) error {
 	if slices.ContainsFunc(list, func(r Record) bool { return r.Client != client }) {
-		return errors.New("another node has sent a record of another client")
+		return errors.New("another node sent a record that belongs to a different client")
 	}
 	return d.add(list)
 }

@@ -103,11 +103,11 @@ func hashOf(encoded []byte) uint64 {
 func (r *Record) check(now time.Time) error {
 	switch {
 	case r.Kind != User && r.Kind != Group, r.ID == "", r.Version <= 0:
-		return errors.New("a record lacks its kind, ID or version")
+		return errors.New("a record is missing its kind, ID, or version")
 	case r.Version > now.Add(maxAhead).UnixNano():
-		return errors.New("a record is from the far future: compare the clocks with curfew nodes")
+		return errors.New("a record is dated far in the future; compare the clocks with curfew nodes")
 	case len(r.Name) > MaxName, len(r.ExternalID) > MaxName, len(r.Profile.Emails) > MaxEmails:
-		return errors.New("a record has a long name, or too many addresses")
+		return errors.New("a record's name is too long, or it has too many addresses")
 	}
 	return nil
 }

@@ -58,7 +58,7 @@ func (d *Directory) Put(ctx context.Context, r Record) (Record, error) {
 		return stored, err
 	}
 	if _, err := AskReachable[reply](ctx, d.cfg.Fanout, request{Put: &stored}); err != nil {
-		d.cfg.Log.Warn("a provisioned record reaches some nodes later", "provisioner", r.Client, "error", err)
+		d.cfg.Log.Warn("a provisioned record will reach some nodes later", "provisioner", r.Client, "error", err)
 	}
 	return stored, nil
 }
