@@ -39,21 +39,21 @@ func (n *Node) CatchingUp() *api.Problem {
 		switch {
 		case !slices.Contains(unmet, string(m.ID)):
 		case n.lastRole(m) == api.RoleAuthority:
-			names = append(names, m.Name+" (authority)")
+			names = append(names, m.Name+" (authority node)")
 		default:
 			names = append(names, m.Name)
 		}
 	}
 	slices.Sort(names)
 
-	hint := "start them, and check that UDP passes between the nodes; "
+	hint := "start them and check that the nodes can reach each other over UDP; "
 	if !n.standing.IsBehind() {
-		hint += "to serve meanwhile, at the risk of missing kills and locks, " +
-			"set cluster: {start_alone: true} and restart the agent; "
+		hint += "to serve users in the meantime, at the risk of missing kills and locks, set cluster: " +
+			"{start_alone: true} and restart the agent; "
 	}
 	return &api.Problem{About: "cluster", Hint: hint + n.LostHint(),
-		Text: fmt.Sprintf("this node refuses all users until it has compared its sessions with at least %d of "+
-			"these members: %s", min(needed, len(names)), strings.Join(names, ", "))}
+		Text: fmt.Sprintf("this node is refusing all users until it has synced its sessions with at least %d of "+
+			"these nodes: %s", min(needed, len(names)), strings.Join(names, ", "))}
 }
 
 // LostHint says what to do if the members that do not answer are lost for good.
@@ -74,10 +74,10 @@ func (n *Node) LostHint() string {
 func (n *Node) removalHint(node string) string {
 	switch others := n.authorities(); {
 	case n.cfg.Identity.Status().Authority:
-		return "to remove a node that is lost for good: curfew cluster remove " + shell.Args(node)
+		return "to remove a node that is permanently lost, run: curfew cluster remove " + shell.Args(node)
 	case len(others) > 0:
-		return "to remove a node that is lost for good, go to the authority " + others[0].Name +
-			", and run " + phrase.OnThatNode + ": curfew cluster remove " + shell.Args(node)
+		return "to remove a node that is permanently lost, go to authority node " + others[0].Name + " and run this " +
+			phrase.OnThatNode + ": curfew cluster remove " + shell.Args(node)
 	}
-	return "only an authority can remove a lost node, and none answers: " + noAuthorityHint
+	return "only an authority node can remove a lost node, and none is reachable; " + noAuthorityHint
 }

@@ -22,7 +22,7 @@ const (
 )
 
 // ErrUnresolved means that the name in Config.Advertise has no address, as after a power cut before DNS is back.
-var ErrUnresolved = errors.New("the name of this node does not resolve")
+var ErrUnresolved = errors.New("this node's name doesn't resolve")
 
 // NeedRestart returns settings that need a restart of the agent, although the configuration is the same: the host name in
 // cluster.advertise has another address now. A nil Node needs no restart.
@@ -35,7 +35,7 @@ func (n *Node) NeedRestart(ctx context.Context) []string {
 	if now, err := resolveAdvertised(ctx, n.cfg.Advertise); err != nil || slices.Contains(now, n.advertised) {
 		return nil
 	}
-	return []string{"cluster.advertise (" + n.cfg.Advertise + " has another address)"}
+	return []string{"cluster.advertise (" + n.cfg.Advertise + " now has a different address)"}
 }
 
 // resolveAdvertised returns the addresses of this node for others. The node advertises the first one.
@@ -55,12 +55,12 @@ func resolveAdvertised(ctx context.Context, hostPort string) ([]netip.AddrPort, 
 	defer cancel()
 	addrs, err := net.DefaultResolver.LookupNetIP(ctx, "ip", host)
 	if err == nil && len(addrs) == 0 {
-		err = errors.New("it has no address")
+		err = errors.New("no addresses found")
 	}
 	if err != nil {
 		return nil, &api.Error{Code: api.CodeUnavailable, Message: fmt.Sprintf("cluster.advertise: %s: %v", host, err),
 			Cause: ErrUnresolved,
-			Hint:  "set cluster: {advertise: ADDRESS:PORT} to an address that the other nodes reach"}
+			Hint:  "set cluster: {advertise: ADDRESS:PORT} to an address that the other nodes can reach"}
 	}
 	list := make([]netip.AddrPort, len(addrs))
 	for i, a := range addrs {

@@ -35,7 +35,7 @@ func JoinByToken(ctx context.Context, identity *pki.Identity, dir, text string, 
 		return err
 	}
 	if !identity.Needs(token) {
-		log.Info("member already: the token is not used", "cluster", identity.Cluster())
+		log.Info("already in a cluster: ignoring the token", "cluster", identity.Cluster())
 		return nil
 	}
 	if err := join(ctx, identity.Join, token, dir); err != nil {
@@ -49,7 +49,7 @@ func parseToken(text string) (pki.Token, error) {
 	token, err := pki.ParseToken(text)
 	if err != nil {
 		return token, &api.Error{Code: api.CodeBadRequest, Message: "--join: " + err.Error(),
-			Hint: "give the whole output of: curfew cluster token"}
+			Hint: "pass the complete output of: curfew cluster token"}
 	}
 	return token, nil
 }
@@ -69,11 +69,11 @@ func join(ctx context.Context, with joinFunc, token pki.Token, dir string) error
 	if err == nil {
 		return nil
 	}
-	advice := "check that the address in the token is reached from here by UDP, and make a fresh token: curfew cluster token"
+	advice := "check that this host can reach the token's address over UDP, then create a new token: curfew cluster token"
 	if errors.Is(err, pki.ErrToken) {
-		advice = "make another one, with: curfew cluster token"
+		advice = "create a new one with: curfew cluster token"
 	} else if errors.Is(err, pki.ErrNameTaken) {
-		advice = "the token is still unused; a node without a name in its configuration has that of its host"
+		advice = "the token wasn't used; a node with no name in its configuration uses its hostname"
 	}
 	return &api.Error{Code: api.CodeUnavailable, Message: "join the cluster: " + err.Error(), Hint: advice, Cause: err}
 }
@@ -102,9 +102,9 @@ func (n *Node) admit(ctx context.Context, conn *mesh.JoinConn) {
 		return
 	}
 	n.members.SetName(roster.ID(id), name)
-	n.cfg.Log.Info("a node has joined", "name", name, "id", id, "from", conn.RemoteAddr())
+	n.cfg.Log.Info("a node joined", "name", name, "id", id, "from", conn.RemoteAddr())
 	n.cfg.Counts.Part("pki").Inc("joined")
-	n.cfg.Recorder.ClusterChanged(api.Caller{}, fmt.Sprintf("node %s has joined from %v", name, conn.RemoteAddr()))
+	n.cfg.Recorder.ClusterChanged(api.Caller{}, fmt.Sprintf("node %s joined from %v", name, conn.RemoteAddr()))
 }
 
 // checkName returns pki.ErrNameTaken if a member with a name answers. A host that was set up again can still be listed
@@ -114,7 +114,7 @@ func (n *Node) checkName(ctx context.Context, name string) error {
 		return pki.ErrNameTaken
 	}
 	if n.parts.IsConnector(strings.ToLower(name)) {
-		return errors.New("a connector has this node's name: remove that, or set another name")
+		return errors.New("a connector already has this node's name; remove the connector or choose another name")
 	}
 
 	namesakes := n.members.Select(func(m roster.Member) bool { return strings.EqualFold(m.Name, name) })
@@ -137,12 +137,13 @@ func (n *Node) Token(_ context.Context, req api.TokenRequest, by api.Caller) (ap
 	}
 	expires := n.cfg.Clock.Wall().Add(req.TTL.Duration())
 	n.cfg.Log.Info("token created", "uses", req.Uses, "expires", expires, "by", by.Name)
-	n.cfg.Recorder.ClusterChanged(by, fmt.Sprintf("token to join, good for %d, until %s", req.Uses, expires.UTC().Format(time.RFC3339)))
+	n.cfg.Recorder.ClusterChanged(by, fmt.Sprintf("join token created, uses: %d, "+
+		"valid until %s", req.Uses, expires.UTC().Format(time.RFC3339)))
 	return api.TokenResult{Token: token.Text(), Expires: expires}, nil
 }
 
-const noAuthorityHint = "start one; if all are lost for good, run `curfew cluster reset`" + phrase.On + "one node, " +
-	"and restart each other node with --join and a token from there"
+const noAuthorityHint = "start one; if they're all permanently lost, run `curfew cluster reset`" + phrase.On +
+	"one node, then restart every other node with --join and a token from that node"
 
 // explain adds the names of authorities to an error if only an authority can do what an operator wants.
 func (n *Node) explain(err error) error {
@@ -153,9 +154,9 @@ func (n *Node) explain(err error) error {
 	for _, m := range n.authorities() {
 		names = append(names, m.Name)
 	}
-	advice := "no authority answers: " + noAuthorityHint
+	advice := "no authority node is reachable; " + noAuthorityHint
 	if len(names) > 0 {
-		advice = "run this on an authority: " + strings.Join(names, ", ")
+		advice = "run this on an authority node: " + strings.Join(names, ", ")
 	}
 	return &api.Error{Code: api.CodeForbidden, Message: err.Error(), Hint: advice, Cause: err}
 }
@@ -177,12 +178,12 @@ func (n *Node) Change(ctx context.Context, req api.ClusterChange, by api.Caller)
 	case n.cfg.Size > 0 && req.Init:
 		return errHasSecret
 	case req.Init:
-		detail, err = "this node begins a cluster", n.stopWaiting()
+		detail, err = "this node started a cluster", n.stopWaiting()
 	case req.Stopped != "":
-		detail = "the removed node " + req.Stopped + " serves nobody"
+		detail = "removed node " + req.Stopped + " was confirmed as stopped"
 		err = n.confirmStopped(ctx, req.Stopped)
 	case req.Promote != "":
-		detail, err = req.Promote+" becomes an authority", n.promote(ctx, req.Promote)
+		detail, err = req.Promote+" was promoted to an authority node", n.promote(ctx, req.Promote)
 	default:
 		detail = DescribeRemoval(req)
 		err = storeError(n.Remove(ctx, req))
@@ -212,10 +213,11 @@ func (n *Node) find(text string) (roster.ID, error) {
 	case len(ids) == 0:
 		return "", &api.Error{Code: api.CodeNotFound, Message: fmt.Sprintf("there is no node %s", text), Hint: "list them with: curfew nodes"}
 	case len(ids) > 1:
-		return "", &api.Error{Code: api.CodeBadRequest, Message: fmt.Sprintf("%d nodes are called %s", len(ids), text),
-			Hint: "give the ID: " + n.describeIDs(ids)}
+		return "", &api.Error{Code: api.CodeBadRequest, Message: fmt.Sprintf("%d nodes are named %s", len(ids), text),
+			Hint: "specify the ID: " + n.describeIDs(ids)}
 	case ids[0] == n.self():
-		return "", &api.Error{Code: api.CodeBadRequest, Message: "this is the node itself", Hint: "run this on another authority; to leave for a while, stop the agent"}
+		return "", &api.Error{Code: api.CodeBadRequest, Message: "that name or ID refers to this node", Hint: "run this on " +
+			"another authority node; to leave the cluster temporarily, stop the agent"}
 	}
 	return ids[0], nil
 }
@@ -225,7 +227,7 @@ func (n *Node) describeIDs(ids []roster.ID) string {
 	answered := n.statuses()
 	list := make([]string, len(ids))
 	for i, id := range ids {
-		state := "does not answer"
+		state := "is unreachable"
 		if _, ok := answered[id]; ok {
 			state = "runs"
 		}
@@ -268,7 +270,7 @@ func (n *Node) answerPromote(_ context.Context, from roster.ID, key []byte) ([]b
 		return nil, err
 	}
 
-	n.cfg.Log.Warn("this node is an authority now", "by", n.members.NameOf(from))
+	n.cfg.Log.Warn("this node is now an authority node", "by", n.members.NameOf(from))
 	n.Publish()
 	return nil, n.gossip.Update()
 }
@@ -280,7 +282,7 @@ func (n *Node) AskAuthority(ctx context.Context, request []byte) ([]byte, error)
 }
 
 func (n *Node) askAuthority(ctx context.Context, question fanout.Raw, request []byte) ([]byte, error) {
-	err := errors.New("no authority of the cluster answers")
+	err := errors.New("no authority node is reachable")
 	if n == nil {
 		return nil, err
 	}

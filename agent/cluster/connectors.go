@@ -66,8 +66,8 @@ func (n *Node) revoke(id, name string) error {
 		return err
 	}
 	if len(n.cfg.Identity.RemovedSince(time.Time{}, maxRevocations)) == maxRevocations {
-		return &api.Error{Code: api.CodeTooMany, Hint: "withhold its services by labels or policy",
-			Message: fmt.Sprintf("the cluster has had %d removals in 180 days, which is its limit", maxRevocations)}
+		return &api.Error{Code: api.CodeTooMany, Hint: "use labels or policy to withhold its services",
+			Message: fmt.Sprintf("the cluster reached its limit of %d removals in 180 days", maxRevocations)}
 	}
 	if record, err := n.cfg.Identity.Remove(id, name); record == nil {
 		return err
@@ -81,7 +81,7 @@ func (n *Node) describeRevocation(r pki.Removal) string {
 	case dialout.GenerationOf(r) != 0:
 		return fmt.Sprintf("connector %s was removed by %s", r.Name, r.By)
 	case dialout.IsTokenID(n.cfg.Identity.Cluster(), r.Node):
-		return fmt.Sprintf("token %s was withdrawn by %s", r.Node, r.By)
+		return fmt.Sprintf("token %s was revoked by %s", r.Node, r.By)
 	}
 	return ""
 }

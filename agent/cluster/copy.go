@@ -66,7 +66,7 @@ func Enrol(ctx context.Context, e Enrolment) error {
 		return err
 	}
 	if err := now.Write(path); err != nil { // the agent must start on a full disk
-		e.Log.Warn("the host of this node is not noted: a copy of the node may start", "error", err)
+		e.Log.Warn("this node's host was not recorded, so a copy of the node could start", "error", err)
 	}
 	return nil
 }
@@ -76,9 +76,9 @@ func (e Enrolment) replaceCopiedKey(ctx context.Context, why, homePath string) e
 	refusal := &api.Error{Code: api.CodeForbidden,
 		Message: fmt.Sprintf("the key of node %s was copied %s, and two nodes must not share a key",
 			roster.ID(e.Identity.ID()).Short(), why),
-		Hint: "to add this host as a node of its own, run `curfew cluster token`" + phrase.On +
-			"an authority and start this agent with " +
-			"--join TOKEN; if the node has moved here, and will never run at its old place again: rm " + homePath}
+		Hint: "to add this host as a separate node, run `curfew cluster token`" + phrase.On + "an authority node " +
+			"and start this agent with --join TOKEN; if the node moved here and will never run on its old host " +
+			"again, run: rm " + homePath}
 	if e.Token == "" {
 		return refusal
 	}
@@ -93,7 +93,7 @@ func (e Enrolment) replaceCopiedKey(ctx context.Context, why, homePath string) e
 		refusal.Message, refusal.Cause = refusal.Message+"; "+err.Error(), err
 		return refusal
 	}
-	e.Log.Warn("this node was a copy of another one, and has joined with a key of its own", "id", e.Identity.ID())
+	e.Log.Warn("this node was a copy of another one, and joined with its own key", "id", e.Identity.ID())
 	return nil
 }
 
@@ -120,7 +120,7 @@ func (n meshObserver) Duplicate(by string) {
 	}
 	n.duplicateBy.Store(&by)
 	n.noteServing(false)
-	n.cfg.Log.Error("another node has the key of this one, so this one serves nobody",
+	n.cfg.Log.Error("another node has this node's key, so this node is not serving anyone",
 		"by", n.members.NameOf(roster.ID(by)), "hint", n.duplicateHint())
 	wait.Wake(n.refusing)
 }
@@ -132,11 +132,11 @@ func (n *Node) duplicate() error {
 	if by == nil || n.members.IsFormer(*by) {
 		return nil
 	}
-	return fmt.Errorf("%s knows another running node with the key of this one: one is a copy of the other",
+	return fmt.Errorf("%s sees another running node with this node's key, so one is a copy of the other",
 		n.members.NameOf(roster.ID(*by)))
 }
 
 func (n *Node) duplicateHint() string {
-	return "on the copy, stop the agent, delete " + n.cfg.Dir + ", and start it with --join and a new token; " +
-		"if this node is the original, restart it afterwards"
+	return "on the copy, stop the agent, delete " + n.cfg.Dir +
+		", and start it with --join and a new token; if this node is the original, restart it afterward"
 }

@@ -20,7 +20,7 @@ func (n *Node) Expired() *api.Problem {
 		return nil
 	}
 	return &api.Problem{About: "certificate",
-		Text: "this node's certificate has expired on " + own.Expires.Local().Format(time.DateOnly) +
-			", so the other members refuse it",
+		Text: "this node's certificate expired on " + own.Expires.Local().Format(time.DateOnly) +
+			", so the other nodes refuse it",
 		Hint: "unless this host's clock is wrong, " + n.rejoinHint() + "; then remove its old ID " + n.self().Short()}
 }

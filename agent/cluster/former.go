@@ -74,7 +74,7 @@ func (n *Node) warningAbout(id roster.ID) (_ pki.Removal, warns bool) {
 func (n *Node) confirmStopped(ctx context.Context, text string) error {
 	list := n.mayServe(text)
 	if len(list) == 0 {
-		return &api.Error{Code: api.CodeNotFound, Message: "there is no warning about a removed node " + text,
+		return &api.Error{Code: api.CodeNotFound, Message: "there is no warning about a removed node named " + text,
 			Hint: "list the warnings with: curfew status"}
 	}
 
@@ -191,7 +191,8 @@ func (n *Node) believeStopped(ctx context.Context, from, id roster.ID) error {
 	if err := n.noteStopped(ctx, r); err != nil {
 		return err
 	}
-	n.cfg.Recorder.ClusterChanged(api.Caller{}, fmt.Sprintf("the removed node %s serves nobody, says %s", r.Name, n.members.NameOf(from)))
+	n.cfg.Recorder.ClusterChanged(api.Caller{}, fmt.Sprintf("removed node %s isn't serving anyone, "+
+		"according to %s", r.Name, n.members.NameOf(from)))
 	return nil
 }
 

@@ -74,7 +74,7 @@ func (f *forwarder) Handler(here http.Handler, signIns SignIns) http.Handler {
 		}
 		a, err := f.askToServe(r, node)
 		if err != nil {
-			f.log.Warn("the node where a sign-in began does not answer", "node", f.members.NameOf(node),
+			f.log.Warn("no response from the node where a sign-in started", "node", f.members.NameOf(node),
 				"path", strings.SplitN(r.URL.Path, "/", 3)[1], "error", err)
 			signIns.WriteUnreachable(w, r)
 			return
@@ -116,7 +116,7 @@ func (f *forwarder) Serve(ctx context.Context, request forwardedRequest, ready b
 	here := f.here.Load()
 	mayServe := here != nil && (here.NodeTagOf(r) == f.Tag() || (ready && here.Begins(r) && here.HasRoom()))
 	if !mayServe {
-		return forwardedAnswer{}, errors.New("forwarded request: the sign-in did not begin at this node")
+		return forwardedAnswer{}, errors.New("forwarded request: the sign-in didn't start on this node")
 	}
 
 	w := &recorder{header: http.Header{}}

@@ -53,7 +53,7 @@ func requestOf(r *http.Request) (f forwardedRequest, err error) {
 
 	f.Body, err = io.ReadAll(io.LimitReader(r.Body, maxForwardedBody+1))
 	if err != nil || len(f.Body) > maxForwardedBody {
-		return f, fmt.Errorf("request of over %d bytes: %w", maxForwardedBody, io.ErrUnexpectedEOF)
+		return f, fmt.Errorf("request larger than %d bytes: %w", maxForwardedBody, io.ErrUnexpectedEOF)
 	}
 	return f, nil
 }
@@ -82,7 +82,7 @@ func (f *forwardedRequest) toHTTP(ctx context.Context) (*http.Request, error) {
 
 func (a forwardedAnswer) check() error {
 	if a.Status < 200 || a.Status > 599 {
-		return fmt.Errorf("answer with status %d", a.Status)
+		return fmt.Errorf("response with status %d", a.Status)
 	}
 	return nil
 }

@@ -29,7 +29,7 @@ type question struct {
 func (n engineHost) Resolve(ctx context.Context, request []byte) ([]session.ID, error) {
 	var q question
 	if err := json.Unmarshal(request, &q); err != nil {
-		return nil, fmt.Errorf("question of another node: %w", err)
+		return nil, fmt.Errorf("request from another node: %w", err)
 	}
 	if q.Reconsider != nil {
 		return n.parts.Reconsider(ctx, *q.Reconsider)
@@ -122,12 +122,12 @@ func (n *Node) KilledNodes(ctx context.Context, req api.KillRequest, res api.Kil
 // SkewChanged is replication.Host.SkewChanged.
 func (n engineHost) SkewChanged(s replication.Skew) {
 	name := n.members.NameOf(roster.ID(s.Node))
-	detail := fmt.Sprintf("the wall clock of %s is %v ahead of this node's", name, s.Ahead.Round(time.Millisecond))
+	detail := fmt.Sprintf("the wall clock on %s is %v ahead of this node's", name, s.Ahead.Round(time.Millisecond))
 	if s.Ahead < 0 {
-		detail = fmt.Sprintf("the wall clock of %s is %v behind this node's", name, -s.Ahead.Round(time.Millisecond))
+		detail = fmt.Sprintf("the wall clock on %s is %v behind this node's", name, -s.Ahead.Round(time.Millisecond))
 	}
 	if !s.Alarm {
-		detail = fmt.Sprintf("the wall clock of %s is right again", name)
+		detail = fmt.Sprintf("the wall clock on %s is back in sync", name)
 	}
 	n.cfg.Log.Warn("clock skew", "node", name, "ahead", s.Ahead, "skewed", s.Alarm)
 	n.cfg.Recorder.Publish(api.Event{Type: api.EventClockSkew, Detail: detail})
@@ -135,9 +135,9 @@ func (n engineHost) SkewChanged(s replication.Skew) {
 
 // MajorityChanged is replication.Host.MajorityChanged.
 func (n engineHost) MajorityChanged(m replication.Majority) {
-	detail := fmt.Sprintf("%d of %d nodes answer: a majority", m.Reachable, m.Known)
+	detail := fmt.Sprintf("%d of %d nodes are reachable: a majority", m.Reachable, m.Known)
 	if !m.Have {
-		detail = fmt.Sprintf("%d of %d nodes answer: no majority", m.Reachable, m.Known)
+		detail = fmt.Sprintf("%d of %d nodes are reachable: no majority", m.Reachable, m.Known)
 	}
 	n.cfg.Log.Warn("majority", "have", m.Have, "reachable", m.Reachable, "known", m.Known)
 	n.cfg.Recorder.Publish(api.Event{Type: api.EventPartition, Detail: detail})
@@ -146,9 +146,9 @@ func (n engineHost) MajorityChanged(m replication.Majority) {
 
 // suspended reports which strict services refuse connections.
 func (n *Node) suspended(services []string) {
-	detail := "strict services take connections again"
+	detail := "strict services are accepting connections again"
 	if len(services) > 0 {
-		detail = "strict services refuse connections: " + strings.Join(services, ", ")
+		detail = "strict services are refusing connections: " + strings.Join(services, ", ")
 	}
 	n.cfg.Recorder.Publish(api.Event{Type: api.EventPartition, Detail: detail})
 }

@@ -18,8 +18,8 @@ func (n *Node) Find(key session.Key) bool {
 }
 
 var (
-	errNotReady = errors.New("this node has not compared its sessions with enough other nodes yet")
-	errNoLease  = errors.New("this node cannot reach a majority of its cluster, so kills and locks may have skipped it")
+	errNotReady = errors.New("this node hasn't synced its sessions with enough other nodes yet")
+	errNoLease  = errors.New("this node can't reach a majority of its cluster, so kills and locks may have skipped it")
 )
 
 // admission returns an error while this node may not know of all kills, so that no session must count here. It is the
@@ -32,16 +32,17 @@ func (n *Node) admission() (reason session.Reason, hint string, err error) {
 		return session.ReasonRemoved, n.duplicateHint(), err
 	}
 	if err := n.refusesAll(); err != nil {
-		return session.ReasonRemoved, "sign in at another node; to let this one join again: " + n.rejoinHint(), err
+		return session.ReasonRemoved, "sign in on another node; to let this one rejoin, " + n.rejoinHint(), err
 	}
 	if n.standing.IsStopping() {
-		return session.ReasonNotReady, "sign in at another node", errors.New("this node is stopping")
+		return session.ReasonNotReady, "sign in on another node", errors.New("this node is stopping")
 	}
 	if !n.engine.Ready() {
-		return session.ReasonNotReady, "sign in at another node, or wait; see: curfew nodes", errNotReady
+		return session.ReasonNotReady, "sign in on another node, or wait; see: curfew nodes", errNotReady
 	}
 	if n.standing.LeaseOver(1) {
-		return session.ReasonNoMajority, "start the other nodes, or remove all that are lost; see: curfew nodes", errNoLease
+		return session.ReasonNoMajority, "start the other nodes, or remove the ones that are lost; see: " +
+			"curfew nodes", errNoLease
 	}
 	return "", "", nil
 }

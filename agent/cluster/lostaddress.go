@@ -32,13 +32,13 @@ func (n *Node) AddressProblems() []api.Problem {
 		return nil
 	}
 
-	text := fmt.Sprintf("this host no longer has the address %v, at which users and nodes look for it", ip)
+	text := fmt.Sprintf("this host no longer has the address %v, which users and nodes use to reach it", ip)
 	if now, found := sourceFor(n.advertised); found {
-		text += fmt.Sprintf("; it has %v now", now)
+		text += fmt.Sprintf("; it now has %v", now)
 	}
 	return []api.Problem{{About: "address", Text: text,
-		Hint: "give the host its address back; or write the new one into cluster.advertise and url, or into DNS if they " +
-			"have a name, and restart the agent"}}
+		Hint: "restore the host's old address, or put the new one in cluster.advertise and url (or in DNS, " +
+			"if they use a hostname) and restart the agent"}}
 }
 
 // noteOwnAddress returns false if the host lacks the advertised address.

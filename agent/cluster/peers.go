@@ -33,7 +33,7 @@ func readPeers(dir string) (stored []roster.Entry, err error) {
 		return nil, err
 	}
 	if err := json.Unmarshal(body, &stored); err != nil {
-		return nil, fmt.Errorf("%s: %w; if the cluster's other nodes are seeds, the file may be deleted", path, err)
+		return nil, fmt.Errorf("%s: %w; if the cluster's other nodes are listed as seeds, you can delete the file", path, err)
 	}
 	return stored, nil
 }
@@ -60,7 +60,7 @@ func (n *Node) remember([]mesh.Peer) {
 	n.members.LearnNames()
 	others := roster.Entries(n.members.Others())
 	if err := writePeers(n.cfg.Dir, others); err != nil {
-		n.cfg.Log.Error("members not stored: after a restart this node may not find them", "error", err)
+		n.cfg.Log.Error("node list not stored: this node may not find the others after a restart", "error", err)
 	}
 }
 

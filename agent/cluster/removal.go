@@ -23,7 +23,7 @@ func (n *Node) rejoinHint() string {
 	if n.cfg.Size > 0 {
 		return "restart this agent"
 	}
-	return "run `curfew cluster token`" + phrase.On + "an authority, and start this agent with --join TOKEN"
+	return "run `curfew cluster token`" + phrase.On + "an authority node and start this agent with --join TOKEN"
 }
 
 // IsRemoved reports whether another node was removed from the cluster. It returns false for a nil Node.

@@ -36,9 +36,9 @@ func (n *Node) Remove(ctx context.Context, req api.ClusterChange) (res api.KillR
 // DescribeRemoval returns the text for the audit record of Node.Remove.
 func DescribeRemoval(req api.ClusterChange) string {
 	if req.Reset {
-		return "new root: all other nodes have to join again"
+		return "new root created; all other nodes must rejoin"
 	}
-	return req.Remove + " is removed"
+	return req.Remove + " was removed"
 }
 
 func (n *Node) remove(ctx context.Context, text string, wait time.Duration) (api.KillResult, error) {

@@ -69,7 +69,7 @@ func (n *Node) keepStanding(ctx context.Context) error {
 	}
 
 	n.startStrictTimer(n.timeWithoutMajority())
-	n.cfg.Log.Warn("too few nodes answer: serving on with what the last proxy process knew")
+	n.cfg.Log.Warn("too few nodes are reachable: continuing to serve with the previous proxy process's state")
 	n.engine.ServeAlone()
 	return nil
 }

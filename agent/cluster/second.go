@@ -144,23 +144,24 @@ func (n *Node) SecondClusterProblems() (list []api.Problem) {
 
 	if callers := n.strangeCallers(); len(callers) > 0 {
 		list = append(list, api.Problem{About: "cluster", Unverified: true,
-			Text: "unverified: other hosts expect a member of another cluster here (" + listing.FirstFew(callers, ", ") +
-				"); if this host was rebuilt, it has begun a second cluster, which shares no kills and locks with the first",
-			Hint: fmt.Sprintf("first check the list of nodes on another member of your cluster, because a stranger can "+
-				"cause this message, which expires after %.0f minutes; only if this host is a member there and is not "+
-				"ready, start this agent with --join and a token from there", signLife.Minutes())})
+			Text: "unverified: other hosts (" + listing.FirstFew(callers, ", ") + ") expect this host to be a node " +
+				"in a different cluster; if it was rebuilt, it started a second cluster, " +
+				"which doesn't share kills or locks with the first",
+			Hint: fmt.Sprintf("an outsider can trigger this message, which expires after %.0f minutes, "+
+				"so first check the node list on another node in your cluster; "+
+				"only if this host is listed and isn't ready, start this agent with --join and a token from "+
+				"that cluster", signLife.Minutes())})
 	}
 
 	for _, p := range n.takenPlaces() {
-		hint := fmt.Sprintf("run `curfew cluster token`"+phrase.On+
-			"an authority, and restart the agent on %s with --join TOKEN; "+
-			"only then remove its old ID %s, and repeat recent kills", p.name, p.id.Short())
+		hint := fmt.Sprintf("run `curfew cluster token`"+phrase.On+"an authority node and restart the agent on "+
+			"%s with --join TOKEN; only after that, remove its old ID %s and run recent kills again", p.name, p.id.Short())
 		if !n.cfg.Identity.Status().Authority && len(n.authorities()) == 0 {
-			hint = "it must join again by a token, but no authority answers: " + noAuthorityHint
+			hint = "it must rejoin with a token, but no authority node is reachable; " + noAuthorityHint
 		}
 		list = append(list, api.Problem{About: "cluster", Unverified: true, Hint: hint,
-			Text: fmt.Sprintf("a node of a second cluster answers in place of %s at %s, as after a rebuild of that host: "+
-				"no kill or lock reaches it", p.name, p.addr)})
+			Text: fmt.Sprintf("a node from a second cluster is responding in place of %s at %s, "+
+				"which can happen after a host is rebuilt; kills and locks don't reach it", p.name, p.addr)})
 	}
 	return list
 }

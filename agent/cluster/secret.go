@@ -27,8 +27,8 @@ import (
 const replaceInterval = time.Second
 
 var errHasSecret = &api.Error{Code: api.CodeForbidden,
-	Message: "this node forms its cluster by cluster.secret_file",
-	Hint:    "for a new root, restart all nodes with a new secret; to begin with fewer nodes, lower cluster.size"}
+	Message: "this node uses cluster.secret_file to form its cluster",
+	Hint:    "for a new root, restart all nodes with a new secret; to start with fewer nodes, lower cluster.size"}
 
 // joinBySecret gives this node a key in the cluster of the secret, unless it has one of its own.
 func (e Enrolment) joinBySecret(copied bool) error {
@@ -38,7 +38,7 @@ func (e Enrolment) joinBySecret(copied bool) error {
 	}
 
 	return e.Identity.JoinBySecret(leftBehind(members), e.Secret, copied, func() error {
-		e.Log.Info("joining by the cluster's secret, with a new key", "moved", copied)
+		e.Log.Info("joining with the cluster secret and a new key", "moved", copied)
 		if err := standing.StartAfresh(e.Dir); err != nil {
 			return err
 		}
@@ -52,8 +52,9 @@ func (n *Node) forming() error {
 		return nil
 	}
 	return &api.Error{Code: api.CodeUnavailable, Message: errWaiting.Message,
-		Hint: fmt.Sprintf("it needs a member that serves, or all %d nodes of cluster.size: check that they run, have the "+
-			"same secret, and reach cluster.seeds by UDP; remove members that are lost", n.cfg.Size)}
+		Hint: fmt.Sprintf("it needs either a node that's already serving or all %d nodes in cluster.size; "+
+			"check that they're running, have the same secret, and can reach cluster.seeds over UDP; "+
+			"remove any nodes that are lost", n.cfg.Size)}
 }
 
 // replaceNamesakes applies rule 2 until ctx is done. It ends the process of a node that was removed while it was off.
@@ -63,7 +64,7 @@ func (n *Node) replaceNamesakes(ctx context.Context) error {
 	for ; n.cfg.Size > 0 && ctx.Err() == nil; wait.For(ctx, replaceInterval) {
 		if !n.standing.IsCaughtUp() {
 			if err := n.Removal(); err != nil {
-				return fmt.Errorf("starting again with a new key: %w", err)
+				return fmt.Errorf("restarting with a new key: %w", err)
 			}
 			continue
 		}
@@ -97,9 +98,10 @@ func (n *Node) replace(ctx context.Context, id roster.ID) {
 		return
 	}
 	if err := storeError(n.expel(ctx, 0, id)); err != nil {
-		n.cfg.Log.Error("the earlier node of this name is not removed", "id", id, "error", err)
+		n.cfg.Log.Error("the earlier node with this name was not removed", "id", id, "error", err)
 		return
 	}
-	n.cfg.Log.Warn("the earlier node of this name is removed", "id", id)
-	n.cfg.Recorder.ClusterChanged(api.Caller{}, fmt.Sprintf("node %s (%s) is removed: this node replaces it", n.cfg.Name, id.Short()))
+	n.cfg.Log.Warn("the earlier node with this name was removed", "id", id)
+	n.cfg.Recorder.ClusterChanged(api.Caller{}, fmt.Sprintf("node %s (%s) was removed because this "+
+		"node replaces it", n.cfg.Name, id.Short()))
 }

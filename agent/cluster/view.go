@@ -100,8 +100,9 @@ func (n *Node) Nodes() api.ClusterInfo {
 			info.Warnings = append(info.Warnings, p.Text+"; "+p.Hint)
 		}
 		if n.cfg.Table.Suspending() {
-			info.Warnings = append(info.Warnings, "this node hears too few members, so it refuses sessions that may have "+
-				"timed out, and cannot end them: start the other nodes, or remove all that are lost")
+			info.Warnings = append(info.Warnings, "this node is in contact with too few other nodes, "+
+				"so it refuses sessions that may have timed out and can't terminate them; start the other nodes, "+
+				"or remove the ones that are lost")
 		}
 	}
 	return info
@@ -169,31 +170,34 @@ func warnings(info api.ClusterInfo, removalHint func(node string) string) (list 
 			authorities++
 		}
 		if x.State == api.NodeLeft && !x.Passed {
-			list = append(list, fmt.Sprintf("%s is stopped, and kills exit with 3 until it runs again; %s",
+			list = append(list, fmt.Sprintf("%s is stopped, so kills will exit with code 3 until it's running again; %s",
 				x.Name, removalHint(roster.ID(x.ID).Short())))
 		}
 		isSuccessor := func(y api.NodeInfo) bool { return y.State == api.NodeAlive && strings.EqualFold(y.Name, x.Name) }
 		if x.Passed && slices.ContainsFunc(info.Nodes, isSuccessor) && !isSuccessor(x) { // no other hint names it
-			list = append(list, fmt.Sprintf("%s has joined again, and its old ID is still a member; %s",
+			list = append(list, fmt.Sprintf("%s rejoined, but its old ID is still in the cluster; %s",
 				x.Name, removalHint(roster.ID(x.ID).Short())))
 		}
 		if len(x.Disagrees) > 0 {
 			list = append(list, fmt.Sprintf("%s and this node disagree about: %s", x.Name, strings.Join(x.Disagrees, ", ")))
 		}
 		if x.Overdue {
-			list = append(list, fmt.Sprintf("the certificate of %s has not been renewed for over a week, and expires on %s", x.Name, x.Expires.Format(time.DateOnly)))
+			list = append(list, fmt.Sprintf("the certificate for %s is over a week overdue for renewal and "+
+				"expires on %s", x.Name, x.Expires.Format(time.DateOnly)))
 		}
 	}
 	for _, name := range slices.Sorted(maps.Keys(byName)) {
 		if ids := byName[name]; len(ids) > 1 {
-			list = append(list, fmt.Sprintf("%d nodes are called %s: %s", len(ids), name, strings.Join(ids, ", ")))
+			list = append(list, fmt.Sprintf("%d nodes are named %s: %s", len(ids), name, strings.Join(ids, ", ")))
 		}
 	}
 	switch {
 	case authorities == 0:
-		list = append(list, "no authority answers: no node can join, and certificates are not renewed; "+noAuthorityHint)
+		list = append(list, "no authority node is reachable, so nodes can't join and certificates aren't being renewed; "+
+			noAuthorityHint)
 	case authorities == 1 && len(byName) > 1:
-		list = append(list, "there is only one authority: if it is lost, no node can join; make another one with: curfew cluster promote NODE")
+		list = append(list, "there is only one authority node, and no nodes can join if it's lost; "+
+			"add another with: curfew cluster promote NODE")
 	}
 	return list
 }

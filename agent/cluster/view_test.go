@@ -39,13 +39,13 @@ func TestWarnings(t *testing.T) {
 	second := api.NodeInfo{ID: "2", Name: "b", State: api.NodeAlive, Role: api.RoleAuthority}
 	with := func(n api.NodeInfo, change func(*api.NodeInfo)) api.NodeInfo { change(&n); return n }
 	for want, nodes := range map[string][]api.NodeInfo{
-		"":                                    {authority, second},
-		"there is only one authority":         {authority, with(second, func(n *api.NodeInfo) { n.Role = api.RoleMember })},
-		"no authority answers":                {with(authority, func(n *api.NodeInfo) { n.State = api.NodeDead })},
-		"2 nodes are called a: 1, 2":          {authority, with(second, func(n *api.NodeInfo) { n.Name = "a" })},
-		"b and this node disagree about: x":   {authority, with(second, func(n *api.NodeInfo) { n.Disagrees = []string{"x"} })},
-		"the certificate of b has not been":   {authority, with(second, func(n *api.NodeInfo) { n.Overdue = true })},
-		"there is only one authority: if it ": {authority, with(second, func(n *api.NodeInfo) { n.State = api.NodeDead })},
+		"":                                  {authority, second},
+		"there is only one authority":       {authority, with(second, func(n *api.NodeInfo) { n.Role = api.RoleMember })},
+		"no authority node is reachable":    {with(authority, func(n *api.NodeInfo) { n.State = api.NodeDead })},
+		"2 nodes are named a: 1, 2":         {authority, with(second, func(n *api.NodeInfo) { n.Name = "a" })},
+		"b and this node disagree about: x": {authority, with(second, func(n *api.NodeInfo) { n.Disagrees = []string{"x"} })},
+		"the certificate for b is over a week overdue": {authority, with(second, func(n *api.NodeInfo) { n.Overdue = true })},
+		"there is only one authority node, and ":       {authority, with(second, func(n *api.NodeInfo) { n.State = api.NodeDead })},
 	} {
 		got := warnings(api.ClusterInfo{Nodes: nodes}, nil)
 		if want == "" && len(got) > 0 || want != "" && (len(got) != 1 || !strings.HasPrefix(got[0], want)) {

@@ -52,9 +52,9 @@ func (n *Node) readWaiting() error {
 }
 
 var errWaiting = &api.Error{Code: api.CodeUnavailable,
-	Message: "this node waits to join a cluster, and serves nobody",
-	Hint: "restart it with a token from `curfew cluster token`" + phrase.On + "an authority; " +
-		"only if no cluster exists yet, and never on a rebuilt host, run: curfew cluster init"}
+	Message: "this node is waiting to join a cluster and isn't serving anyone",
+	Hint: "restart it with a token from `curfew cluster token`" + phrase.On +
+		"an authority node; only if no cluster exists yet, and never on a rebuilt host, run: curfew cluster init"}
 
 // Waiting returns an error while this node waits to join. A nil Node never does.
 func (n *Node) Waiting() error {

@@ -1,14 +1,14 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package confirm finds out which members have stored an order, such as a kill or a removal. An order is final when
-// every member has stored it, or has promised to catch up: see package quorum. This package ends nothing, and gives no
-// verdict: it describes each member for api.Judge.
+// Package confirm determines which nodes stored a termination request, such as a kill or removal. A request is final
+// once every node has stored it or promised to catch up (see package quorum). This package doesn't terminate anything
+// or reach a verdict; it describes each node for api.Judge.
 //
-//	confirm.go    which members are missing
-//	witnesses.go  which of those the order passes over
-//	unknown.go    members that only other nodes know
-//	unstored.go   members whose disk has failed
-//	kill.go       the outcome of a kill at each member
+//	confirm.go    which nodes are missing
+//	witnesses.go  which of those the request can skip
+//	unknown.go    nodes that are only known to other nodes
+//	unstored.go   nodes with disk errors
+//	kill.go       the outcome of a kill on each node
 //	removal.go    the same for a removal
 package confirm
 

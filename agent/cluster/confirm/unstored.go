@@ -62,7 +62,7 @@ func (c *Confirmer) watchDisks(ctx context.Context, began session.Instant,
 func (c *Confirmer) answerUnstored(_ context.Context, _ roster.ID, request []byte) ([]byte, error) {
 	age, err := time.ParseDuration(string(request))
 	if err != nil {
-		return nil, fmt.Errorf("question about the disk: %w", err)
+		return nil, fmt.Errorf("disk query: %w", err)
 	}
 	if failure := c.cfg.Engine.Unstored(age); failure != nil {
 		return []byte(failure.Error()), nil

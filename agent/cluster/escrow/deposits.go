@@ -144,7 +144,7 @@ func (e *Escrow) returnDeposit(ctx context.Context, d Deposit) {
 	owner := roster.ID(d.Owner)
 	tickets, err := askTickets.AskOne(ctx, e.cfg.Fanout, owner, fanout.Nothing{})
 	if err == nil && slices.Contains(tickets, d.Ticket) {
-		e.cfg.Log.Info("returning the secret for the tokens of a node", "node", e.members.NameOf(owner))
+		e.cfg.Log.Info("returning the secret for a node's tokens", "node", e.members.NameOf(owner))
 		_, err = askTakeSecret.AskOne(ctx, e.cfg.Fanout, owner, d.Secret[:])
 	}
 

@@ -1,11 +1,11 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package escrow carries the key of the providers' tokens across a reboot. That key is only in memory. A node that stops
-// in order therefore encrypts it with a new secret. It writes the result to its disk, and deposits the secret with the
-// other members. They keep it in memory (deposits.go), and return it when the node shows the ticket from its disk.
+// Package escrow carries the key for the providers' tokens across a reboot. Because that key exists only in memory, a
+// node that shuts down cleanly encrypts it with a new secret, writes the result to disk, and deposits the secret with
+// the other nodes. They keep it in memory (deposits.go) and return it when the node presents the ticket from its disk.
 //
-// So the members alone have nothing, and neither has a copy of the disk from before the stop or after the return. The
-// package reads no token, and writes no secret to a disk.
+// As a result, the other nodes can't recover the key on their own, and neither can anyone with a copy of the disk from
+// before the shutdown or after the node's return. The package never reads a token or writes a secret to disk.
 package escrow
 
 import (
@@ -113,7 +113,7 @@ func (e *Escrow) envelopes() (list []envelope) {
 		err = json.Unmarshal(body, &list)
 	}
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
-		e.cfg.Log.Error("earlier key of the tokens not read: their sessions cannot be revalidated", "error", err)
+		e.cfg.Log.Error("earlier token key not read: sessions that use it cannot be revalidated", "error", err)
 		return nil
 	}
 	return list
@@ -144,7 +144,7 @@ func (e *Escrow) Leave() {
 
 	own, err := e.sealKey()
 	if err != nil {
-		e.cfg.Log.Error("key of the tokens not deposited: a reboot would lose it", "error", err)
+		e.cfg.Log.Error("token key not deposited: a reboot would lose it", "error", err)
 	}
 	list := append(e.Held(), own...)
 	if len(list) == 0 {
@@ -156,7 +156,7 @@ func (e *Escrow) Leave() {
 		taken = taken || r.Err == nil
 	}
 	if !taken {
-		e.cfg.Log.Warn("no other node has taken the key of the tokens: a reboot would lose it")
+		e.cfg.Log.Warn("no other node accepted the token key: a reboot would lose it")
 	}
 }
 
@@ -196,7 +196,7 @@ func (e *Escrow) answerTickets(context.Context, roster.ID, fanout.Nothing) ([]st
 // takeSecret opens the envelope that a returned secret fits. There is none if another member was faster.
 func (e *Escrow) takeSecret(secret []byte) error {
 	if len(secret) != secretSize {
-		return errors.New("not a secret of this node")
+		return errors.New("the secret doesn't belong to this node")
 	}
 
 	e.file.Lock()
@@ -245,6 +245,6 @@ func (e *Escrow) expireEnvelopes(ctx context.Context) {
 
 	e.cfg.Tokens.DropLocked()
 	if err := e.writeEnvelopes(nil); err != nil {
-		e.cfg.Log.Error("expired key of the tokens not deleted", "error", err)
+		e.cfg.Log.Error("expired token key not deleted", "error", err)
 	}
 }

@@ -1,16 +1,17 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package fanout asks the members of a cluster, and answers them. Each selected member yields exactly one Reply: its
-// answer, or that it is stopped, silent or too old. The caller decides what each means: a stopped member has no
-// connections, but it does have audit records. No answer is never zero.
+// Package fanout sends questions to the nodes of a cluster and responds to theirs. Each selected node yields exactly
+// one Reply: either its response, or the fact that it's stopped, unreachable, or too old. The caller decides what each
+// case means; for example, a stopped node has no connections, but it does have audit records. A missing response is
+// never treated as zero.
 //
-// A package that has something to ask declares a Question with a new topic, and registers its handler. Neither this
-// package nor package cluster changes for that. The package knows no session and no socket.
+// A package with something to ask declares a Question with a new topic and registers a handler, without any change to
+// this package or package cluster. This package doesn't deal with sessions or sockets.
 //
 //	fanout.go    the table of handlers
-//	question.go  questions, and their encoding
-//	reply.go     asking many members at once
-//	kinds.go     the questions that are older than topics
+//	question.go  questions and their encoding
+//	reply.go     querying many nodes concurrently
+//	kinds.go     the questions that predate topics
 package fanout
 
 import (
@@ -133,7 +134,7 @@ func (f *Fanout) send(ctx context.Context, to roster.ID, request []byte) ([]byte
 	f.mu.RUnlock()
 
 	if network == nil {
-		return nil, errors.New("this node has not joined its cluster")
+		return nil, errors.New("this node hasn't joined its cluster")
 	}
 	return network.Ask(ctx, string(to), request)
 }

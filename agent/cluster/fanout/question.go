@@ -47,7 +47,7 @@ func (q Question[Q, A]) Handle(f *Fanout, h Handler[Q, A]) {
 	encoded := func(ctx context.Context, from roster.ID, body []byte) ([]byte, error) {
 		request, err := decode[Q](body)
 		if err != nil {
-			return nil, fmt.Errorf("read the question: %w", err)
+			return nil, fmt.Errorf("read the request: %w", err)
 		}
 
 		answer, err := h(ctx, from, request)
@@ -77,12 +77,12 @@ func (q Question[Q, A]) prepare(f *Fanout, request Q) func(context.Context, rost
 			return q.askSelf(ctx, f, request)
 		}
 		if encodeErr != nil {
-			return none, fmt.Errorf("write the question: %w", encodeErr)
+			return none, fmt.Errorf("write the request: %w", encodeErr)
 		}
 
 		answer, err := q.askOther(ctx, f, id, body)
 		if err != nil {
-			f.log.Debug("no usable answer", "node", f.Members.NameOf(id), "kind", q.Kind, "topic", q.Topic, "error", err)
+			f.log.Debug("no usable response", "node", f.Members.NameOf(id), "kind", q.Kind, "topic", q.Topic, "error", err)
 			return none, err
 		}
 		return answer, nil
@@ -114,7 +114,7 @@ func (q Question[Q, A]) askOther(ctx context.Context, f *Fanout, id roster.ID, b
 		return answer, err
 	}
 	if answer, err = decode[A](data); err != nil {
-		return answer, fmt.Errorf("read the answer: %w", err)
+		return answer, fmt.Errorf("read the response: %w", err)
 	}
 
 	if q.Check != nil {

@@ -1,15 +1,15 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package pauses finds out how much time a host has missed. The boot clock of a paused virtual machine stands still,
-// so only other clocks can show the pause:
+// Package pauses determines how much time a host missed. The boot clock of a paused virtual machine stands still, so
+// only other clocks can reveal the pause:
 //
-//   - The boot clocks of other members have moved on (witness.go). That makes the pause a fact (verdict.go). The host
-//     announces it, and all nodes count it whenever they convert an earlier reading of the host's clock.
-//   - The wall clock steps forward when the time service corrects it (steps.go). That can also be a mistake, so the
-//     host only suspends sessions, and only if no member contradicts the step.
+//   - The boot clocks of other nodes kept advancing (witness.go), which proves the pause (verdict.go). The host
+//     announces it, and all nodes account for it whenever they convert an earlier reading of the host's clock.
+//   - The wall clock jumps forward when the time service corrects it (steps.go). Because the jump could also be a
+//     mistake, the host only suspends sessions, and only if no other node contradicts it.
 //
-// Readings are never rewritten, so stored sessions and messages mean the same to all releases. The package sends
-// nothing, and ends nothing itself.
+// Readings are never rewritten, so stored sessions and messages mean the same thing to all releases. The package
+// doesn't send or terminate anything itself.
 package pauses
 
 import (

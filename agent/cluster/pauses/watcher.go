@@ -81,7 +81,7 @@ func (w *Watcher) Run(ctx context.Context, changed func(more time.Duration)) err
 func (w *Watcher) apply() bool {
 	l := w.cfg.Ledger
 	if by := l.checkWall(); by != 0 {
-		w.cfg.Log.Warn("the wall clock has stepped", "by", by.Round(time.Millisecond).String())
+		w.cfg.Log.Warn("the wall clock jumped", "by", by.Round(time.Millisecond).String())
 	}
 
 	l.mu.RLock()

@@ -1,9 +1,10 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package quorum decides which members must confirm an order, and when a member that was passed over may serve again.
-// It works on plain values, and touches no network, disk or clock: the parts of package cluster send and store.
+// Package quorum decides which nodes must confirm a termination request, and when a skipped node can resume serving. It
+// works on plain values and never touches the network, disk, or clock; package cluster and its subpackages do the
+// sending and storing.
 //
-// Nodes are given by ID. Instants are durations since the boot of this host.
+// Nodes are identified by ID. Instants are durations since this host booted.
 package quorum
 
 import "slices"

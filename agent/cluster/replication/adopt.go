@@ -16,7 +16,7 @@ import (
 // Errors if some items of another node could not be applied. The next attempt can succeed.
 var (
 	errLeft    = errors.New("some items could not be applied")
-	errNoClock = fmt.Errorf("%w: the clock of the other node is not known yet", errLeft)
+	errNoClock = fmt.Errorf("%w: the other node's clock isn't known yet", errLeft)
 )
 
 // adopt applies the items in a request or reply of a peer, and returns the number of applied items. The error is errLeft or

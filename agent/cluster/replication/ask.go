@@ -29,7 +29,7 @@ func (e *Engine) Ask(ctx context.Context, node string, request []byte) ([]byte, 
 		return nil, err
 	}
 	if len(reply.Data) > MaxAnswer {
-		return nil, fmt.Errorf("answer of %s: %w", node, errTooLong)
+		return nil, fmt.Errorf("response from %s: %w", node, errTooLong)
 	}
 	return reply.Data, nil
 }
@@ -44,7 +44,7 @@ func (e *Engine) serveAsk(ctx context.Context, p *peer, body []byte) (proto.Mess
 	}
 	answer, err := e.cfg.Host.Answer(ctx, p.name, m.Data)
 	if err == nil && len(answer) > MaxAnswer {
-		err = fmt.Errorf("answer: %w", errTooLong)
+		err = fmt.Errorf("response: %w", errTooLong)
 	}
 	return &wire.Opaque{Data: answer}, err
 }

@@ -32,7 +32,7 @@ const (
 	patiencePerSession = 250 * time.Microsecond
 )
 
-var errNotCovered = errors.New("the node has not ended and stored all sessions")
+var errNotCovered = errors.New("the node didn't terminate and store all sessions")
 
 // bulk has sessions with the same end.
 type bulk struct {

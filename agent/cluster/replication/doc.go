@@ -1,9 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package replication is the protocol by which nodes share sessions: which were created and ended, which were active,
-// which connections were destroyed, and how the clocks of nodes compare.
+// Package replication implements the protocol that nodes use to share sessions: which were created or ended, which were
+// active, which connections were destroyed, and how the nodes' clocks compare.
 //
-// It owns the messages (package wire), their delivery to every live node, the comparison that finds what delivery
-// missed, and the conversion of times between nodes. The network, the session table and the agent are reached through
-// Config.
+// It owns the messages (package wire), their delivery to every live node, the comparison that catches whatever delivery
+// missed, and time conversion between nodes. It reaches the network, the session table, and the agent through Config.
 package replication

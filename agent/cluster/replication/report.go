@@ -200,7 +200,7 @@ func (r *reporter) next() (task, bool) {
 	o.part++
 	t := task{peer: o.peer, ids: o.waiting, first: o.first, report: &wire.Report{Kill: o.name.kill, Part: o.part, Covered: uint32(len(o.waiting))}}
 	if o.undone {
-		t.report.Error = "sessions have ended, but the disk failed: they may come back after a restart"
+		t.report.Error = "sessions were terminated, but a disk error means that a restart could restore them"
 	}
 	r.ids -= len(o.waiting)
 	o.waiting, o.undone = nil, false

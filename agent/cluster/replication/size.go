@@ -15,7 +15,7 @@ import (
 // keep its earlier groups, or not know it at all.
 
 // errTooLarge is the text for a session that does not fit into a record.
-var errTooLarge = fmt.Errorf("the user's groups do not fit into the %d KiB that a session can have in a cluster",
+var errTooLarge = fmt.Errorf("the user's groups exceed the %d KiB limit for a session in a cluster",
 	maxRecord>>10)
 
 // CheckSize returns an error if other nodes would refuse a session. It leaves room for the times that change later.

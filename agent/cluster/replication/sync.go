@@ -30,7 +30,7 @@ import (
 //
 // For cutoffs see cutoffs.go.
 
-var errBusy = errors.New("the node is serving another node")
+var errBusy = errors.New("the node is busy with another node")
 
 // syncLoop compares sessions with one peer after the other until ctx is done. It leaves out peers with which the last
 // comparison failed.

@@ -52,7 +52,7 @@ const (
 var (
 	errMalformed = errors.New("malformed")
 	errTooLong   = errors.New("too long")
-	errVersion   = errors.New("unknown version: the other node runs a newer Curfew, so upgrade this one")
+	errVersion   = errors.New("unknown version: the other node is running a newer Curfew, so upgrade this node")
 )
 
 // encode returns a whole message.

@@ -41,7 +41,7 @@ func (r *Roster) FormerNote(name string) string {
 	if !slices.ContainsFunc(r.All(), isNamesake) {
 		return ""
 	}
-	return " (an earlier node, not the present member)"
+	return " (an earlier node, not the current one)"
 }
 
 // SetName notes the name of a node. It ignores an empty one.

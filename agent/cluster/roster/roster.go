@@ -1,10 +1,12 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package roster owns the list of a cluster's members: their IDs, names, states and releases, and which nodes were
-// removed. No other part of the agent lists the members of package gossip. It sends nothing: package fanout asks them.
+// Package roster owns the list of a cluster's nodes: their IDs, names, states, and releases, and which nodes were
+// removed. No other part of the agent lists package gossip's members. It doesn't send anything; package fanout queries
+// the nodes.
 //
-// A member is its ID. Its name is for people, and is not unique: a host that is set up again joins under its old name,
-// while its old ID is still a member. Turn a name that an operator has typed into members once, with Roster.Named.
+// A node is identified by its ID. Its name is only for display and isn't unique, because a host that is set up again
+// joins under its old name while its old ID is still in the cluster. Resolve a name that an administrator typed just
+// once, with Roster.Named.
 package roster
 
 import (

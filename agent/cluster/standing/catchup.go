@@ -98,11 +98,13 @@ func (k *Keeper) Warnings() []string {
 	switch {
 	case k.catchUp.done.Load(), k.IsForming():
 	case k.IsBehind():
-		return []string{"this node has just joined or was restored, so start_alone has no effect"}
+		return []string{"this node just joined or was restored, so start_alone has no effect"}
 	case k.HasPromised() && k.engine.Ready():
-		return []string{"this node serves because of start_alone, but may lack kills and locks: start the other nodes"}
+		return []string{"this node is serving because of start_alone, but may be missing kills and locks; " +
+			"start the other nodes"}
 	case k.HasPromised():
-		return []string{"kills may have passed this node over, so it waits for half of the members at its stop"}
+		return []string{"kills may have skipped this node, so it's waiting for half of the nodes that were in the " +
+			"cluster when it stopped"}
 	}
 	return nil
 }

@@ -118,7 +118,7 @@ func readTerms(dir string) (list []quorum.LeaseTerms, err error) {
 		err = json.Unmarshal(body, &list)
 	}
 	if err != nil {
-		return nil, fmt.Errorf("%s: %w; delete the file while all other nodes run", path, err)
+		return nil, fmt.Errorf("%s: %w; delete the file while all other nodes are running", path, err)
 	}
 	return list, nil
 }

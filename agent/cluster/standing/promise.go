@@ -40,7 +40,7 @@ func (k *Keeper) AnnounceStop(ready bool) {
 
 	if canPromise && k.couldReturn(members) {
 		if err := k.promise(members); err != nil {
-			k.cfg.Log.Error("the stop is not stored: kills wait for this node until it runs again", "error", err)
+			k.cfg.Log.Error("shutdown not recorded: kills will wait for this node until it is running again", "error", err)
 		}
 	}
 	k.spread(context.Background(), k.ownRecord())

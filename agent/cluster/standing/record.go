@@ -77,7 +77,7 @@ func seal(identity *pki.Identity, c claims) (Record, error) {
 // open verifies a record.
 func (s sealed) open(identity *pki.Identity) (r Record, err error) {
 	if s.size() > maxRecord {
-		return r, fmt.Errorf("a record of %d bytes: at most %d are allowed", s.size(), maxRecord)
+		return r, fmt.Errorf("the record is %d bytes, but the limit is %d", s.size(), maxRecord)
 	}
 	author, err := identity.Author(s.Statement)
 	if err != nil {
@@ -88,7 +88,7 @@ func (s sealed) open(identity *pki.Identity) (r Record, err error) {
 		return r, err
 	}
 	if r.Version <= 0 || len(r.Offer) > MaxOffer || !isAddress(r.Addr) {
-		return r, errors.New("a record with an invalid version, offer or address")
+		return r, errors.New("the record has an invalid version, offer, or address")
 	}
 	sum := sha256.Sum256(s.Data)
 	r.sealed = s

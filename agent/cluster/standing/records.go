@@ -119,7 +119,7 @@ func (s *records) store(further ...Record) error {
 func (k *Keeper) loadRecords() error {
 	stored, err := k.records.read()
 	if err != nil {
-		k.cfg.Log.Error("records of the members not read: this node waits for those of another one", "error", err)
+		k.cfg.Log.Error("node records not read: waiting to receive them from another node", "error", err)
 		return NoteBehind(k.cfg.Dir)
 	}
 	k.learnRecords(stored)
@@ -135,7 +135,7 @@ func (k *Keeper) storeRecords(ctx context.Context) {
 		case <-k.records.changed:
 		}
 		if err := k.records.store(); err != nil {
-			k.cfg.Log.Error("records of the members not stored", "error", err)
+			k.cfg.Log.Error("node records not stored", "error", err)
 		}
 		wait.For(ctx, storeSpacing)
 	}

@@ -1,15 +1,15 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package standing knows whether a member may serve, and whether orders may pass it over. It makes, stores and spreads
-// the members' signed records, their promises and their leases, and catches up after a start. Package quorum has the
-// rules. This package carries out no order.
+// Package standing tracks whether a node is allowed to serve and whether termination requests can skip it. It creates,
+// stores, and distributes the nodes' signed records, promises, and leases, and it catches up after a start. The rules
+// are in package quorum. This package doesn't carry out any requests.
 //
-//	record.go    what a member says about itself; records.go stores that, publish.go and exchange.go spread it
-//	hearsay.go   members without a record
-//	promise.go   the promise of a stopped member; catchup.go has its return
-//	behind.go    a node that has joined, or was restored
-//	lease.go     the lease of a strict member; renewal.go and witness.go have the two sides
-//	lastknown.go what removed nodes have last said
+//	record.go    what a node says about itself; records.go stores it, and publish.go and exchange.go distribute it
+//	hearsay.go   nodes without a record
+//	promise.go   a stopped node's promise; catchup.go handles its return
+//	behind.go    a node that just joined or was restored
+//	lease.go     a strict node's lease; renewal.go and witness.go implement the two sides
+//	lastknown.go the last known state of removed nodes
 package standing
 
 import (

@@ -39,7 +39,7 @@ type witness struct {
 func (k *Keeper) answerGrant(_ context.Context, from roster.ID, r renewal) (none fanout.Nothing, _ error) {
 	r.heard = k.cfg.Clock.Boot()
 	if r.Yours != k.records.get(k.self).stamp || !k.mayGrant(r.Terms) {
-		return none, errors.New("this node grants nothing before the records and sessions are compared")
+		return none, errors.New("this node can't grant leases until its records and sessions are synced")
 	}
 	k.witness.mu.Lock()
 	defer k.witness.mu.Unlock()

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package fanouttest connects the fanouts of several members in memory, for tests that need no cluster.Node.
+// Package fanouttest connects the fanouts of several nodes in memory, for tests that don't need a cluster.Node.
 package fanouttest
 
 import (
