@@ -28,7 +28,7 @@ func (r *Recorder) Granted(res api.GrantResult, by api.Caller) error {
 	err := r.addNow([]api.AuditRecord{record})
 	if errors.Is(err, context.DeadlineExceeded) { // the record can still reach the disk
 		correction := r.grantRecord(api.AuditRevoke, g, res.Services, by)
-		correction.Message = fmt.Sprintf("%s (%s) was not given, because the audit trail was too slow", g.Name, g.ID)
+		correction.Message = fmt.Sprintf("%s (%s) wasn't given because the audit log was too slow", g.Name, g.ID)
 		r.write(correction)
 	}
 	if err != nil {
@@ -49,7 +49,7 @@ func (r *Recorder) Revoked(res api.RevokeResult, by api.Caller, reason string) e
 		message += "; " + statements.String()
 	}
 	if last, found := res.LastRemaining(); found {
-		message += fmt.Sprintf("; but access goes on until %s, by %s",
+		message += fmt.Sprintf("; but access continues until %s through %s",
 			last.Until.Format(time.RFC3339), nameWithIDs(res.Remaining))
 	}
 

@@ -12,7 +12,7 @@ import (
 	"github.com/curfew-proxy/curfew/internal/session"
 )
 
-// reasonKeepActive means that the configuration forbids --keep-active.
+// reasonKeepActive means that the configuration doesn't allow --keep-active.
 //
 // It is the reason in the records of KeepActiveRefused.
 const reasonKeepActive = "keep-active-forbidden"

@@ -39,7 +39,7 @@ func (r *Recorder) Ordered(req api.KillRequest, res api.KillResult, by api.Calle
 	}
 
 	problems := brief(verdict).String()
-	r.Log.Warn("access may not be over", "by", by.Name, "reason", end.Reason, "subject", req.Subject,
+	r.Log.Warn("access may not be fully terminated", "by", by.Name, "reason", end.Reason, "subject", req.Subject,
 		"session", req.Session, "problems", problems)
 	r.Publish(user.event(api.Event{Type: api.EventNotOver, By: by.Name, Reason: end.Reason, Detail: problems}))
 }

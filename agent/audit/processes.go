@@ -31,9 +31,9 @@ func (r *Recorder) ProcessesEnded(s *session.Session, service string, end sessio
 	if p.Left+p.Lost > 0 || p.Error != "" {
 		level = slog.LevelWarn
 	}
-	message := "processes ended"
+	message := "processes killed"
 	if p.GoOn > 0 {
-		message = "processes go on"
+		message = "processes left running"
 	}
 	r.Log.Log(context.Background(), level, message, attrs...)
 
@@ -48,7 +48,7 @@ func (r *Recorder) ProcessesEnded(s *session.Session, service string, end sessio
 func (r *Recorder) Kept(s *session.Session, service string, req api.KeepRequest, by api.Caller) error {
 	program := listing.Excerpt(req.Program, maxMessage)
 	record := api.AuditRecord{Action: api.AuditKeep, By: by.Name, Source: by.Source, Service: service,
-		Message: fmt.Sprintf("no kill will end the program %q, PID %d", program, req.PID)}
+		Message: fmt.Sprintf("kills won't affect the program %q, PID %d", program, req.PID)}
 	attrs := []any{"by", by.Name, "program", program, "pid", req.PID, "service", service}
 
 	if s != nil {

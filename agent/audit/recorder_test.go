@@ -230,10 +230,10 @@ func TestKillIsRecordedAsTheCommandReportsIt(t *testing.T) {
 	for want, nodes := range map[string][]api.KilledNode{
 		"1, verified": nil,
 		"3, verified": {here, {Name: "b", State: api.KillAcknowledged, Verified: true, Destroyed: 2}},
-		"1, NOT VERIFIED, 0 left; no answer from b": {here, {Name: "b", State: api.KillSilent}},
-		"1, NOT VERIFIED, 0 left; no answer from c": {{Name: "c", State: api.KillSilent}},
-		"1, NOT VERIFIED, 0 left; not proven on b":  {here, {Name: "b", State: api.KillSent}},
-		"1, NOT VERIFIED, 2 left; not proven on b":  {here, {Name: "b", State: api.KillAcknowledged, Verified: true, Left: 2}},
+		"1, NOT VERIFIED, 0 left; no response from b": {here, {Name: "b", State: api.KillSilent}},
+		"1, NOT VERIFIED, 0 left; no response from c": {{Name: "c", State: api.KillSilent}},
+		"1, NOT VERIFIED, 0 left; not proven on b":    {here, {Name: "b", State: api.KillSent}},
+		"1, NOT VERIFIED, 2 left; not proven on b":    {here, {Name: "b", State: api.KillAcknowledged, Verified: true, Left: 2}},
 		"1, NOT VERIFIED, 0 left": {here,
 			{Name: "b", State: api.KillAcknowledged, Verified: true, StatementsMayRun: 1}},
 	} {
@@ -244,7 +244,7 @@ func TestKillIsRecordedAsTheCommandReportsIt(t *testing.T) {
 		}
 		k := r.records[0].Kill
 		if got := fmt.Sprintf("%d, %s", k.Destroyed, k.Totals().Proof()); got != want || k.Verified != verified ||
-			len(k.Silent) != strings.Count(want, "no answer") {
+			len(k.Silent) != strings.Count(want, "no response") {
 			t.Errorf("the record says %q, want %q: %+v", got, want, k)
 		}
 		if !strings.Contains(r.events[0].Detail, want) || !strings.Contains(r.log.String(), fmt.Sprint("verified=", verified)) {

@@ -50,7 +50,7 @@ func (r *Recorder) KeepSums(ctx context.Context, dir string, tookOver bool) erro
 	path := filepath.Join(dir, fmt.Sprint(sumsPrefix, time.Now().UnixNano(), ".json"))
 	for {
 		if err := r.saved.save(path, r.Pending(&api.AuditQuery{})); err != nil {
-			r.Log.Warn("sums of audit records not saved: a crash would lose them", "error", err)
+			r.Log.Warn("aggregated audit records not saved: a crash would lose them", "error", err)
 		}
 		pause := time.After(savePause)
 		select {
@@ -71,13 +71,14 @@ func (r *Recorder) recoverSums(path string) {
 	var sums []api.AuditRecord
 	lost := "its last minute"
 	if cmp.Or(err, json.Unmarshal(text, &sums)) != nil {
-		sums, lost = nil, "its last hours"
+		sums, lost = nil, "its last few hours"
 	}
 	r.repeats.writeAll(sums)
-	gap := r.dated(api.AuditRecord{Action: api.AuditGap, Message: phrase.Crash + ": " +
-		"its last records, and the repeated connections and refusals of " + lost + ", may be missing or doubled"})
+	gap := r.dated(api.AuditRecord{Action: api.AuditGap, Message: phrase.Crash +
+		" (unclean shutdown): its last records, and the repeated connections and refusals from " + lost +
+		", may be missing or duplicated"})
 	if err := r.addNow([]api.AuditRecord{gap}); err != nil { // it waits for the sums too
-		r.Log.Warn("the gap after a crash may not be in the audit trail", "error", err)
+		r.Log.Warn("the gap after a crash may be missing from the audit log", "error", err)
 	}
 	_ = os.Remove(path) // if it stays, the next start records the gap again
 }

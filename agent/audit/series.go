@@ -136,7 +136,7 @@ func (s *series) appendSums(list []api.AuditRecord) []api.AuditRecord {
 		if n.Closed > 0 {
 			message += fmt.Sprintf("; %d closed, %s", n.Closed, payload(n.BytesFromClient, n.BytesFromUpstream))
 		} else if r.Message != "" {
-			message += "; the last: " + r.Message
+			message += "; latest: " + r.Message
 		}
 		r.Message = message
 		list = append(list, r)

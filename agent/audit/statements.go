@@ -22,7 +22,7 @@ func (r *Recorder) StatementsCut(c *session.Connection, s session.Statements) {
 	if s.Cancelled > 0 { // StatementChanged records the others
 		r.add(r.userOf(c.Session()).record(api.AuditRecord{Action: api.AuditStatement, Session: c.Session(),
 			Service: c.Service, Account: accountsOf(c), Reason: string(statements.Stopped), StatementsCancelled: s.Cancelled,
-			Message: fmt.Sprintf("connection %d: it was cut (%s)", c.ID, c.Cause())}))
+			Message: fmt.Sprintf("connection %d: closed by the agent (%s)", c.ID, c.Cause())}))
 	}
 }
 
@@ -31,7 +31,7 @@ func (r *Recorder) StatementChanged(e statements.Entry, change statements.Change
 	a := api.AuditRecord{Action: api.AuditStatement, Session: e.Session, Service: e.Service, Account: e.Account,
 		Reason: string(change), Message: fmt.Sprint("connection ", e.Connection)}
 	if e.ServerID != 0 {
-		a.Message += fmt.Sprintf(", ID %d at the server", e.ServerID)
+		a.Message += fmt.Sprintf(", server ID %d", e.ServerID)
 	}
 
 	switch change {
@@ -45,7 +45,7 @@ func (r *Recorder) StatementChanged(e statements.Entry, change statements.Change
 		a.Source = e.ClearedBy.Source
 		a.Message += ": " + e.Why
 	case statements.Ended:
-		a.Message += ": it has ended without a known cancel, and may have committed"
+		a.Message += ": it finished without a confirmed cancellation and may have committed"
 	case statements.Stopped:
 		a.StatementsCancelled = e.Count
 	}

@@ -1,7 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package configaudit tells the audit trail how the configuration in use differs from the last recorded one. It covers
-// each key of config.Config by its tag. It must not see the files that the configuration names, which hold the secrets.
+// Package configaudit records in the audit log how the active configuration differs from the last recorded one. It
+// covers every key of config.Config by its tag. It must not see the files that the configuration refers to, because
+// they contain the secrets.
 package configaudit
 
 import (

@@ -42,7 +42,7 @@ func recordsOf(changes map[string][]api.ConfigChange, occasion Occasion) (record
 		for rest := changes[service]; len(rest) > 0; {
 			record := api.AuditRecord{Action: api.AuditPolicy, By: "root", Reason: string(occasion), Service: service}
 			if total > maxPerOccasion {
-				record.Message = fmt.Sprintf("too much has changed at once; changed keys without a record: %d", len(rest))
+				record.Message = fmt.Sprintf("too many changes to record; changed keys without a record: %d", len(rest))
 				records = append(records, record)
 				break
 			}

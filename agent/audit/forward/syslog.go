@@ -61,13 +61,13 @@ func newSyslog(to string, ca []byte) (*syslog, error) {
 		if len(ca) > 0 {
 			s.tls.RootCAs = x509.NewCertPool()
 			if !s.tls.RootCAs.AppendCertsFromPEM(ca) {
-				return nil, errors.New("syslog: the CA file holds no certificate in PEM")
+				return nil, errors.New("syslog: the CA file contains no PEM certificate")
 			}
 		}
 	case "unix":
 		s.network, s.address = "unixgram", u.Path
 	default:
-		return nil, fmt.Errorf("syslog: %q: want tls://, tcp://, udp:// or unix://", to)
+		return nil, fmt.Errorf("syslog: %q: expected tls://, tcp://, udp://, or unix://", to)
 	}
 	return s, nil
 }

@@ -35,12 +35,12 @@ type webhook struct {
 func newWebhook(c Webhook) (*webhook, error) {
 	client, err := jose.NewHTTPClient(c.CA)
 	if err != nil {
-		return nil, fmt.Errorf("webhook for audit records: %w", err)
+		return nil, fmt.Errorf("audit webhook: %w", err)
 	}
 
 	address, err := url.Parse(c.URL)
 	if err != nil {
-		return nil, fmt.Errorf("URL of the webhook for audit records: %w", withoutURL(err))
+		return nil, fmt.Errorf("audit webhook URL: %w", withoutURL(err))
 	}
 	return &webhook{Webhook: c, origin: address.Scheme + "://" + address.Host, client: client}, nil
 }
@@ -61,7 +61,7 @@ func withoutURL(err error) error {
 
 func (w *webhook) close() { w.client.CloseIdleConnections() }
 
-var errTooLarge = errors.New("it answered 413 Content Too Large")
+var errTooLarge = errors.New("it responded with 413 Content Too Large")
 
 // send sends a batch that is too large for the endpoint in halves. In the place of a single record that is too large,
 // it sends a gap.
@@ -87,7 +87,7 @@ func (w *webhook) send(ctx context.Context, records []api.AuditRecord) error {
 		return err
 	}
 	return w.send(ctx, []api.AuditRecord{{Time: r.Time, Node: r.Node, Action: api.AuditGap, Message: fmt.Sprintf(
-		"this webhook has refused a record (%s) of %d bytes as too large; curfew audit shows it", r.Action, len(body))}})
+		"this webhook rejected a record (%s) of %d bytes as too large; curfew audit shows it", r.Action, len(body))}})
 }
 
 func (w *webhook) post(ctx context.Context, body []byte) error {
@@ -109,7 +109,7 @@ func (w *webhook) post(ctx context.Context, body []byte) error {
 		return errTooLarge
 	}
 	if resp.StatusCode < 200 || resp.StatusCode > 299 {
-		return fmt.Errorf("it answered %s", resp.Status)
+		return fmt.Errorf("it responded with %s", resp.Status)
 	}
 	return nil
 }

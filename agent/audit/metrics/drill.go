@@ -13,14 +13,14 @@ func (m *Metrics) drillGauges(src Source) {
 	gauge := func(name, help string, value func(*api.LastDrill) float64) {
 		add(m, &drillGauge{prometheus.NewDesc(namespace+"_"+name, help, nil, nil), src, value})
 	}
-	gauge("drill_passed", "1 if the last drill of the cluster has passed, 0 if it has failed.",
+	gauge("drill_passed", "1 if the cluster's last drill passed, 0 if it failed.",
 		func(d *api.LastDrill) float64 {
 			if d.Passed {
 				return 1
 			}
 			return 0
 		})
-	gauge("drill_timestamp_seconds", "When the last drill of the cluster began, in seconds since 1970.",
+	gauge("drill_timestamp_seconds", "Start time of the cluster's last drill, in seconds since the Unix epoch.",
 		func(d *api.LastDrill) float64 { return float64(d.Time.Unix()) })
 }
 

@@ -75,27 +75,33 @@ func New(version string) *Metrics {
 	m := &Metrics{registry: prometheus.NewRegistry()}
 	gaugeVec(m, "build_info", "Always 1; the version is in the label.", "version").WithLabelValues(version).Set(1)
 	m.connections = gaugeVec(m, "connections", "Live connections.", "service")
-	m.connectionsTotal = counterVec(m, "connections_total", "Relayed connections that have ended, by reason.", "service", "reason")
-	m.refused = counterVec(m, "refused_total", "Refused connections, by reason. The service is empty if it is unknown.", "service", "reason")
+	m.connectionsTotal = counterVec(m, "connections_total", "Relayed connections that "+
+		"closed, by reason.", "service", "reason")
+	m.refused = counterVec(m, "refused_total", "Refused connections, by reason. The service label is empty if the "+
+		"service is unknown.", "service", "reason")
 	m.bytes = counterVec(m, "bytes_total", "Relayed payload, by the side that sent it: client or upstream.", "service", "from")
 	m.sessionsEnded = counterVec(m, "sessions_ended_total", "Sessions that have ended.", "reason")
-	m.sockets = counterVec(m, "sockets_destroyed_total", "Destroyed sockets of ended sessions, by layer.", "layer")
-	m.socketsLeft = plainCounter(m, "sockets_left_total", "Sockets that still existed after a kill. The value should be 0. The sweep tries again.")
+	m.sockets = counterVec(m, "sockets_destroyed_total", "Sockets of ended sessions that were destroyed, by layer.", "layer")
+	m.socketsLeft = plainCounter(m, "sockets_left_total", "Sockets that still existed after a kill. "+
+		"This should be 0. The sweep retries them.")
 	m.statements = counterVec(m, "statements_total",
-		"Database statements that were running when the agent ended their connections, by outcome: cancelled or may-run.", "outcome")
+		"Database statements that were running when the agent closed their connections, by outcome: "+
+			"cancelled or may-run.", "outcome")
 	m.Statements(session.Statements{}) // an alert sees the first increase only if the series exists before
-	m.killSeconds = histogram(m, "kill_seconds", "Time from the request of a kill to the end of its check.")
-	m.lateness = histogram(m, "deadline_lateness_seconds", "Time from a session's deadline to the end of its kill.")
+	m.killSeconds = histogram(m, "kill_seconds", "Time from a kill request until its verification finished.")
+	m.lateness = histogram(m, "deadline_lateness_seconds", "Time from a session's deadline until its termination finished.")
 	m.orders = counterVec(m, "orders_total",
-		"Orders that this node has taken, by kind and by verdict: over or not-over.", "kind", "verdict")
+		"Termination requests that this node received, by kind and by verdict: over or not-over.", "kind", "verdict")
 	for _, kind := range kill.Kinds() {
 		m.orders.WithLabelValues(string(kind), "not-over")
 	}
-	m.export(&m.Logins, "logins_total", "Steps of signing in and out, by result.", "result")
-	m.export(&m.PolicyAnswers, "policy_engine_answers_total", "Requests to the policy engine of a service, by result: "+
-		"allowed, denied, cached, undefined, malformed, timeout, error or busy.", "service", "result")
-	m.storeErrors = counterVec(m, "store_errors_total", "Errors of the store that keeps sessions across restarts.", "operation")
-	m.export(&m.Cluster, "cluster_events_total", "Events between the nodes of the cluster, by the part that reports them: mesh, gossip, engine or pki.", "part", "event")
+	m.export(&m.Logins, "logins_total", "Sign-in and sign-out steps, by result.", "result")
+	m.export(&m.PolicyAnswers, "policy_engine_answers_total", "Requests to a service's policy engine, by result: "+
+		"allowed, denied, cached, undefined, malformed, timeout, error, or busy.", "service", "result")
+	m.storeErrors = counterVec(m, "store_errors_total", "Errors in the store that keeps sessions "+
+		"across restarts.", "operation")
+	m.export(&m.Cluster, "cluster_events_total", "Events between cluster nodes, by the component that reports "+
+		"them: mesh, gossip, engine, or pki.", "part", "event")
 
 	// These series have alerts too.
 	m.storeErrors.WithLabelValues("flush")
@@ -114,10 +120,11 @@ func (m *Metrics) Watch(src Source) {
 		Namespace: namespace, Name: "sessions", Help: "Live sessions.",
 	}, func() float64 { return float64(src.Sessions()) }))
 	add(m, prometheus.NewGaugeFunc(prometheus.GaugeOpts{Namespace: namespace, Name: "statements_may_run",
-		Help: "Database statements that may still run although their connections have ended.",
+		Help: "Database statements that may still be running even though their connections are closed.",
 	}, func() float64 { return float64(src.Statements()) }))
 	add(m, prometheus.NewGaugeFunc(prometheus.GaugeOpts{
-		Namespace: namespace, Name: "ready", Help: "1 while the agent accepts new connections on all its addresses and does not drain, 0 otherwise.",
+		Namespace: namespace, Name: "ready", Help: "1 while the agent is accepting new connections on all its " +
+			"addresses and isn't draining, 0 otherwise.",
 	}, func() float64 {
 		if ready, _ := src.State(); ready {
 			return 1
@@ -125,35 +132,39 @@ func (m *Metrics) Watch(src Source) {
 		return 0
 	}))
 	add(m, &labelled{
-		desc: prometheus.NewDesc(namespace+"_problems", "Problems that curfew status shows, by what they are about. There is no value without a problem.", []string{"about"}, nil),
+		desc: prometheus.NewDesc(namespace+"_problems", "Problems shown by curfew status, by affected component. "+
+			"There is no series unless there is a problem.", []string{"about"}, nil),
 		kind: prometheus.GaugeValue,
 		read: func() map[string]uint64 { _, problems := src.State(); return problems },
 	})
 	add(m, &labelled{
 		desc: prometheus.NewDesc(namespace+"_sessions_unrevocable",
-			"Live sessions that would go on if their provider disabled the user.", []string{"provider"}, nil),
+			"Live sessions that would stay live if their provider disabled the user.", []string{"provider"}, nil),
 		kind: prometheus.GaugeValue,
 		read: src.Unrevocable,
 	})
 	add(m, &labelled{
 		desc: prometheus.NewDesc(namespace+"_connectors",
-			"Names of connectors that this node knows, by state: connected or away.", []string{"state"}, nil),
+			"Connector names known to this node, by state: connected or away.", []string{"state"}, nil),
 		kind: prometheus.GaugeValue,
 		read: src.Connectors,
 	})
 	add(m, &labelled{
 		desc: prometheus.NewDesc(namespace+"_connector_away_seconds",
-			"For how long a connector has been connected to no member. Only the last 100 to leave have a value.",
+			"How long a connector has been disconnected from all nodes. Only the last 100 to disconnect are reported.",
 			[]string{"connector"}, nil),
 		kind: prometheus.GaugeValue,
 		read: src.AwayConnectors,
 	})
-	m.enforcer("sweeps_total", "Sweeps: passes of the privileged process over all sockets, to find those of ended sessions.", func() uint64 { n, _, _ := src.Enforcer(); return n })
-	m.enforcer("sockets_swept_total", "Sockets of ended sessions that a sweep destroyed, because the first layer had missed them.", func() uint64 { _, n, _ := src.Enforcer(); return n })
-	m.enforcer("heartbeats_missing_total", "Missing heartbeats of the proxy process. After each, the privileged process sweeps at once.", func() uint64 { _, _, n := src.Enforcer(); return n })
+	m.enforcer("sweeps_total", "Sweeps, in which the privileged process scans all sockets to find those of "+
+		"ended sessions.", func() uint64 { n, _, _ := src.Enforcer(); return n })
+	m.enforcer("sockets_swept_total", "Sockets of ended sessions that a sweep destroyed because the first layer "+
+		"missed them.", func() uint64 { _, n, _ := src.Enforcer(); return n })
+	m.enforcer("heartbeats_missing_total", "Missed heartbeats from the proxy process. After each one, "+
+		"the privileged process sweeps immediately.", func() uint64 { _, _, n := src.Enforcer(); return n })
 	add(m, &labelled{
 		desc: prometheus.NewDesc(namespace+"_gate_packets_total",
-			"Packets that the kernel's gate did not simply let through, by verdict.", []string{"verdict"}, nil),
+			"Packets that the kernel gate didn't simply let through, by verdict.", []string{"verdict"}, nil),
 		kind: prometheus.CounterValue,
 		read: src.Gate,
 	})

@@ -392,7 +392,7 @@ func TestAccessesWarnWhereTheyAreNotExact(t *testing.T) {
 		records []api.AuditRecord
 		want    string // about the time from 10:00 to 11:00
 	}{
-		"within a sum":  {sum(9, api.AuditedRepeats{Count: 2, Closed: 2}), "a pause for all of this period"},
+		"within a sum":  {sum(9, api.AuditedRepeats{Count: 2, Closed: 2}), "disconnected for this whole period"},
 		"a sum begins":  {sum(10, api.AuditedRepeats{Count: 2, Closed: 2}), ""},
 		"unbroken sum":  {sum(9, api.AuditedRepeats{Count: 2, Closed: 2, Unbroken: true}), ""},
 		"no room":       {sum(10, api.AuditedRepeats{Count: 2, Closed: 2, NoRoom: true}), "raise audit.max_size_mb"},

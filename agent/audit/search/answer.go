@@ -60,7 +60,7 @@ func askForPage[T any]() fanout.Question[question, answer[T]] {
 
 func (a answer[T]) check() error {
 	if a.More && len(a.Results) == 0 {
-		return errors.New("the answer does not say where to go on")
+		return errors.New("the response doesn't say where to continue")
 	}
 	return nil
 }
@@ -87,7 +87,7 @@ func (s *Searcher) answerPage(ctx context.Context, _ roster.ID, q question) (ans
 	case kindAccesses:
 		return untyped(answerHere(ctx, s, &q, accessFinder, s.answerSize))
 	}
-	return answer[any]{}, fmt.Errorf("this release cannot search the audit trail for %.32q", q.Kind)
+	return answer[any]{}, fmt.Errorf("this release can't search the audit log for %.32q", q.Kind)
 }
 
 // untyped lets one handler return both kinds of results.
@@ -133,7 +133,7 @@ func answerHere[T any](ctx context.Context, s *Searcher, q *question, f finder[T
 func answerFrom[T any](ctx context.Context, snap *snapshot, q *filter, f finder[T], p *page[T]) (answer[T], error) {
 	f.find(ctx, snap, q, p)
 	if err := ctx.Err(); err != nil {
-		return answer[T]{}, fmt.Errorf("search the audit trail: %w", err)
+		return answer[T]{}, fmt.Errorf("search the audit log: %w", err)
 	}
 
 	p.trim()

@@ -47,7 +47,8 @@ func (s *Searcher) explainEmpty(status *api.SearchStatus, q *filter, nodes []cov
 
 	if q.Service != "" && slices.Contains(actionsWithoutService, q.Action) {
 		status.Notices = append(status.Notices, api.SearchNotice{Kind: api.NoticeNoService,
-			Text: fmt.Sprintf("records of the action %s name no service", q.Action), Hint: "search without the service"})
+			Text: fmt.Sprintf("records with the %s action don't "+
+				"have a service", q.Action), Hint: "search without the service"})
 		return
 	}
 
@@ -57,15 +58,15 @@ func (s *Searcher) explainEmpty(status *api.SearchStatus, q *filter, nodes []cov
 
 	if !q.knowsNames() && !slices.ContainsFunc(nodes, func(c coverage) bool { return c.KnowsNames }) {
 		status.Notices = append(status.Notices, api.SearchNotice{Kind: api.NoticeUnknownPerson,
-			Text: fmt.Sprintf("the searched nodes know no user %.128q", cmp.Or(q.Subject, q.Person)),
-			Hint: "give the user name, the email address or the subject, as the provider reports it"})
+			Text: fmt.Sprintf("the searched nodes have no record of user %.128q", cmp.Or(q.Subject, q.Person)),
+			Hint: "use the username, email address, or subject that the provider reports"})
 		return
 	}
 
 	isSaid := slices.ContainsFunc(status.Notices, func(n api.SearchNotice) bool { return n.Kind == api.NoticeBeforeTrail })
 	if first := oldestTrail(nodes, q.Service); q.Since.Before(first.Begins) && !isSaid {
 		status.Notices = append(status.Notices, api.SearchNotice{Kind: api.NoticeBeforeTrail, Node: first.node,
-			Text: "the trail begins at " + formatTime(first.Begins) + ", and says nothing about the time before"})
+			Text: "the audit log starts at " + formatTime(first.Begins) + " and has no earlier records"})
 	}
 }
 
@@ -104,9 +105,11 @@ func (s *Searcher) noteUnknownService(status *api.SearchStatus, q *filter, nodes
 	}
 
 	notice := api.SearchNotice{Kind: api.NoticeUnknownService, Hint: "list the services with: curfew services",
-		Text: fmt.Sprintf("no node has a service %.128q, and the searched trails have no connection to it", q.Service)}
+		Text: fmt.Sprintf("no node has a service named %.128q, and the searched audit logs have no "+
+			"connections to it", q.Service)}
 	if host != "" {
-		notice.Text = fmt.Sprintf("%s has no service %.128q, and its trail has no connection to it", host, q.Service)
+		notice.Text = fmt.Sprintf("%s has no service named %.128q, and its audit log has no "+
+			"connections to it", host, q.Service)
 	}
 	if near := nearNames(q.Service, known); len(near) > 0 {
 		notice.Hint = "did you mean: " + strings.Join(near, ", ")

@@ -89,7 +89,7 @@ func (x *indexer) load(ctx context.Context) (*index, error) {
 	case x.turn <- struct{}{}:
 		defer func() { <-x.turn }()
 	case <-ctx.Done():
-		return nil, fmt.Errorf("read the audit trail: %w", ctx.Err())
+		return nil, fmt.Errorf("read the audit log: %w", ctx.Err())
 	}
 
 	files, err := listFiles(x.dir)
@@ -149,7 +149,7 @@ func listFiles(dir string) (files []*file, err error) {
 		info, err := os.Stat(path)
 		switch {
 		case errors.Is(err, fs.ErrPermission): // for the directory
-			return nil, fmt.Errorf("read the audit trail: %w", err)
+			return nil, fmt.Errorf("read the audit log: %w", err)
 		case err != nil: // it has expired just now, or the numbers of the lines show a gap
 		default:
 			files = append(files, &file{path: path, size: info.Size(), modified: info.ModTime()})

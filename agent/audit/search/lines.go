@@ -20,11 +20,11 @@ var buffers = sync.Pool{New: func() any { return bufio.NewReaderSize(nil, 2*trai
 
 func (f *file) open(ctx context.Context) (*os.File, error) {
 	if err := ctx.Err(); err != nil {
-		return nil, fmt.Errorf("read the audit trail: %w", err)
+		return nil, fmt.Errorf("read the audit log: %w", err)
 	}
 
 	if f.size > math.MaxUint32 {
-		return nil, fmt.Errorf("%s is too large for a file of the audit trail", f.path)
+		return nil, fmt.Errorf("%s is too large to be an audit log file", f.path)
 	}
 
 	opened, err := os.Open(f.path)

@@ -80,10 +80,10 @@ func (snap *snapshot) lossNotices(q *filter) (list []api.SearchNotice) {
 	if snap.index.hasExpired() && q.Since.Before(snap.begins()) {
 		list = append(list, api.SearchNotice{Kind: api.NoticeBeforeTrail, Node: snap.node,
 			Text: fmt.Sprintf("%s no longer has its records from before %s", snap.node, formatTime(snap.begins())),
-			Hint: "audit.keep says how long records stay; look in your syslog server or backups"})
+			Hint: "audit.keep sets how long records are kept; check your syslog server or backups"})
 	} else if q.Node != "" && !q.Until.IsZero() && !q.Until.After(snap.begins()) {
 		list = append(list, api.SearchNotice{Kind: api.NoticeBeforeTrail, Node: snap.node,
-			Text: fmt.Sprintf("the trail of %s begins after this period, at %s", snap.node, formatTime(snap.begins()))})
+			Text: fmt.Sprintf("the audit log on %s starts after this period, at %s", snap.node, formatTime(snap.begins()))})
 	}
 
 	if lost, count := joinOverlapping(snap.gaps, q); count > 0 {
@@ -92,10 +92,10 @@ func (snap *snapshot) lossNotices(q *filter) (list []api.SearchNotice) {
 			what = fmt.Sprint(count, " gaps")
 		}
 		list = append(list, api.SearchNotice{Kind: api.NoticeGap, Node: snap.node,
-			Text: fmt.Sprintf("the trail of %s has %s between %s and %s, so records may be missing",
+			Text: fmt.Sprintf("the audit log on %s has %s between %s and %s, so records may be missing",
 				snap.node, what, formatTime(lost.first), formatTime(lost.last)),
-			Hint: "look for records with the action \"gap\"; if there is none, run `curfew status` and " +
-				"`curfew audit verify`" + phrase.On + "that node"})
+			Hint: `look for records with the "gap" action; if there are none, ` +
+				"run `curfew status` and `curfew audit verify`" + phrase.On + "that node"})
 	}
 
 	var restores []span
@@ -109,7 +109,7 @@ func (snap *snapshot) lossNotices(q *filter) (list []api.SearchNotice) {
 		}
 		list = append(list, api.SearchNotice{Kind: api.NoticeRestored, Node: snap.node,
 			Text: fmt.Sprintf("%s was restored at %s, so its %s may be missing", snap.node, formatTime(lost.last), which),
-			Hint: "if audit.dir was lost or replaced, look in your syslog server"})
+			Hint: "if audit.dir was lost or replaced, check your syslog server"})
 	}
 	return list
 }

@@ -30,19 +30,21 @@ func (d doubts) notices(node string) (list []api.SearchNotice) {
 	switch {
 	case d.noRoom:
 		list = append(list, api.SearchNotice{Kind: api.NoticeSummed, Node: node,
-			Text: "the trail of " + node + " was short of room, so it has only sums of some connections in this period",
-			Hint: "the agent's log has each connection; for exact records from now on, raise audit.max_size_mb"})
+			Text: "the audit log on " + node +
+				" was low on space, so some connections in this period were only recorded in aggregate",
+			Hint: "the agent's log lists every connection; for exact records from now on, raise audit.max_size_mb"})
 	case d.inSum:
 		list = append(list, api.SearchNotice{Kind: api.NoticeSummed, Node: node,
-			Text: "the trail of " + node + " has only sums of some connections, so a listed user may have had " +
-				"a pause for all of this period",
-			Hint: "the agent's log has each connection"})
+			Text: "the audit log on " + node + " only recorded some connections in aggregate, " +
+				"so a listed user may have been disconnected for this whole period",
+			Hint: "the agent's log lists every connection"})
 	}
 
 	if d.afterGap {
 		list = append(list, api.SearchNotice{Kind: api.NoticeGap, Node: node,
-			Text: "an earlier gap in the trail of " + node + " hides whether a user was connected in this period",
-			Hint: "the agent's log has each connection"})
+			Text: "an earlier gap in the audit log on " + node +
+				" makes it unclear whether a user was connected in this period",
+			Hint: "the agent's log lists every connection"})
 	}
 	return list
 }
@@ -54,34 +56,34 @@ func namesakeNotices(q *filter) (list []api.SearchNotice) {
 	subjects := slices.Sorted(maps.Keys(q.namesakes))
 	for _, subject := range subjects[:min(len(subjects), most)] {
 		list = append(list, api.SearchNotice{Kind: api.NoticeNamesake,
-			Text: fmt.Sprintf("another user has had the name %.128q, too, and is left out", q.Subject),
-			Hint: "to find that user, give --subject " + shell.Quote(subject)})
+			Text: fmt.Sprintf("another user also had the name %.128q and isn't included", q.Subject),
+			Hint: "to find that user, use --subject " + shell.Quote(subject)})
 	}
 	return list
 }
 
 func indexingNotice(node string, kind resultKind) api.SearchNotice {
-	result := "so it cannot say yet whether the trail has gaps"
+	result := "so it can't tell yet whether the log has gaps"
 	if kind == kindAccesses {
 		result = "so its accesses are missing"
 	}
 	return api.SearchNotice{Kind: api.NoticeIndexing, Node: node, Incomplete: kind == kindAccesses,
-		Text: node + " is still indexing its trail, " + result, Hint: "search again in a minute"}
+		Text: node + " is still indexing its audit log, " + result, Hint: "search again in a minute"}
 }
 
 func isIndexing(n api.SearchNotice) bool { return n.Kind == api.NoticeIndexing }
 
 func unreadableNotice(node string, why error) api.SearchNotice {
 	return api.SearchNotice{Kind: api.NoticeGap, Node: node, Incomplete: true,
-		Text: fmt.Sprintf("%s cannot read a file of its trail, so records may be missing: %v", node, why),
-		Hint: "search again if the file has just expired; otherwise run `curfew audit verify`" + phrase.On + "that node"}
+		Text: fmt.Sprintf("%s can't read one of its audit log files, so records may be missing: %v", node, why),
+		Hint: "search again in case the file just expired; otherwise, run `curfew audit verify`" + phrase.On + "that node"}
 }
 
 func isUnreadable(n api.SearchNotice) bool { return n.Kind == api.NoticeGap && n.Incomplete }
 
 func interruptedNotice(node string) api.SearchNotice {
 	return api.SearchNotice{Kind: api.NoticeInterrupted, Node: node, Incomplete: true, Hint: "search again",
-		Text: node + " has lost track of this search, so its latest results may be missing or doubled"}
+		Text: node + " lost track of this search, so its latest results may be missing or duplicated"}
 }
 
 // noteMissingMembers names the members whose records a search lacks.
@@ -94,14 +96,16 @@ func (s *Searcher) noteMissingMembers(status *api.SearchStatus, q *question, mis
 	for _, m := range missing {
 		if needsOnlyHost && !strings.EqualFold(m.Name, host) {
 			status.Notices = append(status.Notices, api.SearchNotice{Kind: api.NoticeOrdersMissing, Node: m.Name,
-				Text: "no answer from " + s.members.Label(m) + ": kills and other orders that were given there are missing",
+				Text: "no response from " + s.members.Label(m) +
+					", so kills and other termination requests made on that node are missing",
 				Hint: "run `curfew nodes` to see why"})
 			continue
 		}
 
 		status.Silent = append(status.Silent, m.Name)
 		status.Notices = append(status.Notices, api.SearchNotice{Kind: api.NoticeSilent, Node: m.Name, Incomplete: true,
-			Text: "no answer from " + s.members.Label(m) + ": its records are missing", Hint: "run `curfew nodes` to see why"})
+			Text: "no response from " + s.members.Label(m) +
+				", so its records are missing", Hint: "run `curfew nodes` to see why"})
 	}
 }
 
@@ -117,12 +121,12 @@ func (s *Searcher) noteRemovedNodes(status *api.SearchStatus, q *question) {
 }
 
 func (s *Searcher) removedNotice(removed roster.Removed) api.SearchNotice {
-	text := fmt.Sprintf("%s was removed from the cluster at %s, and its records are not searched",
+	text := fmt.Sprintf("%s was removed from the cluster at %s, so its records weren't searched",
 		removed.Name, formatTime(removed.At))
 
 	if len(s.members.Named(removed.Name)) > 0 {
-		text += ", unless the present node of that name has kept them"
+		text += ", unless the current node with that name kept them"
 	}
 	return api.SearchNotice{Kind: api.NoticeRemoved, Node: removed.Name, Text: text,
-		Hint: "look in audit.dir on that host, or in your syslog server"}
+		Hint: "check audit.dir on that host, or your syslog server"}
 }

@@ -43,8 +43,8 @@ func parseCursor(text string) (c cursor, err error) {
 	decoded, err := base64.RawURLEncoding.DecodeString(text)
 	isValid := err == nil && json.Unmarshal(decoded, &c) == nil && !c.Before.Time.IsZero()
 	if !isValid || c.Search == "" || len(c.Search) > maxSearchID {
-		return c, &api.Error{Code: api.CodeBadRequest, Message: "cursor: this is no cursor of a search",
-			Hint: "use the field next of the page before, or leave the cursor out"}
+		return c, &api.Error{Code: api.CodeBadRequest, Message: "cursor: not a valid search cursor",
+			Hint: "use the next field from the previous page, or omit the cursor"}
 	}
 	return c, nil
 }

@@ -111,7 +111,7 @@ func TestSearchSaysWhatItCannotKnow(t *testing.T) {
 		want   string // the notices with their kinds; ! marks an incomplete answer
 	}{
 		"nothing": {func(*testCluster, *api.AuditSearch) {}, ""},
-		"stopped": {func(c *testCluster, _ *api.AuditSearch) { c.nodes[1].stop() }, "node-silent!: no answer from gw2"},
+		"stopped": {func(c *testCluster, _ *api.AuditSearch) { c.nodes[1].stop() }, "node-silent!: no response from gw2"},
 		"stopped, but not asked": {func(c *testCluster, q *api.AuditSearch) {
 			c.nodes[1].stop()
 			q.Node = "GW1"
@@ -125,15 +125,15 @@ func TestSearchSaysWhatItCannotKnow(t *testing.T) {
 		"expired": {func(c *testCluster, _ *api.AuditSearch) { c.nodes[1].deleteFile(1) },
 			"before-trail: gw2 no longer has its records from before 2026-03-03 12:00"},
 		"before the installation": {func(_ *testCluster, q *api.AuditSearch) { *q = period(time.Time{}, monday, 10) },
-			"before-trail: the trail begins at 2026-03-02 12:00"},
+			"before-trail: the audit log starts at 2026-03-02 12:00"},
 		"before the installation of a node": {func(_ *testCluster, q *api.AuditSearch) {
 			*q = period(time.Time{}, monday, 10)
 			q.Node = "gw2"
-		}, "before-trail: the trail of gw2 begins after this period"},
+		}, "before-trail: the audit log on gw2 starts after this period"},
 		"nothing since before the installation": {func(_ *testCluster, q *api.AuditSearch) {
 			q.Since = monday
 			q.Service = "ssh"
-		}, "before-trail: the trail begins at 2026-03-02 12:00"},
+		}, "before-trail: the audit log starts at 2026-03-02 12:00"},
 		"restore": {func(c *testCluster, q *api.AuditSearch) {
 			c.nodes[1].write(api.AuditRecord{Time: monday.AddDate(0, 0, 9), Action: api.AuditPolicy, By: "restore"})
 			*q = period(monday.AddDate(0, 0, 6), monday.AddDate(0, 0, 7), 10)
@@ -144,7 +144,7 @@ func TestSearchSaysWhatItCannotKnow(t *testing.T) {
 		"gap without a record yet": {func(c *testCluster, q *api.AuditSearch) {
 			c.nodes[1].isLosing = true
 			q.Until = time.Time{}
-		}, "gap: the trail of gw2"},
+		}, "gap: the audit log on gw2"},
 		"unknown user":           {func(_ *testCluster, q *api.AuditSearch) { q.Subject = "zoe" }, "unknown-person"},
 		"unknown part of a name": {func(_ *testCluster, q *api.AuditSearch) { q.Person = "zo" }, "unknown-person"},
 		"user whom only another trail knows": {func(c *testCluster, q *api.AuditSearch) {
@@ -167,19 +167,19 @@ func TestSearchSaysWhatItCannotKnow(t *testing.T) {
 		"service of another node": {func(_ *testCluster, q *api.AuditSearch) {
 			q.Service = "ssh"
 			q.Node = "gw1"
-		}, `unknown-service: gw1 has no service "ssh"`},
+		}, `unknown-service: gw1 has no service named "ssh"`},
 		"deleted file": {func(c *testCluster, _ *api.AuditSearch) { c.nodes[1].deleteFile(2) },
-			"gap: the trail of gw2 has a gap between 2026-03-02 12:00:00 UTC and 2026-03-04 12:00"},
+			"gap: the audit log on gw2 has a gap between 2026-03-02 12:00:00 UTC and 2026-03-04 12:00"},
 		"deleted file of another day": {func(c *testCluster, _ *api.AuditSearch) { c.nodes[1].deleteFile(4) }, ""},
 		"gap that is recorded after the period": {func(c *testCluster, q *api.AuditSearch) {
 			c.nodes[1].write(api.AuditRecord{Time: monday.AddDate(0, 0, 9), Action: api.AuditGap})
 			*q = period(monday.AddDate(0, 0, 6), monday.AddDate(0, 0, 7), 10)
-		}, "gap: the trail of gw2"},
+		}, "gap: the audit log on gw2"},
 		"damaged line": {func(c *testCluster, _ *api.AuditSearch) {
 			must(t, os.WriteFile(c.nodes[1].dir+"/audit-000000000002.jsonl", []byte(strings.Repeat("x", 1<<20)+"\n"), 0o600))
-		}, "gap: the trail of gw2"},
+		}, "gap: the audit log on gw2"},
 		"misspelt service": {func(_ *testCluster, q *api.AuditSearch) { q.Service = "wiik" },
-			`unknown-service: no node has a service "wiik", and the searched trails have no connection to it; ` +
+			`unknown-service: no node has a service named "wiik", and the searched audit logs have no connections to it; ` +
 				`did you mean: wiki`},
 		"unused service": {func(_ *testCluster, q *api.AuditSearch) { q.Service = "ssh" }, ""},
 		"former service of another node": {func(c *testCluster, q *api.AuditSearch) {
@@ -307,7 +307,9 @@ func TestAMemberDoesNotAnswerForItsNamesake(t *testing.T) {
 
 		page, err := c.nodes[0].Records(t.Context(), period(monday, time.Time{}, 100))
 		must(t, err)
-		namesIt := func(n api.SearchNotice) bool { return strings.Contains(n.Text, "no answer from gw2 ("+string(id)+")") }
+		namesIt := func(n api.SearchNotice) bool {
+			return strings.Contains(n.Text, "no response from gw2 ("+string(id)+")")
+		}
 		if len(page.Records) == 0 || !slices.Equal(page.Silent, []string{"gw2"}) || !slices.ContainsFunc(page.Notices, namesIt) {
 			t.Errorf("%d records, and %+v", len(page.Records), page.SearchStatus)
 		}

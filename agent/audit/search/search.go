@@ -1,23 +1,23 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package search answers questions about the audit trails of all nodes: which records a period has, and who had access
-// to what. It changes no trail, and stores nothing on the disk.
+// Package search queries the audit logs of all nodes to find the records for a period, or who had access to what. It
+// never modifies a log or writes to disk.
 //
-// A search goes from the newest results to the oldest, page by page. Each node answers from a snapshot that it makes
-// for the first page, so later records cannot move a border between pages.
+// A search runs from the newest results to the oldest, one page at a time. Each node responds from a snapshot that it
+// takes for the first page, so later records can't shift the page boundaries.
 //
-//	ask.go        asks all nodes for a page, and merges their answers
-//	answer.go     answers for this node
-//	page.go       the order of results, and the cursor
+//	ask.go        requests a page from all nodes and merges their responses
+//	answer.go     responds for this node
+//	page.go       result ordering and the cursor
 //	snapshot.go   what a node keeps between pages
-//	index.go      what a node knows about its files; lines.go reads them
-//	outline.go    stands in for the index until that is ready
+//	index.go      a node's index of its files; lines.go reads them
+//	outline.go    stands in for the index until it's ready
 //	records.go    finds records
-//	accesses.go   finds accesses; tracker.go makes them from records
-//	blocks.go     where the records of past accesses are; unsettled.go lists the recent ones
+//	accesses.go   finds accesses; tracker.go builds them from records
+//	blocks.go     locates the records of past accesses; unsettled.go lists the recent ones
 //	people.go     the names that users have had
-//	filter.go     says whom a name means, and which records a search selects
-//	notices.go    says what a search cannot know; losses.go about lost records, and empty.go about an empty answer
+//	filter.go     resolves names to users, and selects records
+//	notices.go    explains what results may be missing; losses.go covers lost records, and empty.go empty results
 package search
 
 import (

@@ -36,11 +36,11 @@ var budgets = [classes]struct {
 	share     float64
 	essential bool
 }{
-	classSession:    {"sign-ins and ends", 0.40, true},
-	classAdmin:      {"actions of administrators", 0.10, true},
+	classSession:    {"sign-ins and session terminations", 0.40, true},
+	classAdmin:      {"administrator actions", 0.10, true},
 	classConnection: {"connections", 0.60, false},
 	classRefusal:    {"refusals of users", 0.05, false},
-	classStranger:   {"refusals of strangers", 0.10, false},
+	classStranger:   {"refusals of unknown clients", 0.10, false},
 	classSignature:  {"certificates", 0.20, false},
 }
 
@@ -49,7 +49,7 @@ var budgets = [classes]struct {
 const burst = 0.1
 
 // ErrFull means that a record was refused because the disk or the trail is full.
-var ErrFull = errors.New("the audit trail is full")
+var ErrFull = errors.New("the audit log is full")
 
 var errBudget = errors.New(phrase.OverBudget)
 

@@ -38,7 +38,7 @@ const (
 var errTooLong = errors.New("the record is too long")
 
 // errQueue means that a record was dropped because too many wait.
-var errQueue = errors.New("too many records wait to be written")
+var errQueue = errors.New("too many records are waiting to be written")
 
 // Client sends records to the privileged process. Its methods are safe for concurrent use. Run must be running.
 type Client struct {
@@ -77,7 +77,7 @@ type overBudget struct {
 func NewClient(end *os.File) (*Client, error) {
 	conn, err := net.FileConn(end)
 	if err := errors.Join(err, end.Close()); err != nil {
-		return nil, fmt.Errorf("audit trail: %w", err)
+		return nil, fmt.Errorf("audit log: %w", err)
 	}
 	// The first ID is random, because there may be answers for an earlier process.
 	return &Client{conn: conn, queue: make(chan []byte, maxQueue), overtaking: make(chan []byte, maxBatch),
@@ -140,7 +140,7 @@ func (c *Client) AddNow(ctx context.Context, records ...api.AuditRecord) error {
 				return err
 			}
 		case <-ctx.Done():
-			return fmt.Errorf("audit trail: %w", ctx.Err())
+			return fmt.Errorf("audit log: %w", ctx.Err())
 		}
 	}
 	return nil
@@ -220,7 +220,8 @@ func (c *Client) addGap() {
 	}
 	c.mu.Unlock()
 	if due {
-		c.Add(api.AuditRecord{Time: time.Now(), Node: node, Action: api.AuditGap, Message: fmt.Sprintf("records that were lost since the agent started: %d", missing)})
+		c.Add(api.AuditRecord{Time: time.Now(), Node: node, Action: api.AuditGap, Message: fmt.Sprintf("records "+
+			"lost since the agent started: %d", missing)})
 	}
 }
 
@@ -279,7 +280,7 @@ func (c *Client) Health() error {
 	if err == nil {
 		return nil
 	}
-	return fmt.Errorf("%d records are missing in the audit trail: %w", c.missing, err)
+	return fmt.Errorf("%d records are missing from the audit log: %w", c.missing, err)
 }
 
 // Run sends the records and receives the answers, until ctx is done. Records that wait then are still sent.

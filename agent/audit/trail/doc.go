@@ -1,12 +1,13 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package trail keeps the audit trail: files of JSON lines that only root can write. The privileged process appends records that it does not
-// interpret. Each line has the hash of the line before it, so a changed, missing or moved line is found.
+// Package trail stores the audit log as JSON Lines files that only root can write. The privileged process appends
+// records without interpreting them. Each line includes the hash of the previous line, so a changed, missing, or moved
+// line can be detected.
 //
 //	{"n":7,"prev":"<SHA-256 of line 6>","record":{...}}
 //
-// The file head has the number and the hash of the last line, and the number of the first. So missing lines at both ends
-// are found, too.
+// The head file holds the number and hash of the last line and the number of the first, so lines missing from either
+// end can also be detected.
 package trail
 
 import (

@@ -17,7 +17,7 @@ import (
 func Last(dir string) (uint64, error) {
 	h, valid := readHead(dir)
 	if !valid {
-		return 0, fmt.Errorf("audit trail in %s: its file %s cannot be read", dir, headFile)
+		return 0, fmt.Errorf("audit log in %s: can't read the file %s", dir, headFile)
 	}
 	return h.N, nil
 }
@@ -61,7 +61,7 @@ func (f *Follower) Next(limit int) (records []api.AuditRecord, err error) {
 		records, err = f.read(records, limit, last)
 	}
 	if err != nil {
-		return records, fmt.Errorf("read audit trail: %w", err)
+		return records, fmt.Errorf("read audit log: %w", err)
 	}
 	return records, nil
 }

@@ -55,7 +55,7 @@ func (w *Writer) sync() {
 		err = w.writeHead()
 	} else {
 		w.size, w.state = g.size, g.state
-		err = errors.Join(fmt.Errorf("audit trail: %w", err), w.file.Truncate(w.size))
+		err = errors.Join(fmt.Errorf("audit log: %w", err), w.file.Truncate(w.size))
 	}
 	for _, entries := range g.entries {
 		fail(entries, err)

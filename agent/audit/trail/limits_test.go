@@ -112,7 +112,7 @@ func TestVerifyFindsDeletedFiles(t *testing.T) {
 		{[]string{last}, "records 5 to 6 are missing after"},
 		{[]string{headFile}, "head:1: this file is missing"},
 		{[]string{first, last, headFile}, "head:1: this file is missing"},
-		{[]string{first, middle, last}, "all files of the trail are missing"},
+		{[]string{first, middle, last}, "all audit log files are missing"},
 	} {
 		dir := threeFiles(t)
 		for _, name := range tc.files {

@@ -41,7 +41,7 @@ func Verify(dir string, progress func(read, all int)) (Report, error) {
 	names, err := existingSegments(dir)
 	if errors.Is(err, os.ErrNotExist) && hasHead {
 		return Report{}, &Fault{filepath.Join(dir, headFile), 1,
-			fmt.Sprintf("all files of the trail are missing, up to record %d", head.N)}
+			fmt.Sprintf("all audit log files are missing, up to record %d", head.N)}
 	}
 	if err != nil {
 		return Report{}, err
@@ -91,14 +91,14 @@ func (c *chain) add(file string, number int, text []byte) error {
 		case err != nil:
 			return err
 		case c.last.N == 0 && file != segmentName(c.dir, l.N):
-			return &Fault{file, number, fmt.Sprintf("the records before record %d are missing in this file", l.N)}
+			return &Fault{file, number, fmt.Sprintf("the records before record %d are missing from this file", l.N)}
 		case c.last.N == 0: // the first line that is kept
 			n = l.N
 			c.report.First = l.N
 		case l.N != n:
 			return &Fault{file, number, fmt.Sprintf("record %d follows record %d", l.N, c.last.N)}
 		case l.Prev != c.last.Hash:
-			return &Fault{file, number, fmt.Sprintf("record %d was changed, or this one was", c.last.N)}
+			return &Fault{file, number, fmt.Sprintf("either record %d or this record was changed", c.last.N)}
 		}
 	}
 
@@ -144,12 +144,12 @@ func verifyEnds(dir string, r *Report, before head, hadHead bool, end Fault) err
 		if info, err := os.Stat(filepath.Join(dir, headFile)); err == nil && info.Size() == 0 && r.Last == 0 {
 			return nil
 		}
-		return fault("this file is missing or damaged, so records may be missing at both ends of the trail")
+		return fault("this file is missing or damaged, so records may be missing from both ends of the audit log")
 	}
 	switch next := max(r.Last+1, now.First); {
 	case now.First != 0 && r.First > now.First:
 		return &Fault{segmentName(dir, r.First), 1,
-			fmt.Sprintf("records %d to %d are missing before this file, and have not expired", now.First, r.First-1)}
+			fmt.Sprintf("records %d to %d are missing before this file, although they haven't expired", now.First, r.First-1)}
 	case next <= before.N:
 		end.Problem = fmt.Sprintf("records %d to %d are missing after this line", next, before.N)
 		return &end
@@ -163,14 +163,14 @@ func verifyEnds(dir string, r *Report, before head, hadHead bool, end Fault) err
 // existingSegments is like segments, but returns an error if there are none.
 func existingSegments(dir string) ([]string, error) {
 	if err := format.Check(dir); err != nil {
-		return nil, fmt.Errorf("audit trail: %w", err)
+		return nil, fmt.Errorf("audit log: %w", err)
 	}
 	names, err := segments(dir)
 	if err == nil && len(names) == 0 {
 		err = os.ErrNotExist
 	}
 	if err != nil {
-		return nil, fmt.Errorf("audit trail in %s: %w", dir, err)
+		return nil, fmt.Errorf("audit log in %s: %w", dir, err)
 	}
 	return names, nil
 }
@@ -182,7 +182,7 @@ func linesOf(name string, visit func(file string, number int, text []byte) error
 		return nil // it was deleted meanwhile
 	}
 	if err != nil {
-		return fmt.Errorf("audit trail: %w", err)
+		return fmt.Errorf("audit log: %w", err)
 	}
 	defer f.Close() // read only
 	lines := bufio.NewReaderSize(f, 2*MaxRecord)
@@ -192,9 +192,9 @@ func linesOf(name string, visit func(file string, number int, text []byte) error
 		case errors.Is(err, io.EOF): // what follows the last newline is being written
 			return nil
 		case errors.Is(err, bufio.ErrBufferFull):
-			return &Fault{name, number, "the line is too long for a record"}
+			return &Fault{name, number, "the line is too long to be a record"}
 		case err != nil:
-			return fmt.Errorf("audit trail: %w", err)
+			return fmt.Errorf("audit log: %w", err)
 		}
 		if err := visit(name, number, text[:len(text)-1]); err != nil {
 			return err

@@ -29,7 +29,7 @@ const (
 	messageVersion = 1
 )
 
-var errNewerMessage = errors.New("the record is from a newer Curfew than the privileged process: restart the agent")
+var errNewerMessage = errors.New("the record is from a newer Curfew than the privileged process; restart the agent")
 
 const (
 	maxBatch      = 256         // records that are written at once
@@ -44,7 +44,7 @@ const (
 func Pair() (server, client *os.File, err error) {
 	fds, err := unix.Socketpair(unix.AF_UNIX, unix.SOCK_SEQPACKET|unix.SOCK_CLOEXEC, 0)
 	if err != nil {
-		return nil, nil, fmt.Errorf("audit trail: %w", os.NewSyscallError("socketpair", err))
+		return nil, nil, fmt.Errorf("audit log: %w", os.NewSyscallError("socketpair", err))
 	}
 	return os.NewFile(uintptr(fds[0]), "audit-server"), os.NewFile(uintptr(fds[1]), "audit-client"), nil
 }
@@ -85,7 +85,7 @@ func (s *server) run(messages <-chan message) {
 	}
 	answer := func() {
 		if err := s.answer(); err != nil {
-			lost.Do(func() { s.log.Warn("audit trail", "complete", false, "error", err) })
+			lost.Do(func() { s.log.Warn("audit log", "complete", false, "error", err) })
 		}
 		s.noteLostSignatures(gapInterval)
 	}

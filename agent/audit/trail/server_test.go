@@ -79,7 +79,7 @@ func TestFloodCausesFewGaps(t *testing.T) {
 			}
 			time.Sleep(time.Minute)
 		}
-		if err := c.Health(); gaps != 3 || err == nil || !strings.Contains(err.Error(), "refusals of strangers") {
+		if err := c.Health(); gaps != 3 || err == nil || !strings.Contains(err.Error(), "refusals of unknown clients") {
 			t.Errorf("%d gaps in three hours; health: %v", gaps, err)
 		}
 	})

@@ -51,7 +51,7 @@ func (s *Service) Add(end *os.File) error {
 	file, err := net.FileConn(end)
 	conn, ok := file.(*net.UnixConn)
 	if !ok {
-		return fmt.Errorf("audit trail: %w", cmp.Or(err, error(unix.ENOTSOCK)))
+		return fmt.Errorf("audit log: %w", cmp.Or(err, error(unix.ENOTSOCK)))
 	}
 	from := &source{conn: conn, received: make(chan struct{})}
 	s.mu.Lock()

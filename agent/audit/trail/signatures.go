@@ -35,7 +35,7 @@ func (s *server) noteLostSignatures(age time.Duration) {
 		return
 	}
 	gap, _ := json.Marshal(api.AuditRecord{Time: time.Now(), Node: lost.node, Action: api.AuditGap,
-		Message: fmt.Sprintf("certificates that were signed without a record: %d", lost.count)})
+		Message: fmt.Sprintf("certificates signed without a record: %d", lost.count)})
 	if s.w.Append(true, gap) == nil {
 		*lost = lostSignatures{noted: time.Now()}
 	}

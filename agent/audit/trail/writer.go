@@ -54,10 +54,10 @@ type Writer struct {
 // Open continues the trail in a directory, or begins one.
 func Open(c Config) (*Writer, error) {
 	if err := errors.Join(os.MkdirAll(c.Dir, 0o750), format.Claim(c.Dir)); err != nil {
-		return nil, fmt.Errorf("audit trail: %w", err)
+		return nil, fmt.Errorf("audit log: %w", err)
 	}
 	if err := errors.Join(os.Chown(c.Dir, os.Geteuid(), c.GID), os.Chmod(c.Dir, 0o750)); err != nil {
-		return nil, fmt.Errorf("audit trail: %w", err)
+		return nil, fmt.Errorf("audit log: %w", err)
 	}
 	state, hasHead := readHead(c.Dir)
 	w := &Writer{Config: c, state: state, window: syncWindow}
@@ -90,7 +90,7 @@ func CheckOpen(dir string) error {
 		}
 	}
 	if err != nil {
-		return fmt.Errorf("the audit trail cannot be opened again: %w", err)
+		return fmt.Errorf("can't reopen the audit log: %w", err)
 	}
 	return nil
 }
@@ -98,10 +98,10 @@ func CheckOpen(dir string) error {
 func (w *Writer) open(path string) (*os.File, error) {
 	f, err := os.OpenFile(path, os.O_RDWR|os.O_CREATE|unix.O_NOFOLLOW, 0o640)
 	if err != nil {
-		return nil, fmt.Errorf("audit trail: %w", err)
+		return nil, fmt.Errorf("audit log: %w", err)
 	}
 	if err := errors.Join(f.Chown(os.Geteuid(), w.GID), f.Chmod(0o640)); err != nil {
-		return nil, errors.Join(fmt.Errorf("audit trail: %w", err), f.Close())
+		return nil, errors.Join(fmt.Errorf("audit log: %w", err), f.Close())
 	}
 	return f, nil
 }
@@ -111,7 +111,7 @@ func (w *Writer) open(path string) (*os.File, error) {
 func (w *Writer) resume(hasHead bool) error {
 	names, err := segments(w.Dir)
 	if err != nil {
-		return fmt.Errorf("audit trail: %w", err)
+		return fmt.Errorf("audit log: %w", err)
 	}
 	if len(names) == 0 {
 		w.state.First = max(w.state.First, 1)
@@ -124,7 +124,7 @@ func (w *Writer) resume(hasHead bool) error {
 	}
 	content, err := os.ReadFile(names[len(names)-1])
 	if err != nil {
-		return fmt.Errorf("audit trail: %w", err)
+		return fmt.Errorf("audit log: %w", err)
 	}
 	whole := content[:bytes.LastIndexByte(content, '\n')+1]
 	if lines := bytes.TrimSuffix(whole, []byte("\n")); len(lines) > 0 {
@@ -210,7 +210,7 @@ func (w *Writer) put(entries []entry) {
 	if diskErr != nil {
 		for i := range entries {
 			if entries[i].class != classAdmin {
-				entries[i].err = fmt.Errorf("%w: only actions of administrators are recorded until there is room: %w",
+				entries[i].err = fmt.Errorf("%w: only administrator actions are recorded until space is available: %w",
 					ErrFull, diskErr)
 			}
 		}
