@@ -38,7 +38,7 @@ func diskProblems(key, dir string) []api.Problem {
 		return nil
 	}
 
-	text := fmt.Sprintf("the disk of %s (%s) is nearly full: %.0f %% is free", dir, key, 100*free)
+	text := fmt.Sprintf("the disk that holds %s (%s) is nearly full: %.0f%% free", dir, key, 100*free)
 	return []api.Problem{{About: api.AboutDisk, Text: text,
-		Hint: "make room: without it sign-ins need another node, and audit records get lost"}}
+		Hint: "free up space; if the disk fills up, sign-ins will need another node and audit records will be lost"}}
 }

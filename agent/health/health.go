@@ -2,8 +2,8 @@
 
 //go:build linux
 
-// Package health judges this node: whether it is ready, which layers of enforcement work, and which problems it has.
-// It only reads the other parts, and tries nothing over the network: package doctor does that.
+// Package health assesses this node: whether it's ready, which enforcement layers work, and what problems it has. It
+// only reads state from other components; tests over the network belong to package doctor.
 package health
 
 import (

@@ -22,9 +22,9 @@ import (
 )
 
 // HintConnector is the hint if a connector does not reach an upstream.
-const HintConnector = "check the server, and that the connector allows this address"
+const HintConnector = "check the server, and make sure the connector allows this address"
 
-const hintMajority = "bring the missing members back, or remove those that are lost; see: curfew nodes"
+const hintMajority = "bring the missing nodes back, or remove the ones that are lost; see: curfew nodes"
 
 // problemList collects problems.
 type problemList []api.Problem
@@ -63,7 +63,7 @@ func (m *Monitor) servingProblems() (list problemList, ready bool) {
 
 	if err := m.Cluster.Removal(); err != nil { // it serves on
 		list.add("cluster", err.Error(),
-			"let the node join again with a token, or remove cluster.serve_removed from its configuration")
+			"rejoin the node with a token, or remove cluster.serve_removed from its configuration")
 	}
 	return list, ready
 }
@@ -76,22 +76,25 @@ func (m *Monitor) clusterProblems() (list problemList) {
 
 	list = m.Cluster.SecondClusterProblems()
 	if names := m.Cluster.Suspended(); len(names) > 0 {
-		list.add("cluster", "no majority answers, so strict services refuse connections: "+listing.FirstFew(names, ", "),
+		list.add("cluster", "a majority of nodes isn't reachable, so strict services are refusing connections: "+
+			listing.FirstFew(names, ", "),
 			hintMajority)
 	}
 	if silent := m.Cluster.Silent(); len(silent) > 0 {
-		list.add("cluster", "no answer from "+strings.Join(silent, ", "), "start them again; "+m.Cluster.LostHint())
+		list.add("cluster", "no response from "+strings.Join(silent, ", "), "start them again; "+m.Cluster.LostHint())
 	}
 	if names := m.Cluster.RemovedMayServe(); len(names) > 0 {
 		for i, name := range names {
 			names[i] += m.Cluster.Fanout().Members.FormerNote(name)
 		}
-		list.add("cluster", "removed, but may still serve users: "+strings.Join(names, ", "),
-			"stop the agent there, or switch the host off; then run on an authority: curfew cluster confirm-stopped NODE")
+		list.add("cluster", "removed, but may still be serving users: "+strings.Join(names, ", "),
+			"stop the agent on that host or power the host off, then run this on an authority node: "+
+				"curfew cluster confirm-stopped NODE")
 	}
 	if m.Table.Count() >= m.Settings.Initial.Sessions.Max {
-		list.add("sessions", fmt.Sprintf("the limit of %d is reached, so only administrators can sign in", m.Settings.Initial.Sessions.Max),
-			"raise sessions.max on each node, and run there: curfew upgrade")
+		list.add("sessions", fmt.Sprintf("the limit of %d has been reached, "+
+			"so only administrators can sign in", m.Settings.Initial.Sessions.Max),
+			"on each node, raise sessions.max and run: curfew upgrade")
 	}
 	return append(list, m.Fleet.Problems()...)
 }
@@ -102,17 +105,17 @@ func (m *Monitor) partProblems() (list problemList) {
 
 	if m.Table.Suspending() && m.Cluster.Expired() == nil {
 		list.add("cluster",
-			"this node refuses sessions that may have timed out, though it still lists them as live (no-news)",
+			"this node is refusing sessions that may have timed out, although it still lists them as live (no-news)",
 			hintMajority)
 	}
 	if n := m.Table.SuspendedByClock(); n > 0 {
 		list.add("clock",
-			fmt.Sprintf("the wall clock has jumped forward, as after a pause of this host; "+
-				"sessions past their end by that clock are refused, though still listed as live: %d (clock-step)", n),
-			"if the clock is right, their users sign in again; if not, correct it, and the sessions go on")
+			fmt.Sprintf("the wall clock jumped forward, which can happen after the host is paused; "+
+				"sessions that expired by that clock are refused, although still listed as live: %d (clock-step)", n),
+			"if the clock is correct, their users need to sign in again; if not, fix it and the sessions will resume")
 	}
 	for _, text := range c.Certificates().PasswordProblems {
-		list.add("password_file", text, "correct the file; the agent uses it within seconds")
+		list.add("password_file", text, "fix the file; the agent will pick it up within seconds")
 	}
 
 	return slices.Concat(Enforcement(m.InKernel, m.Participant.GateOpen()).Problems, list, m.recordingProblems(), m.statementProblems(),
@@ -123,11 +126,11 @@ func (m *Monitor) partProblems() (list problemList) {
 func (m *Monitor) recordingProblems() (list problemList) {
 	if err := m.Trail.Health(); err != nil {
 		list.add("audit trail", err.Error(),
-			"make room on the disk of audit.dir, or raise audit.max_size_mb and run: curfew reload")
+			"free up space on the disk that holds audit.dir, or raise audit.max_size_mb and run: curfew reload")
 	}
 	if err := m.Agent.ReceiverError(); err != nil {
 		list.add("audit receivers", err.Error(),
-			"check the receivers in audit.syslog and audit.webhook, and the way to them")
+			"check the receivers in audit.syslog and audit.webhook, and the network path to them")
 	}
 	if log, ok := m.Log.Handler().(interface{ Health() error }); ok {
 		if err := log.Health(); err != nil {
@@ -140,10 +143,10 @@ func (m *Monitor) recordingProblems() (list problemList) {
 
 func (m *Monitor) statementProblems() (list problemList) {
 	if count, oldest := m.Statements.Summary(); count > 0 {
-		text := fmt.Sprintf("%d may still run without a connection; the oldest is of %s at %s: %s",
+		text := fmt.Sprintf("%d may still be running without a connection; the oldest belongs to %s on %s: %s",
 			count, oldest.User, oldest.Service, oldest.Why)
 		list.add("statements", text, fmt.Sprintf("list them with: curfew audit --action statement; "+
-			"if the server no longer has the oldest: curfew clear-statement %d --reason TEXT", oldest.Connection))
+			"if the oldest is gone from the server, run: curfew clear-statement %d --reason TEXT", oldest.Connection))
 	}
 	return list
 }
@@ -151,23 +154,24 @@ func (m *Monitor) statementProblems() (list problemList) {
 func (m *Monitor) serviceProblems(services []config.Service) (list problemList) {
 	for _, s := range services {
 		if err := m.Authorizer.EngineFailure(s.Key()); err != nil {
-			list.add("policy engine of "+s.Name, "new connections are refused, because it gives no decision: "+err.Error(),
-				"check the engine at opa.url; open connections go on for the time in opa.revalidate.grace")
+			list.add("policy engine of "+s.Name, "new connections are refused because the engine isn't "+
+				"returning decisions: "+err.Error(),
+				"check the engine at opa.url; existing connections stay open for opa.revalidate.grace")
 		}
 
 		about := api.AboutUpstream + s.Name
 		switch err := m.Audit.UpstreamError(s.Key()); {
 		case err == nil:
 		case errors.Is(err, endtext.ErrUnnamedProvider):
-			list.add(about, err.Error(), "give each provider a name of its own on all nodes, also on stopped ones")
+			list.add(about, err.Error(), "give each provider a unique name on all nodes, including stopped ones")
 		case errors.Is(err, audit.ErrLogin) && s.Kubernetes != nil:
-			list.add(about, err.Error(), "try its token with: curfew doctor")
+			list.add(about, err.Error(), "test its token with: curfew doctor")
 		case errors.Is(err, audit.ErrLogin):
-			list.add(about, err.Error(), "try each account with: curfew doctor")
+			list.add(about, err.Error(), "test each account with: curfew doctor")
 		case s.Connectors != nil:
-			list.add(about, "the last attempt has failed: "+err.Error(), HintConnector)
+			list.add(about, "the last attempt failed: "+err.Error(), HintConnector)
 		default:
-			list.add(about, fmt.Sprintf("%s was not reached at the last attempt: %v", s.Upstream, err), api.HintUpstream)
+			list.add(about, fmt.Sprintf("%s was unreachable on the last attempt: %v", s.Upstream, err), api.HintUpstream)
 		}
 	}
 	return list
@@ -179,10 +183,11 @@ func (m *Monitor) providerProblems() (list problemList) {
 		switch refusal := outage.Refusal(provider); {
 		case provider.Ready():
 		case refusal != nil:
-			list.add(about, "nobody can sign in there: "+refusal.Error(), outage.Hint(refusal, outage.CheckSource))
+			list.add(about, "no one can sign in with it: "+refusal.Error(), outage.Hint(refusal, outage.CheckSource))
 		default:
-			list.add(about, "it has not been reached, so nobody can sign in there",
-				"check its issuer, discovery_url or metadata, and that this host reaches it; the log has the error")
+			list.add(about, "it hasn't been reached yet, so no one can sign in with it",
+				"check its issuer, discovery_url, or metadata, and that this host can reach it; "+
+					"the error is in the agent's log")
 		}
 		if provider, ok := provider.(*saml.Provider); ok {
 			for _, problem := range provider.Problems() {
@@ -196,11 +201,12 @@ func (m *Monitor) providerProblems() (list problemList) {
 // drainProblem describes a drain for the status.
 func drainProblem(d *api.Drain) api.Problem {
 	if d.By == "" {
-		return api.Problem{About: api.AboutDrain, Text: "the agent is stopping, and waits for connections to end",
+		return api.Problem{About: api.AboutDrain, Text: "the agent is stopping and waiting for connections to close",
 			Hint: "wait for limits.drain_timeout, or send a second SIGTERM"}
 	}
-	return api.Problem{About: api.AboutDrain, Hint: "put it back with: curfew drain --undo",
-		Text: d.By + " has taken this node out at " + d.Since.Local().Format(time.DateTime) + "; it still serves clients"}
+	return api.Problem{About: api.AboutDrain, Hint: "put it back in service with: curfew drain --undo",
+		Text: d.By + " took this node out of service at " + d.Since.Local().Format(time.DateTime) +
+			"; it's still serving clients"}
 }
 
 // HintOf returns the hint of an *api.Error, or "".

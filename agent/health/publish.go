@@ -28,12 +28,12 @@ func Enforcement(inKernel, gateOpen bool) api.Health {
 	var problems problemList
 	switch {
 	case !inKernel:
-		problems.add("enforcement", "in user space only: a hung proxy enforces nothing",
-			"run `curfew doctor`, correct what it shows, and set enforcement: kernel")
+		problems.add("enforcement", "in user space only, so a hung proxy enforces nothing",
+			"run `curfew doctor`, fix the problems it reports, and set enforcement: kernel")
 		return api.Health{Enforcement: api.EnforcesInUserspace, Layers: []string{"userspace"}, Problems: problems}
 	case gateOpen:
-		problems.add("enforcement", "the gate does not work: in a drill, data has passed after the end of its session",
-			"restart the agent, which attaches the gate again; then run: curfew drill")
+		problems.add("enforcement", "the gate isn't working: in a drill, data got through after its session was terminated",
+			"restart the agent to reattach the gate, then run: curfew drill")
 		return api.Health{Enforcement: api.EnforcesWithoutGate, Layers: []string{"destroy", "sweep", "stack"},
 			Problems: problems}
 	}

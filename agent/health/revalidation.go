@@ -71,12 +71,13 @@ func (v *Revalidation) Limitations() []api.Problem {
 		about := "provider " + provider.Name
 		if n := unrevocable[provider.Name]; n > 0 {
 			list = append(list, api.Problem{About: about, Hint: v.Hint(provider),
-				Text: sessionsAre(n) + " not revalidated: a user who is disabled at the provider keeps access"})
+				Text: sessionsAre(n) + " not being revalidated, so a user who is disabled at the provider keeps access"})
 		}
 		if n := ending[provider.Name]; n > 0 {
 			list = append(list, api.Problem{About: about,
-				Text: sessionsAre(n) + " overdue for revalidation, and will end after revalidate.grace",
-				Hint: "see the agent's log; if a sign-in brought no refresh token or a node lost it, users can run: curfew extend"})
+				Text: sessionsAre(n) + " overdue for revalidation and will expire after revalidate.grace",
+				Hint: "see the agent's log; if a sign-in returned no refresh token or a node lost it, " +
+					"users can run: curfew extend"})
 		}
 	}
 	return list
@@ -91,20 +92,20 @@ func sessionsAre(n uint64) string {
 
 // Hint says how to make the provider's word count for its sessions.
 func (v *Revalidation) Hint(c config.Provider) string {
-	const otherwise = "let it send SCIM or signals, or shorten sessions.absolute_timeout"
+	const otherwise = "have the provider send SCIM or signals, or shorten sessions.absolute_timeout"
 	provider := v.OpenID.ByName(c.Name)
 	switch {
 	case provider == nil:
-		return "SAML has no refresh tokens: " + otherwise
+		return "SAML has no refresh tokens; " + otherwise
 	case c.Revalidate.Every == 0:
 		return "set revalidate.every"
 	case provider.ScopesForRefresh() != "":
-		return "the agent needs a refresh token; at the provider: " + provider.Advice().ForRefresh +
-			"; then set `" + provider.ScopesForRefresh() + "`, if the provider has these scopes"
+		return "the agent needs a refresh token; at the provider: " + provider.Advice().ForRefresh + "; then set `" +
+			provider.ScopesForRefresh() + "`, if the provider supports these scopes"
 	}
 	hint := "the agent needs a refresh token; at the provider: " + provider.Advice().ForRefresh
 	if c.Revalidate.Grace == 0 {
-		hint += "; and set revalidate.grace, for sessions whose tokens are lost"
+		hint += "; also set revalidate.grace for sessions whose tokens are lost"
 	}
 	return hint
 }
@@ -114,8 +115,8 @@ func (v *Revalidation) uncheckedProviders() (list []api.Problem) {
 	for _, provider := range v.SignIn.Providers() {
 		if unchecked, _ := v.Table.Unchecked(provider.Issuer(), nil); unchecked {
 			list = append(list, api.Problem{About: "provider " + provider.Name(),
-				Text: "it has not said when it authenticates users (auth_time), so by default a kill also locks the user",
-				Hint: "have it add the claim auth_time to ID tokens, if it can"})
+				Text: "it hasn't reported when it authenticates users (auth_time), so by default a kill also locks the user",
+				Hint: "if possible, have the provider add the auth_time claim to ID tokens"})
 		}
 	}
 	return list
@@ -126,13 +127,13 @@ func (v *Revalidation) ClientProblems() (list []api.Problem) {
 	for _, provider := range v.OpenID.All() {
 		if err := provider.DiscoveryError(); err != nil && provider.Ready() {
 			list = append(list, api.Problem{About: "provider " + provider.Name(),
-				Text: "the agent uses an earlier discovery document, which it loses in a restart: " + err.Error(),
-				Hint: outage.Hint(err, "check issuer and discovery_url, and that this host reaches the provider")})
+				Text: "the agent is using an earlier discovery document, which it will lose on restart: " + err.Error(),
+				Hint: outage.Hint(err, "check issuer and discovery_url, and that this host can reach the provider")})
 		}
 		if err := provider.Problem(); err != nil {
-			text := err.Error() + "; sessions are not revalidated"
+			text := err.Error() + "; sessions aren't being revalidated"
 			if provider.Revalidation().Timeout() > 0 {
-				text += ", and end after revalidate.grace"
+				text += " and will expire after revalidate.grace"
 			}
 			list = append(list, api.Problem{About: "provider " + provider.Name(), Text: text, Hint: clientHint(err)})
 		}
@@ -142,8 +143,8 @@ func (v *Revalidation) ClientProblems() (list []api.Problem) {
 
 func clientHint(err error) string {
 	if errors.Is(err, openid.ErrClientRefused) {
-		return "renew the client secret or key if it has expired, check client_auth and the client's grant types, " +
-			"and run: curfew reload"
+		return "renew the client secret or key if it expired, check client_auth and the client's grant types, " +
+			"then run: curfew reload"
 	}
-	return "see the provider's log, and test it with: curfew doctor --sign-in"
+	return "see the provider's log, and test the provider with: curfew doctor --sign-in"
 }

@@ -1,7 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package direct looks at a server on this host: where it listens, and who is connected to it without Curfew. It sees
-// only TCP in this network namespace, and no firewall. It must not connect to the server, or end a connection.
+// Package direct inspects a server on this host to see where it listens and who is connected to it directly, bypassing
+// Curfew. It only sees TCP in this network namespace, and it can't see firewalls. It must never connect to the server
+// or close a connection.
 package direct
 
 import (
@@ -16,8 +17,8 @@ import (
 )
 
 var (
-	errRemote     = errors.New("its server is not on the node's host")
-	errNoListener = errors.New("its server has no listener in the node's network namespace")
+	errRemote     = errors.New("its server isn't on the node's host")
+	errNoListener = errors.New("its server isn't listening in the node's network namespace")
 	errSameUser   = errors.New("its server runs as the agent's user")
 )
 
@@ -139,5 +140,5 @@ func AgentUID(addresses []netip.AddrPort) (uint32, error) {
 			return l.UID, nil
 		}
 	}
-	return 0, errors.New("the agent does not listen in this network namespace")
+	return 0, errors.New("the agent isn't listening in this network namespace")
 }

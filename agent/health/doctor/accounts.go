@@ -121,7 +121,7 @@ func (d *Doctor) checkAccount(ctx context.Context, s *config.Service, a config.A
 	}
 
 	if err != nil && ctx.Err() != nil {
-		err = fmt.Errorf("no answer in time: %w", err)
+		err = fmt.Errorf("timed out waiting for a response: %w", err)
 	}
 	return judgeLogin(s, a, remedy, err)
 }
@@ -139,16 +139,16 @@ func judgeLogin(s *config.Service, a config.Account, remedy string, err error) a
 	switch op, _ := errors.AsType[*net.OpError](err); {
 	case hasNoProof && a.PasswordFile != "": // the server was not asked
 		c.Detail = refusal.Err.Error()
-		c.Hint = "correct " + a.PasswordFile + "; to see what is wrong with it, run: curfew status"
+		c.Hint = "fix " + a.PasswordFile + "; to see what's wrong with it, run: curfew status"
 	case op != nil && op.Op == "dial":
 		c.Detail, c.Hint = err.Error(), api.HintUpstream
 	case errors.As(err, new(*tls.CertificateVerificationError)):
 		c.Detail = err.Error()
 		c.Hint = "see docs/guides/databases.md#the-servers-own-certificate"
 	case err != nil && a.PasswordFile != "":
-		c.Detail, c.Hint = err.Error(), cmp.Or(remedy, "check the account at the server, and "+a.PasswordFile)
+		c.Detail, c.Hint = err.Error(), cmp.Or(remedy, "check "+a.PasswordFile+" and the account on the server")
 	case err != nil:
-		remedy = cmp.Or(remedy, "check the account, the settings and the clock at the server")
+		remedy = cmp.Or(remedy, "check the account, settings, and clock on the server")
 		c.Detail, c.Hint = err.Error(), remedy+"; see: curfew authority show "+s.Name
 	case a.PasswordFile != "":
 		c.OK, c.Detail = true, "logs in with a password"

@@ -50,9 +50,9 @@ func runChecks(ctx context.Context, checks []check) []api.Check {
 }
 
 func checksOf(c *config.Config, paths sandbox.Paths) []check {
-	hintPath := "check that the user " + c.User + " may use it; if it is new or has moved, restart the agent"
+	hintPath := "check that user " + c.User + " can access it; if it's new or was moved, restart the agent"
 	checks := []check{
-		{"system files", "for names and CAs", hintPath, trySystemFiles},
+		{"system files", "for name resolution and CAs", hintPath, trySystemFiles},
 		{"state", paths.Writable, hintPath, tryWrite},
 		{"audit.dir", paths.Readable, hintPath, tryRead},
 	}
@@ -60,7 +60,7 @@ func checksOf(c *config.Config, paths sandbox.Paths) []check {
 		checks = append(checks, check{"audit.syslog", paths.Socket, hintPath, tryDial("unixgram")})
 	}
 	for _, host := range hostsOf(c) {
-		checks = append(checks, check{"name " + host, host, "check the name, and /etc/resolv.conf", tryLookup})
+		checks = append(checks, check{"name " + host, host, "check the name and /etc/resolv.conf", tryLookup})
 	}
 	for _, s := range c.Services {
 		if s.Connectors == nil {

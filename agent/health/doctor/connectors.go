@@ -43,7 +43,9 @@ func (d *Doctor) connectorChecks() (checks []check) {
 		sample := d.sampleOf(rule)
 		if len(sample) == 0 {
 			checks = append(checks, check{api.AboutUpstream + rule.Name, "", "compare the labels with: curfew connectors",
-				func(context.Context, string) error { return errors.New("no connector with its labels is connected") }})
+				func(context.Context, string) error {
+					return errors.New("no connector with matching labels is connected")
+				}})
 		}
 		for _, s := range sample {
 			checks = append(checks, check{api.AboutUpstream + s.Name, s.Upstream,

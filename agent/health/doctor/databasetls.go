@@ -27,11 +27,11 @@ func (d *Doctor) checkTLS(ctx context.Context, s *config.Service) []api.Check {
 		return nil
 	case trial.Refusal != nil:
 		c.Detail = fmt.Sprintf("unencrypted: %v", trial.Refusal)
-		c.Hint = "turn on TLS 1.2 or newer at the server, and add upstream_tls"
+		c.Hint = "enable TLS 1.2 or later on the server, and add upstream_tls"
 	case trial.Fallbacks > 0:
-		c.Detail = fmt.Sprintf("partly unencrypted: the server took %s only without TLS",
+		c.Detail = fmt.Sprintf("partly unencrypted: the server only accepted %s without TLS",
 			listing.Count(int(trial.Fallbacks), "login"))
-		c.Hint = "let the server's rules admit these users with TLS, and add upstream_tls"
+		c.Hint = "change the server's rules to accept these users over TLS, and add upstream_tls"
 	default:
 		c.Detail = "TLS, but the server's certificate isn't checked"
 		c.Hint = "to check it, add upstream_tls"

@@ -2,8 +2,8 @@
 
 //go:build linux
 
-// Package doctor is the agent's side of "curfew doctor". It tries files, servers, accounts and sign-ins from inside the
-// sandbox. It creates no session, and changes no setting.
+// Package doctor is the agent's side of "curfew doctor". It tests files, servers, accounts, and sign-ins from inside
+// the sandbox, without creating sessions or changing settings.
 package doctor
 
 import (

@@ -44,7 +44,7 @@ func (d *Doctor) checkKubernetes(ctx context.Context, s *config.Service) []api.C
 	token := d.Settings.Load().Password(file)
 	if token == "" {
 		c.Detail = "the agent has no token"
-		c.Hint = "correct " + file + "; to see what is wrong with it, run: curfew status"
+		c.Hint = "fix " + file + "; to see what's wrong with it, run: curfew status"
 		return []api.Check{c}
 	}
 
@@ -58,21 +58,21 @@ func (d *Doctor) checkKubernetes(ctx context.Context, s *config.Service) []api.C
 		c.Detail = err.Error()
 		c.Hint = api.HintUpstream
 	case answer.code == http.StatusUnauthorized:
-		c.Detail = "the cluster rejects the token: it has expired, was deleted, or is that of another cluster"
-		c.Hint = "put a new one into " + file + "; " + seeKubectlGuide
+		c.Detail = "the cluster rejected the token because it expired, was deleted, or belongs to another cluster"
+		c.Hint = "put a new token in " + file + "; " + seeKubectlGuide
 	case answer.code == http.StatusForbidden:
-		c.Detail = "the token works, but impersonation does not: " + answer.Message
-		c.Hint = "its account must impersonate users, groups and userextras/curfew-session, and each list of " +
-			"resourceNames must have " + kubernetesDoctor + "; " + seeKubectlGuide
+		c.Detail = "the token works, but impersonation doesn't: " + answer.Message
+		c.Hint = "its account must be able to impersonate users, groups, and userextras/curfew-session, " +
+			"and every resourceNames list must include " + kubernetesDoctor + "; " + seeKubectlGuide
 	case answer.userName == kubernetesDoctor || isTooOld:
 		c.OK = true
-		c.Detail = "the token works, and may impersonate"
+		c.Detail = "the token works and is allowed to impersonate"
 	case answer.userName != "":
-		c.Detail = "the server ignores impersonation, so each user would be " + answer.userName
-		c.Hint = "set upstream to the API server itself, and not to a proxy before it"
+		c.Detail = "the server ignores impersonation, so every user would act as " + answer.userName
+		c.Hint = "set upstream to the API server itself, not to a proxy in front of it"
 	default:
-		c.Detail = fmt.Sprintf("the server does not answer like Kubernetes: status %d", answer.code)
-		c.Hint = "set upstream to the address of the API server; kubectl cluster-info prints it"
+		c.Detail = fmt.Sprintf("the server doesn't respond like Kubernetes: status %d", answer.code)
+		c.Hint = "set upstream to the API server's address, which kubectl cluster-info prints"
 	}
 
 	c.Detail = strings.ReplaceAll(c.Detail, token, "TOKEN") // a server can quote the request
@@ -90,7 +90,7 @@ func (d *Doctor) reviewSelf(ctx context.Context, s *config.Service, token string
 		"https://"+s.KubernetesHost()+"/apis/authentication.k8s.io/v1/selfsubjectreviews",
 		strings.NewReader(`{"apiVersion": "authentication.k8s.io/v1", "kind": "SelfSubjectReview"}`))
 	if err != nil {
-		return answer, fmt.Errorf("make the request: %w", err)
+		return answer, fmt.Errorf("create the request: %w", err)
 	}
 	request.Header.Set("Content-Type", "application/json")
 	kubeapi.Impersonate(request.Header, token,
@@ -101,7 +101,7 @@ func (d *Doctor) reviewSelf(ctx context.Context, s *config.Service, token string
 	}
 	response, err := http.ReadResponse(bufio.NewReader(io.LimitReader(conn, maxReview)), request)
 	if err != nil {
-		return answer, fmt.Errorf("read the answer: %w", err)
+		return answer, fmt.Errorf("read the response: %w", err)
 	}
 
 	// Any other body leaves the fields empty.

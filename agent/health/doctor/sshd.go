@@ -22,7 +22,7 @@ import (
 )
 
 // errCertificateRefused is in the error of trySSH after a failed login.
-var errCertificateRefused = errors.New("the server refuses the certificate")
+var errCertificateRefused = errors.New("the server refused the certificate")
 
 const (
 	// maxGreeting limits what is read of a server, which can send other lines before its version.
@@ -48,11 +48,11 @@ func (d *Doctor) checkSSH(ctx context.Context, s *config.Service) []api.Check {
 		c.Detail = "not checked: " + err.Error()
 	case sshpenalty.HasPenalties(greeting):
 		c.Untested = true
-		c.Detail = "not checked: whether one person's failed logins lock everybody out"
-		c.Hint = "sshd's PerSourcePenaltyExemptList must have Curfew's address; see " + sshpenalty.Guide
+		c.Detail = "not checked: whether one user's failed logins can lock everyone out"
+		c.Hint = "sshd's PerSourcePenaltyExemptList must include Curfew's address; see " + sshpenalty.Guide
 		return append([]api.Check{c}, d.checkAccountsWithCare(ctx, s, false)...)
 	default:
-		c.Detail = fmt.Sprintf("%.60q is not OpenSSH 9.8 or newer", greeting)
+		c.Detail = fmt.Sprintf("%.60q is not OpenSSH 9.8 or later", greeting)
 	}
 	return append([]api.Check{c}, d.checkAccountsOf(ctx, s)...)
 }
@@ -76,7 +76,7 @@ func (d *Doctor) readGreeting(ctx context.Context, service string) (string, erro
 			return lines.Text(), nil
 		}
 	}
-	return "", fmt.Errorf("the server sends no greeting: %w", cmp.Or(ctx.Err(), lines.Err(), io.EOF))
+	return "", fmt.Errorf("the server sent no greeting: %w", cmp.Or(ctx.Err(), lines.Err(), io.EOF))
 }
 
 // checkAccountsWithCare is checkAccountsOf for a server with penalties. It begins no login after a refusal.
@@ -97,7 +97,7 @@ func (d *Doctor) checkAccountsWithCare(ctx context.Context, s *config.Service, h
 
 			remedy, err := d.trySSH(ctx, s, a.Name, doctor)
 			if err != nil && ctx.Err() != nil && i >= maxFailedLogins {
-				checks[i].Detail = "not tried: the other accounts have used up the time"
+				checks[i].Detail = "not tried: checking the other accounts used up the available time"
 				return nil
 			}
 			if errors.Is(err, errCertificateRefused) {

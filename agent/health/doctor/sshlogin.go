@@ -43,16 +43,16 @@ func (d *Doctor) trySSH(ctx context.Context, s *config.Service, account string,
 	if err != nil {
 		from := conn.LocalAddr().(*net.TCPAddr).AddrPort().Addr().Unmap()
 		if s.Connectors != nil {
-			remedy = "check sshd's settings, and that gateway_addresses has the address from which it sees the connector"
+			remedy = "check sshd's settings, and make sure gateway_addresses includes the connector's address as sshd sees it"
 		} else if !slices.ContainsFunc(s.GatewayAddresses, func(p netip.Prefix) bool { return p.Contains(from) }) {
-			remedy = fmt.Sprintf("add %v to gateway_addresses, unless sshd sees another address", from)
+			remedy = fmt.Sprintf("add %v to gateway_addresses, unless sshd sees a different address", from)
 		}
 		return remedy, fmt.Errorf("%w: %w", errCertificateRefused, err)
 	}
 	defer client.Close()
 	if others := slices.DeleteFunc(offered, func(method string) bool { return method == "publickey" }); len(others) > 0 {
-		return "turn that off in sshd_config",
-			fmt.Errorf("the login works, but the server also lets %s in by %s", account, strings.Join(others, ", "))
+		return "disable the other methods in sshd_config",
+			fmt.Errorf("the login works, but the server also lets %s log in with %s", account, strings.Join(others, ", "))
 	}
 	return "", nil
 }

@@ -105,19 +105,19 @@ func failureHint(t identity.Trial) string {
 	}
 
 	if outage.Is(t.ExchangeError) || t.Refusal == "temporarily_unavailable" {
-		return "check that the provider runs and that this host reaches it, and try again"
+		return "check that the provider is running and that this host can reach it, then try again"
 	}
 
 	if aboutScopes().MatchString(fmt.Sprintln(t.Refusal, t.Description, t.ExchangeError)) {
-		return "allow the client that scope at the provider, or set scopes to those that it may have; " +
-			"the least is `scopes: [openid]`"
+		return "allow that scope for the client at the provider, or limit scopes to the ones it's allowed; " +
+			"the minimum is `scopes: [openid]`"
 	}
 
 	if t.Refusal == "access_denied" {
-		return "at the provider, allow this user to use the client, and agree if it asks for consent"
+		return "at the provider, allow this user to use the client, and give consent if prompted"
 	}
-	return outage.Hint(t.ExchangeError, "check the client's ID, its secret or key, client_auth, "+
-		"and that the provider has the redirect URL "+t.Provider.RedirectURL())
+	return outage.Hint(t.ExchangeError, "check the client ID, its secret or key, and client_auth, "+
+		"and make sure the provider has the redirect URL "+t.Provider.RedirectURL())
 }
 
 // checkAccess says what the rules give to a user who connects from this host.
@@ -137,9 +137,9 @@ func (ts *Trials) checkAccess(c *config.Config, user session.Identity) []api.Che
 	if err := ts.Registry.CheckLocks(user); err != nil {
 		services.OK, services.Detail, services.Hint = false, "none: a lock applies to this user", "see: curfew locks"
 	} else if !services.OK {
-		services.Hint = "compare allow of the services with the names and groups above"
+		services.Hint = "compare each service's allow rule with the names and groups above"
 	} else if slices.ContainsFunc(c.Services, func(s config.Service) bool { return s.OPA != nil }) {
-		services.Hint = "policy engines were not asked"
+		services.Hint = "policy engines weren't queried"
 	}
 	return []api.Check{services, {Name: "roles", OK: true, Detail: listed(ts.Authorizer.Roles(s, source))}}
 }
@@ -171,7 +171,7 @@ func (r *trialReport) signIn() api.Check {
 		}
 		c.Hint = "at the provider: " + r.advice.ForRefresh + "; or set scopes"
 	} else if r.UserInfoError != nil {
-		c.Hint = fmt.Sprintf("only the claims of the ID token count (%v)", r.UserInfoError)
+		c.Hint = fmt.Sprintf("only the ID token's claims are used (%v)", r.UserInfoError)
 	}
 	return c
 }
@@ -179,7 +179,7 @@ func (r *trialReport) signIn() api.Check {
 func (r *trialReport) names() api.Check {
 	u := r.User
 	c := api.Check{Name: "names", OK: true, Detail: "subject " + u.Subject}
-	for _, name := range [][2]string{{"name", u.Name}, {"user name", u.UserName}, {"upn", u.UPN}, {"email", u.Email}} {
+	for _, name := range [][2]string{{"name", u.Name}, {"username", u.UserName}, {"upn", u.UPN}, {"email", u.Email}} {
 		if name[1] != "" {
 			c.Detail += fmt.Sprintf(", %s %s", name[0], name[1])
 		}
@@ -187,13 +187,13 @@ func (r *trialReport) names() api.Check {
 	switch {
 	case u.EmailUnverified:
 		c.OK, c.Detail = false, c.Detail+" (not verified)"
-		c.Hint = "policy and headers do not get this address; if users cannot choose theirs, set trust_unverified_email"
+		c.Hint = "policy and headers don't receive this address; if users can't choose their own, set trust_unverified_email"
 	case u.EmailDoubted:
 		c.Detail += " (not vouched for)"
-		c.Hint = "rules, headers, Kubernetes and grants don't get this address; see docs/guides/providers.md"
+		c.Hint = "rules, headers, Kubernetes, and grants don't receive this address; see docs/guides/providers.md"
 	case u.UserName == "" && u.Email == "":
 		c.OK = false
-		c.Hint = "a kill finds this user only by the subject; have the provider send an address or a user name"
+		c.Hint = "a kill can only find this user by subject; have the provider send an email address or username"
 	}
 	return c
 }
@@ -201,10 +201,10 @@ func (r *trialReport) names() api.Check {
 func (r *trialReport) groups() api.Check {
 	c := api.Check{Name: "groups", OK: len(r.User.Groups) > 0, Detail: listed(r.User.Groups)}
 	if !c.OK && r.advice.Profile == "" {
-		c.Hint = "if this user has groups, name their attribute in attributes.groups"
+		c.Hint = "if this user has groups, set attributes.groups to the attribute that lists them"
 	} else if !c.OK && r.ScopesForGroups != "" {
-		c.Hint = "if this user has groups, ask for their scope: set `" + r.ScopesForGroups + "`; or, at the provider: " +
-			r.advice.ForGroups + "; or set groups_claim"
+		c.Hint = "if this user has groups, request the scope for them by setting `" + r.ScopesForGroups +
+			"`; or, at the provider: " + r.advice.ForGroups + "; or set groups_claim"
 	} else if !c.OK {
 		c.Hint = "if this user has groups, at the provider: " + r.advice.ForGroups + "; or set groups_claim"
 	}
@@ -216,14 +216,14 @@ func (r *trialReport) refresh() api.Check {
 	lost := slices.DeleteFunc(slices.Clone(r.User.Groups), r.Refreshed.HasGroup)
 	switch {
 	case !r.HasRefreshToken && r.advice.Profile != "" && r.provider.Revalidate.Every == 0:
-		c.Detail = "it is switched off"
+		c.Detail = "disabled"
 	case !r.HasRefreshToken:
 		c.Detail = "the provider sent no refresh token"
 	case r.RefreshError != nil:
-		c.Detail, c.Hint = r.RefreshError.Error(), "see the provider's log; there: "+r.advice.ForRefresh
+		c.Detail, c.Hint = r.RefreshError.Error(), "see the provider's log; at the provider: "+r.advice.ForRefresh
 	case len(lost) > 0:
-		c.Detail = "it works, but does not report these groups, so they get lost or never change: " + listed(lost)
-		c.Hint = "have the provider send the groups in userinfo, or in each ID token"
+		c.Detail = "it works, but doesn't report these groups, so they will be lost or never updated: " + listed(lost)
+		c.Hint = "have the provider send the groups in userinfo or in every ID token"
 	default:
 		c.OK, c.Detail, c.Hint = true, "works", ""
 	}
@@ -236,16 +236,18 @@ func (r *trialReport) reauthentication() api.Check {
 	switch {
 	case r.Failure != "":
 		c.Detail = r.Failure + described(r.Trial)
-		c.Hint = "let the provider accept requests to authenticate again, and complete both sign-ins"
+		c.Hint = "make sure the provider accepts reauthentication requests, and complete both sign-ins"
 	case !r.ReportsTime:
-		c.Detail = "unknown: the provider does not say when it authenticates users, so a kill may need no password"
-		c.Hint = "have it add the claim auth_time to ID tokens" + lock
+		c.Detail = "unknown: the provider doesn't report when it authenticates users, " +
+			"so they may not need a password after a kill"
+		c.Hint = "have the provider add the auth_time claim to ID tokens" + lock
 	case !r.Reauthenticated:
-		c.Detail = "the provider reported the old authentication, so users cannot extend or come back after an end"
-		c.Hint = "have it honour prompt=login (SAML: ForceAuthn), or set sessions.reauthenticate: [] " +
-			"and use: curfew lock --subject NAME --reason TEXT"
+		c.Detail = "the provider reported the earlier authentication, " +
+			"so users can't extend a session or sign in again after one ends"
+		c.Hint = "have the provider honor prompt=login (ForceAuthn in SAML), or set sessions.reauthenticate: " +
+			"[] and use: curfew lock --subject NAME --reason TEXT"
 	default:
-		c.OK, c.Detail = true, "when it is asked to"
+		c.OK, c.Detail = true, "on request"
 	}
 	return c
 }
@@ -257,17 +259,17 @@ func (r *trialReport) disabledUser() api.Check {
 	case r.HasRefreshToken && r.RefreshError == nil && every > 0:
 		outage := min(cmp.Or(openid.Revalidation(r.provider.Revalidate).Timeout(), longest), longest)
 		c = untestedDisabling(fmt.Sprintf("if the provider refuses the refresh, keeps access for up to %s, "+
-			"or %s while the provider does not answer", display.Setting(min(every, longest)), display.Setting(outage)))
+			"or %s while the provider is unreachable", display.Setting(min(every, longest)), display.Setting(outage)))
 		if r.advice.Caveat != "" {
 			c.Hint = r.advice.Caveat + "; " + c.Hint
 		}
 	case r.provisioned:
-		c = untestedDisabling("keeps access until the directory sends the deactivation by SCIM")
+		c = untestedDisabling("keeps access until the directory sends the deactivation over SCIM")
 	case r.hasSender:
-		c.Detail = "may keep access for up to " + display.Setting(longest) + ": no user from SCIM matches this one"
-		c.Hint = "provision the user, and check user_name and external_id; this trial cannot test signals"
+		c.Detail = "may keep access for up to " + display.Setting(longest) + ", because no SCIM user matches this one"
+		c.Hint = "provision the user, and check user_name and external_id; this trial can't test signals"
 	case r.HasRefreshToken && every > 0: // all sessions end early
-		c.Detail, c.Hint = "is not told apart from others, because no refresh works", "correct the refresh"
+		c.Detail, c.Hint = "can't be told apart from other users, because refreshes don't work", "fix the refresh"
 	default:
 		c.Detail, c.Hint = "keeps access for up to "+display.Setting(longest), r.refreshHint
 	}
@@ -278,5 +280,5 @@ func (r *trialReport) disabledUser() api.Check {
 func untestedDisabling(expected string) api.Check {
 	return api.Check{Name: "disabled user", OK: true, Untested: true, Detail: "not tested; " + expected,
 		Hint: "to test it, sign in as a test user, disable that user at the provider, " +
-			"and wait for the session to leave this list: curfew sessions"}
+			"and wait for the session to disappear from: curfew sessions"}
 }

@@ -14,7 +14,7 @@ import (
 func TestOutageInATrialBlamesNoSetting(t *testing.T) {
 	down := fmt.Errorf("the token endpoint %w", outage.Status(503))
 
-	if hint := failureHint(identity.Trial{ExchangeError: down}); !strings.Contains(hint, "that the provider runs") {
+	if hint := failureHint(identity.Trial{ExchangeError: down}); !strings.Contains(hint, "that the provider is running") {
 		t.Errorf("hint %q", hint)
 	}
 }

@@ -37,7 +37,7 @@ const (
 	maxError = 160
 )
 
-const hintRepeated = "an upgrade or another kill causes that; if there was none, see the log of that node"
+const hintRepeated = "an upgrade or another kill can cause this; if there was neither, check that node's log"
 
 var askToDrill = fanout.Question[question, api.DrilledStream]{Topic: "drill"}
 
@@ -91,7 +91,7 @@ func (l *Leader) Drill(ctx context.Context, by api.Caller) (api.DrillResult, err
 	res.Nodes, res.Verdict, disturbed = l.attempt(ctx, by)
 	if disturbed && (!isLimited || time.Until(deadline) > longestAttempt) {
 		repeated := api.OrderProblem{Kind: api.ProblemDrillRepeated, Hint: hintRepeated,
-			Text: "the drill was repeated after: " + listing.Shorten(res.Verdict.String(), maxFailures)}
+			Text: "the drill was run again after: " + listing.Shorten(res.Verdict.String(), maxFailures)}
 
 		time.Sleep(repeatAfter)
 		res.Nodes, res.Verdict, _ = l.attempt(ctx, by)
@@ -103,11 +103,11 @@ func (l *Leader) Drill(ctx context.Context, by api.Caller) (api.DrillResult, err
 	last := l.summarize(res, by)
 	summary := describe(last)
 	if res.Verdict.Has(api.ProblemDrillRepeated) {
-		summary += "; this was the second attempt, because the first was disturbed"
+		summary += "; this was the second attempt, because the first was interrupted"
 	}
 	if err := l.Recorder.Drilled(res, summary, by); err != nil {
 		res.Verdict.Problems = append(res.Verdict.Problems, api.OrderProblem{Kind: api.ProblemNotRecorded,
-			Text: "the audit trail does not have this drill: " + err.Error(), Hint: "see: curfew status"})
+			Text: "this drill is missing from the audit log: " + err.Error(), Hint: "see: curfew status"})
 	}
 	l.keep(last)
 	return res, nil

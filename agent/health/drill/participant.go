@@ -177,7 +177,7 @@ func (p *Participant) awaitSession(ctx context.Context, id session.ID) (session.
 		}
 
 		if !wait.For(ctx, 5*time.Millisecond) {
-			return s, errors.New("the session of the drill has not reached this node")
+			return s, errors.New("the drill's session didn't reach this node")
 		}
 	}
 }
@@ -204,7 +204,7 @@ func (p *Participant) testGate() error {
 func (p *Participant) report(ctx context.Context, q question) (figures api.DrilledStream, err error) {
 	own := p.find(q.Session)
 	if own == nil {
-		return figures, disturbance{errors.New("the stream is gone: the agent has restarted, or the drill took too long")}
+		return figures, disturbance{errors.New("the stream is gone because the agent restarted or the drill took too long")}
 	}
 	defer p.discard(q.Session)
 
@@ -250,14 +250,14 @@ func (own *part) awaitEnd(ctx context.Context) (out terminator.Outcome, err erro
 	select {
 	case out = <-own.outcome:
 	case <-ctx.Done():
-		return out, errors.New("the session has not ended there")
+		return out, errors.New("the session didn't end on that node")
 	}
 
 	select {
 	case <-own.stream.over:
 		return out, nil
 	case <-ctx.Done():
-		return out, errors.New("the stream has outlived its session")
+		return out, errors.New("the stream outlived its session")
 	}
 }
 
@@ -277,7 +277,7 @@ func (p *Participant) add(id session.ID) (*part, error) {
 	defer p.mu.Unlock()
 
 	if p.parts[id] != nil || len(p.parts) >= maxStreams {
-		return nil, fmt.Errorf("too many drills at once: a node takes part in at most %d", maxStreams)
+		return nil, fmt.Errorf("too many concurrent drills: a node can take part in at most %d", maxStreams)
 	}
 
 	own := &part{outcome: make(chan terminator.Outcome, 1), refusal: make(chan error, 1), opened: make(chan struct{})}

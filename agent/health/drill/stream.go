@@ -28,7 +28,7 @@ const (
 	messageSize = 8
 )
 
-var errBroken = errors.New("the stream broke before its end")
+var errBroken = errors.New("the stream broke before it was terminated")
 
 // stream has both ends of a connection through the proxy, and notes what arrives at them.
 type stream struct {
@@ -96,7 +96,7 @@ func (s *stream) connect(ctx context.Context, serve serveFunc) error {
 	}
 	if accepted.RemoteAddr().String() != s.transport.LocalAddr().String() {
 		accepted.Close()
-		return errors.New("another process has connected to the port of the drill")
+		return errors.New("another process connected to the drill's port")
 	}
 	if err := serve(accepted, address); err != nil {
 		return err
