@@ -75,7 +75,7 @@ func (c *Client) Events(ctx context.Context, since uint64, follow bool, each fun
 	}
 }
 
-var errAskAgain = errors.New("an upgrade has ended the stream")
+var errAskAgain = errors.New("an upgrade closed the stream")
 
 func (c *Client) events(ctx context.Context, since uint64, follow bool, each func(api.Event) error) error {
 	q := url.Values{"since": {strconv.FormatUint(since, 10)}, "follow": {strconv.FormatBool(follow)}}
@@ -97,7 +97,7 @@ func (c *Client) events(ctx context.Context, since uint64, follow bool, each fun
 			case resp.Trailer.Get(api.TrailerAskAgain) != "":
 				return errAskAgain
 			case errors.Is(err, io.EOF):
-				return c.unreachable("the agent has stopped", "", err)
+				return c.unreachable("the agent stopped", "", err)
 			}
 			return c.explain(fmt.Errorf("read events: %w", err))
 		}

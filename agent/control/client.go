@@ -104,7 +104,7 @@ func (c *Client) roundTrip(ctx context.Context, method, path string, body []byte
 		return readError(resp, into)
 	}
 	if err := json.NewDecoder(resp.Body).Decode(into); err != nil {
-		return c.explain(fmt.Errorf("read answer: %w", err))
+		return c.explain(fmt.Errorf("read response: %w", err))
 	}
 	return nil
 }
@@ -148,7 +148,7 @@ func readError(resp *http.Response, result any) error {
 		err = json.Unmarshal(body, result)
 	}
 	if err != nil || e.Message == "" {
-		return &api.Error{Code: api.CodeInternal, Message: "the agent answered " + resp.Status}
+		return &api.Error{Code: api.CodeInternal, Message: "the agent responded with " + resp.Status}
 	}
 	return e
 }
@@ -157,21 +157,24 @@ func readError(resp *http.Response, result any) error {
 func (c *Client) explain(err error) error {
 	switch {
 	case c.remote && !errors.Is(err, context.Canceled):
-		return c.unreachable(fmt.Sprintf("no answer from %s: %v", c.socket, err), "check that the agent runs and that this host reaches it", err)
+		return c.unreachable(fmt.Sprintf("no response from %s: %v", c.socket, err), "check that the agent is running "+
+			"and that this host can reach it", err)
 	case runtime.GOOS != "linux" && !errors.Is(err, context.Canceled):
-		return c.unreachable("no agent answers on "+c.socket, "agents run only on Linux: name one with --agent HOST", err)
+		return c.unreachable("no agent is listening on "+
+			c.socket, "agents only run on Linux; specify one with --agent HOST", err)
 	case errors.Is(err, fs.ErrNotExist):
 		return c.unreachable("there is no control socket at "+c.socket, "is the agent running? Start it with: curfew agent", err)
 	case errors.Is(err, fs.ErrPermission):
-		return c.unreachable("the control socket "+c.socket+" cannot be opened by this user",
+		return c.unreachable("you don't have permission to open the control socket "+c.socket,
 			denial.Hint("run the command as root"), err)
 	case errors.Is(err, context.Canceled):
 		return c.unreachable("interrupted", "", err)
 	case errors.Is(err, context.DeadlineExceeded), errors.Is(err, os.ErrDeadlineExceeded):
-		return c.unreachable("the agent does not answer on "+c.socket,
-			"if it hangs, kill sessions without it: "+phrase.LocalKill, err)
+		return c.unreachable("the agent isn't responding on "+c.socket,
+			"if it's hung, you can kill sessions without it: "+phrase.LocalKill, err)
 	case isRefused(err):
-		return c.unreachable("no agent answers on the control socket "+c.socket, "the agent is not running. Start it with: curfew agent", err)
+		return c.unreachable("no agent is listening on the control socket "+
+			c.socket, "the agent is not running. Start it with: curfew agent", err)
 	}
 	return c.unreachable(fmt.Sprintf("control socket %s: %v", c.socket, err), "", err)
 }

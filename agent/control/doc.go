@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package control is the Go client of the administration API. It reaches an agent on its control socket (NewClient), or
-// a cluster over the network (NewTokenClient). The requests and responses are the types of package api.
+// Package control is the Go client for the admin API. It connects to an agent's control socket (NewClient) or to a
+// cluster over the network (NewTokenClient). Requests and responses use the types in package api.
 package control

@@ -38,9 +38,9 @@ func ExampleClient() {
 		log.Fatal(err)
 	}
 
-	// Only the verdict says whether access is over.
+	// Only the verdict says whether access was terminated.
 	fmt.Println("connections destroyed:", result.Totals().Destroyed)
-	fmt.Println("access is over:", result.Judged(request).Over)
+	fmt.Println("access terminated:", result.Judged(request).Over)
 
 	// Errors have a code for programs, and a message for people.
 	_, err = client.Kill(ctx, api.KillRequest{})
@@ -50,7 +50,7 @@ func ExampleClient() {
 
 	// Output:
 	// connections destroyed: 2
-	// access is over: true
+	// access terminated: true
 	// bad-request: nothing is selected
 }
 

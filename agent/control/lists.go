@@ -59,7 +59,7 @@ func find[T any](ctx context.Context, c *Client, path string, f Filter) (list []
 	}
 	defer resp.Body.Close()
 	if err := json.NewDecoder(resp.Body).Decode(&list); err != nil {
-		return nil, 0, c.explain(fmt.Errorf("read answer: %w", err))
+		return nil, 0, c.explain(fmt.Errorf("read response: %w", err))
 	}
 	total, err = strconv.Atoi(resp.Header.Get(api.HeaderTotal))
 	return list, total, err

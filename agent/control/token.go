@@ -37,7 +37,7 @@ func NewTokenClient(config TokenConfig) (*Client, error) {
 	var nodes []*Client
 	for _, address := range config.Nodes {
 		if _, _, err := net.SplitHostPort(address); err != nil || strings.Contains(address, "/") {
-			return nil, fmt.Errorf("node address %q: want host:port, such as curfew.example.com:8443", address)
+			return nil, fmt.Errorf("node address %q: expected host:port, such as curfew.example.com:8443", address)
 		}
 
 		node := NewRemoteClient(address, config.Transport)

@@ -1,7 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package dashboard serves the page on which administrators see sessions and end them. The files are part of the program, and the
-// page loads nothing from other hosts. All data comes from the API for administrators: this package knows neither sessions nor roles.
+// Package dashboard serves the page where administrators view and terminate sessions. The files are embedded in the
+// program, and the page loads nothing from other hosts. All data comes from the admin API, so this package doesn't deal
+// with sessions or roles.
 package dashboard
 
 import (

@@ -35,13 +35,13 @@ func (s *Server) carryOut(r *http.Request, req api.KillRequest) (any, error) {
 	}
 	switch {
 	case req.SpareProcesses && (req.Lock || req.Connection != 0):
-		return nil, badRequest("a lock always ends processes, and the kill of a connection never does",
-			"leave out --spare-processes")
+		return nil, badRequest("a lock always kills processes, and killing a single connection never does",
+			"omit --spare-processes")
 	case req.Empty():
 		return nil, badRequest("nothing is selected",
-			"name a session, --subject, --group, --service, --node or --where; --all kills everything")
+			"specify a session, --subject, --group, --service, --node, or --where; --all kills everything")
 	case req.All && req.Selectors() != api.KillRequest{All: true}:
-		return nil, badRequest("all and another selector contradict each other", "drop one of them")
+		return nil, badRequest("all can't be combined with another selector", "drop one of them")
 	case req.Session != "":
 		found, err := s.find(req.Session)
 		if err != nil {
@@ -83,8 +83,8 @@ func cleanKill(req api.KillRequest) api.KillRequest {
 func checkConnection(req api.KillRequest) error {
 	alone := req.Selectors() == api.KillRequest{Connection: req.Connection, Node: req.Node}
 	if req.Connection != 0 && (!alone || req.Lock || req.NoWait) {
-		return badRequest("a connection can be combined only with its node",
-			"leave out the other selectors, --lock and --no-wait; or leave out --connection to end whole sessions")
+		return badRequest("a connection can only be combined with its node",
+			"omit the other selectors, --lock, and --no-wait, or omit --connection to terminate whole sessions")
 	}
 	return nil
 }
@@ -93,7 +93,8 @@ func checkConnection(req api.KillRequest) error {
 func checkIssuer(req api.KillRequest) error {
 	onlyUser := req.Subject != "" && req.Selectors() == api.KillRequest{Issuer: req.Issuer, Subject: req.Subject}
 	if req.Issuer != "" && (!onlyUser || req.Lock) {
-		return badRequest("an issuer needs a subject, and no other selector or lock", "to lock one user, name a session")
+		return badRequest("an issuer requires a subject, and can't be combined with another "+
+			"selector or a lock", "to lock one user, specify a session")
 	}
 	return checkName(req.Issuer)
 }
@@ -105,11 +106,11 @@ func (s *Server) create(r *http.Request) (any, error) {
 	}
 	switch {
 	case req.Subject == "" || strings.ContainsFunc(req.Subject, unicode.IsControl):
-		return nil, badRequest("a session needs a subject without control characters", "name the user or machine")
+		return nil, badRequest("a session needs a subject without control characters", "specify the user or machine")
 	case req.TTL <= 0 || req.Idle < 0:
-		return nil, badRequest("a session needs a time to live above zero", "set one, such as 1h")
+		return nil, badRequest("a session needs a time to live greater than zero", "set one, such as 1h")
 	case slices.ContainsFunc(req.BindAddrs, func(a netip.Addr) bool { return !a.IsValid() || a.IsUnspecified() }):
-		return nil, badRequest("an address to bind is empty", "name the address that connections come from")
+		return nil, badRequest("an address to bind is empty", "specify the address that connections will come from")
 	case req.Key.IsZero():
 		return nil, badRequest("a session needs a client key", "send the SHA-256 of the key's SubjectPublicKeyInfo")
 	}

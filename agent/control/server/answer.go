@@ -99,7 +99,7 @@ func writeError(w http.ResponseWriter, err error) {
 	case errors.Is(err, context.DeadlineExceeded):
 		e = &api.Error{Code: api.CodeUnavailable, Message: err.Error()}
 	default:
-		e = &api.Error{Code: api.CodeInternal, Message: err.Error(), Hint: "the agent's log says more"}
+		e = &api.Error{Code: api.CodeInternal, Message: err.Error(), Hint: "see the agent's log for details"}
 	}
 	if e.Code == api.CodeUnauthenticated {
 		w.Header().Set("WWW-Authenticate", "Bearer")

@@ -34,7 +34,7 @@ func (s *Server) auditQueryOf(r *http.Request, limit int,
 		Session: strings.ToLower(r.FormValue("session")), Limit: limit,
 	}
 	if q.Action != "" && !slices.Contains(api.AuditActions(), q.Action) { // an empty answer would look as if nothing had happened
-		return q, badRequest("there is no action "+strconv.Quote(q.Action),
+		return q, badRequest("unknown action "+strconv.Quote(q.Action),
 			"choose one of: "+strings.Join(api.AuditActions(), ", "))
 	}
 	var err error
@@ -57,7 +57,7 @@ func (s *Server) auditQueryOf(r *http.Request, limit int,
 	if text := r.FormValue("limit"); text != "" {
 		n, err := strconv.Atoi(text)
 		if err != nil || n < 1 || n > api.MaxAuditRecords {
-			return q, badRequest("limit: want a number from 1 to "+strconv.Itoa(api.MaxAuditRecords), "")
+			return q, badRequest("limit: expected a number from 1 to "+strconv.Itoa(api.MaxAuditRecords), "")
 		}
 		q.Limit = n
 	}
@@ -67,7 +67,7 @@ func (s *Server) auditQueryOf(r *http.Request, limit int,
 // parseTime reads the text of a parameter. An empty one is the zero time.
 func parseTime(name, text string) (t time.Time, err error) {
 	if text != "" && t.UnmarshalText([]byte(text)) != nil {
-		return t, badRequest(name+": want a time such as 2026-03-01T12:00:00Z", "")
+		return t, badRequest(name+": expected a time such as 2026-03-01T12:00:00Z", "")
 	}
 	return t, nil
 }

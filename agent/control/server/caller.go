@@ -81,14 +81,15 @@ func receiveBody(w http.ResponseWriter, r *http.Request) error {
 func (s *Server) refuse(r *http.Request, role string) *api.Error {
 	c := callerOf(r).Caller
 	s.cfg.Recorder.RoleMissing(c, role, r.Pattern)
-	e := &api.Error{Code: api.CodeForbidden, Hint: "an operator gives roles in the configuration, under admins"}
+	e := &api.Error{Code: api.CodeForbidden, Hint: "an administrator can assign roles in the admins section of the " +
+		"configuration"}
 	switch {
 	case len(c.Roles) == 0:
-		e.Message = c.Name + " may not administer this agent"
+		e.Message = c.Name + " isn't allowed to administer this agent"
 	case role == roleRoot:
-		e.Message, e.Hint = "only root can do this, on the host", "run the command there, without --agent"
+		e.Message, e.Hint = "only root on the agent's host can do this", "run the command on that host, without --agent"
 	default:
-		e.Message = fmt.Sprintf("this needs the role %s, and %s has: %s", role, c.Name, strings.Join(c.Roles, ", "))
+		e.Message = fmt.Sprintf("this requires the %s role, but %s has: %s", role, c.Name, strings.Join(c.Roles, ", "))
 	}
 	if role != roleRoot && c.User != nil && c.User.HasUnverifiedEmail() {
 		e.Hint += "; " + session.ErrUnverifiedEmail.Error()

@@ -28,9 +28,9 @@ func (s *Server) inCluster(serve handler) handler {
 }
 
 func noCluster(*http.Request) (any, error) {
-	return nil, &api.Error{Code: api.CodeUnavailable, Message: "this node is in no cluster",
+	return nil, &api.Error{Code: api.CodeUnavailable, Message: "this node isn't in a cluster",
 		Hint: "set cluster: {listen: 0.0.0.0:7946} in the configuration and restart the agent; " +
-			"then found a cluster with `curfew cluster init`, or join one with: curfew agent --join TOKEN"}
+			"then create a cluster with `curfew cluster init`, or join one with: curfew agent --join TOKEN"}
 }
 
 func (s *Server) nodes(*http.Request) (any, error) { return s.sortedNodes(), nil }
@@ -57,7 +57,7 @@ func (s *Server) token(r *http.Request) (any, error) {
 	}
 	req.TTL, req.Uses = cmp.Or(req.TTL, api.Seconds(defaultTokenTTL)), cmp.Or(req.Uses, 1)
 	if req.TTL < 0 || req.TTL.Duration() > maxTokenTTL || req.Uses < 0 || req.Uses > maxTokenUses {
-		return nil, badRequest("a token is valid for at most a week and 1000 nodes", "make another one when you need it")
+		return nil, badRequest("a token is limited to one week and 1000 nodes", "create another one when you need it")
 	}
 	return s.cfg.Cluster.Token(r.Context(), req, callerOf(r).Caller)
 }
@@ -75,8 +75,8 @@ func (s *Server) changeCluster(r *http.Request) (any, error) {
 		}
 	}
 	if changes != 1 {
-		return nil, badRequest("want one change",
-			"name a node to remove, to promote or to confirm as stopped, or request a reset")
+		return nil, badRequest("expected exactly one change",
+			"specify a node to remove, promote, or confirm as stopped, or request a reset")
 	}
 	if req.Remove != "" || req.Reset {
 		return s.remove(r, req)

@@ -39,7 +39,7 @@ func TestConnectionsOfAllNodes(t *testing.T) {
 		for _, c := range res.Connections {
 			got += fmt.Sprintf(" %s/%d", c.Node, c.ID)
 		}
-		if err != nil || got != want || res.Missing() != "no answer from node3, node4" {
+		if err != nil || got != want || res.Missing() != "no response from node3, node4" {
 			t.Errorf("%s (%s), %v; want %s", got, res.Missing(), err, want)
 		}
 	}

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package server serves the operators' API, on the control socket and at the gateway. Package control has its client.
+// Package server serves the admin API on the control socket and the main port. Its client is in package control.
 //
-// It owns the routes, the check of the caller, and the stream of events. Package agent gives it the sessions and carries
-// out its requests, through the interfaces in backend.go.
+// It owns the routes, the checks on callers, and the event stream. Package agent supplies the sessions and carries out
+// requests through the interfaces in backend.go.
 package server

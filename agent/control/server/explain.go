@@ -40,23 +40,23 @@ func (s *Server) explain(r *http.Request) (any, error) {
 func readExplainQuery(v url.Values) (q api.ExplainQuery, err error) {
 	for name := range v {
 		if len(v.Get(name)) > maxParameter {
-			return q, badRequest(fmt.Sprintf("a parameter has more than %d bytes", maxParameter), "shorten it")
+			return q, badRequest(fmt.Sprintf("a parameter is longer than %d bytes", maxParameter), "shorten it")
 		}
 	}
 
 	q = api.ExplainQuery{Service: v.Get("service"), Subject: v.Get("subject"), Method: v.Get("method"), Path: v.Get("path")}
 	if q.Service == "" {
-		return q, badRequest("the parameter service is missing", "list the services with: curfew services")
+		return q, badRequest("the service parameter is missing", "list the services with: curfew services")
 	}
 	if (q.Method == "") != (q.Path == "") || q.Path != "" && !strings.HasPrefix(q.Path, "/") {
-		return q, badRequest("a request needs a method, and a path that begins with a slash", "for example GET and /admin")
+		return q, badRequest("a request needs a method and a path that starts with a slash", "for example, GET and /admin")
 	}
 	q.Path, _, _ = strings.Cut(q.Path, "?") // rules do not see the query
 
 	if text := v.Get("source"); text != "" {
 		source, err := netip.ParseAddr(text)
 		if err != nil {
-			return q, badRequest(fmt.Sprintf("source %q is no IP address", text), "for example 10.1.2.3")
+			return q, badRequest(fmt.Sprintf("source %q isn't an IP address", text), "for example, 10.1.2.3")
 		}
 		q.Source = source.Unmap().WithZone("")
 	}
@@ -64,7 +64,8 @@ func readExplainQuery(v url.Values) (q api.ExplainQuery, err error) {
 	if text := v.Get("at"); text != "" {
 		q.At, err = time.Parse(time.RFC3339, text)
 		if err != nil || q.At.Year() < 1970 || q.At.Year() > 2200 {
-			return q, badRequest(fmt.Sprintf("at %q is no time from 1970 to 2200", text), "for example 2030-03-12T15:00:00Z")
+			return q, badRequest(fmt.Sprintf("at %q isn't a time between "+
+				"1970 and 2200", text), "for example, 2030-03-12T15:00:00Z")
 		}
 	}
 	return q, nil
@@ -84,5 +85,5 @@ func (s *Server) lastCuts(*http.Request) (any, error) {
 	if cuts := s.cfg.Explainer.LastCuts(); cuts != nil {
 		return cuts, nil
 	}
-	return nil, &api.Error{Code: api.CodeNotFound, Message: "this process has finished no reload"}
+	return nil, &api.Error{Code: api.CodeNotFound, Message: "this process hasn't completed a reload"}
 }

@@ -36,9 +36,9 @@ func (s *Server) grant(r *http.Request) (any, error) {
 	req.Reason = session.CleanMessage(req.Reason)
 	switch {
 	case req.Who == "" || req.Name == "":
-		return nil, badRequest("a grant needs a person and a name", "set both")
+		return nil, badRequest("a grant needs a user and a name", "set both")
 	case req.Reason == "":
-		return nil, badRequest("a grant needs a reason", "say why, for the audit trail")
+		return nil, badRequest("a grant needs a reason", "give a reason for the audit log")
 	}
 	return s.cfg.Grants.Give(r.Context(), req, callerOf(r).Caller)
 }
@@ -55,11 +55,11 @@ func (s *Server) revoke(r *http.Request) (any, error) {
 	req.Reason = session.CleanMessage(req.Reason)
 	switch {
 	case req.ID == "" && (req.Who == "" || req.Name == ""):
-		return nil, badRequest("a revocation needs the ID of a grant, or a person and a grant's name",
+		return nil, badRequest("a revocation needs either a grant ID or a user and a grant name",
 			"list them with: curfew grants")
 	case req.ID != "" && cmp.Or(req.Who, req.Issuer, req.Name) != "":
-		return nil, badRequest("the ID of a grant cannot be combined with a person, an issuer or a name",
-			"give only the ID to revoke one grant, or leave it out to revoke all of that name")
+		return nil, badRequest("a grant ID can't be combined with a user, issuer, or name",
+			"give only the ID to revoke one grant, or omit it to revoke all grants with that name")
 	}
 
 	res, err := s.cfg.Grants.Revoke(r.Context(), req, callerOf(r).Caller)

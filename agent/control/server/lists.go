@@ -50,7 +50,7 @@ func limitOf(r *http.Request) (int, error) {
 	}
 	n, err := strconv.Atoi(text)
 	if err != nil || n < 1 {
-		return 0, badRequest("limit: want a number above zero", "")
+		return 0, badRequest("limit: expected a number greater than zero", "")
 	}
 	return n, nil
 }

@@ -46,7 +46,7 @@ func (s *Server) lock(r *http.Request) (any, error) {
 	case count(req.Subject, req.Group) != 1:
 		return nil, badRequest("a lock needs either a subject or a group", "set one of them")
 	case strings.TrimSpace(req.Reason) == "":
-		return nil, badRequest("a lock needs a reason", "say why, for the user and for whoever lifts it")
+		return nil, badRequest("a lock needs a reason", "give a reason for the user and for whoever lifts the lock")
 	}
 	return s.carryOut(r, req.Kill())
 }
@@ -59,7 +59,7 @@ func (s *Server) unlock(r *http.Request) (any, error) {
 
 	req.Reason = session.CleanMessage(req.Reason)
 	if count(req.ID, req.Subject, req.Group) != 1 {
-		return nil, badRequest("an unlock needs one of: the ID of a lock, a subject, a group",
+		return nil, badRequest("an unlock needs exactly one of a lock ID, a subject, or a group",
 			"list the locks with: curfew locks")
 	}
 	if err := checkName(req.ID + req.Subject + req.Group); err != nil {
@@ -77,13 +77,13 @@ func (s *Server) unlock(r *http.Request) (any, error) {
 func checkLock(req api.KillRequest) error {
 	switch length := req.LockFor.Duration(); {
 	case !req.Lock && length != 0:
-		return badRequest("a time for a lock is set, but no lock", "set lock, too")
+		return badRequest("a lock duration is set, but lock isn't", "also set lock")
 	case !req.Lock:
 	case req.All || count(req.Service, req.Node, req.Where) > 0 || count(req.Session, req.Subject, req.Group) != 1:
-		return badRequest("a lock needs one session, subject or group, and no other selector",
+		return badRequest("a lock needs exactly one session, subject, or group, and no other selector",
 			"lock each user with: curfew lock --subject NAME --reason TEXT")
 	case length < 0 || length >= session.MaxLifetime:
-		return badRequest("a lock with a time lasts up to 365 days", "leave out the time: then it lasts until it is lifted")
+		return badRequest("a timed lock can last up to 365 days", "omit the duration to keep the lock until it's lifted")
 	}
 	return nil
 }
@@ -91,7 +91,7 @@ func checkLock(req api.KillRequest) error {
 // checkName refuses a text that cannot be the name of a user or a group.
 func checkName(name string) error {
 	if len(name) > maxName || !utf8.ValidString(name) || strings.ContainsFunc(name, unicode.IsControl) {
-		return badRequest("a name is too long, or has control characters", "copy it from: curfew sessions")
+		return badRequest("a name is too long or contains control characters", "copy it from: curfew sessions")
 	}
 	return nil
 }

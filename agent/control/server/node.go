@@ -16,25 +16,25 @@ import (
 func (s *Server) placeOf(name, node string) (string, string, error) {
 	service, named := api.SplitService(name)
 	if service != name && (service == "" || named == "") {
-		return "", "", badRequest(fmt.Sprintf("%q is not the name of a service", name), "list them with: curfew services")
+		return "", "", badRequest(fmt.Sprintf("%q isn't a service name", name), "list them with: curfew services")
 	}
 	if named != "" && node != "" && !strings.EqualFold(named, node) {
-		return "", "", badRequest(fmt.Sprintf("the service %q names another host than %q", name, node), "leave out the node")
+		return "", "", badRequest(fmt.Sprintf("service %q refers to a different host than %q", name, node), "omit the node")
 	}
 	service = strings.ToLower(service) // as all configured names are
 	node = cmp.Or(node, named)
 	isNode := node == "" || s.cfg.Places.HasNode(node)
 	switch known, served := s.findConnector(node, service); {
 	case isNode && known && served:
-		return "", "", badRequest(fmt.Sprintf("both a node and a connector are called %q", node),
-			"leave out the host, and see: curfew status")
+		return "", "", badRequest(fmt.Sprintf("both a node and a connector are named %q", node),
+			"omit the host, and see: curfew status")
 	case isNode:
 		return service, node, nil
 	case served && named != "", known && service != "": // sessions and the audit trail outlast a connector
 		return api.ServiceAt(service, node), "", nil
 	case known:
 		return "", "", badRequest(fmt.Sprintf("%q is a connector, not a node", node),
-			"name one of its services, as in --service "+api.ServiceAt("ssh", node))
+			"specify one of its services, such as --service "+api.ServiceAt("ssh", node))
 	}
 	return "", "", badRequest(fmt.Sprintf("there is no node %q", node), "list them with: curfew nodes")
 }

@@ -43,7 +43,7 @@ func (s *Server) admit(next http.Handler) http.Handler {
 			s.cfg.Log.Warn("control request refused", "uid", p.uid, "pid", p.pid, "path", r.URL.Path, "err", p.err)
 			writeError(w, &api.Error{
 				Code:    api.CodeForbidden,
-				Message: fmt.Sprintf("user %d may not use the control socket", p.uid),
+				Message: fmt.Sprintf("user %d isn't allowed to use the control socket", p.uid),
 				Hint:    "run the command as root",
 			})
 			return

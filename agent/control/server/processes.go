@@ -39,7 +39,7 @@ func (s *Server) keep(r *http.Request) (any, error) {
 	}
 
 	if req.PID <= 0 || req.Program == "" || len(req.Program) > maxProgram {
-		return nil, badRequest("want the ID of a process, and the name of a program", "see: curfew keep --help")
+		return nil, badRequest("expected a process ID and a program name", "see: curfew keep --help")
 	}
 	return struct{}{}, s.cfg.Work.Keep(r.Context(), req, callerOf(r).Caller)
 }

@@ -64,8 +64,8 @@ func TestKeep(t *testing.T) {
 	for req, want := range map[api.KeepRequest]string{
 		{Login: 1<<63 + 1, PID: 7, Program: "nginx"}: "",
 		{Login: 2, PID: 7, Program: "nginx"}:         "the disk is full",
-		{Login: 2, PID: 7}:                           "the name of a program",
-		{Login: 2, Program: "nginx"}:                 "the ID of a process",
+		{Login: 2, PID: 7}:                           "a program name",
+		{Login: 2, Program: "nginx"}:                 "a process ID",
 	} {
 		err := control.NewClient(socket).Keep(t.Context(), req)
 		if (err == nil) != (want == "") || (err != nil && !strings.Contains(err.Error(), want)) {

@@ -47,16 +47,16 @@ func TestOnlyTheDashboardGetsTextsAboutProcesses(t *testing.T) {
 
 	for route, texts := range map[string][]string{
 		"POST /v1/kill": {
-			`"process_forecast":"Processes started through SSH: 1 would end."`,
+			`"process_forecast":"Processes started over SSH: 1 would end."`,
 			`"process_lines":["sleep as ann on db1: 1"]`,
 		},
 		"GET /v1/processes": {
-			`"process_notes":["bob still has 2 processes after a revocation by the provider; to end the jobs: curfew kill"]`,
+			`"process_notes":["bob still has 2 processes after the provider revoked access; to kill the jobs, run: curfew kill"]`,
 		},
 		"GET /v1/audit/records": {
 			`"process_summary":"1 ended, 0 left (sleep as ann on db1: 1 ended); others may have depended on 1 process ` +
-				`of containers or mounts; restart those, even if their status looks good"`,
-			`"process_summary":"a connection to box got no mark, so any jobs from it go on"`,
+				`of containers or mounts; restart the containers or mounts, even if they look healthy"`,
+			`"process_summary":"a connection to box wasn't tagged, so any jobs started from it keep running"`,
 		},
 	} {
 		ask := func(header string) string {

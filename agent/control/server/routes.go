@@ -87,7 +87,7 @@ func (s *Server) routes() *http.ServeMux {
 		writeError(w, &api.Error{
 			Code:    api.CodeNotFound,
 			Message: fmt.Sprintf("there is no %s %s", r.Method, r.URL.Path),
-			Hint:    "the command line tool and the agent may be of different versions",
+			Hint:    "the command-line tool and the agent may be different versions",
 		})
 	})
 	return mux
@@ -112,8 +112,8 @@ const minPrefix = 4
 func (s *Server) find(prefix string) (api.SessionInfo, error) {
 	prefix = strings.ToLower(prefix)
 	if len(prefix) < minPrefix {
-		return api.SessionInfo{}, badRequest(fmt.Sprintf("%q is too short for a session", prefix),
-			fmt.Sprintf("give at least %d characters of its ID", minPrefix))
+		return api.SessionInfo{}, badRequest(fmt.Sprintf("%q is too short for a session ID", prefix),
+			fmt.Sprintf("give at least %d characters of the ID", minPrefix))
 	}
 	found := s.cfg.View.Sessions(prefix)
 	switch len(found) {
@@ -123,6 +123,6 @@ func (s *Server) find(prefix string) (api.SessionInfo, error) {
 	case 1:
 		return found[0], nil
 	}
-	return api.SessionInfo{}, badRequest(fmt.Sprintf("%q is the beginning of %d sessions", prefix, len(found)),
-		"give more characters of its ID")
+	return api.SessionInfo{}, badRequest(fmt.Sprintf("%q matches the start of %d session IDs", prefix, len(found)),
+		"give more characters of the ID")
 }

@@ -45,8 +45,8 @@ func (s *Server) auditAccesses(r *http.Request) (any, error) {
 		return nil, err
 	}
 	if cmp.Or(q.Action, q.By, q.Session) != "" {
-		return nil, badRequest("accesses cannot be selected by action, by or session",
-			"use subject, person, service or node")
+		return nil, badRequest("accesses can't be filtered by action, by, or session",
+			"use subject, person, service, or node")
 	}
 
 	q.Node = cmp.Or(q.Node, q.ServiceNode) // no other node has accesses to that service
@@ -63,7 +63,7 @@ func (s *Server) searchOf(r *http.Request) (q api.AuditSearch, err error) {
 
 	q.Until, err = parseTime("until", r.FormValue("until"))
 	if err == nil && !q.Until.IsZero() && !q.Until.After(q.Since) {
-		err = badRequest("until is not after since", "until is the first instant after the period")
+		err = badRequest("until must be after since", "until is the first instant after the period")
 	}
 	return q, err
 }

@@ -128,8 +128,8 @@ func (s *Server) unlessElsewhere(err error) error {
 	for _, n := range s.cfg.Cluster.Nodes().Nodes {
 		if n.State != api.NodeAlive && n.State != api.NodeRemoved {
 			return &api.Error{Code: api.CodeUnavailable,
-				Message: fmt.Sprintf("%v on this node; %s does not answer, and may have it", err, n.Name),
-				Hint:    "kill by --subject, which also reaches that node when it is back; see: curfew nodes"}
+				Message: fmt.Sprintf("%v on this node; %s is unreachable and may have it", err, n.Name),
+				Hint:    "kill by --subject, which will also reach that node when it recovers; see: curfew nodes"}
 		}
 	}
 	return err

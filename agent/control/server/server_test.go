@@ -296,7 +296,7 @@ func TestMetricsAndUnknownPaths(t *testing.T) {
 		t.Errorf("/metrics: %+v, %v", st, err)
 	}
 	if err := request(t, socket, http.MethodGet, "/v2/status", "", &st); codeOf(err) != api.CodeNotFound ||
-		!strings.Contains(err.Error(), "version 2 of the API") {
+		!strings.Contains(err.Error(), "API version 2") {
 		t.Errorf("/v2/status: %v", err)
 	}
 	if err := request(t, socket, http.MethodDelete, "/v1/status", "", &st); codeOf(err) != api.CodeNotFound {

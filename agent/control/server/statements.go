@@ -19,10 +19,10 @@ func (s *Server) clearStatements(r *http.Request) (any, error) {
 	req.Reason = session.CleanMessage(req.Reason)
 	switch {
 	case len(req.Connections) == 0 || len(req.Connections) > api.MaxListed:
-		return nil, badRequest(fmt.Sprintf("name between 1 and %d connections", api.MaxListed),
-			"take their IDs from the report of the kill")
+		return nil, badRequest(fmt.Sprintf("specify between 1 and %d connections", api.MaxListed),
+			"you can find their IDs in the kill report")
 	case req.Reason == "":
-		return nil, badRequest("a reason is needed for the audit trail", "say with --reason what you have checked")
+		return nil, badRequest("a reason is required for the audit log", "use --reason to say what you checked")
 	}
 	return s.cfg.Work.ClearStatements(r.Context(), req, callerOf(r).Caller), nil
 }

@@ -21,7 +21,7 @@ func (s *Server) events(w http.ResponseWriter, r *http.Request) {
 	if text := r.FormValue("since"); text != "" {
 		var err error
 		if since, err = strconv.ParseUint(text, 10, 64); err != nil {
-			writeError(w, badRequest("since: want a sequence number", "use the seq of an event"))
+			writeError(w, badRequest("since: expected a sequence number", "use the seq of an event"))
 			return
 		}
 	}

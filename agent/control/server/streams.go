@@ -28,9 +28,11 @@ func (s *Server) streams(r *http.Request) (any, error) {
 	needsStream := req.Do != api.StreamsList && req.Do != api.StreamsCreate
 	switch {
 	case (req.Do == api.StreamsAdd || req.Do == api.StreamsRemove) != (req.Subject != nil):
-		return nil, badRequest("want a subject to add or remove, and otherwise none", "see: curfew streams add --help")
+		return nil, badRequest("add and remove require a subject, "+
+			"and other commands don't accept one", "see: curfew streams add --help")
 	case !slices.Contains(streamVerbs, req.Do) || req.Transmitter == "" || needsStream != (req.Stream != ""):
-		return nil, badRequest("want a command, a transmitter, and the stream if the command needs one", "see: curfew streams --help")
+		return nil, badRequest("expected a command, a transmitter, "+
+			"and a stream if the command needs one", "see: curfew streams --help")
 	}
 	list, err := s.cfg.Streams.Streams(r.Context(), req)
 	s.cfg.Log.Info("streams of security events", "do", req.Do, "transmitter", req.Transmitter, "stream", req.Stream, "by", callerOf(r).Name, "error", err)

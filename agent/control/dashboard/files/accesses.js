@@ -35,7 +35,7 @@ import { daysAgo, Search } from "./search.js";
  */
 
 /** @type {Record<string, string>} */
-const endings = { open: "still lasts", unknown: "end not recorded" };
+const endings = { open: "still open", unknown: "end not recorded" };
 
 /** @type {Record<string, string>} */
 const levels = { open: "good", unknown: "warn", killed: "bad", locked: "bad" };
@@ -61,14 +61,14 @@ function rows(accesses, period) {
   const suffix = namesakes(accesses);
   return accesses.map((a) => {
     const name = label(a) + suffix(a);
-    const before = Date.parse(a.from) < period.since ? "began before the period" : "";
-    const start = a.from_unknown ? "may have begun earlier" : before;
+    const before = Date.parse(a.from) < period.since ? "started before the period" : "";
+    const start = a.from_unknown ? "may have started earlier" : before;
     const lasted = a.to ? `${duration((Date.parse(a.to) - Date.parse(a.from)) / 1000)}, ` : "";
 
     return element("tr", {},
       element("td", {}, name, element("small", {}, a.source)),
       element("td", {}, a.service, element("small", {}, `${a.account ? `as ${a.account} ` : ""}on ${a.node}`),
-        a.grants && element("small", {}, `by the grant ${a.grants.join(", ")}`)),
+        a.grants && element("small", {}, `via grant ${a.grants.join(", ")}`)),
       element("td", {}, timeOf(a.from), element("small", { className: "warn" }, start)),
       element("td", {}, a.to ? timeOf(a.to) : "–"),
       element("td", { className: levels[a.ended] ?? "" }, ending(a, name),
@@ -91,7 +91,7 @@ function ending(a, name) {
 
   // The record can be on a node whose clock is behind.
   const query = new URLSearchParams({ action: killActions[a.ended], session, from: daysAgo(1, new Date(a.to)) });
-  return element("a", { href: `#audit?${query}`, ariaLabel: `${text}: the record about ${name} at ${a.service}` }, text);
+  return element("a", { href: `#audit?${query}`, ariaLabel: `${text}: the record for ${name} on ${a.service}` }, text);
 }
 
 /**
@@ -102,8 +102,8 @@ function ending(a, name) {
 function doubts(a) {
   const list = [];
   if (a.ended === "unknown" && a.last_seen) list.push(`last seen ${moment(a.last_seen)}`);
-  if (a.ended_by) list.push(`over by ${moment(a.ended_by)}: ${words(a.limited_by)}`);
-  if (a.summed) list.push("may have pauses");
+  if (a.ended_by) list.push(`ended by ${moment(a.ended_by)}: ${words(a.limited_by)}`);
+  if (a.summed) list.push("may include pauses");
   return list;
 }
 
@@ -146,7 +146,7 @@ async function download() {
     const name = notices.some((n) => n.incomplete) ? "accesses-incomplete.csv" : "accesses.csv";
     saveCSV(name, results);
 
-    const caveat = notices.length ? " These warnings apply to it, and are not in the file:" : "";
+    const caveat = notices.length ? " These warnings apply to it, but aren't included in the file:" : "";
     say("accesses-saved", `${name} has ${plural(results.length, "row")}.${caveat}`);
   } catch (error) {
     say("accesses-saved", `No file was saved: ${/** @type {Error} */ (error).message}`);

@@ -26,7 +26,7 @@ const report = { "X-Curfew-Report": "1" };
 async function request(path, options) {
   const response = await fetch(`v1/${path}`, { ...options, redirect: "error" });
   if (response.ok) return response;
-  const body = await response.text().then(parse).catch(() => ({ message: `the agent answered ${response.status}` }));
+  const body = await response.text().then(parse).catch(() => ({ message: `the agent responded with status ${response.status}` }));
   throw new APIError(body, response.status);
 }
 

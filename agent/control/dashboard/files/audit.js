@@ -54,7 +54,7 @@ function what(r) {
   if (!r.kill) {
     const unchecked = r.processes?.error && `not checked: ${isolate(r.processes.error)}`;
     const parts = [words(r.action), isolate(words(r.reason)), message, r.verdict && problems(r.verdict),
-      processes, unchecked, r.grants && `by the grant ${r.grants.join(", ")}`];
+      processes, unchecked, r.grants && `via grant ${r.grants.join(", ")}`];
     return parts.filter(Boolean).join(": ");
   }
   const { destroyed, proof } = totals(r);
@@ -78,7 +78,7 @@ function totals({ kill, verdict }) {
   const passed = nodes.filter((n) => n.state === "passed").map((n) => n.name);
 
   const proof = [verdict.over ? "verified" : `NOT VERIFIED, ${sum("left")} left`, problems(verdict)];
-  if (verdict.over && passed.length) proof.push(`passed over: ${passed.join(", ")}`);
+  if (verdict.over && passed.length) proof.push(`skipped: ${passed.join(", ")}`);
   return { destroyed: sum("destroyed"), proof: proof.filter(Boolean).join("; ") };
 }
 

@@ -78,11 +78,11 @@ async function signOut() {
     .then((response) => (response.ok ? response.json() : undefined))
     .catch(() => undefined);
   if (!answer) {
-    if (known) notify("You may still be signed in: the agent did not confirm the sign-out. Try again.", true);
+    if (known) notify("You may still be signed in, because the agent didn't confirm the sign-out. Try again.", true);
     return;
   }
 
-  const text = `You are signed out${answer.unconfirmed ? " here, but another node has not confirmed it" : ""}`;
+  const text = `You are signed out${answer.unconfirmed ? " here, but another node hasn't confirmed it" : ""}`;
   closePage(new Error(text));
   offerSignIn(text, false); // a refused update may have closed the page first
 }

@@ -35,8 +35,8 @@ export async function loadConnections(mayKill) {
 export function showConnections(found, filter, mayKill) {
   const { connections, total } = found;
   const missing = missingNodes(found);
-  say("connections-missing", missing && `${missing} Their connections are not in this list.`);
-  const nobody = missing ? "Nobody is connected to the other nodes." : "Nobody is connected.";
+  say("connections-missing", missing && `${missing} Their connections are missing from this list.`);
+  const nobody = missing ? "No one is connected to the other nodes." : "No one is connected.";
   const none = element("td", { className: "empty", colSpan: 7 }, filter ? "No connection matches the filter." : nobody);
   const users = connections.map((c) => ({ issuer: c.issuer, subject: c.subject, user_name: c.user }));
   const suffix = namesakes(users);
@@ -56,7 +56,7 @@ function lastActivity(c) {
 
   const quiet = secondsSince(last);
   const ago = quiet < 2 ? "now" : `${duration(quiet)} ago`;
-  return watched ? `${ago} (person)` : ago;
+  return watched ? `${ago} (input)` : ago;
 }
 
 function row(c, name, mayKill) {

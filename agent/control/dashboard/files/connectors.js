@@ -40,7 +40,7 @@ function show() {
   const found = connectors.filter((c) => matches(field("connectors-filter").value,
     [c.name, stateOf(c), c.version, c.address, ...labelsOf(c), ...(c.services ?? []), ...(c.nodes ?? [])]));
   const rows = found.slice(0, limit).map(row);
-  const none = connectors.length ? "No connector matches the filter." : "No connector has joined.";
+  const none = connectors.length ? "No connector matches the filter." : "No connectors have joined.";
 
   fill("connectors", rows.length ? rows : [emptyRow(6, none)]);
   say("connectors-shown",

@@ -68,10 +68,10 @@ function timestamp(time) {
  */
 function note(a) {
   const notes = [];
-  if (a.from_unknown) notes.push("its beginning has no record");
+  if (a.from_unknown) notes.push("start not recorded");
   if (a.ended === "unknown") notes.push(`last seen ${timestamp(a.last_seen)}`);
-  if (a.ended_by) notes.push(`over by ${timestamp(a.ended_by)}: ${a.limited_by}`);
-  if (a.summed) notes.push("may have pauses");
+  if (a.ended_by) notes.push(`ended by ${timestamp(a.ended_by)}: ${a.limited_by}`);
+  if (a.summed) notes.push("may include pauses");
   return notes.join(", ");
 }
 

@@ -16,16 +16,16 @@ const field = (/** @type {string} */ id) => /** @type {HTMLInputElement} */ (byI
  * @returns {HTMLElement}
  */
 export function cutButton(connection, user) {
-  const what = `the connection of ${user} to ${connection.service}`;
-  const title = `End ${what}`;
-  const button = element("button", { type: "button", className: "end", ariaLabel: title }, "End");
+  const what = `${user}'s connection to ${connection.service}`;
+  const title = `Close ${what}`;
+  const button = element("button", { type: "button", className: "end", ariaLabel: title }, "Close");
   button.dataset.connection = `${connection.node} ${connection.id}`;
 
   button.onclick = () => {
     field("cut-title").textContent = `${title}?`;
     field("cut-about").textContent =
-      `This ends the connection from ${connection.source}, and cancels its statement. The session goes on.`;
-    confirmThen("cut", () => `Ending ${what}`, () => cut(connection));
+      `This closes the connection from ${connection.source} and cancels its statement. The session stays live.`;
+    confirmThen("cut", () => `Closing ${what}`, () => cut(connection));
   };
   return button;
 }

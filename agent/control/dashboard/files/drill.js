@@ -14,7 +14,7 @@ import { moment, part, say, secondsSince, showNotices } from "./parts.js";
 /** @typedef {{nodes: DrilledNode[] | null, took_seconds: number, verdict: Verdict, only_member?: string}} Result */
 
 /** @type {Record<string, string>} */
-const states = { failed: "FAILED", outdated: "too old", silent: "no answer" };
+const states = { failed: "FAILED", outdated: "too old", silent: "no response" };
 
 /**
  * showLastDrill shows the newest drill of any node, among the figures and in its view.
@@ -25,7 +25,7 @@ export function showLastDrill(drill) {
   if (!drill) {
     say("figure-drill", "–");
     say("detail-drill", "none yet");
-    say("drill-last", "No drill has run yet.");
+    say("drill-last", "No drills have been run yet.");
     return;
   }
 
@@ -34,7 +34,7 @@ export function showLastDrill(drill) {
   say("figure-drill", drill.passed ? "Passed" : "Failed");
   say("detail-drill", age);
   say("drill-last",
-    `Last drill: ${moment(drill.time)} (${age}), by ${isolate(drill.by)} on ${drill.node}. It has ${outcome}.`);
+    `Last drill: ${moment(drill.time)} (${age}), by ${isolate(drill.by)} on ${drill.node}. It ${outcome}.`);
 }
 
 /**
@@ -48,7 +48,7 @@ export function drillProblems(drill) {
   return [{
     about: "drill",
     text: `failed on ${moment(drill.time)}: ${isolate(drill.failures)}`,
-    hint: "correct the cause, and run another drill",
+    hint: "fix the cause, then run another drill",
   }];
 }
 
@@ -74,12 +74,12 @@ export function offerDrill(ended) {
 async function run() {
   part("drill-table").hidden = true;
   showNotices("drill-problems", []);
-  showOutcome("The drill is running. That usually takes a few seconds.", "");
+  showOutcome("The drill is running. This usually takes a few seconds.", "");
 
   try {
     showResult(await order("drill", {}));
   } catch (error) {
-    showOutcome(`The drill has no result: ${/** @type {Error} */ (error).message}`, "bad");
+    showOutcome(`The drill returned no result: ${/** @type {Error} */ (error).message}`, "bad");
   }
 }
 
@@ -88,10 +88,10 @@ function showResult(result) {
   const nodes = result.nodes ?? [];
   const passed = nodes.filter((n) => n.state === "passed").length;
   if (result.verdict.over) {
-    const where = result.only_member ? `${result.only_member} (the only member)` : plural(passed, "node");
-    showOutcome(`The drill has passed on ${where} in ${took(result.took_seconds)}.`, "good");
+    const where = result.only_member ? `${result.only_member} (the only node)` : plural(passed, "node");
+    showOutcome(`The drill passed on ${where} in ${took(result.took_seconds)}.`, "good");
   } else {
-    showOutcome(`The drill has FAILED: ${passed} of ${plural(nodes.length, "node")} passed.`, "bad");
+    showOutcome(`The drill FAILED: ${passed} of ${plural(nodes.length, "node")} passed.`, "bad");
   }
 
   showNotices("drill-problems", result.verdict.problems ?? []);

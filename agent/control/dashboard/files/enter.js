@@ -21,7 +21,7 @@ export function confirmByEnter(id) {
     if (inReason && reason.value.trim() !== "") {
       setTimeout(() => confirm.click()); // outside of this submission; does nothing while the button is disabled
     } else if (inReason) {
-      reason.setCustomValidity(reason.required ? "Type a reason." : `Type a reason, or press ${confirm.textContent}.`);
+      reason.setCustomValidity(reason.required ? "Enter a reason." : `Enter a reason, or click ${confirm.textContent}.`);
       reason.reportValidity();
     } else {
       reason.focus();

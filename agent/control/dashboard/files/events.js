@@ -35,18 +35,18 @@ function who(event) {
 const describe = {
   "session-created": (e) => ["", `${who(e)} signed in`],
   "session-ended": (e) => (["killed", "locked", "maintenance"].includes(e.reason) && e.by
-    ? ["bad", `${isolate(e.by)} ended the session of ${who(e)}`, e.detail]
-    : ["", `The session of ${who(e)} ended: ${words(e.reason)}`]),
+    ? ["bad", `${isolate(e.by)} terminated the session for ${who(e)}`, e.detail]
+    : ["", `The session for ${who(e)} ended: ${words(e.reason)}`]),
   "connection-opened": (e) => ["", `${who(e)} connected to ${e.service}`],
   "connection-closed": (e) => ["", `A connection to ${e.service} closed: ${words(e.reason)}`],
   "connection-refused": (e) => ["warn", `Refused: ${words(e.reason)}${who(e) ? `, ${who(e)}` : ""}${e.service ? ` to ${e.service}` : ""}`],
   "kill": (e) => ["bad", `Kill by ${isolate(e.by)}. ${e.detail[0].toUpperCase()}${e.detail.slice(1)}`],
-  "not-over": (e) => ["bad", `Access of ${label(e) ? who(e) : "a user"} may not be over: ${isolate(e.detail)}`],
-  "lock": (e) => ["bad", `${isolate(e.by)} made ${e.detail}`],
+  "not-over": (e) => ["bad", `Access may not be fully terminated for ${label(e) ? who(e) : "a user"}: ${isolate(e.detail)}`],
+  "lock": (e) => ["bad", `${isolate(e.by)} created ${e.detail}`],
   "unlock": (e) => ["warn", `${isolate(e.by)} lifted ${e.detail}`],
   "grant": (e) => ["warn", `${isolate(e.by)} gave ${who(e)} a grant`, e.detail],
-  "revoke": (e) => ["warn", `${isolate(e.by)} revoked a grant of ${who(e)}`, e.detail],
-  "lost": (e) => ["warn", `${count(e.lost)} events were too many for this page`],
+  "revoke": (e) => ["warn", `${isolate(e.by)} revoked a grant from ${who(e)}`, e.detail],
+  "lost": (e) => ["warn", `This page fell behind and missed ${count(e.lost)} events`],
 };
 
 // show adds an event to both lists.

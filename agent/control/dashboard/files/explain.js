@@ -34,7 +34,7 @@ async function explain() {
   for (const name of ["service", "subject", "source"]) query.set(name, field(`explain-${name}`).value.trim());
   if (field("explain-at").value) query.set("at", new Date(field("explain-at").value).toISOString());
 
-  show("Asking the nodes…", "", [], []);
+  show("Querying the nodes…", "", [], []);
   try {
     const e = await ask(`explain?${query}`);
     if (question !== latest) return;
@@ -74,13 +74,13 @@ function show(outcome, level, notices, details) {
 function headline(e) {
   const who = isolate(e.subject);
   const service = e.service + (e.source ? ` from ${e.source}` : "") + (e.at ? ` at ${moment(e.at)}` : "");
-  if (!e.subject) return `Who may connect to ${service}. People without a live session are not listed.`;
+  if (!e.subject) return `Who can connect to ${service}. Users without a live session aren't listed.`;
 
   switch (e.answer) {
-    case "allowed": return `${who} may connect to ${service}.`;
-    case "refused": return `${who} may not connect to ${service}.`;
-    case "mixed": return `Whether ${who} may connect to ${service} differs between nodes, or between people with that name.`;
-    default: return `It is not known whether ${who} may connect to ${service}.`;
+    case "allowed": return `${who} can connect to ${service}.`;
+    case "refused": return `${who} can't connect to ${service}.`;
+    case "mixed": return `Whether ${who} can connect to ${service} differs between nodes or between users with that name.`;
+    default: return `It's unknown whether ${who} can connect to ${service}.`;
   }
 }
 
@@ -90,13 +90,14 @@ function headline(e) {
  * @returns {string[]}
  */
 function noticesOf(e) {
-  const notices = missingNodes(e) ? [`${missingNodes(e)} They may decide otherwise.`] : [];
-  if (e.stopped_nodes?.length) notices.push(`Stopped, and serving nobody: ${e.stopped_nodes.join(", ")}.`);
+  const notices = missingNodes(e) ? [`${missingNodes(e)} They may decide differently.`] : [];
+  if (e.stopped_nodes?.length) notices.push(`Stopped and not serving anyone: ${e.stopped_nodes.join(", ")}.`);
   for (const n of e.nodes ?? []) {
     if (n.omitted_sessions) {
-      notices.push(`${n.node} has left out ${plural(n.omitted_sessions, "session")}: too many, or a slow policy engine.`);
+      notices.push(`${n.node} left out ${plural(n.omitted_sessions, "session")}, ` +
+        "because there are too many or the policy engine is too slow.");
     } else if (e.subject && !n.access?.length) {
-      notices.push(`${n.node} knows nobody with that name.`);
+      notices.push(`${n.node} has no record of a user with that name.`);
     }
   }
   return notices;

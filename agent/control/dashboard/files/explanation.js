@@ -69,16 +69,16 @@ const results = { true: "yes", false: "no", unknown: "unknown" };
 const limits = {
   session: "the session's deadline",
   service: "the service's limit",
-  rule: "a rule about the time",
-  grant: "the end of a grant",
-  engine: "the policy engine's end",
+  rule: "a time-based rule",
+  grant: "a grant's expiration",
+  engine: "the policy engine's limit",
 };
 
 /** @type {Record<string, string>} */
 const sources = {
   given: "as given",
-  connection: "assumed: the address of the session's newest connection",
-  bound: "assumed: the address that is bound to the session",
+  connection: "assumed from the session's newest connection",
+  bound: "assumed from the session's bound address",
 };
 
 const describeLimit = (/** @type {Limit} */ l) => `${moment(l.at)} (${limits[l.by] ?? l.by})`;
@@ -118,7 +118,7 @@ export function describeWaysAround(e) {
   }
 
   return [...nodes].map(([known, names]) =>
-    element("p", { className: "about" }, `Way around Curfew on ${names.join(", ")}: ${known}.`));
+    element("p", { className: "about" }, `Direct access on ${names.join(", ")}: ${known}.`));
 }
 
 /** describePerson returns the answers about one name, with their conditions. */
@@ -132,13 +132,13 @@ export const describePerson = (/** @type {Explanation} */ e) => merge(e, describ
 function describeAccess(a, nodes) {
   const source = a.source && `${a.source} (${sources[a.source_from] ?? a.source_from})`;
   const facts = [
-    ["Answer", [a.answer, isolate(a.why)].filter(Boolean).join(": ")],
+    ["Result", [a.answer, isolate(a.why)].filter(Boolean).join(": ")],
     ...(a.limits ?? []).map((limit, i) => [i === 0 ? "Until" : "Later", describeLimit(limit)]),
     ...(a.accounts ?? []).map(({ name, limit }) => ["Account", limit ? `${name}, until ${describeLimit(limit)}` : name]),
     ...(a.grants ?? []).map((g) => ["Grant", `${g.name} (${g.id}), from ${isolate(g.by)}: ${isolate(g.reason)}`]),
     ["Subject", a.issuer && `${isolate(a.subject)} at ${a.issuer}`],
     ["Session", a.session?.slice(0, 8)],
-    ["Source", source ?? "not known; enter one above"],
+    ["Source", source ?? "unknown; enter one above"],
     ...(a.notes ?? []).map((note) => ["Note", isolate(note)]),
   ].filter(([, value]) => value);
 
@@ -163,7 +163,7 @@ function describeConditions(list) {
     return element("li", {},
       element("div", { className: isCause ? "condition refuses" : "condition" },
         element("span", { className: level }, results[c.result] ?? c.result),
-        element("div", {}, ...titleOf(c), " ", isCause ? element("b", { className: "bad" }, "refuses") : "",
+        element("div", {}, ...titleOf(c), " ", isCause ? element("b", { className: "bad" }, "denies access") : "",
           ...details.map((detail) => element("small", {}, detail)))),
       parts.length ? describeConditions(parts) : "");
   }));
@@ -210,7 +210,7 @@ export function describePeople(e, choose) {
 
   const rows = merge(e, (a, names) => {
     const onclick = () => choose(a.subject ?? a.user);
-    const until = a.limits?.length ? `until ${describeLimit(a.limits[0])}` : `perhaps: ${isolate(a.why)}`;
+    const until = a.limits?.length ? `until ${describeLimit(a.limits[0])}` : `maybe: ${isolate(a.why)}`;
     return element("tr", {},
       element("td", {},
         element("button", { type: "button", className: "link", onclick }, nameOf(a)),
@@ -221,11 +221,11 @@ export function describePeople(e, choose) {
   });
 
   const titles = ["Who", "May connect", "Accounts", "Nodes"].map((title) => element("th", { scope: "col" }, title));
-  const table = element("table", { ariaLabel: "Who may connect" }, element("thead", {}, element("tr", {}, ...titles)));
+  const table = element("table", { ariaLabel: "Who can connect" }, element("thead", {}, element("tr", {}, ...titles)));
   const isComplete = nodes.length > 0 && !e.silent_nodes?.length && !e.outdated_nodes?.length &&
     !nodes.some((n) => n.omitted_sessions);
   const none = emptyRow(titles.length,
-    isComplete ? "Nobody with a live session may connect." : "The list is not complete, and has nobody so far.");
+    isComplete ? "No one with a live session can connect." : "No one is listed so far, but the list is incomplete.");
   fillBody(table.createTBody(), rows.length ? /** @type {HTMLTableRowElement[]} */ (rows) : [none]);
 
   const refusals = nodes.filter((n) => n.refused_people)

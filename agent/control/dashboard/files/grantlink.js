@@ -29,7 +29,7 @@ export function openGrantLink(link) {
   const issuer = link.get("issuer") ?? "";
   if (!validWho.test(who) || !validName.test(name) || (issuer && !validWho.test(issuer))) {
     /** @type {HTMLDialogElement} */ (part("grant")).close();
-    showReport({ level: "bad", verdict: "This link names no valid person and grant. Ask for the link in the refusal." });
+    showReport({ level: "bad", verdict: "This link has no valid user and grant. Ask for the link from the refusal message." });
     return;
   }
 
@@ -40,14 +40,14 @@ export function openGrantLink(link) {
 
   // The field can hide the end of a long name.
   const note = part("grant-link");
-  note.append("A link asks for ", element("b", {}, name), " for ", element("b", {}, isolate(who)));
+  note.append("This link requests ", element("b", {}, name), " for ", element("b", {}, isolate(who)));
   if (issuer) note.append(" at ", element("b", {}, isolate(issuer)));
-  note.append(". Anybody can make such a link, so check the name.");
-  if (/[^ -~]/.test(who + issuer)) note.append(" It has characters outside of ASCII, which can look like others.");
+  note.append(". Anyone can create such a link, so check the name.");
+  if (/[^ -~]/.test(who + issuer)) note.append(" It contains non-ASCII characters, which can look like other characters.");
   note.hidden = false;
 
   if (field("grant-name").value !== name) {
-    part("grant-error").textContent = "You may neither give nor take this grant. Send the link to somebody who may.";
+    part("grant-error").textContent = "You aren't allowed to give or take this grant. Send the link to someone who is.";
     field("grant-confirm").disabled = true;
     field("grant-cancel").focus();
     return;

@@ -77,7 +77,7 @@ export async function loadGrants() {
   if (ids !== listed) {
     const suffix = namesakes(grants.map(listedUser));
     const rows = grants.map((g) => row(g, holderOf(g) + suffix(listedUser(g)), grants));
-    part("grants").replaceChildren(...(ids ? rows : [emptyRow(5, "No grant to show.")]));
+    part("grants").replaceChildren(...(ids ? rows : [emptyRow(5, "No grants to show.")]));
   }
   listed = ids;
 
@@ -99,16 +99,16 @@ function mayRevoke(g) {
  * @returns {HTMLElement}
  */
 function row(g, holder, all) {
-  const title = `Revoke ${g.name} of ${holder}`;
+  const title = `Revoke ${g.name} from ${holder}`;
   const button = element("button", { type: "button", className: "end", ariaLabel: title }, "Revoke");
   button.onclick = () => {
     const held = all.filter((other) => other.name === g.name && samePerson(other.user, g.user)).length;
     part("revoke-every").hidden = held === 1;
-    part("revoke-all-text").textContent = `Revoke all ${held} of this person's ${g.name} grants, or access goes on.`;
+    part("revoke-all-text").textContent = `Revoke all ${held} of this user's ${g.name} grants, or access will continue.`;
     field("revoke-all").defaultChecked = held > 1;
 
     part("revoke-title").textContent = `${title}?`;
-    confirmThen("revoke", () => `Revoking ${g.name} of ${holder}`, () => revoke(g));
+    confirmThen("revoke", () => `Revoking ${g.name} from ${holder}`, () => revoke(g));
   };
 
   /** @type {(column: string, text: string | Node, detail: string) => HTMLElement} */
@@ -146,11 +146,11 @@ async function give() {
   });
 
   const trouble = (answer.longer ?? []).map(stillHeld);
-  if (!answer.services) trouble.push("No rule reads it, so it opens nothing.");
+  if (!answer.services) trouble.push("No rule refers to it, so it has no effect.");
   if (answer.unconfirmed_nodes) trouble.push(`It may not work yet on ${answer.unconfirmed_nodes.join(", ")}.`);
 
   const g = answer.grant;
-  const verdict = `${holderOf(g)} has the grant ${g.name} until ${moment(g.until)}.`;
+  const verdict = `${holderOf(g)} has the ${g.name} grant until ${moment(g.until)}.`;
   showReport({ level: trouble.length ? "warn" : "good", verdict, details: trouble });
 }
 

@@ -19,7 +19,7 @@ export function groupsOf(name, groups) {
   const short = first.map((g) => ([...g].length > longest ? `${[...g].slice(0, longest).join("")}…` : g));
   const list = element("small", {}, short.map((group) => isolate(group)).join(", "));
   if (groups.length > shown || short.some((group, i) => group !== first[i])) {
-    const text = groups.length > shown ? `and ${count(groups.length - shown)} more` : "in full";
+    const text = groups.length > shown ? `and ${count(groups.length - shown)} more` : "show in full";
     const onclick = () => showAll(name, groups);
     list.append(" ", element("button", { type: "button", className: "link", onclick }, text));
   }
@@ -32,7 +32,7 @@ export function groupsOf(name, groups) {
  */
 function showAll(name, groups) {
   const dialog = /** @type {HTMLDialogElement} */ (document.getElementById("groups"));
-  dialog.querySelector("h2")?.replaceChildren(`${plural(groups.length, "group")} of ${name}`);
+  dialog.querySelector("h2")?.replaceChildren(`${plural(groups.length, "group")} for ${name}`);
   dialog.querySelector("ul")?.replaceChildren(...groups.map((group) => element("li", {}, isolate(group))));
   dialog.showModal();
 }

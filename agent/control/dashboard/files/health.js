@@ -17,7 +17,7 @@ import { part } from "./parts.js";
  */
 
 /** @type {Record<string, string>} */
-const states = { suspect: "no answer", dead: "no answer", left: "stopped" };
+const states = { suspect: "no response", dead: "no response", left: "stopped" };
 
 /** @type {Record<string, string>} */
 const enforcements = { kernel: "enforcing", userspace: "in user space only", "gate-open": "gate open" };
@@ -44,7 +44,7 @@ export function stateOf(n) {
 export function showEnforcing(status, members) {
   if (members.length < 2) {
     const self = { state: "alive", ready: status.ready, enforcement: members[0]?.enforcement ?? status.enforcement };
-    const detail = enforces(self) ? "by the kernel of this host" : stateOf({ ...self, ready: true });
+    const detail = enforces(self) ? "in this host's kernel" : stateOf({ ...self, ready: true });
     show(status.ready ? "Active" : "Not ready", detail, enforces(self));
     return;
   }

@@ -22,8 +22,8 @@ async function preview() {
   const confirm = byID("kill-confirm");
   const number = ++latest;
   const all = byID("kill-subject").checked || byID("kill-lock").checked;
-  byID("kill-title").textContent = `End ${all ? "all sessions" : "the session"} of ${name}?`;
-  confirm.textContent = all ? "End all sessions" : "End session";
+  byID("kill-title").textContent = `Kill ${all ? "all sessions" : "the session"} for ${name}?`;
+  confirm.textContent = all ? "Kill all sessions" : "Kill session";
   if (byID("kill-lock").checked) {
     byID("kill-title").textContent = `Lock out ${name}?`;
     confirm.textContent = "Lock out";
@@ -37,10 +37,10 @@ async function preview() {
     if (number !== latest) return;
     const services = [...new Set((found.connections || []).map((c) => c.service))].join(", ");
     const to = services ? ` to ${services}` : "";
-    const then = byID("kill-lock").checked ? "The user is locked out."
-      : found.would_lock ? "The user is also locked out, because the provider's cookie would be enough to sign in again."
-      : "The user can authenticate again.";
-    text.textContent = `This ends ${plural((found.sessions || []).length, "session")} and destroys ${plural((found.connections || []).length, "connection")}${to} on this node, and all on other nodes. ${then}`;
+    const then = byID("kill-lock").checked ? "The user will be locked out."
+      : found.would_lock ? "The user will also be locked out, because the provider's cookie would be enough to sign in again."
+      : "The user can sign in again.";
+    text.textContent = `This terminates ${plural((found.sessions || []).length, "session")} and destroys ${plural((found.connections || []).length, "connection")}${to} on this node and any on other nodes. ${then}`;
     byID("kill-own").hidden = !found.includes_caller;
     showProcesses(found);
     confirm.disabled = false;
@@ -63,7 +63,7 @@ function showProcesses(found) {
 }
 
 function end() {
-  let doing = `Ending ${byID("kill-subject").checked ? "all sessions" : "the session"} of ${name}`;
+  let doing = `Killing ${byID("kill-subject").checked ? "all sessions" : "the session"} for ${name}`;
   if (byID("kill-lock").checked) doing = `Locking out ${name}`;
 
   carryOut(doing, () => order("kill", { ...request(), reason: byID("kill-reason").value }));
@@ -75,7 +75,7 @@ export function openKill(session, user, all) {
   name = user;
   const dialog = byID("kill");
   byID("kill-who").textContent = fullName(session.identity);
-  byID("kill-every").lastElementChild.textContent = `All sessions of ${name}`;
+  byID("kill-every").lastElementChild.textContent = `All sessions for ${name}`;
   byID("kill-subject").checked = all;
   byID("kill-lock").checked = false;
   byID("kill-reason").value = "";

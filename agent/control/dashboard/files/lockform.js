@@ -56,18 +56,18 @@ async function preview(number) {
 function describe({ sessions, users = [], user_count: total = 0, includes_caller: includesCaller, near }) {
   if (!sessions?.length) {
     const similar = near ? ` Similar names: ${near.map((other) => isolate(other)).join(", ")}.` : "";
-    return [line(`Nobody ${isGroup() ? "in this group" : "with this name"} is signed in.${similar}`)];
+    return [line(`No one ${isGroup() ? "in this group" : "with this name"} is signed in.${similar}`)];
   }
 
   const names = users.map(fullName);
   if (total > users.length) names.push(`and ${count(total - users.length)} more`);
   const lines = [
-    line(`This ends ${plural(sessions.length, "session")} of ${plural(total, "user")}:`),
+    line(`This terminates ${plural(sessions.length, "session")} for ${plural(total, "user")}:`),
     element("ul", {}, ...names.map((text) => element("li", {}, text))),
   ];
 
   if (total > 1 && !isGroup()) {
-    lines.push(line("All of them would be locked out. To lock only one, enter the address or the subject.", "warn"));
+    lines.push(line("All of them would be locked out. To lock only one, enter an email address or subject.", "warn"));
   }
   if (includesCaller) lines.push(line("This includes you. Only another administrator or root could lift the lock.", "bad"));
   return lines;

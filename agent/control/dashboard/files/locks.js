@@ -36,7 +36,7 @@ const dialog = (id) => /** @type {HTMLDialogElement} */ (document.getElementById
 export function target(lock, suffix) {
   if (lock.group) return `group ${isolate(lock.group)}`;
   const user = lock.users?.[0] ?? {};
-  return isolate(lock.subject) || label(user) + suffix(user) || "nobody yet";
+  return isolate(lock.subject) || label(user) + suffix(user) || "no one yet";
 }
 
 /**
@@ -47,7 +47,7 @@ export async function loadLocks(mayKill) {
   /** @type {Lock[]} */
   const locks = await get("locks");
   if (dialog("unlock").open) return; // opened meanwhile: the focus will return to its button
-  const none = element("tr", {}, element("td", { className: "empty", colSpan: 4 }, "Nobody is locked out."));
+  const none = element("tr", {}, element("td", { className: "empty", colSpan: 4 }, "No one is locked out."));
   const focused = /** @type {HTMLElement | null} */ (document.activeElement)?.dataset?.lock;
   const rows = input("locks");
   const users = locks.flatMap((lock) => lock.users ?? []);

@@ -106,7 +106,7 @@ async function update() {
       closePage(error);
     } else if (!isClosed()) {
       failed = performance.now();
-      notify(error.status ? error.message : "The agent does not answer. This page goes on when it does.", true);
+      notify(error.status ? error.message : "The agent isn't responding. This page will resume when it does.", true);
     }
   }
   schedule(interval);
@@ -148,7 +148,7 @@ async function start() {
   const me = await meetCaller();
   restoreResults(me.name);
   roles = me.roles || []; // without a role, the first update says why
-  byID("me").textContent = roles.length ? `${isolate(me.name)} · may ${roles.join(", ")}` : isolate(me.name);
+  byID("me").textContent = roles.length ? `${isolate(me.name)} · roles: ${roles.join(", ")}` : isolate(me.name);
   if (mayKill()) offerDrill(update);
   onlyGrants = offerGrants(me) && !roles.includes("view");
   document.body.classList.toggle("only-grants", onlyGrants);

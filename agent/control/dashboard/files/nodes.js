@@ -12,7 +12,7 @@ export async function loadNodes() {
     return { nodes: [] };
   });
   const members = cluster.nodes.filter((n) => n.state !== "removed");
-  const alone = element("tr", {}, element("td", { className: "empty", colSpan: 7 }, "This node is in no cluster."));
+  const alone = element("tr", {}, element("td", { className: "empty", colSpan: 7 }, "This node isn't in a cluster."));
   fill("nodes", cluster.nodes.length ? cluster.nodes.map(row) : [alone]);
   byID("cluster").hidden = members.length < 2;
   byID("cluster-nodes").replaceChildren(...members.map(item));

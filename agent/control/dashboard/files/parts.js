@@ -61,8 +61,8 @@ export function matches(filter, texts) {
  */
 export function missingNodes({ silent_nodes: silent, outdated_nodes: outdated, partial_nodes: partial }) {
   return [
-    silent && `No answer from ${silent.join(", ")}.`,
-    outdated && `Too old to be asked: ${outdated.join(", ")}.`,
+    silent && `No response from ${silent.join(", ")}.`,
+    outdated && `Too old to support this request: ${outdated.join(", ")}.`,
     partial && `Too many connections to count on ${partial.join(", ")}.`,
   ].filter(Boolean).join(" ");
 }

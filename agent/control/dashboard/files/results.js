@@ -30,7 +30,7 @@ let owner = ""; // the name of the administrator; empty after a sign-out
  * @param {() => Promise<Report>} act
  */
 export async function carryOut(doing, act) {
-  const pending = add({ level: "pending", verdict: `${doing}…` }, unknown(doing, "the page was loaded again"));
+  const pending = add({ level: "pending", verdict: `${doing}…` }, unknown(doing, "the page was reloaded"));
 
   const report = await act().catch((error) => failure(doing, error));
   pending.remove();
@@ -54,7 +54,7 @@ const unknown = (doing, why) => ({
   level: "bad",
   verdict: `${doing}: the result is unknown.`,
   details: [`It may have worked, but no confirmation arrived (${why}).`],
-  hints: ["check the list and Audit, and try again if it had no effect"],
+  hints: ["check the list and the audit log, and try again if it had no effect"],
 });
 
 /**

@@ -132,7 +132,7 @@ export class Search {
     do {
       progress(results.length);
       const page = await ask(`audit/${list}?${query}`);
-      if (this.#query !== started) throw new Error("another search has begun");
+      if (this.#query !== started) throw new Error("another search started");
 
       results.push(...(page[list] ?? []).reverse());
       if (results.length > maxResults) {
@@ -168,8 +168,8 @@ export class Search {
     } catch (error) {
       if (number !== this.#latest) return;
       if (cursor === "") fill(view, []); // the results of another search would mislead
-      say(`${view}-shown`, "the search has failed");
-      showNotices(`${view}-notices`, [{ text: `The audit trail cannot be read: ${/** @type {Error} */ (error).message}` }]);
+      say(`${view}-shown`, "the search failed");
+      showNotices(`${view}-notices`, [{ text: `The audit log can't be read: ${/** @type {Error} */ (error).message}` }]);
     }
   }
 
@@ -191,7 +191,7 @@ export class Search {
     for (const notice of page.notices ?? []) this.#notices.set(notice.text, notice);
 
     const n = this.#results.length;
-    const none = page.more ? "Nothing so far. The search can go on." : `No ${noun} matches.`;
+    const none = page.more ? "No results so far. You can continue the search." : `No ${noun} matches.`;
     const number = `${count(n)} ${n === 1 ? noun : list}`;
     fill(view, n ? rows(this.#results, this.#period) : [emptyRow(columns, none)]);
     showNotices(`${view}-notices`, [...this.#notices.values()]);

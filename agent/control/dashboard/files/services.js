@@ -60,17 +60,17 @@ function row(s) {
   /** @type {(view: string, text: string) => HTMLElement} */
   const link = (view, text) => element("a",
     { href: `#${view}?${new URLSearchParams({ service: s.name })}`, ariaLabel: `${text}: ${s.name}` }, text);
-  const links = [link("explain", "Who may connect"), link("accesses", "Accesses")];
+  const links = [link("explain", "Who can connect"), link("accesses", "Accesses")];
   const accounts = (s.accounts ?? []).map((account) =>
     element("div", { className: "account" }, element("small", {}, "Account ", element("b", {}, account.name)),
       element("code", {}, account.allow)));
 
   return element("tr", {},
     element("td", {}, s.name, element("small", {}, s.protocol), element("small", { className: "links" }, ...links)),
-    element("td", {}, s.upstream, element("small", {}, s.connector && `through the connector ${s.connector}`),
+    element("td", {}, s.upstream, element("small", {}, s.connector && `via connector ${s.connector}`),
       element("small", {}, s.nodes && `on ${s.nodes.join(", ")}`)),
     element("td", {}, element("code", {}, s.allow), ...accounts,
-      element("small", {}, s.rules_differ && "This is the rule of one node. Other nodes have another.")),
+      element("small", {}, s.rules_differ && "This is one node's rule. Other nodes have a different one.")),
     element("td", { className: "number" }, s.remote ? "–" : count(s.connections)));
 }
 

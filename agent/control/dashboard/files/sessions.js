@@ -25,7 +25,7 @@ export async function loadSessions(mayKill) {
 
   const { sessions: items, total } = found;
   const missing = missingNodes(found);
-  say("sessions-missing", missing && `${missing} Connections and traffic there may be missing from this list.`);
+  say("sessions-missing", missing && `${missing} Their connections and traffic may be missing from this list.`);
   if (document.querySelector("dialog[open]")) return; // opened meanwhile: the focus will return to its button
   if (byID("sessions").querySelector("button:active")) return; // a button that is replaced loses the click
   fetched = performance.now();
@@ -59,7 +59,7 @@ function byPerson(sessions) {
 }
 
 function empty() {
-  const text = byID("filter").value ? "No session matches the filter." : "Nobody is signed in.";
+  const text = byID("filter").value ? "No session matches the filter." : "No one is signed in.";
   return element("tr", {}, element("td", { className: "empty", colSpan: 5 }, text));
 }
 
@@ -77,7 +77,7 @@ function rows(sessions, suffix, whole, mayKill) {
   const several = sessions.length > 1;
   const button = (s, all, ariaLabel) => {
     const onclick = () => openKill(s, name, all);
-    const end = element("button", { type: "button", className: "end", ariaLabel, onclick }, all ? "End all" : "End");
+    const end = element("button", { type: "button", className: "end", ariaLabel, onclick }, all ? "Kill all" : "Kill");
     end.dataset.key = all ? `all-${s.id}` : s.id;
     return mayKill ? end : "";
   };
@@ -86,8 +86,8 @@ function rows(sessions, suffix, whole, mayKill) {
   const number = several ? element("small", {}, plural(sessions.length, "session") + (whole ? "" : " shown")) : "";
   const person = element("tr", { className: "person" },
     element("th", { scope: "row", colSpan: 4 }, element("b", {}, name), " ", number, " ", groups),
-    element("td", { className: "number action" }, several ? button(first, true, `End all sessions of ${name}`) : ""));
-  const title = (s) => `End the session ${several ? `${s.id.slice(0, 8)} ` : ""}of ${name}`;
+    element("td", { className: "number action" }, several ? button(first, true, `Kill all sessions for ${name}`) : ""));
+  const title = (s) => `Kill the session ${several ? `${s.id.slice(0, 8)} ` : ""}for ${name}`;
   return [person, ...sessions.map((s) => row(s, button(s, false, title(s))))];
 }
 
@@ -95,7 +95,7 @@ function row(s, end) {
   const sources = s.sources ?? [];
   const from = sources.slice(0, shownSources).join(", ") + (sources.length > shownSources ? ", …" : "");
   const services = Object.entries(s.services || {}).map(([service, n]) => element("span", { className: "chip" }, `${service} ${n}`));
-  const none = byID("sessions-missing").hidden ? "no connection" : "no known connection";
+  const none = byID("sessions-missing").hidden ? "no connections" : "no known connections";
   const nodes = s.nodes ? element("small", {}, `on ${s.nodes.join(", ")}`) : "";
   return element("tr", { className: "session" },
     element("td", {}, element("small", {}, [s.id.slice(0, 8), s.method, from].filter(Boolean).join(" · "))),

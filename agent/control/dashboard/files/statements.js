@@ -23,7 +23,7 @@ export function statements(kill) {
   const mayRun = nodes.reduce((sum, n) => sum + (n.statements_may_run ?? 0), 0);
   const unchecked = nodes.filter((n) => !n.statements_checked && (n.destroyed || n.gone || n.left)).map((n) => n.name);
   const parts = [];
-  if (cancelled + mayRun > 0) parts.push(`${cancelled} cancelled, ${mayRun} may still run`);
+  if (cancelled + mayRun > 0) parts.push(`${cancelled} canceled, ${mayRun} may still be running`);
   if (unchecked.length) parts.push(`not checked on ${unchecked.join(", ")}`);
   return { suffix: parts.length ? `; statements: ${parts.join("; ")}` : "" };
 }
