@@ -67,7 +67,7 @@ func TestFollowUntilInterrupted(t *testing.T) {
 // A monitor that follows must notice that nothing can come any more.
 func TestFollowUntilTheAgentStops(t *testing.T) {
 	code, stderr := follow(t, func(a *scriptAgent, _ func()) { a.stop() })
-	if code != cli.ExitError || !strings.Contains(stderr, "the agent has stopped") {
+	if code != cli.ExitError || !strings.Contains(stderr, "the agent stopped") {
 		t.Errorf("exit code %d, %q; want 1 and that the agent has stopped", code, stderr)
 	}
 }

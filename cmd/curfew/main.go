@@ -1,10 +1,10 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Command curfew puts identity in front of any TCP service and ends every connection when its
-// session ends: the agent, the operators' commands and the users' client in one program.
+// Command curfew puts identity in front of any TCP service and closes every connection when its session ends. It
+// combines the agent, the administrative commands, and the client in one program.
 //
-// This package has the root command and the completions. All other commands are below cmd/curfew/cli: they parse flags
-// and print results, and other packages do the work.
+// This package contains the root command and shell completions. All other commands are in its subpackages, which parse
+// flags and print results while other packages do the work.
 package main
 
 import (

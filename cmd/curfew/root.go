@@ -24,13 +24,18 @@ type app struct {
 func (a *app) newRootCmd() *cobra.Command {
 	root := &cobra.Command{
 		Use:   "curfew",
-		Short: "Identity in front of any TCP service, and an end to every connection when its session ends",
-		Long: `Curfew puts identity in front of any TCP service and ends every connection the moment
-its session ends.
+		Short: "Put identity in front of any TCP service, and close connections when their session ends",
+		Long: `Curfew puts identity in front of any TCP service and closes every connection the
+moment its session ends.
 
-Exit codes: 0 done, 1 error, 2 wrong usage, 3 not everything could be killed or
-verified, 4 the session has ended, 5 an upgrade needs a restart, 6 curfew explain
-has found a refusal.`,
+The exit code is one of:
+  0  success
+  1  error
+  2  incorrect usage
+  3  not everything could be killed or verified
+  4  the session has ended
+  5  an upgrade requires a restart
+  6  curfew explain found that access is refused`,
 		Example: `  curfew login curfew.example.com
   curfew up
   curfew kill --subject alice --reason "laptop stolen"`,
@@ -43,7 +48,7 @@ has found a refusal.`,
 	}
 	root.SetVersionTemplate("curfew {{.Version}}\n")
 	flags := root.PersistentFlags()
-	flags.StringVarP(&a.Output, "output", "o", "text", "how to print: text or json")
+	flags.StringVarP(&a.Output, "output", "o", "text", "the output format: text or json")
 	flags.StringVar(&a.Socket, "socket", cmp.Or(os.Getenv("CURFEW_SOCKET"), cli.DefaultSocket), "the agent's control socket")
 	a.addCommands(root)
 	a.guard(root)
@@ -59,7 +64,7 @@ func (a *app) addCommands(root *cobra.Command) {
 	}{
 		{"Use services:", usercmd.Commands(a.App)},
 		{"Administer an agent, on its host or over the network:", admincmd.Commands(a.App)},
-		{"On the host of an agent:", hostcmd.Commands(a.App)},
+		{"On an agent's host:", hostcmd.Commands(a.App)},
 	} {
 		root.AddGroup(&cobra.Group{ID: group.title, Title: group.title})
 		for _, cmd := range group.commands {
@@ -75,7 +80,7 @@ func (a *app) guard(cmd *cobra.Command) {
 	if run := cmd.RunE; run != nil {
 		cmd.RunE = func(c *cobra.Command, args []string) error {
 			if a.Output != "text" && a.Output != "json" {
-				return fmt.Errorf("--output %q: want text or json", a.Output)
+				return fmt.Errorf("--output %q: expected text or json", a.Output)
 			}
 			a.started = true
 			return run(c, args)

@@ -24,7 +24,7 @@ func (a *app) checkTarget(c *cobra.Command, args []string) error {
 		return a.followSocket(c, "run")
 	case name == "audit verify":
 		if a.Agent != "" {
-			a.Warnf("--agent has no effect: this checks the trail of this host, not that of %s", a.Agent)
+			a.Warnf("--agent has no effect: this checks the audit log on this host, not on %s", a.Agent)
 		}
 		return a.followSocket(c, "dir")
 	case !c.Flags().Changed("socket"):
@@ -35,7 +35,7 @@ func (a *app) checkTarget(c *cobra.Command, args []string) error {
 			a.Warnf("--socket has no effect: %v", err)
 		}
 	case name == "agent", name == "setup", name == "config check":
-		a.Warnf("--socket has no effect on %s: set control_socket in the configuration", c.CommandPath())
+		a.Warnf("--socket has no effect on %s; set control_socket in the configuration", c.CommandPath())
 	case !cli.Administers(c):
 		a.Warnf("--socket has no effect on %s", c.CommandPath())
 	}
@@ -67,9 +67,9 @@ func (a *app) followSocket(c *cobra.Command, flag string) error {
 	case flags.Changed("socket"):
 		a.started = true // the command line is valid
 		failed := &cli.Hinted{
-			Err: fmt.Errorf("cannot find the directory of an agent with the socket %s", a.Socket),
-			Hint: "name it with --" + flag +
-				": the socket leads there only while the agent runs, and must be in its run directory",
+			Err: fmt.Errorf("can't find the directory of the agent that uses the socket %s", a.Socket),
+			Hint: "specify it with --" + flag + "; the socket only identifies the directory while the agent is " +
+				"running, and only if the socket is in its run directory",
 		}
 		if c.Name() == "kill" { // its code 1 means that no session matches
 			failed.Code = cli.ExitLeft

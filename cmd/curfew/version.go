@@ -69,7 +69,7 @@ func (a *app) newVersionCmd() *cobra.Command {
 	return &cobra.Command{
 		Use:     "version",
 		Short:   "Print the version",
-		Long:    `Print the version, and the revision of the source.`,
+		Long:    "Print the version and the source revision.",
 		Example: `  curfew version -o json`,
 		Args:    cobra.NoArgs,
 		RunE: func(*cobra.Command, []string) error {
@@ -79,7 +79,7 @@ func (a *app) newVersionCmd() *cobra.Command {
 			}
 			fmt.Fprintf(a.Out, "curfew %s (%s, %s)\n", b.Version, b.Go, b.Platform)
 			if b.Revision != "" {
-				fmt.Fprintf(a.Out, "revision %s of %s\n", b.Revision, b.Time)
+				fmt.Fprintf(a.Out, "revision %s from %s\n", b.Revision, b.Time)
 			}
 			return nil
 		},

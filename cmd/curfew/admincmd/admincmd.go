@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package admincmd has the commands that administer an agent, on its host or over the network.
+// Package admincmd implements the commands that administer an agent, either on its host or over the network.
 package admincmd
 
 import (
@@ -32,7 +32,7 @@ func Commands(run *cli.App) []*cobra.Command {
 		acceptGuesses(cmd)
 		cmd.PersistentFlags().StringVar(&a.Agent, "agent", "",
 			"HOST[:PORT] of an agent to administer over the network, after curfew login; "+
-				"default on a host without an agent: $"+cli.AgentEnv)
+				"on a host without an agent, defaults to $"+cli.AgentEnv)
 		a.reachAgent(cmd)
 		a.guardKill(cmd)
 	}

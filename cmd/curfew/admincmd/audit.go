@@ -37,13 +37,13 @@ func (a *app) newAuditCmd() *cobra.Command {
 	var period periodFlags
 	cmd := &cobra.Command{
 		Use:   "audit",
-		Short: "Search the audit trail: who did what, when and why",
-		Long: `Search the audit trail of all nodes, oldest record first. Floods of connections and
-repeated refusals are summed up.
+		Short: "Search the audit log for who did what, when, and why",
+		Long: `Search the audit logs of all nodes, oldest record first. Bursts of connections
+and repeated refusals are aggregated.
 
 ` + periodHelp + `
 --action is one of:
-  ` + strings.Join(actions, ",\n  ") + ".",
+  ` + strings.Join(actions, ",\n  ") + `.`,
 		Example: `  curfew audit --since 7d --action kill
   curfew audit --since 2026-03-01 --subject alice
   curfew audit --since 2026-03-03 --until 2026-03-04 --service db --limit 0
@@ -57,15 +57,15 @@ repeated refusals are summed up.
 		},
 	}
 	flags := cmd.Flags()
-	flags.StringVar(&period.since, "since", "24h", "only records after this time")
-	flags.StringVar(&period.until, "until", "", "only records before this time")
-	flags.StringVar(&q.Subject, "subject", "", "only about this user: subject, user name or email address")
-	flags.StringVar(&q.By, "by", "", "only records of this administrator (a part of the name)")
-	flags.StringVar(&q.Action, "action", "", "only this action")
-	flags.StringVar(&q.Service, "service", "", "only about this service")
-	flags.StringVar(&q.Session, "session", "", "only about this session (its ID or the beginning of it)")
-	flags.StringVar(&q.Node, "node", "", "only records of this node")
-	flags.IntVar(&q.Limit, "limit", 1000, "the maximum number of records; older ones are left out (0: all)")
+	flags.StringVar(&period.since, "since", "24h", "only show records after this time")
+	flags.StringVar(&period.until, "until", "", "only show records before this time")
+	flags.StringVar(&q.Subject, "subject", "", "only show records about this user (subject, username, or email address)")
+	flags.StringVar(&q.By, "by", "", "only show actions by this administrator (any part of the name)")
+	flags.StringVar(&q.Action, "action", "", "only show this action")
+	flags.StringVar(&q.Service, "service", "", "only show records about this service")
+	flags.StringVar(&q.Session, "session", "", "only show records about this session (ID or ID prefix)")
+	flags.StringVar(&q.Node, "node", "", "only show records from this node")
+	flags.IntVar(&q.Limit, "limit", 1000, "the maximum number of records, keeping the newest (0 for all)")
 	cmd.AddCommand(a.newAuditAccessesCmd(), a.newAuditVerifyCmd())
 	return cmd
 }
@@ -204,7 +204,7 @@ func auditedGroups(r *api.AuditRecord) string {
 func auditedAccount(r *api.AuditRecord) string {
 	switch {
 	case r.UpstreamConnection != 0:
-		return fmt.Sprintf("as %s, connection %d at the server", r.Account, r.UpstreamConnection)
+		return fmt.Sprintf("as %s, server connection %d", r.Account, r.UpstreamConnection)
 	case r.Account != "":
 		return "as " + r.Account
 	}
@@ -216,7 +216,7 @@ func auditedGrants(grants *[]string) string {
 	if grants == nil {
 		return ""
 	}
-	return "by grant " + strings.Join(*grants, ", ")
+	return "via grant " + strings.Join(*grants, ", ")
 }
 
 func nonEmpty(texts []string) (list []string) {
@@ -232,13 +232,13 @@ func (a *app) newAuditVerifyCmd() *cobra.Command {
 	var dir string
 	cmd := &cobra.Command{
 		Use:   "verify",
-		Short: "Check that no record of this host was changed, removed or moved",
-		Long: `Check the audit trail of this host. This finds a record that was changed, removed, added
-or moved, and says where.
+		Short: "Check that no audit record on this host was changed, removed, or moved",
+		Long: `Verify this host's audit log. This detects any record that was changed, removed,
+added, or moved, and reports where.
 
-The hash of the last record covers all records before it. Keep a copy of it on another
-host: then you also notice if somebody replaces the whole trail. The exit code is 1 if
-something is wrong.`,
+The last record's hash covers all earlier records. Keep a copy of it on another
+host so that you can also tell if someone replaces the whole log. The exit code
+is 1 if anything is wrong.`,
 		Example: `  sudo curfew audit verify
   sudo curfew audit verify -o json | jq -r .hash`,
 		Args: cobra.NoArgs,
@@ -255,21 +255,21 @@ something is wrong.`,
 			}
 			if err != nil {
 				return cli.HintNeedsRoot(err,
-					"run this on the host of the agent; --dir names the directory in the configuration, audit.dir")
+					"run this on the agent's host; --dir should match audit.dir in the configuration")
 			}
 			if a.JSON() {
 				return a.PrintJSON(r)
 			}
 			if r.Last == 0 {
-				_, err = fmt.Fprintf(a.Out, "%s has no records, and none is missing\n", dir)
+				_, err = fmt.Fprintf(a.Out, "%s has no records, and none are missing\n", dir)
 				return err
 			}
-			_, err = fmt.Fprintf(a.Out, "records %d to %d in %s are as they were written, %s to %s\nhash of the last one: %s\n",
+			_, err = fmt.Fprintf(a.Out, "records %d to %d in %s are intact, from %s to %s\nhash of the last record: %s\n",
 				r.First, r.Last, dir, cli.When(r.Since), cli.When(r.Until), r.Hash)
 			return err
 		},
 	}
 	cmd.Flags().StringVar(&dir, "dir", defaultTrail,
-		"the directory of the audit trail; without this flag, a running agent names its own")
+		"the audit log directory; defaults to the running agent's")
 	return cmd
 }

@@ -22,21 +22,22 @@ func (a *app) newAuditAccessesCmd() *cobra.Command {
 	var asCSV bool
 	cmd := &cobra.Command{
 		Use:   "accesses",
-		Short: "List who was connected to which service, from when to when",
-		Long: `List who was connected to which service on all nodes, from when to when, and how that
-ended. The list includes accesses that began before the period, or still last.
+		Short: "List who was connected to which service, and when",
+		Long: `List who was connected to which service across all nodes, when, and how each
+access ended. The list includes accesses that started before the period or are
+still open.
 
 ` + periodHelp + `
 
-Warnings say what the search cannot know. The exit code is 1 if a member has accesses
-that are missing, for example because it does not answer.`,
+Warnings explain what the results may be missing. The exit code is 1 if a node's
+accesses are missing, for example because it's unreachable.`,
 		Example: `  curfew audit accesses --service db --since 2026-03-03 --until 2026-03-04
   curfew audit accesses --subject alice --since 30d --csv > alice.csv
   curfew audit accesses -o json | jq -r '.accesses[] | select(.ended == "open") | .subject'`,
 		Args: accessesArgs,
 		RunE: func(c *cobra.Command, _ []string) error {
 			if asCSV && a.JSON() {
-				return cli.Usage("give either --csv or -o json")
+				return cli.Usage("use either --csv or -o json, not both")
 			}
 			if err := a.completeSearch(&q, period); err != nil {
 				return err
@@ -46,12 +47,12 @@ that are missing, for example because it does not answer.`,
 	}
 
 	flags := cmd.Flags()
-	flags.StringVar(&period.since, "since", "24h", "the beginning of the period")
-	flags.StringVar(&period.until, "until", "", "the first instant after the period")
-	flags.StringVar(&q.Subject, "subject", "", "only of this user: subject, user name or email address")
-	flags.StringVar(&q.Service, "service", "", "only to this service")
-	flags.StringVar(&q.Node, "node", "", "only at this node")
-	flags.IntVar(&q.Limit, "limit", 0, "the maximum number of accesses; older ones are left out (0: all)")
+	flags.StringVar(&period.since, "since", "24h", "the start of the period")
+	flags.StringVar(&period.until, "until", "", "the end of the period (exclusive)")
+	flags.StringVar(&q.Subject, "subject", "", "only show this user (subject, username, or email address)")
+	flags.StringVar(&q.Service, "service", "", "only show this service")
+	flags.StringVar(&q.Node, "node", "", "only show this node")
+	flags.IntVar(&q.Limit, "limit", 0, "the maximum number of accesses, keeping the newest (0 for all)")
 	flags.BoolVar(&asCSV, "csv", false, "print CSV for a spreadsheet")
 	return cmd
 }
@@ -62,7 +63,7 @@ func accessesArgs(c *cobra.Command, args []string) error {
 		return nil
 	}
 	return cli.Hint(errors.New(c.CommandPath()+" takes no arguments"),
-		"did you mean --service %[1]s, or --subject %[1]s?", args[0])
+		"did you mean --service %[1]s or --subject %[1]s?", args[0])
 }
 
 func (a *app) searchAccesses(ctx context.Context, q api.AuditSearch, asCSV bool) error {
@@ -117,16 +118,16 @@ func accessCSVRow(x *api.AuditedAccess, _ auditedPeople) []string {
 func accessNote(x *api.AuditedAccess, layout string) string {
 	var notes []string
 	if x.FromUnknown {
-		notes = append(notes, "its beginning has no record")
+		notes = append(notes, "start not recorded")
 	}
 	if x.Ended == api.AccessEndUnknown {
 		notes = append(notes, "last seen "+localTime(x.LastSeen, layout))
 	}
 	if !x.EndedBy.IsZero() {
-		notes = append(notes, "over by "+localTime(x.EndedBy, layout)+": "+x.Limit)
+		notes = append(notes, "ended by "+localTime(x.EndedBy, layout)+": "+x.Limit)
 	}
 	if x.Summed {
-		notes = append(notes, "may have pauses")
+		notes = append(notes, "may include pauses")
 	}
 	return strings.Join(notes, ", ")
 }

@@ -29,8 +29,8 @@ type pageStack[T any] struct {
 func (s *pageStack[T]) push(page []T) error {
 	if len(s.top) > 0 {
 		if err := s.store(s.top); err != nil {
-			return cli.Hint(fmt.Errorf("keep the results in a temporary file: %w", err),
-				"set TMPDIR to a directory with room, or search a shorter period")
+			return cli.Hint(fmt.Errorf("store the results in a temporary file: %w", err),
+				"set TMPDIR to a directory with enough free space, or search a shorter period")
 		}
 	}
 

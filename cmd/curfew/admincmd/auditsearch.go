@@ -18,8 +18,8 @@ import (
 )
 
 const periodHelp = cli.SinceHelp + `
---until takes the same, and is the first instant after the period. A date means 00:00 of
-that day, so the whole of 3 March is --since 2026-03-03 --until 2026-03-04.`
+--until accepts the same formats and is exclusive. A date means 00:00 on that
+day, so all of March 3 is --since 2026-03-03 --until 2026-03-04.`
 
 // periodFlags are the values of --since and --until.
 type periodFlags struct{ since, until string }
@@ -27,7 +27,7 @@ type periodFlags struct{ since, until string }
 // completeSearch sets the period of a search, and checks its limit.
 func (a *app) completeSearch(q *api.AuditSearch, period periodFlags) (err error) {
 	if q.Limit < 0 {
-		return cli.Usage("--limit %d: want a positive number, or 0 for all", q.Limit)
+		return cli.Usage("--limit %d: expected a positive number, or 0 for all", q.Limit)
 	}
 
 	q.Since, err = a.parseSince(period.since)
@@ -42,7 +42,7 @@ func (a *app) completeSearch(q *api.AuditSearch, period periodFlags) (err error)
 	if !q.Until.After(q.Since) {
 		empty := fmt.Errorf("the period is empty: --since is %s, and --until is %s",
 			q.Since.Local().Format(time.DateTime), q.Until.Local().Format(time.DateTime))
-		return cli.Usage("%w", cli.Hint(empty, "give an earlier --since; for a whole day, give the next day as --until"))
+		return cli.Usage("%w", cli.Hint(empty, "use an earlier --since; for a whole day, set --until to the next day"))
 	}
 	return nil
 }
@@ -82,7 +82,7 @@ func runSearch[T any](ctx context.Context, a *app, q api.AuditSearch, fetch page
 		return err
 	}
 	if status.More && !a.JSON() {
-		fmt.Fprintf(a.Err, "older %s match, too; for more of them: --limit\n", view.name)
+		fmt.Fprintf(a.Err, "older %s also match; raise --limit to see more\n", view.name)
 	}
 
 	switch {
@@ -102,7 +102,7 @@ func runSearch[T any](ctx context.Context, a *app, q api.AuditSearch, fetch page
 		a.suggestNames(ctx, q.Subject)
 	}
 	if pages.count == 0 && q.Session != "" {
-		fmt.Fprintln(a.Err, "hint: --session takes the ID of a session; for a user, give --subject", display.Clean(q.Session))
+		fmt.Fprintln(a.Err, "hint: --session takes a session ID; to search by user, use --subject", display.Clean(q.Session))
 	}
 	return err
 }
@@ -172,7 +172,7 @@ func (a *app) progressLine() (show func(string), erase func()) {
 func (a *app) reportNotices(status api.SearchStatus) error {
 	var failure error
 	if len(status.Silent) > 0 {
-		failure = cli.Hint(fmt.Errorf("no answer from %s: their records are missing", strings.Join(status.Silent, ", ")),
+		failure = cli.Hint(fmt.Errorf("no response from %s, so their records are missing", strings.Join(status.Silent, ", ")),
 			"run `curfew nodes` to see why")
 	}
 

@@ -119,10 +119,10 @@ func TestRowsNameTheirGrants(t *testing.T) {
 	csvRow := accessCSVRow(granted, nil)
 
 	for want, got := range map[string]string{
-		"db":                       accessRow(&api.AuditedAccess{Service: "db"}, nil)[1],
-		"db by grant " + both:      accessRow(granted, nil)[1],
-		both:                       csvRow[len(csvRow)-1],
-		"as app: by grant " + both: auditedWhat(&api.AuditRecord{Account: "app", Grants: grants}),
+		"db":                        accessRow(&api.AuditedAccess{Service: "db"}, nil)[1],
+		"db via grant " + both:      accessRow(granted, nil)[1],
+		both:                        csvRow[len(csvRow)-1],
+		"as app: via grant " + both: auditedWhat(&api.AuditRecord{Account: "app", Grants: grants}),
 	} {
 		if got != want {
 			t.Errorf("%q, want %q", got, want)

@@ -21,32 +21,32 @@ func (a *app) newClearStatementCmd() *cobra.Command {
 	var req api.ClearRequest
 	cmd := &cobra.Command{
 		Use:   "clear-statement CONNECTION...",
-		Short: "Stop reporting a database statement that you have checked at its server",
-		Long: `Stop reporting a database statement that you have checked at its server. CONNECTION is
-the ID in the report of the kill. This does not stop the statement.
+		Short: "Stop reporting a database statement that you checked on its server",
+		Long: `Stop reporting a database statement that you checked on its server. CONNECTION
+is the ID from the kill report. This doesn't stop the statement.
 
-The audit trail gets your name and your reason. Over the network, this needs the role
-kill.
+The audit log records your name and reason. Over the network, this requires the
+kill role.
 
-The exit code is 0 if all were cleared, and 1 otherwise.`,
+The exit code is 0 if all the statements were cleared, and 1 otherwise.`,
 		Example: `  curfew clear-statement 4821930017 --reason "not in pg_stat_activity"`,
 		Args:    cobra.MinimumNArgs(1),
 		RunE: func(c *cobra.Command, args []string) error {
 			if strings.TrimSpace(req.Reason) == "" {
-				return cli.Usage("say with --reason what you have checked")
+				return cli.Usage("use --reason to say what you checked")
 			}
 
 			for _, arg := range args {
 				id, err := strconv.ParseUint(arg, 10, 64)
 				if err != nil {
-					return cli.Usage("%q is not the ID of a connection; take it from the report of the kill", arg)
+					return cli.Usage("%q isn't a connection ID; use the one from the kill report", arg)
 				}
 				req.Connections = append(req.Connections, id)
 			}
 			return a.clearStatements(c.Context(), req)
 		},
 	}
-	cmd.Flags().StringVar(&req.Reason, "reason", "", "what you have checked, for the audit trail (required)")
+	cmd.Flags().StringVar(&req.Reason, "reason", "", "what you checked, for the audit log (required)")
 	return cmd
 }
 
@@ -80,10 +80,10 @@ func notCleared(req api.ClearRequest, res api.ClearResult) error {
 		return nil
 	}
 
-	err := fmt.Errorf("no statement was found for connection %s", strings.Join(missing, ", "))
+	err := fmt.Errorf("no statement found for connection %s", strings.Join(missing, ", "))
 	if len(res.Silent) > 0 {
-		return cli.Hint(fmt.Errorf("%w; silent or too old: %s", err, display.Clean(strings.Join(res.Silent, ", "))),
-			"repeat the command when they answer; see: curfew nodes")
+		return cli.Hint(fmt.Errorf("%w; unreachable or too old: %s", err, display.Clean(strings.Join(res.Silent, ", "))),
+			"run the command again once every node responds; see: curfew nodes")
 	}
-	return cli.Hint(err, "it may have ended, so repeat the kill; if its node is stopped, start that first")
+	return cli.Hint(err, "it may have finished, so run the kill again; if its node is stopped, start the node first")
 }

@@ -25,11 +25,11 @@ import (
 func (a *app) newClusterCmd() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "cluster",
-		Short: "Change the members of the cluster",
-		Long: `Change the members of the cluster. List its nodes with: curfew nodes.
+		Short: "Add, remove, and promote cluster nodes",
+		Long: `Add, remove, and promote cluster nodes. To list them, run: curfew nodes
 See docs/guides/cluster.md.`,
-		Example: `  curfew cluster token                  # on an authority
-  curfew setup --join curfew-join-1.…   # on the next one`,
+		Example: `  curfew cluster token                  # on an authority node
+  curfew setup --join curfew-join-1.…   # on the new node`,
 		Args: cli.NoSubcommand,
 		RunE: func(c *cobra.Command, _ []string) error { return c.Help() },
 	}
@@ -46,18 +46,20 @@ func (a *app) newClusterTokenCmd() *cobra.Command {
 	ttl := time.Hour
 	cmd := &cobra.Command{
 		Use:   "token",
-		Short: "Make a token that lets another node join",
-		Long: `Make a token that lets another node join. Run this on an authority. The new node joins at
-this one. The token is a secret: it lets anybody join until it is used up or has expired.
+		Short: "Create a token that lets another node join",
+		Long: `Create a token that lets another node join. Run this on an authority node, which
+the new node will contact to join. Keep the token secret, because anyone can use
+it to join until it's used up or expires.
 
-The token goes to standard output, and the command for a new host to standard error.`,
+The token is written to standard output, and the command for the new host to
+standard error.`,
 		Example: `  curfew cluster token
   curfew cluster token --uses 4 --ttl 10m
   curfew cluster token --connector 'web*' --label env=prod --ttl 720h`,
 		Args: cobra.NoArgs,
 		RunE: func(c *cobra.Command, _ []string) error {
 			if ttl <= 0 || req.Uses < 1 {
-				return cli.Usage("--ttl and --uses must be above zero")
+				return cli.Usage("--ttl and --uses must be greater than zero")
 			}
 			req.TTL = api.Seconds(ttl)
 			if c.Flags().Changed("connector") {
@@ -68,16 +70,17 @@ The token goes to standard output, and the command for a new host to standard er
 					api.ConnectorTokenRequest{Name: connector, TTL: req.TTL, Uses: req.Uses, Replace: replace}, labels)
 			}
 			if len(labels) > 0 {
-				return cli.Usage("--label is for connectors: add --connector NAME")
+				return cli.Usage("--label only applies to connectors; add --connector NAME")
 			}
 			return a.memberToken(c, req, replace)
 		},
 	}
 	cmd.Flags().DurationVar(&ttl, "ttl", ttl, "how long the token is valid")
-	cmd.Flags().IntVar(&req.Uses, "uses", 1, "how many nodes may join with it; connectors: 1,000 unless given")
-	cmd.Flags().StringVar(&connector, "connector", "", "make it for connectors with this name; * stands for any characters")
-	cmd.Flags().StringSliceVar(&labels, "label", nil, "a KEY=VALUE of those connectors; repeatable")
-	cmd.Flags().BoolVar(&replace, "replace", false, "let a rebuilt host take the name of a connector that is away")
+	cmd.Flags().IntVar(&req.Uses, "uses", 1, "how many nodes can join with the token; defaults to 1,000 for connectors")
+	cmd.Flags().StringVar(&connector, "connector", "", "create a token for connectors with this name; "+
+		"* matches any characters")
+	cmd.Flags().StringSliceVar(&labels, "label", nil, "a KEY=VALUE label for those connectors (repeatable)")
+	cmd.Flags().BoolVar(&replace, "replace", false, "let a rebuilt host take over the name of a disconnected connector")
 	return cmd
 }
 
@@ -88,7 +91,7 @@ func (a *app) memberToken(c *cobra.Command, req api.TokenRequest, replace bool) 
 	}
 	if replace {
 		fmt.Fprintln(a.Err,
-			a.Aim("note: the node gets a new ID; if curfew nodes lists its old one, run: curfew cluster remove ID"))
+			a.Aim("note: the node will get a new ID; if curfew nodes lists its old one, run: curfew cluster remove ID"))
 	}
 	if a.JSON() {
 		return a.PrintJSON(res)
@@ -98,10 +101,10 @@ func (a *app) memberToken(c *cobra.Command, req api.TokenRequest, replace bool) 
 	if sameOutput(a.Out, a.Err) {
 		token = res.Token
 	}
-	fmt.Fprintf(a.Err, "valid for %s until %s; on the other node: curfew agent --join TOKEN\n",
+	fmt.Fprintf(a.Err, "valid for %s until %s; on the other node, run: curfew agent --join TOKEN\n",
 		listing.Count(req.Uses, "node"), res.Expires.Local().Format(time.DateTime))
-	_, err = fmt.Fprintf(a.Err, "or set up a new host with its sshd; this asks who may use it, unless you add --allow RULE:\n"+
-		"  curfew setup --join %s --service name=ssh,upstream=127.0.0.1:22,protocol=ssh\n",
+	_, err = fmt.Fprintf(a.Err, "or set up a new host along with its sshd (this asks who can use it, "+
+		"unless you add --allow RULE):\n  curfew setup --join %s --service name=ssh,upstream=127.0.0.1:22,protocol=ssh\n",
 		shell.Quote(token))
 	return err
 }
@@ -120,13 +123,14 @@ func sameOutput(a, b io.Writer) bool {
 func (a *app) newClusterInitCmd() *cobra.Command {
 	return &cobra.Command{
 		Use:   "init",
-		Short: "Make a node that waits to join the first of a new cluster",
-		Long: `Make a node that waits to join the first of a new cluster. Run this on one node only:
-kills do not cross from one cluster to another. On a member, it changes nothing.`,
+		Short: "Start a new cluster on a node that is waiting to join one",
+		Long: `Start a new cluster on a node that is waiting to join one. Run this on only one
+node, because kills don't cross from one cluster to another. On a node that's
+already in a cluster, it has no effect.`,
 		Example: `  curfew cluster init && curfew cluster token --uses 20`,
 		Args:    cobra.NoArgs,
 		RunE: func(c *cobra.Command, _ []string) error {
-			return a.changeCluster(c, api.ClusterChange{Init: true}, "this node is a member of a cluster")
+			return a.changeCluster(c, api.ClusterChange{Init: true}, "this node is in a cluster")
 		},
 	}
 }
@@ -136,12 +140,13 @@ func (a *app) newClusterRemoveCmd() *cobra.Command {
 	var wait time.Duration
 	cmd := &cobra.Command{
 		Use:   "remove NODE",
-		Short: "Remove a node from the cluster for good",
-		Long: `Remove a node from the cluster for good. Run this on an authority. NODE is a name, an ID,
-the first 8 digits of an ID, or the name of a connector.
+		Short: "Permanently remove a node from the cluster",
+		Long: `Permanently remove a node from the cluster. Run this on an authority node. NODE
+is a name, an ID, the first 8 digits of an ID, or a connector's name.
 
-The node ends its connections when it learns of this. If a member has not confirmed the
-removal, the exit code is 3: repeat the command when it answers, or remove it, too.
+The node closes its connections when it learns that it was removed. If another
+node doesn't confirm the removal, the exit code is 3; either run the command
+again once that node responds, or remove it as well.
 See docs/guides/lost-node.md.`,
 		Example: `  curfew cluster remove node3`,
 		Args:    cobra.ExactArgs(1),
@@ -160,9 +165,9 @@ See docs/guides/lost-node.md.`,
 			})
 			switch k := a.findConnector(c.Context(), args[0]); {
 			case isNode && connector && k.Name == "":
-				return cli.Usage("%s is a node: leave out --connector", args[0])
+				return cli.Usage("%s is a node, so omit --connector", args[0])
 			case isNode && !connector && k.Name != "":
-				return cli.Usage("both a node and a connector are called %s: give the node's ID, or --connector", args[0])
+				return cli.Usage("both a node and a connector are named %s; use the node's ID or --connector", args[0])
 			case connector || k.Name != "":
 				return a.removeConnector(c.Context(), args[0], k, wait)
 			}
@@ -176,26 +181,29 @@ See docs/guides/lost-node.md.`,
 			if slices.ContainsFunc(before.Nodes, func(n api.NodeInfo) bool {
 				return n.Role == api.RoleAuthority && (n.Name == args[0] || strings.HasPrefix(n.ID, args[0]))
 			}) {
-				fmt.Fprintln(a.Err, a.Aim("it had the root key: if it was stolen, make a new one with: curfew cluster reset"))
+				fmt.Fprintln(a.Err, a.Aim("the removed node had the root key; if it was stolen, create a new key with: "+
+					"curfew cluster reset"))
 			}
-			return a.showChange(info, info.Verdict, info.Running, args[0]+" is removed")
+			return a.showChange(info, info.Verdict, info.Running, args[0]+" was removed")
 		},
 	}
-	cmd.Flags().BoolVar(&connector, "connector", false, "NODE is a connector, also one that is no longer listed")
-	cmd.Flags().DurationVar(&wait, "wait", 0, "how long the members may take to confirm, up to 1m (default 3s)")
+	cmd.Flags().BoolVar(&connector, "connector", false, "treat NODE as a connector, even if it's no longer listed")
+	cmd.Flags().DurationVar(&wait, "wait", 0, "how long to wait for nodes to confirm, up to 1m (default 3s)")
 	return cmd
 }
 
 func (a *app) newClusterConfirmStoppedCmd() *cobra.Command {
 	return &cobra.Command{
 		Use:   "confirm-stopped NODE",
-		Short: "End the warning that a removed node may still serve",
-		Long: `End the warning that a removed node may still serve. Run this on an authority, after you
-have stopped the node's agent for good, or switched its host off.`,
+		Short: "Clear the warning that a removed node may still be serving users",
+		Long: `Clear the warning that a removed node may still be serving users. Run this on an
+authority node after you've permanently stopped the removed node's agent or
+powered off its host.`,
 		Example: `  curfew cluster confirm-stopped node3`,
 		Args:    cobra.ExactArgs(1),
 		RunE: func(c *cobra.Command, args []string) error {
-			return a.changeCluster(c, api.ClusterChange{Stopped: args[0]}, display.Clean(args[0])+" counts as stopped")
+			return a.changeCluster(c, api.ClusterChange{Stopped: args[0]}, display.Clean(args[0])+
+				" is confirmed as stopped")
 		},
 	}
 }
@@ -203,14 +211,15 @@ have stopped the node's agent for good, or switched its host off.`,
 func (a *app) newClusterPromoteCmd() *cobra.Command {
 	return &cobra.Command{
 		Use:   "promote NODE",
-		Short: "Make a node an authority",
-		Long: `Make a node an authority: it gets the root key of the cluster. Have two or three, so that
-the loss of one does no harm. Do not have more, because the thief of an authority can let
-other nodes in.`,
+		Short: "Promote a node to an authority node",
+		Long: `Promote a node to an authority node, which gives it the cluster's root key. Keep
+two or three so that losing one does no harm, but no more than that, because
+anyone who steals an authority node can let other nodes in.`,
 		Example: `  curfew cluster promote node2`,
 		Args:    cobra.ExactArgs(1),
 		RunE: func(c *cobra.Command, args []string) error {
-			return a.changeCluster(c, api.ClusterChange{Promote: args[0]}, display.Clean(args[0])+" is an authority")
+			return a.changeCluster(c, api.ClusterChange{Promote: args[0]}, display.Clean(args[0])+
+				" is now an authority node")
 		},
 	}
 }
@@ -219,12 +228,13 @@ func (a *app) newClusterResetCmd() *cobra.Command {
 	var sure bool
 	cmd := &cobra.Command{
 		Use:   "reset",
-		Short: "Make a new root key, after an authority was stolen",
-		Long: `Make a new root key, after an authority was stolen or its key was lost. This node becomes
-the only member and the only authority. Every other node has to join again with a new
-token. Sessions stay.
+		Short: "Create a new root key after an authority node is stolen",
+		Long: `Create a new root key after an authority node is stolen or its key is lost. This
+node becomes the only node in the cluster and its only authority node, and every
+other node must rejoin with a new token. Sessions aren't affected.
 
-Clients that know the gateway by its fingerprint ask their users to confirm the new one.`,
+Clients that trust the agent by its fingerprint will ask their users to confirm
+the new one.`,
 		Example: `  curfew cluster reset
   curfew cluster token --uses 4    # for the other nodes`,
 		Args: cobra.NoArgs,
@@ -236,21 +246,22 @@ Clients that know the gateway by its fingerprint ask their users to confirm the 
 				}
 			}
 			if nodes, err := a.client().Nodes(c.Context()); err == nil && (!nodes.Ready || !nodes.Majority) {
-				a.Warnf("%s", a.Aim("this node may have missed kills and locks; after the reset, repeat the locks, "+
-					"and end all sessions, and so all jobs on SSH hosts, with: curfew kill --all"))
+				a.Warnf("%s", a.Aim("this node may have missed kills and locks; after the reset, "+
+					"create the locks again and terminate all sessions, which also kills all jobs on SSH hosts: "+
+					"curfew kill --all"))
 			}
-			fmt.Fprintln(a.Err, "Unless you have set tls, users are locked out until they confirm a new fingerprint.")
+			fmt.Fprintln(a.Err, "Unless you configured tls, users will be locked out until they confirm a new fingerprint.")
 			if !sure {
-				fmt.Fprint(a.Err, "All other nodes will have to join again. Make a new root key? [yes/no] ")
+				fmt.Fprint(a.Err, "All other nodes will have to rejoin. Create a new root key? [yes/no] ")
 				if !cli.SaysYes() {
-					return cli.Hint(errors.New("nothing was changed"), "to answer in advance, add --yes")
+					return cli.Hint(errors.New("nothing was changed"), "to skip the prompt, add --yes")
 				}
 			}
 			return a.changeCluster(c, api.ClusterChange{Reset: true},
-				"This node has a new root key; let the others join again with: curfew cluster token")
+				"This node has a new root key; let the other nodes rejoin with: curfew cluster token")
 		},
 	}
-	cmd.Flags().BoolVar(&sure, "yes", false, "do not ask")
+	cmd.Flags().BoolVar(&sure, "yes", false, "don't ask for confirmation")
 	return cmd
 }
 

@@ -26,21 +26,23 @@ func (a *app) newConnectionsCmd() *cobra.Command {
 	var target localTarget
 	cmd := &cobra.Command{
 		Use:   "connections",
-		Short: "List the live connections of the cluster, oldest first",
-		Long: `List the live connections of the cluster, oldest first. SENT and RECEIVED count the bytes
-of the client. ACTIVE is the last activity that counts for the idle timeout, so it leaves
-out heartbeats. With "(person)", it is the last input at the user's computer, long
-statement or transfer. To end a connection: curfew kill --connection ID
+		Short: "List the cluster's live connections, oldest first",
+		Long: `List the cluster's live connections, oldest first. SENT and RECEIVED count bytes
+from the client's point of view. ACTIVE is the last activity that counts for the
+idle timeout, so it excludes heartbeats. If it's marked "(input)", it's the last
+input on the user's computer, long statement, or transfer. To close a
+connection, run: curfew kill --connection ID
 
-The list has all connections of this node, and those of other nodes that are among the
-oldest 1,000. A warning says if some are missing.
+The list includes all connections on this node, plus those on other nodes that
+are among the oldest 1,000. A warning tells you if any are missing.
 
-With --all-nodes, the list has the oldest 1,000 of the cluster, the JSON is an object, and
-the command fails if a node doesn't respond.
+With --all-nodes, the list shows the cluster's oldest 1,000 connections, the
+JSON output is an object, and the command fails if a node doesn't respond.
 
-With --local, this shows what the kernel of this host knows: each session with its
-deadline, and below it its sockets. It needs root, and also works while the agent hangs.
-The kernel does not know services, or which two sockets form a connection.`,
+With --local, the command shows this host's kernel state: each session and its
+deadline, followed by its sockets. This requires root, and works even if the
+agent is hung. The kernel doesn't track services or which two sockets form a
+connection.`,
 		Example: `  curfew connections --service db
   curfew connections --session 4n6q2x -o json
   curfew connections --local        # the kernel's own list, without the agent`,
@@ -56,12 +58,12 @@ The kernel does not know services, or which two sockets form a connection.`,
 			return a.listConnections(c.Context(), f)
 		},
 	}
-	cmd.Flags().StringVar(&f.Session, "session", "", "only those of this session (its ID or the beginning of it)")
-	cmd.Flags().StringVar(&f.Service, "service", "", "only those to this service")
-	cmd.Flags().StringVar(&f.Subject, "subject", "", "only those of this user: "+subjectHelp)
-	cmd.Flags().StringVar(&f.Node, "node", "", "those of this node, in the format of --all-nodes")
+	cmd.Flags().StringVar(&f.Session, "session", "", "only show this session's connections (ID or ID prefix)")
+	cmd.Flags().StringVar(&f.Service, "service", "", "only show connections to this service")
+	cmd.Flags().StringVar(&f.Subject, "subject", "", "only show this user's connections ("+subjectHelp+")")
+	cmd.Flags().StringVar(&f.Node, "node", "", "only show this node's connections, in the --all-nodes format")
 	cmd.Flags().BoolVar(&allNodes, "all-nodes", false,
-		"always name the node of each, and fail if a node is missing")
+		"always show each connection's node, and fail if a node is missing")
 
 	cmd.Flags().BoolVar(&local, "local", false, "list the sessions and sockets in this host's kernel, without the agent")
 	target.addFlags(cmd)
@@ -124,7 +126,7 @@ func (a *app) warnOfUnknownService(ctx context.Context, wanted string) {
 	name, _ := api.SplitService(strings.ToLower(wanted))
 	isWanted := func(s api.ServiceInfo) bool { return servicename.Matches(s.Name, name) }
 	if err == nil && !slices.ContainsFunc(services, isWanted) {
-		a.Warnf("no node has a service %q; %s", wanted, a.Aim("list them with: curfew services"))
+		a.Warnf("no node has a service named %q; %s", wanted, a.Aim("list them with: curfew services"))
 	}
 }
 
@@ -171,7 +173,7 @@ func onNode(node string, connections []api.ConnectionInfo) (list []api.NodeConne
 
 func (a *app) warnOfMissing(found foundConnections) {
 	if found.Total > len(found.Connections) {
-		a.Warnf("these are %d of %d; choose fewer with --subject or --service", len(found.Connections), found.Total)
+		a.Warnf("showing %d of %d; narrow the list with --subject or --service", len(found.Connections), found.Total)
 	}
 	if missing := found.Missing(); missing != "" {
 		a.Warnf("some connections may be missing: %s", missing)
@@ -190,7 +192,7 @@ func (a *app) listClusterConnections(ctx context.Context, f control.ConnectionFi
 		err = a.printConnections(res.Connections, true)
 	}
 	if res.Total > len(res.Connections) {
-		a.Warnf("these are %d of %d; choose fewer with --subject or --service", len(res.Connections), res.Total)
+		a.Warnf("showing %d of %d; narrow the list with --subject or --service", len(res.Connections), res.Total)
 	}
 	if missing := res.Missing(); err == nil && missing != "" {
 		err = cli.Hint(fmt.Errorf("some connections may be missing: %s", missing),

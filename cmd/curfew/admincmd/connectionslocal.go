@@ -23,8 +23,8 @@ var listLocal func(localTarget) (api.KernelMap, error)
 // listKernelMap prints the sessions in the kernel whose ID begins with prefix.
 func (a *app) listKernelMap(target localTarget, prefix string) error {
 	if listLocal == nil {
-		return cli.Hint(errors.New("this system cannot list connections without the agent"),
-			"only Linux can; leave out --local")
+		return cli.Hint(errors.New("this system can't list connections without the agent"),
+			"--local only works on Linux, so omit it")
 	}
 	m, err := listLocal(target)
 	if err != nil {
@@ -66,7 +66,7 @@ func printKernelMap(out io.Writer, m api.KernelMap, now time.Time) error {
 		}
 
 		// The proxy process writes the label, and strangers can choose their subject.
-		fmt.Fprintf(w, "session %s of %s, deadline %s (%s)\n",
+		fmt.Fprintf(w, "session %s for %s, deadline %s (%s)\n",
 			s.ID.Short(), display.Clean(user), s.Deadline.Local().Format(time.DateTime), left)
 		printSockets(s.Sockets)
 	}

@@ -22,8 +22,8 @@ import (
 func (a *app) newConnectorsCmd() *cobra.Command {
 	return &cobra.Command{
 		Use:     "connectors [WORD...]",
-		Short:   "List the connectors of the cluster",
-		Long:    `List the connectors of the cluster. With words, list only the rows that have each.`,
+		Short:   "List the cluster's connectors",
+		Long:    "List the cluster's connectors. If you give any words, only rows that contain all\nof them are listed.",
 		Example: `  curfew connectors env=prod away`,
 		RunE: func(c *cobra.Command, words []string) error {
 			list, err := a.client().Connectors(c.Context())
@@ -47,8 +47,8 @@ func (a *app) newConnectorsCmd() *cobra.Command {
 
 var connectorList = searchList{
 	noun:   "connector",
-	remove: "to remove one: curfew cluster remove NAME",
-	add:    "to add one, make its token: curfew cluster token --connector NAME",
+	remove: "to remove one, run: curfew cluster remove NAME",
+	add:    "to add one, create a token for it: curfew cluster token --connector NAME",
 }
 
 func connectorCells(k api.ConnectorInfo) []string {
@@ -57,7 +57,7 @@ func connectorCells(k api.ConnectorInfo) []string {
 		state = "away"
 	}
 	if !k.AwaySince.IsZero() {
-		state += ", seen " + display.Ago(k.AwaySince)
+		state += ", last seen " + display.Ago(k.AwaySince)
 	}
 
 	address := ""
@@ -74,7 +74,7 @@ func (a *app) connectorToken(ctx context.Context, req api.ConnectorTokenRequest,
 	for _, label := range labels {
 		key, value, ok := strings.Cut(label, "=")
 		if _, twice := req.Labels[key]; twice || !ok {
-			return cli.Usage("--label %q: want KEY=VALUE, and each key once", label)
+			return cli.Usage("--label %q: expected KEY=VALUE, with each key used only once", label)
 		}
 		req.Labels[key] = value
 	}
@@ -86,8 +86,8 @@ func (a *app) connectorToken(ctx context.Context, req api.ConnectorTokenRequest,
 		return a.PrintJSON(res)
 	}
 	fmt.Fprintln(a.Out, res.Token)
-	_, err = fmt.Fprintf(a.Err, "valid until %s; on the host: %s\n%s\n", res.Expires.Local().Format(time.DateTime),
-		connectorCommand(res.Upstreams), a.Aim("to end it sooner: curfew cluster withdraw "+shell.Quote(res.ID)))
+	_, err = fmt.Fprintf(a.Err, "valid until %s; on the host, run: %s\n%s\n", res.Expires.Local().Format(time.DateTime),
+		connectorCommand(res.Upstreams), a.Aim("to withdraw it early, run: curfew cluster withdraw "+shell.Quote(res.ID)))
 	return err
 }
 
@@ -108,20 +108,20 @@ func (a *app) newClusterWithdrawCmd() *cobra.Command {
 	var remove bool
 	cmd := &cobra.Command{
 		Use:   "withdraw TOKEN",
-		Short: "Let no more connectors join with a token",
-		Long: `Let no more connectors join with a token. Run this on an authority, with the token or its
-ID.`,
+		Short: "Stop any more connectors from joining with a token",
+		Long: `Stop any more connectors from joining with a token. Run this on an authority
+node, and pass either the token or its ID.`,
 		Example: `  curfew cluster withdraw 5f0c9a1e7b3d42c68a91e0d4b7f2c356`,
 		Args:    cobra.ExactArgs(1),
 		RunE: func(c *cobra.Command, args []string) error {
-			done := "The token is withdrawn; connectors that have joined stay"
+			done := "The token was withdrawn; connectors that already joined aren't affected"
 			if remove {
-				done = "The token is withdrawn, and its connectors are removed"
+				done = "The token was withdrawn, and its connectors were removed"
 			}
 			return a.revokeConnector(c.Context(), api.ConnectorRevocation{Token: args[0], WithConnectors: remove}, done)
 		},
 	}
-	cmd.Flags().BoolVar(&remove, "remove", false, "also remove all connectors that have joined with it")
+	cmd.Flags().BoolVar(&remove, "remove", false, "also remove all connectors that joined with the token")
 	return cmd
 }
 
@@ -141,10 +141,12 @@ func (a *app) removeConnector(ctx context.Context, name string, listed api.Conne
 	req := api.ConnectorRevocation{Name: name, Timeout: api.Seconds(wait)}
 	if listed.Name == "" {
 		return a.revokeConnector(ctx, req,
-			"No connector "+display.Clean(name)+" is listed; any earlier certificate of that name is now refused")
+			"No connector named "+display.Clean(name)+
+				" is listed; any earlier certificate with that name will now be refused")
 	}
 	return a.revokeConnector(ctx, req,
-		"Connector "+display.Clean(name)+" is removed; if its token was stolen, too, see: curfew cluster withdraw --help")
+		"Connector "+display.Clean(name)+
+			" was removed; if its token was also stolen, see: curfew cluster withdraw --help")
 }
 
 func (a *app) revokeConnector(ctx context.Context, req api.ConnectorRevocation, done string) error {
@@ -153,7 +155,7 @@ func (a *app) revokeConnector(ctx context.Context, req api.ConnectorRevocation, 
 		return err
 	}
 	if res.Verdict == nil {
-		return errors.New("the agent's response has no verdict; upgrade the agent, and run the command again")
+		return errors.New("the agent's response has no verdict; upgrade the agent and run the command again")
 	}
 	return a.showChange(res, res.Verdict, res.Running, done)
 }

@@ -30,14 +30,16 @@ func (a *app) newSessionsCreateCmd() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "create",
 		Short: "Create a session without a sign-in",
-		Long: `Create a session without a sign-in: for machines, and for when the provider is down. The
-agent gets only the hash of the new key.
+		Long: `Create a session without a sign-in, for machines or for when the provider is
+down. The agent only receives the hash of the new key.
 
-The directory gets the same files as from curfew login: see
-docs/guides/clients.md#without-a-local-port. The audit trail names the operator.
+The command writes the same files to the directory as curfew login does; see
+docs/guides/clients.md#without-a-local-port. The audit log records which
+administrator created the session.
 
-With --out -, the files go to standard output as a tar archive, and the rest to standard
-error. Use that to fetch them from a container.`,
+With --out -, the files are written to standard output as a tar archive, and
+everything else goes to standard error. Use this to copy them out of a
+container.`,
 		Example: `  curfew sessions create --subject backup --group ops --ttl 1h --out /etc/backup
   psql "host=db.example.com sslmode=verify-full sslcert=/etc/backup/cert.pem \
         sslkey=/etc/backup/key.pem sslrootcert=/etc/backup/ca.pem"`,
@@ -45,13 +47,13 @@ error. Use that to fetch them from a container.`,
 		RunE: func(c *cobra.Command, _ []string) error { return a.createSession(c.Context(), f) },
 	}
 	flags := cmd.Flags()
-	flags.StringVar(&f.subject, "subject", "", "the user or machine of the session")
-	flags.StringVar(&f.name, "name", "", "a name for people")
-	flags.StringArrayVar(&f.groups, "group", nil, "a group of the subject; may be repeated")
-	flags.DurationVar(&f.ttl, "ttl", time.Hour, "time until it ends")
-	flags.DurationVar(&f.idle, "idle", 0, "end it after this time without activity; 0: never")
-	flags.StringArrayVar(&f.bind, "bind-address", nil, "admit connections from this address to plain listeners; may be repeated")
-	flags.StringVar(&f.out, "out", "", "the directory for the files; it is created if it is missing; -: standard output")
+	flags.StringVar(&f.subject, "subject", "", "the user or machine that the session is for")
+	flags.StringVar(&f.name, "name", "", "a display name")
+	flags.StringArrayVar(&f.groups, "group", nil, "a group that the subject belongs to (repeatable)")
+	flags.DurationVar(&f.ttl, "ttl", time.Hour, "how long until the session expires")
+	flags.DurationVar(&f.idle, "idle", 0, "expire the session after this long without activity (0 for never)")
+	flags.StringArrayVar(&f.bind, "bind-address", nil, "accept connections from this address on plain listeners (repeatable)")
+	flags.StringVar(&f.out, "out", "", "the directory for the files, created if needed; use - for standard output")
 	_ = cmd.MarkFlagRequired("subject") // fails for unknown flags only
 	_ = cmd.MarkFlagRequired("out")
 	return cmd
@@ -59,7 +61,7 @@ error. Use that to fetch them from a container.`,
 
 func (a *app) createSession(ctx context.Context, f createFlags) error {
 	if f.ttl <= 0 || f.idle < 0 {
-		return cli.Usage("--ttl must be above zero, and --idle not below")
+		return cli.Usage("--ttl must be greater than zero, and --idle can't be negative")
 	}
 	bind, err := parseAddrs(f.bind)
 	if err != nil {
@@ -87,7 +89,7 @@ func (a *app) createSession(ctx context.Context, f createFlags) error {
 	}
 	if res.CA != "" {
 		if err := files.write(client.CAFile, []byte(res.CA), 0o644); err != nil {
-			return cli.Hint(err, "the session exists: end it with: curfew kill %s", res.Session.ID.Short())
+			return cli.Hint(err, "the session was created anyway; terminate it with: curfew kill %s", res.Session.ID.Short())
 		}
 	}
 	return a.printCreated(res, f.subject, files.paths)
@@ -96,7 +98,7 @@ func (a *app) createSession(ctx context.Context, f createFlags) error {
 // createArchive creates a session, and writes its files to standard output.
 func (a *app) createArchive(ctx context.Context, req api.CreateSessionRequest, key *client.Key) error {
 	if isDevice(a.Out) {
-		return cli.Usage("--out - writes a tar archive: send it to a pipe or a file, and run kubectl exec without -t")
+		return cli.Usage("--out - writes a tar archive, so send it to a pipe or file, and run kubectl exec without -t")
 	}
 	files, err := key.Files()
 	if err != nil {
@@ -110,7 +112,7 @@ func (a *app) createArchive(ctx context.Context, req api.CreateSessionRequest, k
 		files = append(files, client.KeyData{Name: client.CAFile, Data: []byte(res.CA)})
 	}
 	if err := writeArchive(a.Out, files); err != nil {
-		return cli.Hint(err, "the session exists: end it with: curfew kill %s", res.Session.ID.Short())
+		return cli.Hint(err, "the session was created anyway; terminate it with: curfew kill %s", res.Session.ID.Short())
 	}
 	a.Out = a.Err // nothing may follow the archive
 	return a.printCreated(res, req.Subject, nil)
@@ -121,15 +123,15 @@ func (a *app) printCreated(res api.CreateSessionResult, subject string, paths []
 		return a.PrintJSON(res.Session)
 	}
 	s := res.Session
-	fmt.Fprintf(a.Out, "session %s of %s %s\n", s.ID.Short(), display.Clean(subject),
+	fmt.Fprintf(a.Out, "session %s for %s %s\n", s.ID.Short(), display.Clean(subject),
 		cli.Limits{Idle: s.IdleTimeout.Duration(), Left: s.Left.Duration(), Deadline: s.Deadline})
-	fmt.Fprintf(a.Out, "gateway %s\n", display.Clean(res.Gateway))
+	fmt.Fprintf(a.Out, "agent %s\n", display.Clean(res.Gateway))
 	for _, path := range paths {
 		fmt.Fprintf(a.Out, "wrote %s\n", path)
 	}
 	if res.CA == "" {
-		fmt.Fprintf(a.Err, "there is no %s for psql and others: the agent does not know the root CA of its "+
-			"certificate; append the root to the file in tls.certificate\n", client.CAFile)
+		fmt.Fprintf(a.Err, "there is no %s for psql and other clients, because the agent doesn't have its "+
+			"certificate's root CA; append the root to the file in tls.certificate\n", client.CAFile)
 	}
 	return nil
 }
@@ -139,7 +141,7 @@ func parseAddrs(list []string) ([]netip.Addr, error) {
 	for _, text := range list {
 		a, err := netip.ParseAddr(text)
 		if err != nil {
-			return nil, cli.Usage("--bind-address %q: want an IP address", text)
+			return nil, cli.Usage("--bind-address %q: expected an IP address", text)
 		}
 		addrs = append(addrs, a)
 	}

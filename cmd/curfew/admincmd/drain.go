@@ -27,30 +27,32 @@ func (a *app) newDrainCmd() *cobra.Command {
 	var o drainOptions
 	cmd := &cobra.Command{
 		Use:   "drain",
-		Short: "Take this node out of its load balancer, and show the connections that are left",
-		Long: `Take this node out of its load balancer: /readyz answers 503 from now on. No connection
-ends, and the node still serves clients that come. Run the command again to see the
-connections that are left. The drain lasts until --undo, or until the agent or its
-proxy process restarts, as after kill --local --all.
+		Short: "Take this node out of its load balancer and show the remaining connections",
+		Long: `Take this node out of its load balancer by making /readyz respond with 503. No
+connections are closed, and the node still serves any clients that connect. Run
+the command again to see the remaining connections. The drain lasts until you
+use --undo or until the agent or its proxy process restarts, as it does after
+kill --local --all.
 
-With --wait, the exit code is 3 if connections are left after --timeout, and 1 if the
-drain is undone meanwhile.
+With --wait, the exit code is 3 if connections remain after --timeout, and 1 if
+the drain is undone in the meantime.
 
-With --agent, name the node, not the load balancer. It needs the roles cluster and view.`,
+With --agent, specify the node rather than the load balancer. This requires the
+cluster and view roles.`,
 		Example: `  curfew drain
   curfew drain --wait --timeout 1h && systemctl restart curfew
   curfew drain --undo`,
 		Args: cobra.NoArgs,
 		RunE: func(c *cobra.Command, _ []string) error {
 			if c.Flags().Changed("timeout") && (!o.wait || o.timeout <= 0) {
-				return cli.Usage("--timeout needs --wait, and a duration above zero")
+				return cli.Usage("--timeout requires --wait and a duration greater than zero")
 			}
 			return a.drain(c.Context(), o)
 		},
 	}
-	cmd.Flags().BoolVar(&o.undo, "undo", false, "put the node back into service")
-	cmd.Flags().BoolVar(&o.wait, "wait", false, "wait until no connection is left")
-	cmd.Flags().DurationVar(&o.timeout, "timeout", 0, "with --wait: give up after this time")
+	cmd.Flags().BoolVar(&o.undo, "undo", false, "put the node back in service")
+	cmd.Flags().BoolVar(&o.wait, "wait", false, "wait until no connections are left")
+	cmd.Flags().DurationVar(&o.timeout, "timeout", 0, "with --wait, give up after this long")
 	cmd.MarkFlagsMutuallyExclusive("undo", "wait")
 	return cmd
 }
@@ -69,13 +71,13 @@ func (a *app) drain(ctx context.Context, o drainOptions) error {
 	}
 	r := drainReport{Node: res.Node, Drain: res.Drain}
 	if r.Drain == nil && !o.undo {
-		return cli.Hint(fmt.Errorf("node %s does not drain", r.Node), "somebody has undone it at the same time; try again")
+		return cli.Hint(fmt.Errorf("node %s isn't draining", r.Node), "someone undid the drain at the same time; try again")
 	} else if o.undo {
 		return a.printDrain(r)
 	}
 	if !a.JSON() {
-		fmt.Fprintf(a.Out, "node %s drains since %s; %s\n",
-			display.Clean(r.Node), cli.When(r.Drain.Since), a.Aim("put it back with: curfew drain --undo"))
+		fmt.Fprintf(a.Out, "node %s has been draining since %s; %s\n",
+			display.Clean(r.Node), cli.When(r.Drain.Since), a.Aim("put it back in service with: curfew drain --undo"))
 	}
 	if o.wait {
 		r.Connections, err = a.awaitDrained(ctx, o.timeout)
@@ -88,7 +90,7 @@ func (a *app) drain(ctx context.Context, o drainOptions) error {
 	if err := a.printDrain(r); err != nil || !o.wait || len(r.Connections) == 0 {
 		return err
 	}
-	return &cli.Hinted{Code: cli.ExitLeft, Hint: "wait longer, or stop the agent, which ends them",
+	return &cli.Hinted{Code: cli.ExitLeft, Hint: "wait longer, or stop the agent to close them",
 		Err: fmt.Errorf("%s left after %v", listing.Count(len(r.Connections), "connection"), o.timeout)}
 }
 
@@ -107,8 +109,8 @@ func (a *app) awaitDrained(ctx context.Context, timeout time.Duration) ([]api.Co
 		case err != nil:
 			return nil, err
 		case st.Drain == nil:
-			return nil, cli.Hint(fmt.Errorf("node %s no longer drains", st.Node),
-				"somebody has undone it, or the agent has restarted; see: curfew audit --action cluster")
+			return nil, cli.Hint(fmt.Errorf("node %s is no longer draining", st.Node),
+				"someone undid the drain, or the agent restarted; see: curfew audit --action cluster")
 		case st.Connections == 0:
 			return []api.ConnectionInfo{}, nil
 		case timeout > 0 && time.Since(began) >= timeout:
@@ -118,7 +120,7 @@ func (a *app) awaitDrained(ctx context.Context, timeout time.Duration) ([]api.Co
 			fmt.Fprintf(a.Err, "waiting for %s\n", listing.Count(shown, "connection"))
 		}
 		if !wait.For(ctx, drainPoll) {
-			return nil, cli.Hint(ctx.Err(), "the node still drains; put it back with: curfew drain --undo")
+			return nil, cli.Hint(ctx.Err(), "the node is still draining; put it back in service with: curfew drain --undo")
 		}
 	}
 }
@@ -128,9 +130,9 @@ func (a *app) printDrain(r drainReport) error {
 	case a.JSON():
 		return a.PrintJSON(r)
 	case r.Drain == nil:
-		fmt.Fprintf(a.Out, "node %s does not drain\n", display.Clean(r.Node))
+		fmt.Fprintf(a.Out, "node %s isn't draining\n", display.Clean(r.Node))
 	case len(r.Connections) == 0:
-		fmt.Fprintln(a.Out, "no connection is left")
+		fmt.Fprintln(a.Out, "no connections are left")
 	default:
 		fmt.Fprintf(a.Out, "%s left:\n", listing.Count(len(r.Connections), "connection"))
 		return a.printConnections(onNode(r.Node, r.Connections), false)

@@ -22,19 +22,22 @@ import (
 func (a *app) newDrillCmd() *cobra.Command {
 	return &cobra.Command{
 		Use:   "drill",
-		Short: "Prove that a kill and a deadline end connections on every node",
-		Long: `Prove that a kill and a deadline end connections on every node. It is safe in production:
-it touches no user and no server.
+		Short: "Prove that kills and deadlines close connections on every node",
+		Long: `Prove that kills and deadlines close connections on every node. This is safe in
+production because it doesn't affect any user or server.
 
-Each node opens a stream of a throw-away session through its own relay and gate. The
-session is then killed, as by curfew kill. A second session runs into its deadline.
+Each node opens a stream for a throwaway session through its own relay and gate.
+The session is then killed the same way as with curfew kill. A second session
+runs until it reaches its deadline.
 
-LAST BYTE is the time from the kill, or from the deadline, until the last byte arrived.
-BYTES AFTER counts those that were sent after the end and still arrived. It must be 0.
+LAST BYTE is the time from the kill or deadline until the last byte arrived.
+BYTES AFTER counts the bytes that were sent after the session ended and still
+arrived. It must be 0.
 
-Over the network, this needs the role kill. See docs/guides/security-questions.md.
+Over the network, this requires the kill role.
+See docs/guides/security-questions.md.
 
-The exit code is 0 if the drill has passed on every node, and 3 otherwise.`,
+The exit code is 0 if the drill passed on every node, and 3 otherwise.`,
 		Example: `  sudo curfew drill
   curfew drill --agent curfew.example.com -o json | jq .verdict`,
 		Args: cobra.NoArgs,
@@ -45,7 +48,7 @@ The exit code is 0 if the drill has passed on every node, and 3 otherwise.`,
 func (a *app) drill(ctx context.Context) error {
 	res, err := a.client().Drill(ctx)
 	if errors.Is(err, context.Canceled) {
-		return cli.Hint(err, "the agent completes the drill; see the result with: curfew audit --action drill")
+		return cli.Hint(err, "the agent will finish the drill; see the result with: curfew audit --action drill")
 	}
 	if api.ExceptVerdict(err) != nil {
 		return err
@@ -68,10 +71,10 @@ func (a *app) drillWords(res api.DrillResult) killreport.VerdictText {
 	}
 
 	where := cmp.Or(killreport.OnOnlyMember(res.OnlyMember), " on "+listing.Count(inState[api.DrillPassed], "node"))
-	words := killreport.VerdictText{Doubt: "The drill has FAILED", Repeat: a.repeat()}
-	words.Done = "The drill has passed" + where + ", in " + display.Took(res.Took.Duration())
+	words := killreport.VerdictText{Doubt: "The drill FAILED", Repeat: a.repeat()}
+	words.Done = "The drill passed" + where + " in " + display.Took(res.Took.Duration())
 	if n := inState[api.DrillStopped]; n > 0 {
-		words.After = "It has not tested " + listing.Count(n, "stopped node") + "."
+		words.After = "It didn't test " + listing.Count(n, "stopped node") + "."
 	}
 	return words
 }

@@ -19,12 +19,14 @@ func (a *app) newEventsCmd() *cobra.Command {
 	var since eventsSince
 	cmd := &cobra.Command{
 		Use:   "events",
-		Short: "Print events: sign-ins, connections, ends, kills",
-		Long: `Print recent events: sign-ins, connections, the reasons why these were refused or ended,
-and kills. The agent keeps the last events in memory. If this command is too slow, it
-prints how many events it has missed. With -o json, each event is one line.
+		Short: "Print events such as sign-ins, connections, terminations, and kills",
+		Long: `Print recent events: sign-ins, connections, the reasons they were refused or
+ended, and kills. The agent keeps its most recent events in memory. If this
+command falls behind, it prints how many events it missed. With -o json, each
+event is printed on one line.
 
---since takes a time as in curfew audit, or the sequence number of an event.`,
+--since accepts an event's sequence number, or a time in the same formats as
+curfew audit.`,
 		Example: `  curfew events --follow
   curfew events --follow -o json | jq 'select(.type == "connection-refused")'`,
 		Args: cobra.NoArgs,
@@ -49,8 +51,8 @@ prints how many events it has missed. With -o json, each event is one line.
 			})
 		},
 	}
-	cmd.Flags().BoolVarP(&follow, "follow", "f", false, "go on until interrupted")
-	cmd.Flags().Var(&since, "since", "only events after this `time` or sequence number")
+	cmd.Flags().BoolVarP(&follow, "follow", "f", false, "keep printing events until interrupted")
+	cmd.Flags().Var(&since, "since", "only show events after this `time` or sequence number")
 	return cmd
 }
 

@@ -30,19 +30,24 @@ func (a *app) newExplainCmd() *cobra.Command {
 	var f explainFlags
 	cmd := &cobra.Command{
 		Use:   "explain SERVICE",
-		Short: "Show who may connect to a service, or why a person may not",
-		Long: `List the people with a live session who may connect to a service. With --subject, show
-each condition with its values, mark those that refuse, and say until when access lasts.
-Each node that serves the service answers for itself, and says what it knows about ways to
-the server around Curfew. Nothing is changed or recorded.
+		Short: "Show who can connect to a service, or why a user can't",
+		Long: `List the users with a live session who can connect to a service. With --subject,
+show each condition and its values, mark the ones that deny access, and show
+when access expires. Each node that serves the service gives its own result, and
+reports what it can see of direct access that bypasses Curfew. Nothing is
+changed or recorded.
 
---at takes a duration from now (90m, 2d), a local date and time ("2030-03-01 10:00"), a
-time of day (the next 22:00), tomorrow (at 0:00), "tomorrow 9:00", or RFC 3339. It moves
-only the clock: rules and claims are today's. For the past, use curfew audit accesses.
+--at accepts a duration from now (90m, 2d), a local date and time
+("2030-03-01 10:00"), a time of day (the next 22:00), tomorrow (at 0:00),
+"tomorrow 9:00", or RFC 3339. It only moves the clock, so the current rules and
+claims still apply. For the past, use curfew audit accesses.
 
-Exit codes: 0 the person may connect, or the list is complete; 6 the person may not;
-3 the answer is not known, is incomplete, or differs between nodes or namesakes;
-1 an error, such as an unknown service or name.`,
+The exit code is one of:
+  0  the user can connect, or the list is complete
+  1  an error, such as an unknown service or name
+  3  the result is unknown or incomplete, or it differs between nodes or between
+     users with the same name
+  6  the user can't connect`,
 		Example: `  curfew explain db
   curfew explain db --subject bob
   curfew explain db --subject bob --source 10.1.2.3 --at 22:00
@@ -50,23 +55,23 @@ Exit codes: 0 the person may connect, or the list is complete; 6 the person may 
 		Args: func(c *cobra.Command, args []string) error {
 			err := cobra.ExactArgs(1)(c, args)
 			if len(args) == 2 {
-				return cli.Hint(err, "to ask about a person, run: curfew explain %s --subject %s",
+				return cli.Hint(err, "to ask about a user, run: curfew explain %s --subject %s",
 					shell.Quote(args[0]), shell.Quote(args[1]))
 			}
 			return err
 		},
 		RunE: func(c *cobra.Command, args []string) error {
 			if c.Flags().Changed("subject") && f.subject == "" {
-				return cli.Usage("--subject is empty: give a user name, an email address or a subject")
+				return cli.Usage("--subject is empty; give a username, email address, or subject")
 			}
 			return a.explain(c.Context(), args[0], f)
 		},
 	}
 
 	flags := cmd.Flags()
-	flags.StringVar(&f.subject, "subject", "", "the person: a user name, an email address or a subject")
-	flags.StringVar(&f.source, "source", "", "the client's IP address; default: that of the session's newest connection")
-	flags.StringVar(&f.at, "at", "", "the time of the connection; default: now")
+	flags.StringVar(&f.subject, "subject", "", "the user (username, email address, or subject)")
+	flags.StringVar(&f.source, "source", "", "the client's IP address; defaults to that of the session's newest connection")
+	flags.StringVar(&f.at, "at", "", "the time of the connection; defaults to now")
 	flags.StringVar(&f.request, "request", "", `a request to a web application, such as "GET /admin"`)
 	return cmd
 }
@@ -84,8 +89,8 @@ func (a *app) explain(ctx context.Context, service string, f explainFlags) error
 	// A plain name can mean the service of the node that is asked. A stand-in's is not the one that the operator means.
 	if a.absent != "" && servicename.Host(service) == "" && servicename.Host(e.Service) != "" {
 		return &cli.Hinted{Code: cli.ExitLeft,
-			Err:  fmt.Errorf("each host has its own service %s, so no member can answer for %s", service, a.absent),
-			Hint: "name a host, as in " + e.Service + "; list them with: curfew services"}
+			Err:  fmt.Errorf("each host has its own %s service, so no single node can explain %s", service, a.absent),
+			Hint: "specify a host, such as " + e.Service + "; list them with: curfew services"}
 	}
 
 	switch {
@@ -118,7 +123,7 @@ func (f explainFlags) query(service string, now time.Time) (q api.ExplainQuery, 
 
 	if f.source != "" {
 		if q.Source, err = netip.ParseAddr(f.source); err != nil {
-			return q, cli.Usage("--source %q: want an IP address, such as 10.1.2.3", f.source)
+			return q, cli.Usage("--source %q: expected an IP address, such as 10.1.2.3", f.source)
 		}
 	}
 
@@ -131,7 +136,7 @@ func (f explainFlags) query(service string, now time.Time) (q api.ExplainQuery, 
 	if f.request != "" {
 		words := strings.Fields(f.request)
 		if len(words) != 2 || !strings.HasPrefix(words[1], "/") {
-			return q, cli.Usage(`--request %q: want a method and a path, such as "GET /admin"`, f.request)
+			return q, cli.Usage(`--request %q: expected a method and a path, such as "GET /admin"`, f.request)
 		}
 		q.Method = words[0]
 		q.Path = words[1]
@@ -159,15 +164,16 @@ func parseAt(text string, now time.Time) (time.Time, error) {
 func (a *app) warnOfGaps(e *api.Explanation) bool {
 	nodes := api.ClusterConnections{Silent: e.Silent, Outdated: e.Outdated}.Missing()
 	if nodes != "" {
-		a.Warnf("nodes are missing, and may decide otherwise: %s", nodes)
+		a.Warnf("some nodes are missing and may decide differently: %s", nodes)
 	}
 	if len(e.Stopped) > 0 {
-		a.Warnf("stopped, and serving nobody: %s", listing.FirstFew(e.Stopped, ", "))
+		a.Warnf("stopped and not serving anyone: %s", listing.FirstFew(e.Stopped, ", "))
 	}
 
 	for _, n := range e.Nodes {
 		if n.Omitted > 0 {
-			a.Warnf("%s has left out %d of the sessions: there are too many, or the policy engine is too slow", n.Node, n.Omitted)
+			a.Warnf("%s left out %d of the sessions, because there are too many or the policy "+
+				"engine is too slow", n.Node, n.Omitted)
 		}
 	}
 

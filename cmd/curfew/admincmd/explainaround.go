@@ -22,6 +22,6 @@ func printWaysAround(w io.Writer, e *api.Explanation) {
 
 	fmt.Fprintln(w)
 	for _, known := range slices.Sorted(maps.Keys(nodes)) {
-		fmt.Fprintln(w, display.Clean("way around Curfew on "+listing.FirstFew(nodes[known], ", ")+": "+known))
+		fmt.Fprintln(w, display.Clean("direct access on "+listing.FirstFew(nodes[known], ", ")+": "+known))
 	}
 }

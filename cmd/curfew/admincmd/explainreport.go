@@ -20,21 +20,21 @@ import (
 // Texts for the values in an explanation. A value of a later release is shown as it is.
 var (
 	headlines = map[string]string{
-		api.AccessAllowed: "%s may connect to %s",
-		api.AccessRefused: "%s may not connect to %s",
-		api.AccessMixed:   "whether %s may connect to %s differs between nodes, or between people with that name",
+		api.AccessAllowed: "%s can connect to %s",
+		api.AccessRefused: "%s can't connect to %s",
+		api.AccessMixed:   "whether %s can connect to %s differs between nodes or between users with that name",
 	}
 	resultWords = map[string]string{
 		api.ConditionTrue: "yes", api.ConditionFalse: "no", api.ConditionError: "error", api.ConditionUnknown: "?",
 	}
 	limitWords = map[string]string{
 		api.LimitSession: "the session's deadline", api.LimitService: "the service's limit",
-		api.LimitRule: "a rule about the time", api.LimitEngine: "the policy engine's end",
-		api.LimitGrant: "the end of a grant",
+		api.LimitRule: "a time-based rule", api.LimitEngine: "the policy engine's limit",
+		api.LimitGrant: "a grant's expiration",
 	}
 	sourceWords = map[string]string{
-		api.SourceGiven: "as given", api.SourceConnection: "assumed: the address of the session's newest connection",
-		api.SourceBound: "assumed: the address that is bound to the session",
+		api.SourceGiven: "as given", api.SourceConnection: "assumed from the session's newest connection",
+		api.SourceBound: "assumed from the session's bound address",
 	}
 )
 
@@ -53,14 +53,14 @@ func printExplanation(w io.Writer, e *api.Explanation) error {
 	}
 
 	var b strings.Builder
-	headline := cmp.Or(headlines[e.Answer], "it is not known whether %s may connect to %s")
+	headline := cmp.Or(headlines[e.Answer], "it's unknown whether %s can connect to %s")
 	fmt.Fprintln(&b, display.Clean(fmt.Sprintf(headline, e.Subject, e.Service)+circumstances(e)))
 	for _, block := range blocks {
 		fmt.Fprintf(&b, "\nnode:     %s\n%s", display.Clean(listing.FirstFew(nodes[block], ", ")), block)
 	}
 	for _, n := range e.Nodes {
 		if len(n.Access)+n.Omitted == 0 {
-			fmt.Fprintf(&b, "\n%s knows nobody with that name\n", display.Clean(n.Node))
+			fmt.Fprintf(&b, "\n%s has no record of a user with that name\n", display.Clean(n.Node))
 		}
 	}
 
@@ -91,17 +91,17 @@ func describeAccess(a *api.SessionAccess) string {
 	if a.Issuer != "" {
 		person += fmt.Sprintf(" (subject %s at %s)", a.Subject, a.Issuer)
 	}
-	field("person:", person)
+	field("user:", person)
 	if !a.Session.IsZero() {
 		field("session:", a.Session.Short())
 	}
 	if a.Source.IsValid() {
 		field("source:", fmt.Sprintf("%s (%s)", a.Source, cmp.Or(sourceWords[a.SourceFrom], a.SourceFrom)))
 	} else {
-		field("source:", "not known; give one with --source")
+		field("source:", "unknown; specify one with --source")
 	}
 
-	field("answer:", strings.TrimSuffix(a.Answer+": "+a.Why, ": "))
+	field("result:", strings.TrimSuffix(a.Answer+": "+a.Why, ": "))
 	for i, limit := range a.Limits {
 		if i == 0 {
 			field("until:", describeLimit(limit))
@@ -143,7 +143,7 @@ func describeConditions(b *strings.Builder, list []api.Condition, indent string)
 
 		line = display.Clean(line)
 		if c.Refuses && !slices.ContainsFunc(c.Parts, func(part api.Condition) bool { return part.Refuses }) {
-			line += "   <-- refuses"
+			line += "   <-- denies access"
 		}
 		fmt.Fprintf(b, "  %-5s  %s%s\n", display.Clean(cmp.Or(resultWords[c.Result], c.Result)), indent, line)
 
@@ -213,13 +213,13 @@ func printPeople(w io.Writer, e *api.Explanation) error {
 			listing.Count(count, "other user"))
 	}
 
-	_, err := fmt.Fprintln(w, "people without a live session are not listed")
+	_, err := fmt.Fprintln(w, "users without a live session aren't listed")
 	return err
 }
 
 func shortAnswer(a *api.SessionAccess) string {
 	if len(a.Limits) == 0 {
-		return "perhaps: " + a.Why
+		return "maybe: " + a.Why
 	}
 
 	end := a.Limits[0]

@@ -20,22 +20,24 @@ func (a *app) newGrantCmd() *cobra.Command {
 	var req api.GrantRequest
 	var length time.Duration
 	cmd := &cobra.Command{
-		Use:   "grant PERSON NAME --reason TEXT",
-		Short: "Give a person access for a time",
-		Long: `Give a person a grant from the section "grants" of the configuration. It opens what the
-rules allow with it. When its time is up, the connections that need it end.
+		Use:   "grant USER NAME --reason TEXT",
+		Short: "Give a user temporary access",
+		Long: `Give a user a grant from the "grants" section of the configuration. The user
+gets whatever access the rules allow with that grant. When the grant expires,
+the connections that depend on it are closed.
 
-PERSON is the subject or verified email address of somebody who is signed in. It can be
-your own, if you may take the grant. To extend a grant, give it again: nothing is cut.
+USER is the subject or verified email address of someone who is signed in. It
+can be your own if you're allowed to take the grant. To extend a grant without
+dropping any connections, give it again.
 
 The exit code is 0 if the grant was given, and 1 if it was refused.`,
 		Example: `  curfew grant alice@example.com prod --for 1h --reason INC-42`,
 		RunE: func(c *cobra.Command, args []string) error {
 			switch {
 			case len(args) != 2:
-				return cli.Usage("name a person and a grant, in this order")
+				return cli.Usage("specify a user and a grant, in that order")
 			case strings.TrimSpace(req.Reason) == "":
-				return cli.Usage("a grant needs --reason, for the audit trail")
+				return cli.Usage("a grant requires --reason for the audit log")
 			}
 			if err := checkPositive(c, map[string]time.Duration{"for": length}); err != nil {
 				return err
@@ -53,16 +55,16 @@ The exit code is 0 if the grant was given, and 1 if it was refused.`,
 	}
 
 	flags := cmd.Flags()
-	flags.DurationVar(&length, "for", 0, "how long the grant lasts (default 1h, or its max if that is less)")
-	flags.StringVar(&req.Reason, "reason", "", "the reason, for the audit trail")
-	flags.StringVar(&req.Issuer, "issuer", "", "the person's provider, if several have somebody with that name")
+	flags.DurationVar(&length, "for", 0, "how long the grant lasts (default 1h, or its max if that's shorter)")
+	flags.StringVar(&req.Reason, "reason", "", "the reason, for the audit log")
+	flags.StringVar(&req.Issuer, "issuer", "", "the user's provider, if several providers have a user with that name")
 	return cmd
 }
 
 func (a *app) printGranted(res api.GrantResult) error {
 	g := res.Grant
 	if len(res.Services) == 0 {
-		a.Warnf("no rule reads this grant, so it opens nothing; the rule of a service needs: %q in grants", g.Name)
+		a.Warnf("no rule refers to this grant, so it has no effect; a service's rule needs: %q in grants", g.Name)
 	}
 	a.warnOfGrants(res.Longer)
 	if len(res.Unconfirmed) > 0 {
@@ -73,21 +75,22 @@ func (a *app) printGranted(res api.GrantResult) error {
 	}
 
 	end := cli.Limits{Deadline: g.Until, Left: g.Left.Duration()}
-	fmt.Fprintln(a.Out, display.Clean(fmt.Sprintf("%s has the grant %s, which %s", killreport.Holder(g), g.Name, end)))
+	fmt.Fprintln(a.Out, display.Clean(fmt.Sprintf("%s has the %s grant, which %s", killreport.Holder(g), g.Name, end)))
 	if len(res.Services) > 0 {
-		fmt.Fprintln(a.Out, "rules that read it:", display.Clean(listing.FirstFew(res.Services, ", ")))
+		fmt.Fprintln(a.Out, "services whose rules use it:", display.Clean(listing.FirstFew(res.Services, ", ")))
 	}
 
-	_, err := fmt.Fprintln(a.Out, display.Clean(a.Aim("to end it earlier: "+res.Revoke.Command())))
+	_, err := fmt.Fprintln(a.Out, display.Clean(a.Aim("to revoke it early, run: "+res.Revoke.Command())))
 	return err
 }
 
 func (a *app) newGrantsCmd() *cobra.Command {
 	return &cobra.Command{
 		Use:   "grants",
-		Short: "List the grants in force, oldest first",
-		Long: `List the grants in force, oldest first. Without the role view or kill, you see your own,
-and those that you may give. The audit trail has earlier ones.`,
+		Short: "List active grants, oldest first",
+		Long: `List active grants, oldest first. Without the view or kill role, you only see
+your own grants and the ones you're allowed to give. Past grants are in the
+audit log.`,
 		Example: `  curfew grants
   curfew audit --action grant --since 30d`,
 		Args: cobra.NoArgs,

@@ -32,7 +32,7 @@ func orSubject(err error, command, argument string) error {
 		return err
 	}
 
-	e.Hint = fmt.Sprintf("%s; if that is a user, run `curfew %s --subject %s`", e.Hint, command, shell.Quote(argument))
+	e.Hint = fmt.Sprintf("%s; if that's a user, run `curfew %s --subject %s`", e.Hint, command, shell.Quote(argument))
 	return err
 }
 
@@ -96,14 +96,14 @@ func (l searchList) search[T any](a *app, rows []T, fields func(T) []string, wor
 		advice = l.add
 	}
 
-	switch onlyLists := fmt.Sprintf("this command only lists %ss, and has changed nothing", l.noun); {
+	switch onlyLists := fmt.Sprintf("this command only lists %ss, so nothing was changed", l.noun); {
 	case advice != "" && len(found) == 0:
 		return nil, &cli.Hinted{Err: errors.New(onlyLists), Hint: advice, Code: cli.ExitUsage}
 	case a.JSON():
 	case advice != "" && len(words) > 1:
 		a.Warnf("%s; %s", onlyLists, a.Aim(advice))
 	case len(found) == 0:
-		a.Warnf("no %s has these words: %s", l.noun, strings.Join(words, " "))
+		a.Warnf("no %s matches these words: %s", l.noun, strings.Join(words, " "))
 	}
 	return found, nil
 }

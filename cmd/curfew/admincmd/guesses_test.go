@@ -27,7 +27,7 @@ func TestRemovingAConnectorWithTheWrongCommand(t *testing.T) {
 
 	// The verb is a part of a label, so a row matches.
 	found, err := connectorList.search(a, rows, connectorCells, []string{"rm", "web18"})
-	if err != nil || len(found) != 1 || !strings.Contains(warnings.String(), "has changed nothing") {
+	if err != nil || len(found) != 1 || !strings.Contains(warnings.String(), "nothing was changed") {
 		t.Errorf("%v, %v, %q", found, err, warnings.String())
 	}
 }

@@ -30,11 +30,11 @@ func writeKey(dir string, key *client.Key) (*keyFiles, error) {
 		return nil, err
 	}
 	if err := os.MkdirAll(dir, 0o700); err != nil {
-		return nil, fmt.Errorf("make directory: %w", err)
+		return nil, fmt.Errorf("create directory: %w", err)
 	}
 	for _, file := range append(files, client.KeyData{Name: client.CAFile}) {
 		if _, err := os.Lstat(filepath.Join(dir, file.Name)); err == nil {
-			return nil, cli.Hint(fmt.Errorf("%s exists already", filepath.Join(dir, file.Name)), "choose another directory with --out, or remove it")
+			return nil, cli.Hint(fmt.Errorf("%s already exists", filepath.Join(dir, file.Name)), "choose another directory with --out, or remove it")
 		}
 	}
 	f := &keyFiles{dir: dir}

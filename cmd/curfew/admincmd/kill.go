@@ -33,32 +33,35 @@ func (a *app) newKillCmd() *cobra.Command {
 	var f killFlags
 	cmd := &cobra.Command{
 		Use:   "kill [SESSION]",
-		Short: "End sessions now, with all their connections, and prove it",
-		Long: `End sessions now: refuse new connections, destroy both sockets of every live one, then
-list the sockets to prove it. SESSION is an ID or the beginning of one. With several
-selectors, only sessions that match all of them end.
+		Short: "Terminate sessions and all their connections immediately, and prove it",
+		Long: `Terminate sessions immediately: refuse new connections, destroy both sockets of
+every live connection, then list the sockets to prove it. SESSION is an ID or ID
+prefix. If you give several selectors, a session must match all of them.
 
-The sessions end on every node, and their running database statements are cancelled.
-People must then authenticate again at their provider. If it doesn't report auth_time,
-a kill of another user with --subject also locks that user. Machines need only a new
-token. A kill also terminates the user's processes on the agent's own SSH host. See
-docs/guides/kills.md, also for --connection and --local.
+The sessions are terminated on every node, and their running database statements
+are canceled. Users must then reauthenticate with their provider. If the
+provider doesn't report auth_time, killing another user with --subject also
+locks that user. Machines only need a new token. A kill also terminates the
+user's processes on the agent's own SSH host. See docs/guides/kills.md, which
+also covers --connection and --local.
 
 The last line is the verdict. The exit code is one of:
   0  nothing is left on any node, even if a known user had nothing to terminate;
-     with --dry-run: every node responded
-  1  nothing matches, and the kill names no known user or session
-  3  access may continue: a connection, a database statement or a tracked process may be
-     left, a node didn't respond or wasn't waited for (--no-wait), a removed node or a
-     created session may still serve the user, or the agent refused or wasn't reached
---local does not check statements, and exits with 0 even if no connection matched.`,
+     with --dry-run, every node responded
+  1  nothing matches, and the kill doesn't refer to a known user or session
+  3  access may continue: a connection, database statement, or tracked process
+     may be left; a node didn't respond or wasn't waited for (--no-wait); a
+     removed node or a created session may still be serving the user; or the
+     agent refused the kill or was unreachable
+--local doesn't check statements, and exits with code 0 even if no connection
+matched.`,
 		Example: `  curfew kill --subject alice --reason "laptop stolen"
   curfew kill 4n6q2x
   curfew kill 4n6q2x --lock --reason "password leaked"
   curfew kill --group contractors --dry-run
-  curfew kill --node db1            # everybody who is connected to that host
+  curfew kill --node db1            # everyone connected to that host
   curfew kill --connection 4821930017
-  curfew kill --local --all         # as root, if the agent hangs`,
+  curfew kill --local --all         # as root, if the agent is hung`,
 		Args: cobra.MaximumNArgs(1),
 		RunE: func(c *cobra.Command, args []string) error {
 			if len(args) == 1 {
@@ -70,13 +73,13 @@ The last line is the verdict. The exit code is one of:
 				}
 			}
 			if f.wait <= 0 && c.Flags().Changed("wait") {
-				return cli.Usage("--wait must be above zero; to wait for no node: --no-wait")
+				return cli.Usage("--wait must be greater than zero; to skip waiting for other nodes, use --no-wait")
 			}
 			if err := checkPositive(c, map[string]time.Duration{"for": f.lockFor}); err != nil {
 				return err
 			}
 			if f.lockFor > 0 && !f.req.Lock {
-				return cli.Usage("--for needs --lock")
+				return cli.Usage("--for requires --lock")
 			}
 			f.req.Timeout, f.req.LockFor = api.Seconds(f.wait), api.Seconds(f.lockFor)
 			f.agent.named = c.Flags().Changed("run")
@@ -93,11 +96,12 @@ func (f *killFlags) readConnection() error {
 	id, err := strconv.ParseUint(f.connection, 10, 64)
 	switch {
 	case err != nil || id == 0:
-		return &cli.Hinted{Err: fmt.Errorf("%q is not the ID of a connection", f.connection), Code: cli.ExitUsage,
-			Hint: "take it from the last column of: curfew connections"}
+		return &cli.Hinted{Err: fmt.Errorf("%q isn't a connection ID", f.connection), Code: cli.ExitUsage,
+			Hint: "find it in the last column of: curfew connections"}
 	case f.local:
-		return &cli.Hinted{Err: errors.New("--connection needs the agent, so it does not work with --local"), Code: cli.ExitUsage,
-			Hint: "leave out --local; or name the session to end all its connections"}
+		return &cli.Hinted{Err: errors.New("--connection requires the agent, " +
+			"so it doesn't work with --local"), Code: cli.ExitUsage,
+			Hint: "omit --local, or specify the session to close all its connections"}
 	}
 
 	f.req.Connection = id
@@ -106,24 +110,25 @@ func (f *killFlags) readConnection() error {
 
 func (f *killFlags) add(cmd *cobra.Command) {
 	flags := cmd.Flags()
-	flags.StringVar(&f.req.Subject, "subject", "", "sessions of this user: "+subjectHelp)
-	flags.StringVar(&f.req.Group, "group", "", "sessions of members of this group")
+	flags.StringVar(&f.req.Subject, "subject", "", "this user's sessions ("+subjectHelp+")")
+	flags.StringVar(&f.req.Group, "group", "", "sessions of users in this group")
 	flags.StringVar(&f.req.Service, "service", "",
-		"sessions with a live connection to this service, or that have used this web application")
-	flags.StringVar(&f.req.Node, "node", "", "sessions that use a service of this node; they end on all nodes")
+		"sessions that are connected to this service or have used this web application")
+	flags.StringVar(&f.req.Node, "node", "", "sessions that use a service on this node; they're terminated on all nodes")
 	flags.StringVar(&f.req.Where, "where", "", "sessions for which this CEL expression is true")
-	flags.StringVar(&f.connection, "connection", "", "only the connection with this `ID`, on any node; its session goes on")
+	flags.StringVar(&f.connection, "connection", "", "only the connection with this `ID`, on any node; "+
+		"its session stays live")
 	flags.BoolVar(&f.req.All, "all", false, "every session")
 	flags.StringVar(&f.req.Reason, "reason", "", "the reason, for users and the audit log")
-	flags.BoolVar(&f.req.SpareProcesses, "spare-processes", false, "for maintenance: let people's jobs on SSH hosts go on")
-	flags.BoolVar(&f.req.DryRun, "dry-run", false, "only show what would end")
+	flags.BoolVar(&f.req.SpareProcesses, "spare-processes", false, "for maintenance: leave users' jobs on SSH hosts running")
+	flags.BoolVar(&f.req.DryRun, "dry-run", false, "only show what would be terminated")
 	flags.DurationVar(&f.wait, "wait", 0,
-		"how long to wait for other nodes, statements and processes (default 5s and 1ms a session)")
+		"how long to wait for other nodes, statements, and processes (default 5s plus 1ms per session)")
 	flags.BoolVar(&f.req.NoWait, "no-wait", false, "don't wait for other nodes; in a cluster, the exit code is then 3")
 	cmd.MarkFlagsMutuallyExclusive("wait", "no-wait")
-	flags.BoolVar(&f.req.Lock, "lock", false, "also lock out the subject, the group or the user of the session")
-	flags.DurationVar(&f.lockFor, "for", 0, "with --lock: how long it lasts, up to 365d (default: until it is lifted)")
-	flags.BoolVar(&f.local, "local", false, "end sessions on this host without the agent")
+	flags.BoolVar(&f.req.Lock, "lock", false, "also lock out the subject, the group, or the session's user")
+	flags.DurationVar(&f.lockFor, "for", 0, "with --lock, how long the lock lasts, up to 365d (default: until it's lifted)")
+	flags.BoolVar(&f.local, "local", false, "terminate sessions on this host without the agent")
 	cmd.MarkFlagsMutuallyExclusive("lock", "local")
 	cmd.MarkFlagsMutuallyExclusive("lock", "no-wait")
 	f.agent.addFlags(cmd)
@@ -133,25 +138,27 @@ func (a *app) kill(ctx context.Context, req api.KillRequest, local bool, target 
 	switch {
 	case req.Empty():
 		return &cli.Hinted{Err: errors.New("nothing is selected"), Code: cli.ExitUsage,
-			Hint: "name a session, --subject, --group, --service, --node or --where; --all ends every session"}
+			Hint: "specify a session, --subject, --group, --service, --node, or --where; --all terminates every session"}
 	case req.All && req.Selectors() != api.KillRequest{All: true}:
-		return cli.Usage("--all and another selector contradict each other")
+		return cli.Usage("--all can't be combined with another selector")
 	}
 	kill := a.client().Kill
 	if local {
 		if killLocal == nil {
-			return cli.Hint(errors.New("this system cannot kill without the agent"), "only Linux can; leave out --local")
+			return cli.Hint(errors.New("this system can't kill sessions without the agent"), "--local only works on "+
+				"Linux, so omit it")
 		}
 		kill = func(_ context.Context, req api.KillRequest) (api.KillResult, error) { return killLocal(target, req) }
 	}
 	res, err := api.KillOutcome(kill(ctx, req))
 	if errors.Is(err, context.Canceled) {
-		return cli.Hint(err, "the agent completes the kill; see: curfew events")
+		return cli.Hint(err, "the agent will finish the kill; see: curfew events")
 	}
 	if failed, ok := errors.AsType[*api.Error](err); ok {
 		agentHangs := strings.Contains(failed.Hint, phrase.LocalKill)
 		if req.Lock && !req.DryRun && agentHangs {
-			failed.Hint = "repeat the lock at an agent that answers, because a kill locks nobody; " + failed.Hint
+			failed.Hint = "run the lock again on an agent that responds, because a kill doesn't lock anyone out; " +
+				failed.Hint
 		}
 		if !req.Lock || req.Session == "" { // a lock by session is for the whole person, whom only the agent can name
 			failed.Hint = strings.Replace(failed.Hint, phrase.LocalKill, req.LocalCommand(), 1)
@@ -159,7 +166,7 @@ func (a *app) kill(ctx context.Context, req api.KillRequest, local bool, target 
 			failed.Hint += "; find the session's user with: curfew connections --local"
 		}
 		if req.SpareProcesses && !local && strings.Contains(failed.Hint, "--local") {
-			failed.Hint = "a local kill also ends people's jobs; " + failed.Hint
+			failed.Hint = "a local kill also terminates users' jobs; " + failed.Hint
 		}
 	}
 	if err != nil && req.Session != "" {
@@ -192,6 +199,6 @@ type localTarget struct {
 }
 
 func (t *localTarget) addFlags(cmd *cobra.Command) {
-	cmd.Flags().StringVar(&t.run, "run", cli.DefaultRun, "with --local: the agent's run directory")
-	cmd.Flags().StringVar(&t.instance, "instance", "", "with --local: the agent's name, if this host has several")
+	cmd.Flags().StringVar(&t.run, "run", cli.DefaultRun, "with --local, the agent's run directory")
+	cmd.Flags().StringVar(&t.instance, "instance", "", "with --local, the agent's name if this host has several")
 }

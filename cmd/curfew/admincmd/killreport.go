@@ -148,11 +148,11 @@ func (a *app) printKilledNodes(nodes []api.KilledNode) error {
 	for i, n := range nodes {
 		n.Name = labels[i]
 		if n.State == api.KillPassed {
-			why := "strict, and its time is over"
+			why := "strict, and its lease expired"
 			if n.Stopped {
 				why = "stopped"
 			}
-			t.Row(n.Name, n.State, "", "", "", "", "", cmp.Or(n.Error, why+"; catches up before it serves"))
+			t.Row(n.Name, n.State, "", "", "", "", "", cmp.Or(n.Error, why+"; will catch up before serving"))
 			continue
 		}
 		unreported := n.State == api.KillUnstored && n.Took == 0
@@ -164,7 +164,7 @@ func (a *app) printKilledNodes(nodes []api.KilledNode) error {
 		if proof == "" && n.Verified {
 			proof = "none left"
 			if p := n.Processes; p.Left+p.Lost > 0 || p.Error != "" {
-				proof = "no socket left, but processes may be"
+				proof = "no sockets left, but processes may remain"
 			}
 		}
 		t.Row(n.Name, n.State, orNone(n.Acknowledged), strconv.Itoa(n.Destroyed), strconv.Itoa(n.Gone), strconv.Itoa(n.Left), orNone(n.Took), proof)
@@ -181,9 +181,9 @@ func check(res api.KillResult) string {
 	case res.Left > 0:
 		return listing.Count(res.Left, "connection") + " left" + where
 	case res.Verified && res.Listening > 0:
-		return fmt.Sprintf("the sockets were listed%s; %d kept open until the statements have stopped", where, res.Listening)
+		return fmt.Sprintf("listed the sockets%s; %d kept open until the statements stop", where, res.Listening)
 	case res.Verified:
-		return "the sockets were listed, none is left" + where
+		return "listed the sockets, and none are left" + where
 	}
-	return "the sockets could not be listed" + where
+	return "could not list the sockets" + where
 }

@@ -20,8 +20,8 @@ import (
 )
 
 const (
-	subjectHelp = "a subject, user name or email address"
-	waitHelp    = "how long other nodes of the cluster may take to answer (default 5s)"
+	subjectHelp = "subject, username, or email address"
+	waitHelp    = "how long to wait for other nodes to respond (default 5s)"
 )
 
 func (a *app) newLockCmd() *cobra.Command {
@@ -30,24 +30,25 @@ func (a *app) newLockCmd() *cobra.Command {
 	var dryRun bool
 	cmd := &cobra.Command{
 		Use:   "lock (--subject NAME | --group NAME) --reason TEXT",
-		Short: "End the sessions of a user or a group, and refuse new ones",
-		Long: `End the sessions of a user or a group as kill does, and refuse every new one until
-curfew unlock. The user need not be signed in, and a rename does not escape the lock.
-This also terminates their processes on the agent's own SSH host.
+		Short: "Terminate a user's or group's sessions and refuse new ones",
+		Long: `Terminate a user's or group's sessions as kill does, and refuse all new ones
+until you run curfew unlock. The user doesn't have to be signed in, and can't
+escape the lock by being renamed. This also terminates their processes on the
+agent's own SSH host.
 
 The exit code is one of:
-  0  every node that can serve has stored the lock, and nothing is left
-  3  access may continue, for the same reasons as after a kill; or nobody has the name,
-     but a known user has a similar one (the lock is made anyway)`,
+  0  every node that can serve users stored the lock, and nothing is left
+  3  access may continue, for the same reasons as after a kill; or no user has
+     this name, but a known user has a similar one (the lock is still created)`,
 		Example: `  curfew lock --subject alice@example.com --reason "laptop stolen"
   curfew lock --group contractors --for 7d --reason "contract ended"`,
 		Args: cobra.NoArgs,
 		RunE: func(c *cobra.Command, _ []string) error {
 			switch {
 			case (req.Subject == "") == (req.Group == ""):
-				return cli.Usage("name either --subject or --group")
+				return cli.Usage("specify either --subject or --group")
 			case strings.TrimSpace(req.Reason) == "":
-				return cli.Usage("a lock needs --reason, for the user and for whoever lifts it")
+				return cli.Usage("a lock requires --reason, for the user and for whoever lifts it")
 			}
 			if err := checkPositive(c, map[string]time.Duration{"for": length, "wait": wait}); err != nil {
 				return err
@@ -59,11 +60,11 @@ The exit code is one of:
 		},
 	}
 	flags := cmd.Flags()
-	flags.StringVar(&req.Subject, "subject", "", "the user: "+subjectHelp)
-	flags.StringVar(&req.Group, "group", "", "all members of this group")
-	flags.DurationVar(&length, "for", 0, "how long the lock lasts, up to 365d (default: until it is lifted)")
+	flags.StringVar(&req.Subject, "subject", "", "the user to lock out ("+subjectHelp+")")
+	flags.StringVar(&req.Group, "group", "", "lock out everyone in this group")
+	flags.DurationVar(&length, "for", 0, "how long the lock lasts, up to 365d (default: until it's lifted)")
 	flags.StringVar(&req.Reason, "reason", "", "the reason, for users and the audit log")
-	flags.BoolVar(&dryRun, "dry-run", false, "only show what would end")
+	flags.BoolVar(&dryRun, "dry-run", false, "only show what would be terminated")
 	flags.DurationVar(&wait, "wait", 0, waitHelp)
 	a.addVerboseFlag(cmd)
 	return cmd
@@ -73,7 +74,7 @@ The exit code is one of:
 func checkPositive(c *cobra.Command, durations map[string]time.Duration) error {
 	for flag, d := range durations {
 		if d <= 0 && c.Flags().Changed(flag) {
-			return cli.Usage("--%s must be above zero", flag)
+			return cli.Usage("--%s must be greater than zero", flag)
 		}
 	}
 	return nil
@@ -85,13 +86,13 @@ func (a *app) newUnlockCmd() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "unlock (LOCK | --subject NAME | --group NAME)",
 		Short: "Lift locks",
-		Long: `Lift a lock by its ID, or all locks on a user or a group that this node knows. Sessions
-do not come back, and people must authenticate again.
+		Long: `Lift a lock by its ID, or lift all of this node's known locks on a user or
+group. Sessions aren't restored, so users must reauthenticate.
 
 The exit code is one of:
-  0  every node that can serve has lifted the locks
+  0  every node that can serve users lifted the locks
   1  there is no such lock
-  3  a node did not answer: it keeps the locks until it does`,
+  3  a node didn't respond, and will keep the locks until it recovers`,
 		Example: `  curfew unlock --subject alice@example.com --reason "new laptop"
   curfew unlock 7kq2m4xw9c3d`,
 		Args: cobra.MaximumNArgs(1),
@@ -100,7 +101,7 @@ The exit code is one of:
 				req.ID = args[0]
 			}
 			if all := req.ID + req.Subject + req.Group; all == "" || all != req.ID && all != req.Subject && all != req.Group {
-				return cli.Usage("name one of: the ID of a lock, --subject, --group")
+				return cli.Usage("specify exactly one of a lock ID, --subject, or --group")
 			}
 			if err := checkPositive(c, map[string]time.Duration{"wait": wait}); err != nil {
 				return err
@@ -114,8 +115,8 @@ The exit code is one of:
 		},
 	}
 	flags := cmd.Flags()
-	flags.StringVar(&req.Subject, "subject", "", "the locks on this user: "+subjectHelp)
-	flags.StringVar(&req.Group, "group", "", "the locks on this group")
+	flags.StringVar(&req.Subject, "subject", "", "lift the locks on this user ("+subjectHelp+")")
+	flags.StringVar(&req.Group, "group", "", "lift the locks on this group")
 	flags.StringVar(&req.Reason, "reason", "", "the reason, for the audit log")
 	flags.DurationVar(&wait, "wait", 0, waitHelp)
 	return cmd
@@ -135,7 +136,7 @@ func unlockVerdict(req api.UnlockRequest, res api.UnlockResult) api.Verdict {
 	verdict := res.Judged()
 	for i, p := range verdict.Problems {
 		if p.Kind == api.ProblemNodeSilent {
-			verdict.Problems[i].Hint = "a node lifts the locks as soon as it answers; to lift them now, run " +
+			verdict.Problems[i].Hint = "the node will lift the locks when it recovers; to lift them now, run this " +
 				phrase.OnThatNode + ": " + unlockCommand(req) + cli.Option("reason", req.Reason)
 		}
 	}
@@ -155,9 +156,9 @@ func unlockCommand(req api.UnlockRequest) string {
 func (a *app) newLocksCmd() *cobra.Command {
 	return &cobra.Command{
 		Use:   "locks",
-		Short: "List the locks in force, oldest first",
-		Long: `List the locks in force, oldest first. SUBJECTS are the users who stay locked out under
-any name. A lock without them holds for its name or group.`,
+		Short: "List active locks, oldest first",
+		Long: `List active locks, oldest first. SUBJECTS are the users who stay locked out
+under any name. A lock without subjects applies to its name or group.`,
 		Example: `  curfew locks`,
 		Args:    cobra.NoArgs,
 		RunE: func(c *cobra.Command, _ []string) error {
@@ -197,7 +198,7 @@ func (a *app) printLock(l *api.Lock) {
 	if !l.Expires.IsZero() {
 		until = " until " + cli.When(l.Expires)
 	}
-	fmt.Fprintln(a.Out, display.Clean("locked "+lockedWho(l)+until+a.Aim("; to lift the lock: curfew unlock "+l.ID)))
+	fmt.Fprintln(a.Out, display.Clean("locked "+lockedWho(l)+until+a.Aim("; to lift the lock, run: curfew unlock "+l.ID)))
 }
 
 // lockedWho returns the target of a lock, with its subjects if they differ from that.

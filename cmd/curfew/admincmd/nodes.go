@@ -23,28 +23,30 @@ func (a *app) newNodesCmd() *cobra.Command {
 	var links bool
 	cmd := &cobra.Command{
 		Use:   "nodes",
-		Short: "List the nodes of the cluster, as this one sees them",
-		Long: `List the nodes of the cluster, as this one sees them. STATE is one of:
+		Short: "List the cluster's nodes, as seen from this node",
+		Long: `List the cluster's nodes, as seen from this node. STATE is one of:
 
-  ready      it accepts users
-  not ready  it answers, but refuses users for now: it has not compared its sessions with
-             enough nodes since its start, or it was removed
-  suspect    it has stopped answering
-  dead       it has not answered for some time
-  left       it was shut down cleanly; a warning says if kills exit with 3 because of it
-  removed    by an operator, within the last day
+  ready      the node accepts users
+  not ready  the node responds but is refusing users, because it hasn't synced
+             its sessions with enough nodes since it started, or it was removed
+  suspect    the node stopped responding
+  dead       the node hasn't responded for some time
+  left       the node was shut down cleanly; a warning tells you if this makes
+             kills exit with code 3
+  removed    an administrator removed the node within the last day
 
-ENFORCES says how the node ends connections: in the kernel, or only in user space.
-CERTIFICATE is the day on which its certificate expires. The last drill and the problems
-of all nodes follow the list.
+ENFORCES shows whether the node closes connections in the kernel or only in user
+space. CERTIFICATE is the day its certificate expires. The last drill and any
+problems on any node are shown after the list.
 
-With --links, the list shows the links between this node and the others. WALL is how far
-the wall clock of a node is ahead. CLOCK is the largest error when deadlines are converted
-from one clock to the other. COMPARED is when the two nodes last compared their sessions.
-WAITING counts messages that the node has not acknowledged.
+With --links, the list shows the links between this node and the others. WALL is
+how far ahead a node's wall clock is. CLOCK is the maximum error when deadlines
+are converted from one clock to the other. COMPARED is when the two nodes last
+compared their sessions. WAITING counts messages that the node hasn't
+acknowledged.
 
-The exit code is 0 if this node and every one that has not left answers, and they are a
-majority. Otherwise it is 1.`,
+The exit code is 0 if this node and every node that hasn't left are responding
+and form a majority, and 1 otherwise.`,
 		Example: `  curfew nodes
   curfew nodes --links
   curfew nodes -o json | jq -r '.nodes[] | select(.ready | not) | .name'`,
@@ -76,11 +78,11 @@ func (a *app) printNodes(info api.ClusterInfo, links bool) error {
 	if err := show(info.Nodes); err != nil {
 		return err
 	}
-	majority := "a majority answers"
+	majority := "a majority is reachable"
 	if !info.Majority {
-		majority = "NO MAJORITY answers since " + info.Since.Local().Format(time.DateTime)
+		majority = "NO MAJORITY reachable since " + info.Since.Local().Format(time.DateTime)
 		if len(info.Suspended) > 0 {
-			majority += "; strict services refuse: " + strings.Join(info.Suspended, ", ")
+			majority += "; strict services are refusing connections: " + strings.Join(info.Suspended, ", ")
 		}
 	}
 	fmt.Fprintf(a.Out, "cluster %s: %s\n", display.Clean(info.ID[:min(shortID, len(info.ID))]), display.Clean(majority))
@@ -197,8 +199,8 @@ func clusterVerdict(info api.ClusterInfo) error {
 	}
 	switch {
 	case info.Removed != "":
-		return cli.Hint(errors.New(info.Removed), "to let it join again, run `curfew cluster token`"+phrase.On+
-			"an authority and start this agent with --join TOKEN")
+		return cli.Hint(errors.New(info.Removed), "to let it rejoin, run `curfew cluster token`"+phrase.On+
+			"an authority node and start this agent with --join TOKEN")
 	case info.Waiting != "":
 		return errors.New(info.Waiting)
 	case info.Duplicate != "":
@@ -206,15 +208,17 @@ func clusterVerdict(info api.ClusterInfo) error {
 	case info.CatchingUp != nil:
 		return cli.Hint(errors.New(info.CatchingUp.Text), "%s", info.CatchingUp.Hint)
 	case !info.Ready:
-		return cli.Hint(errors.New("this node refuses all users until it has compared its sessions with enough other nodes"),
-			"check that they run and reach it; to serve meanwhile, at the risk of missing kills and locks, "+
-				"set cluster: {start_alone: true} and restart the agent")
+		return cli.Hint(errors.New("this node is refusing all users until it has synced its sessions with "+
+			"enough other nodes"),
+			"check that they're running and can reach it; to serve users in the meantime, "+
+				"at the risk of missing kills and locks, set cluster: {start_alone: true} and restart the agent")
 	case len(absent) > 0:
-		lost := cmp.Or(info.LostHint, "to remove one for good: curfew cluster remove "+shell.Args(absent[0]))
-		return cli.Hint(fmt.Errorf("no answer from %s", strings.Join(absent, ", ")),
-			"they get the missed changes when they come back; %s", lost)
+		lost := cmp.Or(info.LostHint, "to remove one permanently, run: curfew cluster remove "+shell.Args(absent[0]))
+		return cli.Hint(fmt.Errorf("no response from %s", strings.Join(absent, ", ")),
+			"unreachable nodes will receive the changes they missed when they recover; %s", lost)
 	case !info.Majority:
-		return cli.Hint(fmt.Errorf("no majority of the cluster answers"), "strict services refuse connections; see: curfew events")
+		return cli.Hint(fmt.Errorf("a majority of the cluster isn't reachable"), "strict services are refusing "+
+			"connections; see: curfew events")
 	}
 	return nil
 }

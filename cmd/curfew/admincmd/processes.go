@@ -21,18 +21,20 @@ func (a *app) newProcessesCmd() *cobra.Command {
 	var q api.ProcessQuery
 	cmd := &cobra.Command{
 		Use:   "processes",
-		Short: "List what people have started through SSH, on all nodes",
-		Long: `List the running processes that people have started through SSH, on all nodes, also those
-of sessions that have ended. Only SSH services on an agent's own host are covered: see
-docs/guides/ssh.md. The list has up to 1,000 processes, without their arguments.
+		Short: "List the processes that users started over SSH, on all nodes",
+		Long: `List the running processes that users started over SSH on all nodes, including
+those from sessions that have ended. Only SSH services on an agent's own host
+are covered; see docs/guides/ssh.md. The list shows up to 1,000 processes,
+without their arguments.
 
-PROGRAM is the name that the process has given itself. SHARED points out containers and
-mounts, on which others may depend. To end a person's processes:
+PROGRAM is the name that the process gave itself. SHARED marks containers and
+mounts that others may depend on. To kill a user's processes, run:
 curfew kill --subject NAME
 
 The exit code is one of:
-  0  all nodes that track processes have answered, also if the list is empty
-  1  a node is stopped or did not answer, or the agent was not reached or has refused`,
+  0  all nodes that track processes responded, even if the list is empty
+  1  a node is stopped or didn't respond, or the agent was unreachable or
+     refused the request`,
 		Example: `  curfew processes
   curfew processes --subject alice --node db1
   curfew processes -o json | jq -r '.processes[] | select(.uid == 0) | .user'`,
@@ -41,9 +43,9 @@ The exit code is one of:
 	}
 
 	flags := cmd.Flags()
-	flags.StringVar(&q.Subject, "subject", "", "only those of this user: "+subjectHelp)
-	flags.StringVar(&q.Service, "service", "", "only those that were started through this service")
-	flags.StringVar(&q.Node, "node", "", "only those on the host of this node")
+	flags.StringVar(&q.Subject, "subject", "", "only show this user's processes ("+subjectHelp+")")
+	flags.StringVar(&q.Service, "service", "", "only show processes started through this service")
+	flags.StringVar(&q.Node, "node", "", "only show processes on this node's host")
 	return cmd
 }
 
@@ -66,7 +68,8 @@ func (a *app) listProcesses(ctx context.Context, q api.ProcessQuery) error {
 	a.explainProcesses(ctx, q, list)
 	if len(list.Silent) > 0 {
 		silent := strings.Join(list.Silent, ", ")
-		return cli.Hint(fmt.Errorf("some processes may be missing: no answer from %s", silent), "run `curfew nodes` to see why")
+		return cli.Hint(fmt.Errorf("some processes may be missing: "+
+			"no response from %s", silent), "run `curfew nodes` to see why")
 	}
 	return nil
 }
@@ -98,16 +101,16 @@ func (a *app) explainProcesses(ctx context.Context, q api.ProcessQuery, list api
 
 	switch {
 	case isEmpty && len(list.Tracked) == 0 && len(list.Silent) == 0:
-		note(`note: no service tracks processes, so Curfew does not know what people have started`)
-		note(`hint: only an ssh service on an agent's own host can; see docs/guides/ssh.md`)
+		note("note: no service tracks processes, so Curfew can't see what users have started")
+		note("hint: only an ssh service on an agent's own host can track them; see docs/guides/ssh.md")
 		return
 	case isEmpty && q.Service != "": // the name may be misspelt
-		note("note: no process matches; the services that track them are: %s", killreport.ShortenNames(list.Tracked))
+		note("note: no process matches; the services that track processes are: %s", killreport.ShortenNames(list.Tracked))
 	case isEmpty && q != api.ProcessQuery{}:
 		note("note: no process matches")
 		a.suggestNames(ctx, q.Subject)
 	case isEmpty && len(list.Tracked) > 0:
-		note("note: found no process that was started through %s", killreport.ShortenNames(list.Tracked))
+		note("note: found no processes started through %s", killreport.ShortenNames(list.Tracked))
 	}
 
 	revoked := killreport.ProcessReport{Survivors: api.Survivors{Revoked: list.Revoked}}
@@ -118,9 +121,9 @@ func (a *app) explainProcesses(ctx context.Context, q api.ProcessQuery, list api
 		note(`note: not covered, because their processes aren't tracked: %s`, killreport.ShortenNames(list.Untracked))
 	}
 	if list.Total > len(list.Processes) {
-		a.Warnf("these are %d of %d; choose fewer with --subject, --service or --node", len(list.Processes), list.Total)
+		a.Warnf("showing %d of %d; narrow the list with --subject, --service, or --node", len(list.Processes), list.Total)
 	}
 	if list.Lost > 0 {
-		a.Warnf("the kernel has lost track of %d more, which may still run; see docs/guides/ssh.md", list.Lost)
+		a.Warnf("the kernel lost track of %d more, which may still be running; see docs/guides/ssh.md", list.Lost)
 	}
 }

@@ -112,7 +112,8 @@ func (a *app) standInFor(c *cobra.Command, args []string) standIn {
 func (a *app) connectRemote(ctx context.Context, fits standIn) error {
 	agent, err := a.UserAgent(ctx, a.Agent)
 	if fits != nil && standin.IsNeeded(err) { // so it cannot prove which cluster it belongs to
-		return cli.Hint(err, "check the address; to let another member stand in, give --agent the address of your sign-in")
+		return cli.Hint(err, "check the address; to allow falling back to another node, "+
+			"set --agent to the address where you signed in")
 	}
 	if err != nil {
 		return err
@@ -132,9 +133,9 @@ func (a *app) connectRemote(ctx context.Context, fits standIn) error {
 		return nil // the command reports a refusal itself
 	}
 
-	trouble := fmt.Sprintf("%s does not answer", signedIn.Named())
+	trouble := fmt.Sprintf("%s isn't responding", signedIn.Named())
 	if e, _ := errors.AsType[*api.Error](err); e.Code == api.CodeUnavailable {
-		trouble = fmt.Sprintf("%s is not ready", signedIn.Named())
+		trouble = fmt.Sprintf("%s isn't ready", signedIn.Named())
 	}
 
 	var candidates []*control.Client
@@ -146,12 +147,12 @@ func (a *app) connectRemote(ctx context.Context, fits standIn) error {
 		return ctx.Err()
 	}
 	if found < 0 { // the named agent may only be slow, so it gets the command
-		a.Warnf("%s, and no other member was found that takes this command from you", trouble)
+		a.Warnf("%s, and no other node was found that accepts this command from you", trouble)
 		return nil
 	}
 
 	address := others[found].Named().String()
-	a.Warnf("%s; using the member at %s", trouble, address)
+	a.Warnf("%s; using the node at %s", trouble, address)
 	a.absent = signedIn.Named().String()
 	a.Agent = address // for the commands in hints
 	a.remote = candidates[found]

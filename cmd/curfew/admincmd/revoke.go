@@ -17,20 +17,22 @@ func (a *app) newRevokeCmd() *cobra.Command {
 	var req api.RevokeRequest
 	var wait time.Duration
 	cmd := &cobra.Command{
-		Use:   "revoke (PERSON NAME | ID)",
-		Short: "End a grant, and the connections that need it",
-		Long: `End all grants of one name that a person has, on all nodes. PERSON is a subject, user name
-or email address. With an ID, only that grant ends: after an extension, access goes on.
+		Use:   "revoke (USER NAME | ID)",
+		Short: "Revoke a grant and close the connections that depend on it",
+		Long: `Revoke all of a user's grants with the given name, on all nodes. USER is a
+subject, username, or email address. With an ID, only that grant is revoked, so
+access continues if the grant was extended.
 
-The connections that need the grants end, and their statements are cancelled. The
-person's sessions, other connections and processes go on.
-The holder may revoke a grant, and so may those who may give it or have the role kill.
+Connections that depend on the grants are closed, and their statements are
+canceled. The user's sessions, other connections, and processes aren't affected.
+A grant can be revoked by its holder, by anyone who is allowed to give it, or by
+anyone with the kill role.
 
 The exit code is one of:
-  0  every node that can serve has ended the named grants, and nothing of them is left
-  1  this node knows no such grant, or its time is over
-  3  something may be left; a node did not answer; or the agent was not reached or has
-     refused the command. You can repeat it.`,
+  0  every node that can serve users revoked the grants, and nothing is left
+  1  this node has no such grant, or it already expired
+  3  something may be left, a node didn't respond, or the agent was unreachable
+     or refused the command; you can run the command again`,
 		Example: `  curfew revoke alice@example.com prod --reason done
   curfew revoke 5x2xxwjfp2ba --reason "ticket closed"`,
 		RunE: func(c *cobra.Command, args []string) error {
@@ -39,9 +41,9 @@ The exit code is one of:
 				req.Who = args[0]
 				req.Name = args[1]
 			case len(args) != 1:
-				return cli.Usage("name a person and a grant, in this order; or the ID of one grant")
+				return cli.Usage("specify a user and a grant, in that order, or a single grant ID")
 			case req.Issuer != "":
-				return cli.Usage("--issuer needs a person and a grant's name")
+				return cli.Usage("--issuer requires a user and a grant name")
 			default:
 				req.ID = args[0]
 			}
@@ -64,8 +66,8 @@ The exit code is one of:
 		},
 	}
 
-	cmd.Flags().StringVar(&req.Reason, "reason", "", "the reason, for the user and the audit trail")
-	cmd.Flags().StringVar(&req.Issuer, "issuer", "", "the person's provider, if several have somebody with that name")
+	cmd.Flags().StringVar(&req.Reason, "reason", "", "the reason, for the user and the audit log")
+	cmd.Flags().StringVar(&req.Issuer, "issuer", "", "the user's provider, if several providers have a user with that name")
 	cmd.Flags().DurationVar(&wait, "wait", 0, waitHelp)
 	a.addVerboseFlag(cmd)
 	return cmd

@@ -18,10 +18,11 @@ import (
 func (a *app) newServicesCmd() *cobra.Command {
 	return &cobra.Command{
 		Use:   "services [WORD...]",
-		Short: "List the services of all nodes",
-		Long: `List the services of all nodes, with their addresses, upstreams and policies. With words,
-list only the services that have each in their name, protocol, upstream or nodes.
-CONNECTIONS counts those at this node.`,
+		Short: "List the services on all nodes",
+		Long: `List the services on all nodes, with their addresses, upstreams, and policies.
+If you give any words, a service is only listed if each word appears in its
+name, protocol, upstream, or nodes. CONNECTIONS counts the connections on this
+node.`,
 		Example: `  curfew services
   curfew services ssh db1
   curfew services -o json | jq '.[].name'`,
@@ -46,8 +47,7 @@ CONNECTIONS counts those at this node.`,
 }
 
 // hintEditServices is for somebody who wants to add or remove a service with a command.
-const hintEditServices = "change the services in the agent's configuration, and run `curfew reload`" + phrase.On +
-	"its host"
+const hintEditServices = "change the services in the agent's configuration, then run `curfew reload`" + phrase.On + "its host"
 
 var serviceList = searchList{noun: "service", remove: hintEditServices, add: hintEditServices}
 
@@ -71,7 +71,7 @@ func (a *app) printServiceInfos(list []api.ServiceInfo) error {
 	for _, s := range list {
 		listen, connections := joinText(s.Listen), strconv.Itoa(s.Connections)
 		if len(s.Listen) == 0 {
-			listen = "gateway"
+			listen = "main port"
 		}
 		if len(s.PlainListen) > 0 {
 			listen += ", plain " + joinText(s.PlainListen)

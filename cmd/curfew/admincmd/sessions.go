@@ -22,8 +22,8 @@ func (a *app) newSessionsCmd() *cobra.Command {
 	var f listFlags
 	cmd := &cobra.Command{
 		Use:   "sessions",
-		Short: "List, show and create sessions",
-		Long:  `A session is one sign-in of one identity. Without a command, this lists the live ones.`,
+		Short: "List, show, and create sessions",
+		Long:  "A session is one sign-in by one identity. Without a subcommand, this lists the\nlive sessions.",
 		Example: `  curfew sessions
   curfew sessions show 4n6q2x`,
 		Args: cli.NoSubcommand,
@@ -41,9 +41,9 @@ type listFlags struct {
 }
 
 func (f *listFlags) register(cmd *cobra.Command) {
-	cmd.Flags().BoolVar(&f.all, "all", false, "also sessions that ended recently")
-	cmd.Flags().StringVar(&f.subject, "subject", "", "only those of this user: "+subjectHelp)
-	cmd.Flags().BoolVar(&f.allNodes, "all-nodes", false, "with -o json: print an object that also names the nodes")
+	cmd.Flags().BoolVar(&f.all, "all", false, "include sessions that ended recently")
+	cmd.Flags().StringVar(&f.subject, "subject", "", "only show this user's sessions ("+subjectHelp+")")
+	cmd.Flags().BoolVar(&f.allNodes, "all-nodes", false, "with -o json, print an object that also lists the nodes")
 }
 
 func (a *app) newSessionsListCmd() *cobra.Command {
@@ -51,8 +51,9 @@ func (a *app) newSessionsListCmd() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "list",
 		Short: "List sessions, newest first",
-		Long: `List sessions, newest first. ENDS is when the session ends at the latest, IDLE when
-it ends without activity. CONNECTIONS, SENT and RECEIVED cover all nodes of the cluster.`,
+		Long: `List sessions, newest first. ENDS is when the session expires at the latest, and
+IDLE is when it expires if there's no activity. CONNECTIONS, SENT, and RECEIVED
+cover all nodes in the cluster.`,
 		Example: `  curfew sessions list --all
   curfew sessions list --subject alice -o json`,
 		Args: cobra.NoArgs,
@@ -118,8 +119,8 @@ func (a *app) newSessionsShowCmd() *cobra.Command {
 	return &cobra.Command{
 		Use:   "show SESSION",
 		Short: "Show one session and its connections",
-		Long: `Show one session and its live connections on all nodes. SESSION is its ID or the
-beginning of it.`,
+		Long: `Show one session and its live connections on all nodes. SESSION is an ID or ID
+prefix.`,
 		Example: `  curfew sessions show 4n6q2x`,
 		Args:    cobra.ExactArgs(1),
 		RunE: func(c *cobra.Command, args []string) error {
@@ -180,7 +181,7 @@ func (a *app) printSession(s api.SessionInfo) {
 		{"subject", i.Subject},
 		{"issuer", i.Issuer},
 		{"name", i.Name},
-		{"user name", i.UserName},
+		{"username", i.UserName},
 		{"upn", i.UPN},
 		{"email", i.Email},
 		{"groups", strings.Join(i.Groups, ", ")},
@@ -198,9 +199,10 @@ func (a *app) printSession(s api.SessionInfo) {
 		lines = append(lines, [2]string{"creator", s.Creator.Label()})
 	}
 	if s.State == api.StateLive {
-		lines = append(lines, [2]string{"ends", display.In(s.Left.Duration())})
+		lines = append(lines, [2]string{"expires", display.In(s.Left.Duration())})
 		if s.IdleTimeout > 0 {
-			lines = append(lines, [2]string{"idle", fmt.Sprintf("ends %s without activity", display.In(s.IdleLeft.Duration()))})
+			lines = append(lines, [2]string{"idle", fmt.Sprintf("expires %s "+
+				"without activity", display.In(s.IdleLeft.Duration()))})
 		}
 	}
 	if e := s.Ended; e != nil {

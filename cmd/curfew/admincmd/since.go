@@ -17,7 +17,7 @@ func (a *app) parseSince(text string) (time.Time, error) {
 		return t, cli.Usage("--since %q: %w", text, err)
 	}
 	if t.After(now) {
-		a.Warnf("--since %q is in the future: it is now %s", text, now.Format(time.DateTime+" MST"))
+		a.Warnf("--since %q is in the future; the current time is %s", text, now.Format(time.DateTime+" MST"))
 	}
 	return t, nil
 }

@@ -20,13 +20,14 @@ func (a *app) newTopCmd() *cobra.Command {
 	c := top.Config{In: os.Stdin, Out: a.Out}
 	cmd := &cobra.Command{
 		Use:   "top",
-		Short: "Watch sessions, connections, nodes and events, and end sessions",
-		Long: `Watch the agent in a live view: sessions with the time that is left, connections with
-their rates, nodes, events and locks. Tab goes to the next page, / filters, and ? shows
-all keys.
+		Short: "Watch sessions, connections, nodes, and events, and terminate sessions",
+		Long: `Watch the agent in a live view that shows sessions and their remaining time,
+connections and their rates, nodes, events, and locks. Press Tab for the next
+page, / to filter, and ? to see all keys.
 
-k ends the selected session, and can lock its user out. It first shows what would end,
-and asks. u lifts the selected lock.`,
+Press k to terminate the selected session and optionally lock out its user.
+You'll see what would be terminated and be asked to confirm first. Press u to
+lift the selected lock.`,
 		Example: `  curfew top
   curfew top --read-only --agent curfew.example.com
   curfew top --once | head -3`,
@@ -42,8 +43,8 @@ and asks. u lifts the selected lock.`,
 			return top.Run(cmd.Context(), c)
 		},
 	}
-	cmd.Flags().BoolVar(&c.ReadOnly, "read-only", false, "leave out everything that changes something")
-	cmd.Flags().BoolVar(&once, "once", false, "print one screen, and end")
-	cmd.Flags().DurationVar(&c.Interval, "interval", 2*time.Second, "time between two updates")
+	cmd.Flags().BoolVar(&c.ReadOnly, "read-only", false, "disable all actions that make changes")
+	cmd.Flags().BoolVar(&once, "once", false, "print one screen and exit")
+	cmd.Flags().DurationVar(&c.Interval, "interval", 2*time.Second, "time between updates")
 	return cmd
 }

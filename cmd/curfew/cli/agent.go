@@ -67,7 +67,7 @@ func (a *App) UserAgent(ctx context.Context, host string) (*client.Agent, error)
 		return member, err
 	}
 	if !client.OpenStore(cfg.Home, cfg.Agent).Known() {
-		return nil, &api.Error{Code: api.CodeNotFound, Message: fmt.Sprintf("you have never signed in at %s", cfg.Agent),
+		return nil, &api.Error{Code: api.CodeNotFound, Message: fmt.Sprintf("you haven't signed in to %s yet", cfg.Agent),
 			Hint: "run `curfew login " + shell.Quote(cfg.Agent.String()) + "`"}
 	}
 	return client.Connect(ctx, cfg)

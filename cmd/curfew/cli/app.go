@@ -1,13 +1,13 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package cli has what the groups of commands share: the state of one run, output, errors, hints and the ways to an
-// agent. It has no command, and nothing that only one group needs. The groups are usercmd, admincmd and hostcmd.
+// Package cli contains what the command groups (usercmd, admincmd, and hostcmd) share: the state of one run, output,
+// errors, hints, and connections to an agent. It has no commands, and nothing that only one group needs.
 //
-//	agent.go              default paths, and the clients of an agent
-//	print.go, format.go   JSON, tables and warnings; times and addresses
-//	exit.go               errors, and their exit codes
-//	hints.go              makes the commands in hints reach the same agent
-//	verdict.go            prints the end of an order's answer
+//	agent.go              default paths and agent clients
+//	print.go, format.go   JSON, tables, and warnings; times and addresses
+//	exit.go               errors and their exit codes
+//	hints.go              points the commands in hints at the same agent
+//	verdict.go            prints the verdict of a termination request
 package cli
 
 import (

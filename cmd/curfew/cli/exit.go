@@ -58,7 +58,7 @@ func Usage(format string, args ...any) error {
 // user is told to become root, and root gets the likely cause. All other errors get the advice otherwise.
 func HintNeedsRoot(err error, otherwise string) error {
 	if errors.Is(err, fs.ErrPermission) {
-		return Hint(err, "%s", denial.Hint("run this as root: repeat the command with sudo"))
+		return Hint(err, "%s", denial.Hint("this requires root, so run the command again with sudo"))
 	}
 	return Hint(err, "%s", otherwise)
 }

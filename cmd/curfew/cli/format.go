@@ -26,11 +26,11 @@ func (l Limits) String() string {
 	last := fmt.Sprintf("%s (%s)", l.Deadline.Local().Format(day), display.In(l.Left))
 	switch {
 	case l.Idle == 0 || max(l.Idle, l.IdleLeft) >= l.Left:
-		return "ends " + last
+		return "expires " + last
 	case l.IdleLeft > 0:
-		return fmt.Sprintf("ends %s unless it is used; at the latest %s", display.In(l.IdleLeft), last)
+		return fmt.Sprintf("expires %s unless it's used, and %s at the latest", display.In(l.IdleLeft), last)
 	}
-	return fmt.Sprintf("ends after %s without activity; at the latest %s", display.Span(l.Idle), last)
+	return fmt.Sprintf("expires after %s without activity, and %s at the latest", display.Span(l.Idle), last)
 }
 
 // Address formats an address, or returns "" for an unknown one.

@@ -54,8 +54,8 @@ func ServiceWarnings(list []api.ServiceInfo) (warnings []string) {
 			warnings = append(warnings, s.Warning.String()+"; "+s.Warning.Hint)
 		}
 		if name, _ := api.SplitService(s.Name); s.RulesDiffer {
-			warnings = append(warnings, "the rules of "+name+" differ between its nodes, and ALLOW is that of one; "+
-				"see: curfew nodes")
+			warnings = append(warnings, "the rules for "+name+
+				" differ between its nodes, and ALLOW shows only one of them; see: curfew nodes")
 		}
 	}
 	slices.Sort(warnings)

@@ -51,8 +51,9 @@ func (v duration) String() string {
 }
 
 // SinceHelp describes the forms of Since for a help text.
-const SinceHelp = `--since takes a duration before now (90m, 7d, 1w), a local date and time (2026-03-01,
-"2026-03-01 10:00"), a time of today (10:00), today, yesterday, or RFC 3339.`
+const SinceHelp = `--since accepts a duration before now (90m, 7d, 1w), a local date and time
+(2026-03-01, "2026-03-01 10:00"), a time today (10:00), today, yesterday, or
+RFC 3339.`
 
 // Since reads the start of a period: see SinceHelp. Times without a zone are in the zone of now. 1h, -1h and "1h ago"
 // are the same. The error does not repeat the text.
@@ -77,7 +78,7 @@ func Since(text string, now time.Time) (time.Time, error) {
 			return t, nil
 		}
 	}
-	return time.Time{}, errors.New(`want a duration such as 90m or 7d, yesterday, "tomorrow 9:00", ` +
+	return time.Time{}, errors.New(`expected a duration such as 90m or 7d, yesterday, "tomorrow 9:00", ` +
 		`or a date with the year first, such as 2026-03-01 or "2026-03-01 10:00"`)
 }
 

@@ -44,11 +44,13 @@ func (a *app) newAgentCmd() *cobra.Command {
 		Short: "Run the agent",
 		Long: `Run the agent in the foreground. Start it as root.
 
-SIGTERM lets connections end by themselves for the configured drain timeout, then
-ends them; a second one does so at once. After a change of the configuration, run
-curfew reload. After installing a new version, run curfew upgrade.
+On SIGTERM, the agent waits up to the configured drain timeout for connections
+to finish, then closes them. A second SIGTERM closes them immediately. After
+changing the configuration, run curfew reload. After installing a new version,
+run curfew upgrade.
 
-With --join, the agent joins a cluster. Once it is a member, it ignores the token.`,
+With --join, the agent joins a cluster. Once it has joined, it ignores the
+token.`,
 		Example: `  curfew config check /etc/curfew/curfew.yaml && curfew agent
   curfew agent --config ./curfew.yaml --log-format text --log-level debug
   curfew agent --join-file /run/secrets/curfew-token`,
@@ -74,8 +76,9 @@ With --join, the agent joins a cluster. Once it is a member, it ignores the toke
 	cmd.Flags().StringVar(&config, "config", cli.DefaultConfig, "the configuration file")
 	cmd.Flags().StringVar(&join, "join", os.Getenv("CURFEW_JOIN"), "join a cluster with this token (or set CURFEW_JOIN)")
 	cmd.Flags().Lookup("join").DefValue = "" // the token is a secret
-	cmd.Flags().StringVar(&joinFile, "join-file", "", "join a cluster with the token in this file, which keeps it out of the list of processes")
-	cmd.Flags().BoolVar(&check, checkFlag, false, "answer the check of a running agent")
+	cmd.Flags().StringVar(&joinFile, "join-file", "", "join a cluster with the token in this file, "+
+		"which keeps it out of the process list")
+	cmd.Flags().BoolVar(&check, checkFlag, false, "respond to a running agent's check")
 	cmd.Flags().Lookup(checkFlag).Hidden = true
 	cmd.MarkFlagsMutuallyExclusive("join", "join-file")
 	logFlags(cmd, &level, &format)
@@ -101,8 +104,8 @@ func (a *app) newProxyCmd() *cobra.Command {
 	var level, format string
 	cmd := &cobra.Command{
 		Use:     proxyVerb,
-		Short:   "The agent's unprivileged process; the agent starts it",
-		Long:    "The agent's unprivileged process. It works only when the agent has started it.",
+		Short:   "The agent's unprivileged process, started by the agent",
+		Long:    "The agent's unprivileged process. It only works when started by the agent.",
 		Example: `  curfew agent    # starts curfew agent-proxy`,
 		Hidden:  true,
 		Args:    cobra.NoArgs,
@@ -125,7 +128,7 @@ func (a *app) newProxyCmd() *cobra.Command {
 func (a *app) newNoteCmd() *cobra.Command {
 	return &cobra.Command{
 		Use:     cli.NoteVerb + " STATE",
-		Short:   "Write a note of kill --local for the agent",
+		Short:   "Write a note from kill --local for the agent",
 		Long:    "Write the note that kill --local leaves for the agent in its state directory.",
 		Example: `  curfew kill --local --all    # runs it`,
 		Hidden:  true,
@@ -135,7 +138,7 @@ func (a *app) newNoteCmd() *cobra.Command {
 }
 
 func logFlags(cmd *cobra.Command, level, format *string) {
-	cmd.Flags().StringVar(level, "log-level", "info", "debug, info, warn or error")
+	cmd.Flags().StringVar(level, "log-level", "info", "debug, info, warn, or error")
 	cmd.Flags().StringVar(format, "log-format", "json", "json or text")
 }
 
@@ -143,10 +146,10 @@ func logFlags(cmd *cobra.Command, level, format *string) {
 func withLog(level, format string, f func(*slog.Logger) error) error {
 	var l slog.Level
 	if err := l.UnmarshalText([]byte(level)); err != nil {
-		return cli.Usage("--log-level %q: want debug, info, warn or error", level)
+		return cli.Usage("--log-level %q: expected debug, info, warn, or error", level)
 	}
 	if format != "json" && format != "text" {
-		return cli.Usage("--log-format %q: want json or text", format)
+		return cli.Usage("--log-format %q: expected json or text", format)
 	}
 	signal.Ignore(syscall.SIGPIPE) // otherwise Go ends a program whose standard error has no reader
 	return withLogBuffer(os.Stderr, func(w io.Writer) slog.Handler {

@@ -24,9 +24,9 @@ import (
 func (a *app) newAuthorityCmd() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "authority",
-		Short: "Let a server trust Curfew's logins to its accounts",
-		Long: `Work with the certificate authority (CA) that signs for a service's accounts. Each service
-needs its own. See docs/guides/accounts.md.`,
+		Short: "Manage the service CAs that let Curfew log in to a server's accounts",
+		Long: `Manage the service CA, which is the certificate authority that signs logins to a
+service's accounts. Each service needs its own. See docs/guides/accounts.md.`,
 		Example: `  sudo curfew authority create /etc/curfew/db.authority
   sudo curfew authority show db`,
 		Args: cli.NoSubcommand,
@@ -39,9 +39,10 @@ needs its own. See docs/guides/accounts.md.`,
 func (a *app) newAuthorityCreateCmd() *cobra.Command {
 	return &cobra.Command{
 		Use:   "create FILE",
-		Short: "Make the file for a service's authority_file",
-		Long: `Make a CA: a private key and its certificate. Keep the file secret, because it
-opens the service's accounts. This never replaces a file.`,
+		Short: "Create the CA file for a service's authority_file setting",
+		Long: `Create a service CA, which consists of a private key and its certificate. Keep
+the file secret, because it gives access to the service's accounts. This command
+never overwrites a file.`,
 		Example: `  sudo curfew authority create /etc/curfew/db.authority`,
 		Args:    cobra.ExactArgs(1),
 		RunE:    func(_ *cobra.Command, args []string) error { return a.createAuthority(args[0]) },
@@ -55,9 +56,9 @@ func (a *app) createAuthority(path string) error {
 	}
 	f, err := os.OpenFile(path, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
 	if errors.Is(err, fs.ErrExist) {
-		return cli.Hint(fmt.Errorf("%s exists, and servers may trust it", path), "choose another name")
+		return cli.Hint(fmt.Errorf("%s already exists, and servers may trust it", path), "choose another name")
 	} else if err != nil {
-		return cli.HintNeedsRoot(err, "name a file in a directory that exists and can be written")
+		return cli.HintNeedsRoot(err, "choose a file in a directory that exists and is writable")
 	}
 	_, err = f.Write(content)
 	if err = errors.Join(err, f.Sync(), f.Close(), atomicfile.SyncDir(filepath.Dir(path))); err != nil {
@@ -68,8 +69,8 @@ func (a *app) createAuthority(path string) error {
 			File string `json:"file"`
 		}{path})
 	}
-	const next = "Name it in a service's authority_file, and then run: curfew authority show SERVICE"
-	_, err = fmt.Fprintf(a.Out, "made %s\n%s\n", path, next)
+	const next = "Set it as a service's authority_file, then run: curfew authority show SERVICE"
+	_, err = fmt.Fprintf(a.Out, "created %s\n%s\n", path, next)
 	return err
 }
 
@@ -78,11 +79,11 @@ func (a *app) newAuthorityShowCmd() *cobra.Command {
 	var server serversetup.Options
 	cmd := &cobra.Command{
 		Use:   "show SERVICE",
-		Short: "Print what the server of a service needs to trust its CA",
-		Long: `Print the public part of a service's CA, and the settings with which its server
-accepts the service's accounts by certificate and in no other way. The steps keep the
-server's other users and CAs. This reads the configuration file, so it works
-before a reload. It prints no secret.`,
+		Short: "Print what a service's server needs to trust its CA",
+		Long: `Print the public part of a service's CA, along with the settings that make its
+server accept the service's accounts by certificate only. The steps preserve the
+server's other users and CAs. This command reads the configuration file, so it
+works before a reload. It never prints secrets.`,
 		Example: `  sudo curfew authority show db
   sudo curfew authority show db -o json | jq -r '.parts[0].content' > curfew-db.crt`,
 		Args: cobra.ExactArgs(1),
@@ -99,8 +100,9 @@ before a reload. It prints no secret.`,
 		},
 	}
 	cmd.Flags().StringVar(&configPath, "config", cli.DefaultConfig, "the configuration file")
-	cmd.Flags().StringVar(&server.Path, "path", "", "the server's file with the public part; default: beside its settings")
-	cmd.Flags().BoolVar(&server.PgBouncer, "pgbouncer", false, "print the steps for an upstream that is PgBouncer")
+	cmd.Flags().StringVar(&server.Path, "path", "", "the file on the server for the public part; "+
+		"defaults to one next to its settings")
+	cmd.Flags().BoolVar(&server.PgBouncer, "pgbouncer", false, "print the steps for a PgBouncer upstream")
 	return cmd
 }
 
@@ -112,13 +114,13 @@ func (a *app) showAuthority(c *config.Config, name string, server serversetup.Op
 	}
 	if found == nil || found.AuthorityFile == "" {
 		return cli.Hint(fmt.Errorf("the configuration has no service %q with an authority_file", name),
-			"give the service accounts and authority_file, as docs/guides/accounts.md shows")
+			"add accounts and authority_file to the service, as shown in docs/guides/accounts.md")
 	}
 	service := *found
 	if service.Connectors != nil {
 		if dialout.CheckName(servicename.Host(served)) != nil {
-			return cli.Hint(fmt.Errorf("each connector of %s has its own settings", service.Name),
-				"add the name of one, as in: curfew authority show %s", shell.Quote(service.Name+".web17"))
+			return cli.Hint(fmt.Errorf("each connector for %s has its own settings", service.Name),
+				"add a connector's name, for example: curfew authority show %s", shell.Quote(service.Name+".web17"))
 		}
 		service = service.At(servicename.Host(served))
 	}

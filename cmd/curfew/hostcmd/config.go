@@ -30,7 +30,7 @@ func (a *app) newConfigCmd() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:     "config",
 		Short:   "Check the agent's configuration",
-		Long:    `Work with the agent's configuration. It is explained in docs/reference/configuration.md.`,
+		Long:    "Work with the agent's configuration, which is described in\ndocs/reference/configuration.md.",
 		Example: `  curfew config check /etc/curfew/curfew.yaml`,
 		Args:    cli.NoSubcommand,
 		RunE:    func(c *cobra.Command, _ []string) error { return c.Help() },
@@ -43,16 +43,16 @@ func (a *app) newConfigCheckCmd() *cobra.Command {
 	var noFiles, wait bool
 	cmd := &cobra.Command{
 		Use:   "check [FILE]",
-		Short: "Report everything that is wrong with a configuration",
-		Long: `Report everything that is wrong with a configuration: each mistake with its line and
-column, and a hint. This compiles the policies, reads the files that the configuration
-names, and checks its user and addresses on this host.
+		Short: "Report every problem in a configuration",
+		Long: `Report every problem in a configuration, each with its line, its column, and a
+hint. This compiles the policies, reads the files that the configuration refers
+to, and checks its user and addresses on this host.
 
-FILE can also be that of a connector. Without FILE, this checks /etc/curfew/curfew.yaml,
-or /etc/curfew/connector.yaml if only that exists.
+FILE can also be a connector's configuration. Without FILE, this checks
+/etc/curfew/curfew.yaml, or /etc/curfew/connector.yaml if that's the only one.
 
-The exit code is 0 if an agent accepts the file. What an agent has stored is not checked.
-See docs/reference/configuration.md.`,
+The exit code is 0 if an agent would accept the file. The agent's stored state
+isn't checked. See docs/reference/configuration.md.`,
 		Example: `  curfew config check
   curfew config check --no-files curfew.yaml   # for another host`,
 		Args: cobra.MaximumNArgs(1),
@@ -70,9 +70,9 @@ See docs/reference/configuration.md.`,
 			return a.checkConfig(path, hooks)
 		},
 	}
-	cmd.Flags().BoolVar(&noFiles, "no-files", false, "check only the text, without the files, users and ports of this host")
+	cmd.Flags().BoolVar(&noFiles, "no-files", false, "only check the text, not this host's files, users, or ports")
 	cmd.Flags().BoolVar(&wait, "wait-for-addresses", false,
-		"check for a start: wait up to a minute for missing addresses, and only warn of unsafe rules already in use")
+		"check before starting: wait up to a minute for missing addresses, and only warn about unsafe rules already in use")
 	cmd.MarkFlagsMutuallyExclusive("no-files", "wait-for-addresses")
 	return cmd
 }
@@ -143,20 +143,20 @@ func (a *app) checkConfig(path string, hooks config.Hooks) error {
 
 // checkConnectorFile accepts a file without servers, because flags can add them, but not one that has nothing to check.
 func (a *app) checkConnectorFile(path string) error {
-	const example = "list its servers, as in allow: [127.0.0.1:22]"
+	const example = "list its servers, such as allow: [127.0.0.1:22]"
 
 	c, err := config.LoadConnector(path)
 	switch {
 	case err != nil || len(c.Allow) > 0:
 	case c.Join == "" && c.Name == "":
-		err = config.Problems{{File: path, Message: "the file sets nothing, so the connector may reach nothing",
-			Hint: example + ", and add its token as join"}}
+		err = config.Problems{{File: path, Message: "the file sets nothing, so the connector can't reach anything",
+			Hint: example + ", and set join to its token"}}
 	default:
-		a.Warnf("with this file, the connector starts only with --allow; %s", example)
+		a.Warnf("with this file, the connector only starts with --allow; %s", example)
 	}
 
 	return a.reportConfig(path, err, func() string {
-		return "a connector that may reach " + listing.Count(len(c.Allow), "server")
+		return "a connector that can reach " + listing.Count(len(c.Allow), "server")
 	})
 }
 
@@ -173,7 +173,7 @@ func (a *app) reportConfig(path string, err error, summary func() string) error 
 	} else if err != nil {
 		fmt.Fprintln(a.Err, display.CleanLines(err.Error()))
 	} else {
-		fmt.Fprintf(a.Out, "%s is right: %s\n", path, summary())
+		fmt.Fprintf(a.Out, "%s is valid: %s\n", path, summary())
 	}
 	if err != nil {
 		return fmt.Errorf("%s has %s", path, listing.Count(len(problems), "problem"))

@@ -22,8 +22,9 @@ func (a *app) newConnectorCmd() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "connector",
 		Short: "Let a cluster reach servers behind a firewall",
-		Long: `Dial out to a cluster, and connect its users to the allowed servers. This needs neither
-root nor an open port, and honours HTTPS_PROXY. See docs/guides/connectors.md.`,
+		Long: `Dial out to a cluster and connect its users to the allowed servers. This doesn't
+require root or an open port, and it honors HTTPS_PROXY.
+See docs/guides/connectors.md.`,
 		Example: `  curfew connector --join curfew-connector-1.… --allow 127.0.0.1:22`,
 		Args:    cobra.NoArgs,
 		RunE: func(c *cobra.Command, _ []string) error {
@@ -39,11 +40,12 @@ root nor an open port, and honours HTTPS_PROXY. See docs/guides/connectors.md.`,
 	}
 	flags := cmd.Flags()
 	flags.StringVar(&cfg.Token, "join", "", "the token, for the first start (or set CURFEW_JOIN)")
-	flags.StringSliceVar(&cfg.Allow, "allow", nil, "a HOST:PORT or Unix socket that members may reach; repeatable")
-	flags.StringVar(&cfg.Name, "name", "", "its name, if the token has a pattern; default: the host's")
-	flags.StringVar(&file, "config", "", "a YAML file with join, allow and name")
-	flags.StringVar(&cfg.Dir, "state", "", "the directory for its key; default: ~/.config/curfew-connector")
-	flags.StringVar(&cfg.Ready, "ready-listen", "", "a HOST:PORT at which /readyz answers with 200 while it is connected")
+	flags.StringSliceVar(&cfg.Allow, "allow", nil, "a HOST:PORT or Unix socket that nodes are allowed to reach (repeatable)")
+	flags.StringVar(&cfg.Name, "name", "", "the connector's name, if the token has a pattern; defaults to the hostname")
+	flags.StringVar(&file, "config", "", "a YAML file with join, allow, and name")
+	flags.StringVar(&cfg.Dir, "state", "", "the directory for the connector's key; defaults to ~/.config/curfew-connector")
+	flags.StringVar(&cfg.Ready, "ready-listen", "", "a HOST:PORT where /readyz responds with 200 while the "+
+		"connector is connected")
 	logFlags(cmd, &level, &format)
 	cmd.AddCommand(a.newConnectorStatusCmd())
 	return cmd
@@ -53,10 +55,10 @@ func (a *app) newConnectorStatusCmd() *cobra.Command {
 	var dir string
 	cmd := &cobra.Command{
 		Use:   "status",
-		Short: "Say whether the connector of this host has joined a cluster",
-		Long: `Say whether the connector of this host has joined a cluster, or needs a token. This reads
-only its stored certificate. To see whether it is connected, run curfew connectors on a
-member. The exit code is 0 in both cases.`,
+		Short: "Show whether this host's connector has joined a cluster",
+		Long: `Show whether this host's connector has joined a cluster or needs a token. This
+only reads its stored certificate. To see whether it's connected, run
+curfew connectors on a node. The exit code is 0 in both cases.`,
 		Example: `  sudo curfew connector status`,
 		Args:    cobra.NoArgs,
 		RunE: func(*cobra.Command, []string) error {
@@ -74,7 +76,7 @@ member. The exit code is 0 in both cases.`,
 			return nil
 		},
 	}
-	cmd.Flags().StringVar(&dir, "state", "/var/lib/curfew-connector", "the directory with its key")
+	cmd.Flags().StringVar(&dir, "state", "/var/lib/curfew-connector", "the directory that holds the connector's key")
 	return cmd
 }
 
@@ -95,12 +97,13 @@ func completeConnector(cfg *connector.Config, path string) (err error) {
 	cfg.Name = strings.ToLower(cfg.Name)
 	cfg.Allow = append(cfg.Allow, file.Allow...)
 	if len(cfg.Allow) == 0 {
-		return cli.Usage("the connector may reach nothing: list its servers in its file, or as in --allow 127.0.0.1:22")
+		return cli.Usage("the connector isn't allowed to reach anything; " +
+			"list its servers in its file or with a flag such as --allow 127.0.0.1:22")
 	}
 	if cfg.Dir == "" {
 		home, err := os.UserConfigDir()
 		if err != nil {
-			return cli.Usage("give a directory for the connector's key with --state: %w", err)
+			return cli.Usage("use --state to specify a directory for the connector's key: %w", err)
 		}
 		cfg.Dir = filepath.Join(home, "curfew-connector")
 	}

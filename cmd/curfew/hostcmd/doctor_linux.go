@@ -25,26 +25,29 @@ func (a *app) newDoctorCmd() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "doctor",
 		Short: "Test what this host can enforce",
-		Long: `Test what this host can enforce. This tries each of the four layers of enforcement on
-loopback connections, and shows how the proxy process is confined.
+		Long: `Test what this host can enforce. This tests each of the four enforcement layers
+on loopback connections, and shows how the proxy process is confined.
 
-If the agent runs, it tries what its configuration names from inside its sandbox: files,
-the syslog socket, host names and upstreams. It logs in as each account. The output warns
-of settings that let users bypass Curfew, and lists the problems that curfew status
-shows. Notes say which servers of this host answer at an outside address, and who is
-connected to them directly. Notes never change the exit code. If more than three
-services have the same result, they share a row. Each failure, warning and way to bypass
-Curfew has its own row, and -o json lists every result.
+If the agent is running, it tests everything in its configuration from inside
+its sandbox: files, the syslog socket, hostnames, and upstreams. It also logs in
+to each account. The output warns about settings that let users bypass Curfew,
+and lists the problems that curfew status shows. Notes tell you which servers on
+this host are reachable at an outside address, and who is connected to them
+directly. Notes never change the exit code. If more than three services have the
+same result, they share a row, but each failure, warning, and bypass gets its
+own. With -o json, every result is listed.
 
-The exit code is about the host alone. It is 0 if all layers work, 3 if something is
-missing that the agent can do without, and 1 if the agent would refuse to start, or if
-the tests are too slow or not permitted. It needs root.
+The exit code only reflects the host. It's 0 if all layers work, 3 if an
+optional feature is unavailable but the agent can still run, and 1 if the agent
+would refuse to start or the tests are too slow or not permitted. This command
+requires root.
 
-With --strict, the exit code is also 3 if the agent does not run, has a problem, or fails
-a check. Examples are a dead upstream, and an account that works without Curfew.
+With --strict, the exit code is also 3 if the agent isn't running, has a
+problem, or fails a check, for example because an upstream is down or an account
+works without Curfew.
 
-With --sign-in, this tests an identity provider instead, through the running agent. The
-exit code is 3 if there is a gap, and 1 if the sign-in fails.
+With --sign-in, this tests an identity provider through the running agent
+instead. The exit code is 3 if there is a gap, and 1 if the sign-in fails.
 See docs/guides/providers.md.`,
 		Example: `  sudo curfew doctor
   sudo curfew doctor --sign-in`,
@@ -54,14 +57,14 @@ See docs/guides/providers.md.`,
 				return a.trySignIn(c.Context(), provider)
 			}
 			if provider != "" {
-				return cli.Usage("--provider needs --sign-in")
+				return cli.Usage("--provider requires --sign-in")
 			}
 			return a.doctor(c.Context(), strict)
 		},
 	}
 	cmd.Flags().BoolVar(&signIn, "sign-in", false, "test an identity provider with a real sign-in")
-	cmd.Flags().StringVar(&provider, "provider", "", "with --sign-in: the provider, if there are several")
-	cmd.Flags().BoolVar(&strict, "strict", false, "also fail on problems of the agent, its upstreams and accounts")
+	cmd.Flags().StringVar(&provider, "provider", "", "with --sign-in, the provider to test if there are several")
+	cmd.Flags().BoolVar(&strict, "strict", false, "also fail on problems with the agent, its upstreams, or its accounts")
 	cmd.MarkFlagsMutuallyExclusive("sign-in", "strict")
 	return cmd
 }
@@ -90,7 +93,7 @@ func (a *app) doctor(ctx context.Context, strict bool) error {
 	return verdict
 }
 
-var errTestDenied = errors.New("this process may not run a test, so it is unknown what this host can enforce")
+var errTestDenied = errors.New("can't tell what this host can enforce, because this process isn't permitted to run a test")
 
 // judgeHost returns the error with which doctor exits, or nil.
 func judgeHost(list []agent.Finding, canStart bool) error {
@@ -100,9 +103,11 @@ func judgeHost(list []agent.Finding, canStart bool) error {
 
 	switch {
 	case slow >= 0:
-		return cli.Hint(errors.New("a test did not finish, so it is unknown what this host can enforce"), "%s", list[slow].Hint)
+		return cli.Hint(errors.New("can't tell what this host can enforce, "+
+			"because a test didn't finish"), "%s", list[slow].Hint)
 	case !canStart && !gateDenied:
-		return cli.Hint(errors.New("without the gate the agent refuses to start"), "correct it, or set enforcement: userspace")
+		return cli.Hint(errors.New("the agent won't start without the gate"), "fix the problem, or set "+
+			"enforcement: userspace")
 	case denied >= 0:
 		unknown := &cli.Hinted{Err: errTestDenied, Hint: list[denied].Hint}
 		if canStart {
@@ -110,7 +115,8 @@ func judgeHost(list []agent.Finding, canStart bool) error {
 		}
 		return unknown
 	case slices.ContainsFunc(list, func(f agent.Finding) bool { return !f.OK }):
-		return &cli.Hinted{Err: errors.New("something is missing that the agent can do without"), Code: cli.ExitLeft, Hint: "see the hints above"}
+		return &cli.Hinted{Err: errors.New("an optional feature is unavailable, " +
+			"but the agent can still run"), Code: cli.ExitLeft, Hint: "see the hints above"}
 	}
 	return nil
 }
@@ -127,7 +133,7 @@ func judgeAll(list []agent.Finding) error {
 	if len(failed) == 0 {
 		return nil
 	}
-	err := errors.New("checks have failed: " + listing.FirstFew(slices.Compact(failed), ", "))
+	err := errors.New("checks failed: " + listing.FirstFew(slices.Compact(failed), ", "))
 	return &cli.Hinted{Err: err, Code: cli.ExitLeft, Hint: "see the hints above"}
 }
 
@@ -135,11 +141,11 @@ func judgeAll(list []agent.Finding) error {
 // kernel does not know, as in many virtual machines.
 func checkClock() agent.Finding {
 	f := agent.Finding{Name: "clock", OK: true, Detail: "synchronized",
-		Hint: "with chrony, set `makestep 1 -1`, or sessions end at wrong times after a pause of this host"}
+		Hint: "with chrony, set `makestep 1 -1`, or sessions will expire at the wrong time after this host is paused"}
 	if state, err := unix.Adjtimex(&unix.Timex{}); err != nil || state == unix.TIME_ERROR {
 		f.Untested = true
-		f.Detail = "the kernel knows of no time service"
-		f.Hint = "run a time service, such as chrony, unless another system sets the clock; " + f.Hint
+		f.Detail = "the kernel reports no time service"
+		f.Hint = "run a time service such as chrony, unless another system sets the clock; " + f.Hint
 	}
 	return f
 }
@@ -179,7 +185,7 @@ func (a *app) examineAgent(ctx context.Context) (list, warnings []agent.Finding)
 
 // notChecked says why there are no results from inside the agent.
 func notChecked(err error) agent.Finding {
-	f := agent.Finding{Name: "agent", Detail: "files, names and upstreams were not checked: " + err.Error(),
+	f := agent.Finding{Name: "agent", Detail: "files, names, and upstreams were not checked: " + err.Error(),
 		Hint: "see the agent's log: journalctl -u curfew"}
 	if e, ok := errors.AsType[*api.Error](err); ok {
 		f.Hint = cmp.Or(e.Hint, f.Hint)

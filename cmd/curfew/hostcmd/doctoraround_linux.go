@@ -44,8 +44,9 @@ func findWaysAround(ctx context.Context, services []api.ServiceInfo, own []netip
 			for _, at := range otherAddresses(ctx, s.Upstream) {
 				if !slices.Contains(own, at) && checkUpstream(ctx, at.String()) == nil {
 					list[i] = agent.Finding{Name: "only way to " + s.Name, OK: true, Untested: true,
-						Detail: fmt.Sprintf("its server answers at %v: without a firewall, users get around Curfew", at),
-						Hint:   "let it listen on loopback only, or check the firewall; see docs/guides/cluster.md"}
+						Detail: fmt.Sprintf("the upstream is reachable at %v, so users can bypass Curfew unless a "+
+							"firewall blocks it", at),
+						Hint: "make it listen on loopback only, or check the firewall; see docs/guides/cluster.md"}
 					return
 				}
 			}

@@ -38,14 +38,14 @@ func (a *app) findDirect(ctx context.Context, services []api.ServiceInfo, own []
 	group.SetLimit(serversAtOnce)
 	for i, s := range services {
 		group.Go(func() error {
-			f := agent.Finding{Name: "direct connections to " + s.Name, OK: true, Detail: "none over TCP now"}
+			f := agent.Finding{Name: "direct connections to " + s.Name, OK: true, Detail: "none over TCP right now"}
 			clients, err := directClients(ctx, s.Upstream, own)
 			if err != nil {
 				f.Untested = true
 				f.Detail = "not checked: " + err.Error()
 			} else if len(clients) > 0 {
 				f.Detail = describeClients(clients, cluster.Nodes)
-				f.Hint = `no kill ends a direct connection; see "Close the way around Curfew" in docs/guides/cluster.md`
+				f.Hint = `kills don't close direct connections; see "Close the way around Curfew" in docs/guides/cluster.md`
 			}
 
 			list[i] = f
@@ -92,7 +92,8 @@ func describeClients(clients []direct.Client, members []api.NodeInfo) string {
 
 	var parts []string
 	for _, s := range sources[:min(len(sources), maxSources)] {
-		parts = append(parts, fmt.Sprintf("%d from %s (quiet for %s)", count[s], nameClient(s, members), display.Age(quiet[s])))
+		parts = append(parts, fmt.Sprintf("%d from %s "+
+			"(idle for %s)", count[s], nameClient(s, members), display.Age(quiet[s])))
 	}
 	if more := len(sources) - maxSources; more > 0 {
 		parts = append(parts, "and "+listing.Count(more, "more source"))
@@ -106,13 +107,13 @@ func nameClient(c direct.Client, members []api.NodeInfo) string {
 		if u, err := user.LookupId(name); err == nil {
 			name = u.Username
 		}
-		return "user " + name + " of this host"
+		return "user " + name + " on this host"
 	}
 
 	for _, m := range members {
 		at, _ := netip.ParseAddrPort(m.Address) // the zero value matches no client
 		if at.Addr().Unmap() == c.Addr && m.State != api.NodeRemoved {
-			return fmt.Sprintf("member %s at %s", m.Name, c.Addr)
+			return fmt.Sprintf("node %s at %s", m.Name, c.Addr)
 		}
 	}
 	return c.Addr.String()

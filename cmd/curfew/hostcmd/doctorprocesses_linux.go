@@ -69,9 +69,9 @@ func testTracking() (agent.Finding, error) {
 	}
 	if err != nil {
 		failed := agent.Finding{Name: "processes", Detail: err.Error(), Hint: advice}
-		return failed, cli.Hint(errors.New("this host cannot track processes"), advice)
+		return failed, cli.Hint(errors.New("this host can't track processes"), advice)
 	}
-	return agent.Finding{Name: "processes", OK: true, Detail: "a new process was marked, found and ended"}, nil
+	return agent.Finding{Name: "processes", OK: true, Detail: "a new process was tagged, found, and killed"}, nil
 }
 
 func examineSSHD(ctx context.Context, s config.Service) agent.Finding {

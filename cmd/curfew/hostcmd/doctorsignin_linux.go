@@ -25,20 +25,20 @@ const trialPoll = 200 * time.Millisecond
 func (a *app) trySignIn(ctx context.Context, provider string) error {
 	t, err := a.LocalClient().BeginTrial(ctx, api.TrialRequest{Provider: provider})
 	if errors.Is(err, fs.ErrNotExist) {
-		return cli.Hint(errors.New("no agent runs on this host"), "start it first: systemctl start curfew")
+		return cli.Hint(errors.New("no agent is running on this host"), "start it first: systemctl start curfew")
 	} else if err != nil {
 		return err
 	}
-	fmt.Fprintf(a.Err, "Open this in a browser, on any machine, and sign in at %s as an ordinary user.\n"+
-		"The provider should ask you a second time, after some seconds. No session is made.\n\n    %s\n\n",
+	fmt.Fprintf(a.Err, "Open this URL in a browser on any machine, and sign in to %s as an ordinary user.\nThe "+
+		"provider should ask you to sign in again after a few seconds. No session is created.\n\n    %s\n\n",
 		display.Clean(t.Provider), t.URL)
 	if os.Getenv("BROWSER") != "" { // otherwise root's browser would start, or none on a server
 		_ = client.OpenBrowser(t.URL) // the link is printed
 	}
 	for !t.Done {
 		if !wait.For(ctx, trialPoll) {
-			return cli.Hint(errors.New("interrupted before the browser came back"),
-				"if the provider showed an error, check the client's ID and its redirect URL there")
+			return cli.Hint(errors.New("interrupted before the browser returned"),
+				"if the provider showed an error, check the client ID and redirect URL registered with it")
 		}
 		if t, err = a.LocalClient().Trial(context.WithoutCancel(ctx), t.ID); err != nil {
 			return err
@@ -49,9 +49,10 @@ func (a *app) trySignIn(ctx context.Context, provider string) error {
 	}
 	switch {
 	case t.Identity == nil:
-		return cli.Hint(errors.New("the sign-in has failed"), "see the agent's log: journalctl -u curfew")
+		return cli.Hint(errors.New("the sign-in failed"), "see the agent's log: journalctl -u curfew")
 	case slices.ContainsFunc(t.Checks, func(c api.Check) bool { return !c.OK }):
-		return &cli.Hinted{Err: errors.New("the sign-in works, with gaps"), Code: cli.ExitLeft, Hint: "see the hints above"}
+		return &cli.Hinted{Err: errors.New("the sign-in works, " +
+			"but there are gaps"), Code: cli.ExitLeft, Hint: "see the hints above"}
 	}
 	return nil
 }

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package hostcmd has the commands that work only on the host of an agent or a connector.
+// Package hostcmd implements the commands that only work on the host of an agent or connector.
 package hostcmd
 
 import (

@@ -24,19 +24,20 @@ func (a *app) newKeepCmd() *cobra.Command {
 	var pids []int
 	cmd := &cobra.Command{
 		Use:   "keep {COMMAND [ARGUMENT...] | --pid PID}",
-		Short: "Start or rescue a program, so that no kill will end it",
-		Long: `Start a program that no kill will end. Use it for a daemon that you start by hand, in an
-SSH login through a service with the setting "processes". It needs root. Services that
-systemd starts do not need it. With --pid, rescue a process that already runs on this
-host, with its descendants.
+		Short: "Start or rescue a program so that kills don't affect it",
+		Long: `Start a program that kills won't affect. Use this for a daemon that you start
+manually from an SSH login through a service with "processes" set. It requires
+root, and isn't needed for services that systemd starts. With --pid, rescue a
+process that's already running on this host, along with its descendants.
 
-The audit trail gets the login's person and the program, without its arguments. So the
-agent must be running. Outside such a login, this only runs the command.
+The audit log records the login's user and the program, without its arguments,
+so the agent must be running. Outside such a login, this just runs the command.
 
-The program still has your terminal, and gets SIGHUP when that closes. Put "setsid -f"
-before a program that does not detach by itself. See docs/guides/ssh.md.
+The program stays attached to your terminal, and receives SIGHUP when the
+terminal closes. Put "setsid -f" before a program that doesn't detach on its
+own. See docs/guides/ssh.md.
 
-The exit code is that of the program, or 1 if it was not started or rescued.`,
+The exit code is the program's, or 1 if it wasn't started or rescued.`,
 		Example: `  sudo curfew keep nginx
   sudo curfew keep setsid -f /opt/backup/run --full
   sudo curfew keep --pid 2114`,
@@ -44,16 +45,16 @@ The exit code is that of the program, or 1 if it was not started or rescued.`,
 		RunE: func(c *cobra.Command, args []string) error {
 			switch {
 			case (len(args) == 0) == (len(pids) == 0):
-				return cli.Usage("name either a command, or processes with --pid 2114,2131")
+				return cli.Usage("specify either a command or a list of processes, such as --pid 2114,2131")
 			case os.Geteuid() != 0:
-				return cli.Hint(errors.New("only root can keep a program, so that no kill will end it"), "run it with sudo")
+				return cli.Hint(errors.New("only root can protect a program from kills"), "run it with sudo")
 			case len(pids) > 0:
 				return a.rescue(c.Context(), pids)
 			}
 			return a.keep(c.Context(), args)
 		},
 	}
-	cmd.Flags().IntSliceVar(&pids, "pid", nil, "rescue the process with this `PID`; separate several by commas")
+	cmd.Flags().IntSliceVar(&pids, "pid", nil, "rescue the process with this `PID`; separate multiple PIDs with commas")
 	cmd.Flags().SetInterspersed(false) // later flags belong to the program
 	return cmd
 }
@@ -62,7 +63,7 @@ The exit code is that of the program, or 1 if it was not started or rescued.`,
 func (a *app) keep(ctx context.Context, command []string) error {
 	path, err := exec.LookPath(command[0])
 	if err != nil {
-		return cli.Hint(err, "name a program, and then its arguments; for a line of the shell, begin with: sh -c")
+		return cli.Hint(err, "specify a program followed by its arguments; for a shell command line, start with: sh -c")
 	}
 
 	logins, err := procmark.Unmark()
@@ -72,7 +73,7 @@ func (a *app) keep(ctx context.Context, command []string) error {
 	for _, login := range logins {
 		req := api.KeepRequest{Login: login, PID: os.Getpid(), Program: keptProgram(path, command[1:])}
 		if err := a.LocalClient().Keep(ctx, req); err != nil {
-			return fmt.Errorf("the program was not started, because the audit trail cannot record it: %w", err)
+			return fmt.Errorf("the program wasn't started because it couldn't be recorded in the audit log: %w", err)
 		}
 	}
 

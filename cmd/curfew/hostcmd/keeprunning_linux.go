@@ -30,7 +30,7 @@ func (a *app) rescue(ctx context.Context, pids []int) error {
 	list := make([]rescued, len(pids))
 	for i, pid := range pids {
 		if !isProcess(pid) {
-			return cli.Hint(fmt.Errorf("this host has no process %d, so none was kept", pid),
+			return cli.Hint(fmt.Errorf("this host has no process %d, so no processes were kept", pid),
 				"run this on the process's host, with a PID from: curfew processes")
 		}
 		list[i].PID = pid
@@ -51,7 +51,7 @@ func (a *app) rescue(ctx context.Context, pids []int) error {
 	}
 	for _, r := range list {
 		if r.Kept == 0 {
-			fmt.Fprintf(a.Out, "process %d has no mark, so no kill ends it\n", r.PID)
+			fmt.Fprintf(a.Out, "process %d is untracked, so kills don't affect it\n", r.PID)
 		} else {
 			fmt.Fprintf(a.Out, "kept %s, PID %d, with %s\n", display.Clean(r.Program), r.PID, listing.Count(r.Kept-1, "descendant"))
 		}
@@ -85,11 +85,11 @@ func (a *app) rescueFrom(ctx context.Context, instance string, list []rescued) e
 
 		p := marked[found]
 		if !p.Command {
-			return cli.Hint(fmt.Errorf("process %d is a part of sshd", p.PID), "take a PID from: curfew processes")
+			return cli.Hint(fmt.Errorf("process %d is part of sshd", p.PID), "use a PID from: curfew processes")
 		}
 		req := api.KeepRequest{Login: p.Login, PID: p.PID, Program: cmp.Or(p.Program, "(no name)")}
 		if err := a.LocalClient().Keep(ctx, req); err != nil {
-			return fmt.Errorf("process %d was not kept, because the audit trail cannot record it: %w", p.PID, err)
+			return fmt.Errorf("process %d wasn't kept because it couldn't be recorded in the audit log: %w", p.PID, err)
 		}
 
 		list[i].Program = p.Program

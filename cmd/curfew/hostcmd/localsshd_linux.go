@@ -63,7 +63,7 @@ func settingsOf(ctx context.Context, process string) (map[string]string, error) 
 	command, _, isListener := strings.Cut(strings.TrimPrefix(string(title), "sshd: "), " [listener]")
 	words := strings.Fields(command)
 	if !trusted || !isListener || len(words) == 0 {
-		return nil, errors.New("sshd does not show its options")
+		return nil, errors.New("sshd doesn't show its options")
 	}
 
 	test := exec.CommandContext(ctx, program, append([]string{"-G"}, words[1:]...)...)

@@ -33,7 +33,7 @@ func findListener(at netip.AddrPort) (process string, isIPv6 bool, err error) {
 		}
 	}
 	if process == "" {
-		return "", false, fmt.Errorf("no sshd of this host listens at %s", at)
+		return "", false, fmt.Errorf("no sshd on this host is listening on %s", at)
 	}
 	return process, isIPv6, nil
 }
@@ -46,7 +46,7 @@ func listeningAt(address netip.Addr, port uint16) (string, error) {
 	}
 	sockets, err := netlink.SocketDiagTCP(family)
 	if err != nil {
-		return "", fmt.Errorf("list the sockets of this host: %w", err)
+		return "", fmt.Errorf("list this host's sockets: %w", err)
 	}
 
 	for _, s := range sockets {

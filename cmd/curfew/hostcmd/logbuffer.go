@@ -152,7 +152,7 @@ func (h handler) Health() error {
 	if h.buffer.dropped == 0 {
 		return nil
 	}
-	return fmt.Errorf("%d lines of the log were dropped: %w", h.buffer.dropped, h.buffer.cause)
+	return fmt.Errorf("%d log lines were dropped: %w", h.buffer.dropped, h.buffer.cause)
 }
 
 // Flush waits a moment until no line waits any more.

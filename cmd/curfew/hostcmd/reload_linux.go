@@ -26,34 +26,35 @@ import (
 // reloadTimeout is longer than the agent itself waits for its proxy process.
 const reloadTimeout = 45 * time.Second
 
-const hintReloadOnNode = "a reload needs root on the node, also for a dry run: sign in to that host, and use sudo"
+const hintReloadOnNode = "a reload requires root on the node, even for a dry run; log in to that host and use sudo"
 
 func (a *app) newReloadCmd() *cobra.Command {
 	var run string
 	var dryRun bool
 	cmd := &cobra.Command{
 		Use:   "reload",
-		Short: "Make the agent use its changed configuration",
-		Long: `Make the agent of this host read its configuration again, with the files that it names.
-This waits until the new configuration is in use. It lists the changed keys that need a
-restart, and the connections that the change has cut.
+		Short: "Apply changes to the agent's configuration",
+		Long: `Make this host's agent reread its configuration and the files it refers to. The
+command waits until the new configuration is in effect, then lists the changed
+keys that need a restart and the connections that the change closed.
 
-With --dry-run, it lists what the change would cut, and who among the signed-in users
-would gain or lose each service. It changes nothing. The exit code is then 3 if a policy
-engine fails, or has not answered in time about the open connections.
+With --dry-run, it changes nothing, and instead lists what the change would
+close and which signed-in users would gain or lose each service. In that case,
+the exit code is 3 if a policy engine fails or doesn't respond in time about the
+open connections.
 
-After a mistake, the old configuration stays in use, and the exit code is 1.
-This needs root on the node.`,
+If the configuration has a mistake, the old one stays in effect and the exit
+code is 1. This command requires root on the node.`,
 		Example: `  curfew reload --dry-run
   curfew config check /etc/curfew/curfew.yaml && curfew reload`,
 		Args: cobra.NoArgs,
 		RunE: func(c *cobra.Command, _ []string) error { return a.reload(c.Context(), run, dryRun) },
 	}
 	cmd.Flags().StringVar(&run, "run", cli.DefaultRun, "the agent's run directory")
-	cmd.Flags().BoolVar(&dryRun, "dry-run", false, "only show what the reload would change and cut")
+	cmd.Flags().BoolVar(&dryRun, "dry-run", false, "only show what the reload would change and close")
 	cmd.SetFlagErrorFunc(func(_ *cobra.Command, err error) error {
 		if err.Error() == "unknown flag: --agent" {
-			return cli.Hint(errors.New("a reload does not work over the network"), hintReloadOnNode)
+			return cli.Hint(errors.New("a reload doesn't work over the network"), hintReloadOnNode)
 		}
 		return err
 	})
@@ -65,7 +66,7 @@ func orOnNode(err error, config string) error {
 	e, ok := errors.AsType[*api.Error](err)
 	_, statErr := os.Stat(config)
 	if ok && e.Code == api.CodeUnreachable && errors.Is(statErr, fs.ErrNotExist) {
-		e.Hint = hintReloadOnNode + "; if its agent runs here, name the run directory with --run"
+		e.Hint = hintReloadOnNode + "; if its agent is running on this host, specify the run directory with --run"
 	}
 	return err
 }
@@ -75,10 +76,10 @@ func (a *app) reload(ctx context.Context, run string, dryRun bool) error {
 	defer cancel()
 
 	request := a.requestReload
-	state := "is in use"
+	state := "is in effect"
 	if dryRun {
 		request = agent.TryReload
-		state = "is valid; this is a dry run, and nothing has changed"
+		state = "is valid; this is a dry run, so nothing was changed"
 	}
 
 	result, err := request(ctx, run)
@@ -117,7 +118,8 @@ func (a *app) reload(ctx context.Context, run string, dryRun bool) error {
 		}
 	}
 	if result.Error != "" {
-		return cli.Hint(errors.New(result.Error), "the old configuration stays in use; correct %s and reload again", result.Config)
+		return cli.Hint(errors.New(result.Error), "the old configuration is still in effect; "+
+			"fix %s and reload again", result.Config)
 	}
 	if err == nil && dryRun && result.Cut != nil && !result.Cut.Certain() {
 		return &cli.Hinted{Err: cli.ErrQuiet, Code: cli.ExitLeft}
@@ -192,20 +194,20 @@ func (a *app) printCuts(c *api.ReloadCuts, dryRun bool) error {
 	}
 
 	if dryRun {
-		fmt.Fprintf(a.Out, "would cut: %s\n", c)
+		fmt.Fprintf(a.Out, "would close: %s\n", c)
 	} else {
-		fmt.Fprintf(a.Out, "cut: %s\n", c)
+		fmt.Fprintf(a.Out, "closed: %s\n", c)
 	}
 	if c.Undecided > 0 {
-		fmt.Fprintf(a.Out, "not known yet: %s, about which a policy engine has given no decision\n",
+		fmt.Fprintf(a.Out, "not known yet: %s still awaiting a policy engine's decision\n",
 			listing.Count(c.Undecided, "connection"))
 	}
 	for _, e := range c.FailingEngines {
 		if e.Waiting {
-			fmt.Fprintf(a.Out, "the policy engine of %s has not answered all questions yet\n", display.Clean(e.Service))
+			fmt.Fprintf(a.Out, "the policy engine for %s hasn't responded to all requests yet\n", display.Clean(e.Service))
 			continue
 		}
-		fmt.Fprintf(a.Out, "%s refuses new connections until its policy engine decides: %s\n",
+		fmt.Fprintf(a.Out, "%s refuses new connections until its policy engine returns decisions: %s\n",
 			display.Clean(e.Service), display.Clean(e.Error))
 	}
 
@@ -224,7 +226,7 @@ func (a *app) printCuts(c *api.ReloadCuts, dryRun bool) error {
 		fmt.Fprintf(a.Out, "not listed: %d\n", more)
 	}
 	if !dryRun && (c.Undecided > 0 || c.Total() > len(c.List)) {
-		fmt.Fprintln(a.Err, a.Aim("hint: the audit trail gets the rest: curfew audit --since 5m"))
+		fmt.Fprintln(a.Err, a.Aim("hint: the rest will appear in the audit log: curfew audit --since 5m"))
 	}
 	return nil
 }

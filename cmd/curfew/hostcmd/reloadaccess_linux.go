@@ -22,14 +22,14 @@ func (a *app) printAccessChanges(c *api.AccessChanges) error {
 		fmt.Fprintln(a.Out, title+": not checked, because the agent is too old")
 		return nil
 	case c.SignedIn == 0:
-		fmt.Fprintln(a.Out, title+": not checked, because nobody is signed in")
+		fmt.Fprintln(a.Out, title+": not checked, because no one is signed in")
 		return nil
 	case len(c.List)+len(c.Unchecked) == 0:
-		fmt.Fprintf(a.Out, "%s, of %s: nobody\n", title, listing.Count(c.SignedIn, "signed-in user"))
+		fmt.Fprintf(a.Out, "%s, out of %s: no one\n", title, listing.Count(c.SignedIn, "signed-in user"))
 		return nil
 	}
 
-	fmt.Fprintf(a.Out, "%s, of %s:\n", title, listing.Count(c.SignedIn, "signed-in user"))
+	fmt.Fprintf(a.Out, "%s, out of %s:\n", title, listing.Count(c.SignedIn, "signed-in user"))
 	t := cli.NewTable(a.Out, "SERVICE", "ACCOUNT", "CHANGE", "USERS")
 	for _, change := range c.List {
 		if change.Right != "" {
@@ -49,7 +49,7 @@ func (a *app) printAccessChanges(c *api.AccessChanges) error {
 		fmt.Fprintf(a.Out, "not listed: %s\n", listing.Count(c.Omitted, "more row"))
 	}
 	if len(c.Unchecked) > 0 {
-		fmt.Fprintf(a.Out, "not checked for all users, because the time ran out: %s\n",
+		fmt.Fprintf(a.Out, "not checked for all users, because time ran out: %s\n",
 			display.Clean(listing.FirstFew(c.Unchecked, ", ")))
 	}
 	return nil

@@ -72,18 +72,21 @@ func (a *app) newSetupCmd() *cobra.Command {
 	var s setup
 	cmd := &cobra.Command{
 		Use:   "setup",
-		Short: "Write the configuration of this host, and start the agent",
-		Long: `Write the configuration of this host, and start the agent. This asks for the OpenID
-provider and the first service, or takes them from flags. It checks that this host can
-reach both, says what to register at the provider, and starts the service of systemd.
-After a wrong answer, it asks again. Nothing is written until all is right.
-If the service's address begins with https:// or rediss://, the agent uses TLS to it.
+		Short: "Write this host's configuration and start the agent",
+		Long: `Write this host's configuration and start the agent. The command asks for the
+OpenID provider and the first service, or takes them from flags. It checks that
+this host can reach both, tells you what to register with the provider, and
+starts the systemd service. If a value is invalid, it asks again, and nothing is
+written until everything is valid. If the service's address starts with https://
+or rediss://, the agent connects to it over TLS.
 
-Without a terminal, --issuer, --client-id, --service and --allow are needed. The client
-secret is copied to a file beside the configuration, which only root can read.
+Without a terminal, --issuer, --client-id, --service, and --allow are required.
+The client secret is copied to a file next to the configuration that only root
+can read.
 
-With --join, this host joins a cluster instead, and needs no provider: people sign in at
-another node. See docs/guides/cluster.md, and for processes= docs/guides/ssh.md.`,
+With --join, this host joins a cluster instead. It doesn't need a provider,
+because users sign in on another node. See docs/guides/cluster.md, and see
+docs/guides/ssh.md for processes=.`,
 		Example: `  sudo curfew setup
   sudo curfew setup --url https://curfew.example.com:8443 \
        --issuer https://login.example.com --client-id curfew --client-secret-file secret \
@@ -94,27 +97,29 @@ another node. See docs/guides/cluster.md, and for processes= docs/guides/ssh.md.
 		Args: cobra.NoArgs,
 		RunE: func(c *cobra.Command, _ []string) error {
 			if c.Flags().Changed("join") && s.token == "" {
-				return cli.Usage("--join is empty: want the output of `curfew cluster token`")
+				return cli.Usage("--join is empty; expected the output of `curfew cluster token`")
 			}
 			return a.setUp(c.Context(), &s)
 		},
 	}
 	flags := cmd.Flags()
-	flags.StringVar(&s.url, "url", "", "how browsers and clients reach this host; default: https://HOSTNAME:8443")
-	flags.StringVar(&s.issuer, "issuer", "", "the issuer URL of the OpenID provider, or its discovery URL")
-	flags.StringVar(&s.clientID, "client-id", "", "the ID of the client that is registered at the provider")
-	flags.StringVar(&s.secretFile, "client-secret-file", "", "a file with the client's secret; default: a public client")
-	flags.Var(serviceFlag{&s}, "service", "a service, once for each: "+serviceSyntax)
-	flags.StringVar(&s.token, "join", "", "join a cluster with this token; - reads it from standard input")
-	flags.StringVar(&s.name, "name", "", "the name of this node; default: that of the host")
+	flags.StringVar(&s.url, "url", "", "the URL that browsers and clients use to reach this host; "+
+		"defaults to https://HOSTNAME:8443")
+	flags.StringVar(&s.issuer, "issuer", "", "the OpenID provider's issuer URL or discovery URL")
+	flags.StringVar(&s.clientID, "client-id", "", "the client ID registered with the provider")
+	flags.StringVar(&s.secretFile, "client-secret-file", "", "a file containing the client secret; "+
+		"omit it for a public client")
+	flags.Var(serviceFlag{&s}, "service", "a service (repeatable): "+serviceSyntax)
+	flags.StringVar(&s.token, "join", "", "join a cluster with this token; use - to read it from standard input")
+	flags.StringVar(&s.name, "name", "", "this node's name; defaults to the hostname")
 	for _, ofProvider := range providerFlags {
 		cmd.MarkFlagsMutuallyExclusive("join", ofProvider)
 	}
-	flags.StringVar(&s.allow, "allow", "", "who may use the services, in CEL; true: everybody who can sign in")
+	flags.StringVar(&s.allow, "allow", "", "who can use the services, in CEL; true allows everyone who can sign in")
 	flags.StringVar(&s.path, "config", cli.DefaultConfig, "the file to write")
 	flags.BoolVar(&s.force, "force", false, "replace an existing configuration")
-	flags.BoolVar(&s.dryRun, "dry-run", false, "print the configuration, and change nothing")
-	flags.BoolVar(&s.offline, "offline", false, "do not check that the provider and the service can be reached")
+	flags.BoolVar(&s.dryRun, "dry-run", false, "print the configuration without changing anything")
+	flags.BoolVar(&s.offline, "offline", false, "don't check that the provider and the service are reachable")
 	return cmd
 }
 
@@ -138,7 +143,7 @@ func (s serviceFlag) Set(value string) error {
 		key, text, _ := strings.Cut(field, "=")
 		isBool := key == "local" || key == "spare_shared"
 		if keys[key] == nil || text == "" || isBool && text != "true" && text != "false" {
-			return fmt.Errorf("%q: want %s", field, serviceSyntax)
+			return fmt.Errorf("%q: expected %s", field, serviceSyntax)
 		}
 		if err := checkProcessesAnswer(text); key == "processes" && err != nil {
 			return fmt.Errorf("processes=%w", err)
@@ -158,7 +163,8 @@ func (s *setup) services() []firstService { return append([]firstService{s.servi
 
 func (a *app) setUp(ctx context.Context, s *setup) error {
 	if _, err := os.Stat(s.path); err == nil && !s.force && !s.dryRun {
-		return cli.Hint(fmt.Errorf("%s exists", s.path), "change it and run `systemctl reload curfew`, or replace it with --force")
+		return cli.Hint(fmt.Errorf("%s already exists", s.path), "edit it and run `systemctl reload curfew`, "+
+			"or replace it with --force")
 	}
 	if s.secretFile != "" {
 		secret, err := os.ReadFile(s.secretFile)
@@ -219,12 +225,12 @@ func (a *app) printSetup(s *setup, started bool) error {
 	if a.JSON() {
 		return a.PrintJSON(r)
 	}
-	fmt.Fprintf(a.Out, "wrote %s\n\nRegister at the provider (profile %s), for the client %s:\n", s.path, r.Profile,
+	fmt.Fprintf(a.Out, "wrote %s\n\nRegister these with the provider (profile %s) for client %s:\n", s.path, r.Profile,
 		s.clientID)
 	line := func(name, value string) { fmt.Fprintf(a.Out, "  %-24s %s\n", name, value) }
 	line("redirect URL", r.RedirectURL)
 	if s.advice.BackChannel {
-		line("back-channel logout URL", r.BackChannelLogout+" (if it has such a field)")
+		line("back-channel logout URL", r.BackChannelLogout+" (if the provider has such a field)")
 	} else if s.advice.FrontChannel {
 		line("front-channel logout URL", r.FrontChannelLogout)
 	}
@@ -237,10 +243,10 @@ func (a *app) printSetup(s *setup, started bool) error {
 	if !started {
 		fmt.Fprintf(a.Out, "\nStart the agent:\n  curfew agent --config %s\n", shell.Quote(s.path))
 	}
-	fmt.Fprintf(a.Out, "\nThen, on the machine of a user:\n  curfew login %s\n  curfew up\n  curfew status\n",
+	fmt.Fprintf(a.Out, "\nThen, on a user's computer:\n  curfew login %s\n  curfew up\n  curfew status\n",
 		shell.Quote(loginAddress(s.url)))
-	_, err := fmt.Fprint(a.Out, "\nTo see whether groups arrive, and how soon a disabled user loses access:\n"+
-		"  sudo curfew doctor --sign-in\n")
+	_, err := fmt.Fprint(a.Out, "\nTo check whether groups arrive and how soon a disabled user loses access:\n  sudo "+
+		"curfew doctor --sign-in\n")
 	return err
 }
 
@@ -252,7 +258,7 @@ func loginAddress(gateway string) string {
 
 // offerTrial asks whether to run curfew doctor --sign-in. The setup has worked, whatever that finds.
 func (a *app) offerTrial(ctx context.Context) error {
-	fmt.Fprint(a.Err, "\nRun that now, with the client registered? [y/N]: ")
+	fmt.Fprint(a.Err, "\nIf the client is registered, run that check now? [y/N]: ")
 	answer, err := readLine(ctx, bufio.NewReader(os.Stdin), false)
 	if err != nil || !strings.HasPrefix(strings.ToLower(answer), "y") {
 		return nil

@@ -102,7 +102,7 @@ func TestSetupKeepsTheAnswersIfItCannotWrite(t *testing.T) {
 		t.Fatal(err)
 	}
 
-	if _, err := os.Stat(s.path); err != nil || !strings.Contains(said.String(), "your answers are kept") {
+	if _, err := os.Stat(s.path); err != nil || !strings.Contains(said.String(), "your entries are saved") {
 		t.Errorf("%v\n%s", err, &said)
 	}
 }

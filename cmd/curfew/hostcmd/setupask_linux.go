@@ -43,16 +43,17 @@ func (s *setup) questions() []question {
 			tidy: tidyURL, check: checkURL},
 		{flag: "issuer", text: "Issuer URL of your OpenID provider", answer: &s.issuer,
 			tidy: s.tidyIssuer, check: s.online(s.checkIssuer)},
-		{flag: "client-id", text: "Client ID at the provider", answer: &s.clientID},
-		{flag: "client-secret-file", text: "Client secret (empty for a public client)", answer: &s.secret, optional: true, hidden: true},
+		{flag: "client-id", text: "Client ID registered with the provider", answer: &s.clientID},
+		{flag: "client-secret-file", text: "Client secret (leave empty for a " +
+			"public client)", answer: &s.secret, optional: true, hidden: true},
 		{flag: "service", text: "Name of the first service", answer: &s.service.name},
 		{flag: "service", text: "Its address, as HOST:PORT", answer: &s.service.upstream,
 			tidy: s.service.tidyUpstream, check: s.checkAddress},
-		{flag: "service", text: "Its protocol: tcp, postgres, mysql, redis, ssh, or http for a web application",
+		{flag: "service", text: "Its protocol (tcp, postgres, mysql, redis, ssh, or http for a web application)",
 			answer: &s.service.protocol, tidy: strings.ToLower, protocolOf: &s.service},
-		{flag: "service", text: "Its host name in the browser, such as wiki.example.com", answer: &s.service.host,
+		{flag: "service", text: "Its hostname in the browser, such as wiki.example.com", answer: &s.service.host,
 			webOnly: true},
-		{flag: "allow", text: `Who may use it, such as "dba" in identity.groups; true: everybody who can sign in`,
+		{flag: "allow", text: `Who can use it, such as "dba" in identity.groups (true allows everyone who can sign in)`,
 			answer: &s.allow, check: func(_ context.Context, expr string) error { return checkRule(expr, ruleIsFlag) }},
 	}
 }
@@ -92,7 +93,7 @@ func (a *app) answer(ctx context.Context, s *setup, in *bufio.Reader) error {
 
 	for _, q := range open {
 		if q.flag == "client-id" {
-			fmt.Fprintf(a.Err, "Register a client at the provider, with the redirect URL %s\n", s.redirectURL())
+			fmt.Fprintf(a.Err, "Register a client with the provider, using the redirect URL %s\n", s.redirectURL())
 		}
 		if err := a.put(ctx, s, q, in, true); err != nil {
 			return err
@@ -113,8 +114,9 @@ func (a *app) answer(ctx context.Context, s *setup, in *bufio.Reader) error {
 	}
 	s.advice, _ = openid.AdviceFor(ctx, s.issuer, !s.offline) // checkIssuer has reported what is wrong
 	if s.offline {
-		fmt.Fprintln(a.Err, "note: with --offline, only the issuer's URL shows the profile; the agent may find another")
-		fmt.Fprintf(a.Err, "note: the provider must call itself exactly %s; a final slash counts\n", s.issuer)
+		fmt.Fprintln(a.Err, "note: with --offline, the profile is based only on the issuer URL, "+
+			"so the agent may detect a different one")
+		fmt.Fprintf(a.Err, "note: the provider must report its issuer as exactly %s; a trailing slash matters\n", s.issuer)
 	}
 	return nil
 }
@@ -149,7 +151,7 @@ func (a *app) put(ctx context.Context, s *setup, q question, in *bufio.Reader, a
 		var err error
 		switch {
 		case *q.answer == "" && !q.optional:
-			err = cli.Usage("a value is needed")
+			err = cli.Usage("a value is required")
 		case *q.answer != "" && q.check != nil:
 			err = q.check(ctx, *q.answer)
 		}

@@ -61,7 +61,8 @@ func (s *setup) tidyIssuer(text string) string {
 func checkURL(_ context.Context, text string) error {
 	u, err := url.Parse(text)
 	if err != nil || u.Scheme != "https" || u.Hostname() == "" || u.Path != "" || u.RawQuery != "" {
-		return cli.Hint(fmt.Errorf("%q: want https://HOST[:PORT]", text), "use a name that browsers and clients can resolve")
+		return cli.Hint(fmt.Errorf("%q: expected "+
+			"https://HOST[:PORT]", text), "use a name that browsers and clients can resolve")
 	}
 	return nil
 }
@@ -78,9 +79,9 @@ func (s *setup) checkIssuer(ctx context.Context, issuer string) error {
 	}
 	resp, err := http.DefaultClient.Do(req)
 	if _, untrusted := errors.AsType[*tls.CertificateVerificationError](err); untrusted {
-		return cli.Hint(fmt.Errorf("this host refuses the provider's certificate: %w", err),
-			"if your own CA has issued it, repeat this with its file in the variable SSL_CERT_FILE; "+
-				"then name that file in the provider's ca_file in %s, and reload", s.path)
+		return cli.Hint(fmt.Errorf("this host doesn't trust the provider's certificate: %w", err),
+			"if your own CA issued it, run this again with SSL_CERT_FILE set to the CA's file; "+
+				"then set the provider's ca_file to that file in %s and reload", s.path)
 	}
 	if err != nil {
 		return cli.Hint(fmt.Errorf("reach the provider: %w", err), "this host must be able to open %s", page)
@@ -92,9 +93,12 @@ func (s *setup) checkIssuer(ctx context.Context, issuer string) error {
 	}
 	switch {
 	case resp.StatusCode != http.StatusOK || err != nil || document.Issuer == "":
-		return cli.Hint(fmt.Errorf("%s is no discovery document (%s)", page, resp.Status), "look for the issuer URL in the documentation of the provider")
+		return cli.Hint(fmt.Errorf("%s isn't a discovery document (%s)", page, resp.Status), "look up the issuer URL "+
+			"in the provider's documentation")
 	case strings.TrimSuffix(document.Issuer, "/") != strings.TrimSuffix(issuer, "/"):
-		return cli.Hint(fmt.Errorf("the provider calls itself %q, not %q", document.Issuer, issuer), "use exactly the URL that the provider calls itself")
+		return cli.Hint(fmt.Errorf("issuer mismatch: the provider reports %q, "+
+			"but you entered %q", document.Issuer, issuer), "use exactly "+
+			"the URL that the provider reports")
 	}
 
 	s.issuer = document.Issuer
@@ -141,7 +145,7 @@ func (f *firstService) usualProtocol(asked bool) string {
 // checkAddress checks the result of tidyUpstream. Its hint keeps the scheme, so that the next answer asks for TLS, too.
 func (s *setup) checkAddress(ctx context.Context, text string) error {
 	if scheme, address, hasMore := cutTLSURL(text); hasMore {
-		return cli.Hint(errors.New("the address of a service has no user, path or query"), "write %s://%s", scheme, address)
+		return cli.Hint(errors.New("a service's address can't have a user, path, or query"), "use %s://%s", scheme, address)
 	}
 	if s.offline {
 		return nil
@@ -173,7 +177,7 @@ func checkRule(expr string, isFlag bool) error {
 	advice := "did you mean"
 	rule := config.CorrectRule(expr, compileWeb)
 	if rule == "" {
-		advice = "true allows everybody who can sign in; for a group, write"
+		advice = "true allows everyone who can sign in; for a group, use"
 		rule = `"dba" in identity.groups`
 	}
 	if isFlag {

@@ -56,7 +56,7 @@ func (s *setup) checkDraft(ctx context.Context) error {
 	return cli.Hint(fmt.Errorf("%s: %s", first.Key, first.Message), "%s", first.Hint)
 }
 
-const hintUnwritable = "name a file in a directory that can be written, with --config"
+const hintUnwritable = "use --config to choose a file in a writable directory"
 
 // checkBeforeAsking reports the mistakes that no answer can correct: those of the host, and of flags without a question.
 func (s *setup) checkBeforeAsking(ctx context.Context) error {
@@ -95,7 +95,7 @@ func (a *app) install(ctx context.Context, s *setup, hooks config.Hooks, in *buf
 			return err
 		}
 
-		a.Report(cli.Hint(err, "your answers are kept; correct this in another terminal, or give up with Ctrl-C"))
+		a.Report(cli.Hint(err, "your entries are saved; fix this in another terminal, or press Ctrl-C to quit"))
 		fmt.Fprint(a.Err, "Press Enter to try again: ")
 		if _, err := readLine(ctx, in, false); err != nil {
 			return err

@@ -47,7 +47,7 @@ func (s *setup) yaml() string {
 	for _, f := range s.services() {
 		line("  - name: %s\n    upstream: %s\n    protocol: %s", quote(f.name), quote(f.upstream), quote(f.protocol))
 		if f.tlsScheme != "" {
-			line("    upstream_tls: {} # trusts this system's CAs; for your own, write {ca: FILE}")
+			line("    upstream_tls: {} # trusts this system's CAs; for your own CA, use {ca: FILE}")
 		}
 		if f.listen != "" {
 			line("    listen: [%s]", quote(f.listen))
@@ -77,7 +77,7 @@ func (s *setup) providerYAML(line func(format string, args ...any)) {
 			a.Profile, a.ForRefresh, a.ForGroups)
 	}
 	if scopes := s.advice.ScopesForGroups; scopes != "" {
-		line("    # If no groups arrive, ask for their scope:\n    # %s", scopes)
+		line("    # If no groups arrive, request their scope:\n    # %s", scopes)
 	}
 	if s.advice.FrontChannel {
 		line("    front_channel_logout: true")
@@ -159,7 +159,7 @@ func (s *setup) check(file string, hooks config.Hooks) error {
 			p.File = s.path
 		}
 		return cli.Hint(fmt.Errorf("the configuration would not work:\n%w", problems),
-			"nothing was written; correct this, and repeat the command")
+			"nothing was written; fix this and run the command again")
 	}
 	return err
 }
@@ -176,7 +176,8 @@ func (a *app) startService(ctx context.Context, path string) (started bool, err 
 	fmt.Fprintln(a.Err, "starting the agent")
 	for _, verb := range []string{"enable", "restart"} {
 		if out, err := exec.CommandContext(ctx, "systemctl", "--quiet", verb, "curfew.service").CombinedOutput(); err != nil {
-			return false, cli.Hint(fmt.Errorf("%s is written, but systemctl %s curfew: %w: %s", path, verb, err, out), "see: journalctl -u curfew")
+			return false, cli.Hint(fmt.Errorf("wrote %s, but systemctl %s curfew "+
+				"failed: %w: %s", path, verb, err, out), "see: journalctl -u curfew")
 		}
 	}
 	return true, nil

@@ -48,11 +48,11 @@ func (s *setup) readToken() error {
 	s.token = strings.TrimSpace(s.token)
 	token, err := pki.ParseToken(s.token)
 	if err != nil {
-		return cli.Hint(fmt.Errorf("--join: %w", err), "make one on an authority with: curfew cluster token")
+		return cli.Hint(fmt.Errorf("--join: %w", err), "create one on an authority node with: curfew cluster token")
 	}
 	route, err := net.Dial("udp", token.Addrs[0]) // it sends nothing
 	if err != nil {
-		return cli.Hint(fmt.Errorf("--join: find the way to the cluster: %w", err), "check the network of this host")
+		return cli.Hint(fmt.Errorf("--join: find a route to the cluster: %w", err), "check this host's network")
 	}
 	defer route.Close()
 	host := route.LocalAddr().(*net.UDPAddr).IP.String()
@@ -82,8 +82,8 @@ type joinResult struct {
 // reportJoin prints the result of setup --join. The agent starts only if it has joined.
 func (a *app) reportJoin(s *setup, started bool, startErr error) error {
 	if startErr != nil {
-		return cli.Hint(startErr, "see: journalctl -u curfew; check that UDP port %s is open, and that no member has "+
-			"this host's name (or give --name); repeat this with --force and a new token", clusterPort)
+		return cli.Hint(startErr, "see: journalctl -u curfew; check that UDP port %s is open and that no other "+
+			"node has this host's name (or use --name); then run this again with --force and a new token", clusterPort)
 	}
 	host, _ := os.Hostname() // the check of the configuration has needed it
 	r := joinResult{Config: s.path, Started: started}
@@ -98,12 +98,13 @@ func (a *app) reportJoin(s *setup, started bool, startErr error) error {
 	}
 	fmt.Fprintf(a.Out, "wrote %s\n%s\n", s.path, s.penaltySteps())
 	if started {
-		fmt.Fprintln(a.Out, "This host has joined the cluster.")
+		fmt.Fprintln(a.Out, "This host joined the cluster.")
 	} else {
 		fmt.Fprintf(a.Out, "Start the agent before the token expires:\n  curfew agent --config %s\n\n", shell.Quote(s.path))
 	}
-	_, err := fmt.Fprintf(a.Out, "Users get %s without a new sign-in.\nThey must reach %s, and other nodes %s by UDP.\n"+
-		"\nTo see whether a server can be reached around Curfew:\n  sudo curfew doctor\n",
+	_, err := fmt.Fprintf(a.Out, "Users can access %s without signing in again.\nThey must be able to reach %s, "+
+		"and other nodes must be able to reach %s over UDP.\n\nTo check whether users can bypass Curfew and reach a "+
+		"server directly:\n  sudo curfew doctor\n",
 		strings.Join(r.Services, ", "), s.url, s.advertise)
 	return err
 }

@@ -17,15 +17,15 @@ import (
 // noProcesses is another way to answer config.ProcessesNever.
 const noProcesses = "no"
 
-const aboutProcesses = `A kill also ends what users start through %s on this host, such as tmux or a job under nohup.
-  end-on-kill       kills, locks and deactivations end it (the default)
-  end-with-session  so do timeouts and sign-outs
-  never             it keeps running after a kill
-If users share a Unix account and its tmux server, the kill of one can end the panes of the others.
+const aboutProcesses = `A kill also terminates any processes that users start through %s on this host, such as tmux or nohup jobs.
+  end-on-kill       kills, locks, and deactivations terminate them (the default)
+  end-with-session  timeouts and sign-outs also terminate them
+  never             they keep running after a kill
+If users share a Unix account and its tmux server, killing one user can close the other users' panes.
 `
 
-const aboutSharing = `A kill also ends the containers and FUSE mounts that the person has started or restarted with sudo.
-Curfew can spare those, and warn of them. The price: a thief with sudo can use that to stay on the host.
+const aboutSharing = `A kill also stops any containers and FUSE mounts that the user started or restarted with sudo.
+Curfew can leave them running and warn you instead, but an attacker with sudo could use that to stay on the host.
 `
 
 // offerProcesses asks for the settings "processes" and "spare_shared" of an sshd on this host, if it may ask.
@@ -35,7 +35,7 @@ func (a *app) offerProcesses(ctx context.Context, s *setup, f *firstService, in 
 	}
 
 	fmt.Fprintf(a.Err, aboutProcesses, display.Clean(f.name))
-	q := question{flag: "service", text: "End people's processes", answer: &f.processes, fallback: config.EndOnKill,
+	q := question{flag: "service", text: "When to kill users' processes", answer: &f.processes, fallback: config.EndOnKill,
 		check: func(_ context.Context, answer string) error { return checkProcessesAnswer(answer) }}
 	if err := a.put(ctx, s, q, in, true); err != nil {
 		return err
@@ -65,7 +65,7 @@ func (a *app) offerSparing(ctx context.Context, s *setup, f *firstService, in *b
 	check := func(_ context.Context, answer string) error {
 		f.spareShared = values[strings.ToLower(answer)]
 		if f.spareShared == "" {
-			return fmt.Errorf("%q: want yes or no", answer)
+			return fmt.Errorf("%q: expected yes or no", answer)
 		}
 		return nil
 	}
@@ -77,7 +77,7 @@ func (a *app) offerSparing(ctx context.Context, s *setup, f *firstService, in *b
 
 func checkProcessesAnswer(answer string) error {
 	if !slices.Contains([]string{config.EndOnKill, config.EndWithSession, config.ProcessesNever, noProcesses}, answer) {
-		return fmt.Errorf("%q: want %s, %s or %s", answer, config.EndOnKill, config.EndWithSession, config.ProcessesNever)
+		return fmt.Errorf("%q: expected %s, %s, or %s", answer, config.EndOnKill, config.EndWithSession, config.ProcessesNever)
 	}
 	return nil
 }
@@ -86,8 +86,8 @@ func checkProcessesAnswer(answer string) error {
 func (f firstService) processesYAML(line func(format string, args ...any)) {
 	isTracked := !f.declinesProcesses() && (f.processes != "" || f.isOwnSSH())
 	if isTracked {
-		line("    # A kill also ends what the person has started on this host. On a shared account, that")
-		line("    # includes other people's panes in a tmux server that the person has started.")
+		line("    # A kill also terminates any processes that the user started on this host. On a shared account,")
+		line("    # that includes other users' panes in a tmux server that this user started.")
 	}
 
 	switch {
@@ -96,12 +96,12 @@ func (f firstService) processesYAML(line func(format string, args ...any)) {
 	case f.processes != "":
 		line("    processes: %s", f.processes)
 	case isTracked:
-		line("    # To turn that off, set processes: %s.", config.ProcessesNever)
+		line("    # To turn this off, set processes: %s.", config.ProcessesNever)
 	}
 
 	if isTracked || f.spareShared == "true" { // the check of the file says what is missing
-		line("    # With true, a kill spares the containers and FUSE mounts that the person has started")
-		line("    # with sudo, and warns of them. A thief with sudo can use that to stay on the host.")
+		line("    # If true, a kill spares containers and FUSE mounts that the user started with sudo, and")
+		line("    # warns you instead. An attacker with sudo could use that to stay on the host.")
 		line("    spare_shared: %s", cmp.Or(f.spareShared, "false"))
 	}
 }

@@ -56,13 +56,14 @@ func examineLocalSSHD(ctx context.Context, f agent.Finding, upstream string) age
 		f.Detail += ": " + err.Error()
 		return f
 	case spared:
-		return agent.Finding{Name: f.Name, OK: true, Detail: fmt.Sprintf("sshd's settings spare %v, if sshd has loaded them", from)}
+		return agent.Finding{Name: f.Name, OK: true, Detail: fmt.Sprintf("sshd's settings exempt %v, "+
+			"provided that sshd has loaded them", from)}
 	}
 
 	list := sshpenalty.List(netip.PrefixFrom(from, from.BitLen()))
 	return agent.Finding{Name: f.Name,
-		Detail: fmt.Sprintf("one person's failed logins lock everybody out, because all come from %v", from),
-		Hint:   "add " + list + " to sshd's PerSourcePenaltyExemptList, and restart it; see " + sshpenalty.Guide}
+		Detail: fmt.Sprintf("one user's failed logins can lock everyone out, because all logins come from %v", from),
+		Hint:   "add " + list + " to sshd's PerSourcePenaltyExemptList and restart sshd; see " + sshpenalty.Guide}
 }
 
 // penaltySteps returns what setup says about the servers of SSH services, or "".
@@ -75,7 +76,7 @@ func (s *setup) penaltySteps() string {
 
 		script := sshpenalty.Script(sshpenalty.Loopback)
 		if !servicename.IsLoopback(f.upstream) {
-			script = "# Write the addresses from which sshd sees the nodes in place of NODES, with commas.\n" +
+			script = "# Replace NODES with a comma-separated list of the nodes' addresses as sshd sees them.\n" +
 				sshpenalty.Script("NODES")
 		}
 		step := "\n" + sshpenalty.Instruction + " Then restart sshd.\n"

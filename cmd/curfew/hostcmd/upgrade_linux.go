@@ -24,13 +24,16 @@ func (a *app) newUpgradeCmd() *cobra.Command {
 	var run string
 	cmd := &cobra.Command{
 		Use:   "upgrade",
-		Short: "Make the agent use its new program, without cutting connections",
-		Long: `Make the agent of this host execute the program file from which it was started. Install
-the new version there first. Live connections go on in the old process. The configuration
-is read again. This needs root. See docs/guides/upgrade.md.
+		Short: "Switch the agent to a new version without dropping connections",
+		Long: `Make this host's agent re-execute the program file that it was started from.
+Install the new version at that path first. Live connections stay open in the
+old process, and the configuration is read again. This command requires root.
+See docs/guides/upgrade.md.
 
-Exit codes: 0 done. 1 it has failed, and the message says what runs now. 5 nothing has
-changed, and only a restart can start this version.`,
+The exit code is one of:
+  0  the upgrade succeeded
+  1  the upgrade failed, and the message says what's running now
+  5  nothing changed, because this version requires a restart`,
 		Example: `  install curfew /usr/local/bin/curfew && curfew upgrade`,
 		Args:    cobra.NoArgs,
 		RunE:    func(c *cobra.Command, _ []string) error { return a.upgrade(c.Context(), run) },
@@ -56,7 +59,7 @@ func (a *app) upgrade(ctx context.Context, run string) error {
 	if a.JSON() {
 		err = a.PrintJSON(result)
 	} else if result.Outcome == rundir.Upgraded {
-		_, err = fmt.Fprintf(a.Out, "%s is in use: version %s, before it %s\n", display.Clean(result.Program),
+		_, err = fmt.Fprintf(a.Out, "%s is now running: version %s, previously %s\n", display.Clean(result.Program),
 			display.Clean(result.To), display.Clean(result.From))
 		for _, key := range result.NeedsRestart {
 			fmt.Fprintf(a.Out, "needs a restart: %s\n", display.Clean(key))
@@ -93,16 +96,17 @@ func upgradeError(r *rundir.UpgradeResult) error {
 	case rundir.Incompatible:
 		if cli.InPod() {
 			return &cli.Hinted{Err: why, Code: cli.ExitRestart,
-				Hint: "nothing has changed; cut all connections with: kubectl rollout restart"}
+				Hint: "nothing was changed; restart the pods, which drops all connections: kubectl rollout restart"}
 		}
 		return &cli.Hinted{Err: why, Code: cli.ExitRestart,
-			Hint: "nothing has changed; to use the new version, cut all connections with: systemctl restart curfew"}
+			Hint: "nothing was changed; to use the new version, restart the agent, which drops all connections: " +
+				"systemctl restart curfew"}
 	case rundir.HalfDone:
-		return cli.Hint(why, "no connection was cut; see the agent's log, and upgrade again or restart")
+		return cli.Hint(why, "no connections were dropped; see the agent's log, then upgrade again or restart")
 	case rundir.Stopping:
-		return cli.Hint(why, "its next start uses the new program")
+		return cli.Hint(why, "it will use the new program the next time it starts")
 	case rundir.Cut:
-		return cli.Hint(why, "all connections of this agent were cut, and the old version starts again; see its log")
+		return cli.Hint(why, "all of this agent's connections were dropped, and the old version is restarting; see its log")
 	}
-	return cli.Hint(why, "nothing has changed: the old version runs, with its old configuration")
+	return cli.Hint(why, "nothing was changed; the old version is still running with its old configuration")
 }

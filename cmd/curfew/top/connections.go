@@ -29,12 +29,12 @@ func (m *model) selectedConnection() *api.NodeConnection {
 }
 
 func (m *model) connectionTable() *table {
-	t := &table{width: m.width, total: m.total, empty: "nobody is connected", columns: []column{{"WHO", 20},
+	t := &table{width: m.width, total: m.total, empty: "no one is connected", columns: []column{{"WHO", 20},
 		{"SERVICE", 16}, {"IN", 11}, {"OUT", 11}, {"TOTAL", 10}, {"OPENED", 8}, {"ACTIVE", 8}, {"FROM", 0}}}
 	const nodeColumn = 2
 	inCluster := len(m.cluster.Nodes) > 1
 	if inCluster && m.missing != "" {
-		t.empty = "nobody is connected to the nodes that have answered"
+		t.empty = "no one is connected to the nodes that responded"
 	}
 	if inCluster {
 		t.columns = slices.Insert(t.columns, nodeColumn, column{"NODE", 12})

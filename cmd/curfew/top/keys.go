@@ -7,20 +7,21 @@ import tea "charm.land/bubbletea/v2"
 const helpText = `
  Keys
 
-   tab, 1 to 6    show sessions, connections, nodes, events, locks or services
-   up, down       select a row; pgup and pgdown move by a screen
-   /              filter by name, group, service or address
-   enter          show the connections of the selected session or person
+   tab, 1 to 6    show sessions, connections, nodes, events, locks, or services
+   up, down       select a row; pgup and pgdown scroll by a screen
+   /              filter by name, group, service, or address
+   enter          show the selected session's or user's connections
    esc            go back to all sessions
-   s              sort sessions: soonest end first, or newest first
-   k              end the selected connection, session or person, or lock the user out: asks first
-   u              lift the selected lock: asks first
+   s              sort sessions by soonest expiration or by newest
+   k              kill the selected connection, session, or user, or lock the
+                  user out (asks first)
+   u              lift the selected lock (asks first)
    q, ctrl+c      quit
 
- TIME LEFT is the time until the session ends if it is not used.
- Sessions in yellow end within ten minutes.
- The page of connections has those of all nodes. The page of sessions and the top lines
- count those of this node.
+ TIME LEFT is the time until the session expires if it isn't used.
+ Sessions in yellow expire within ten minutes.
+ The connections page covers all nodes. The sessions page and the top lines
+ only count connections on this node.
 
  Press any key to go back.`
 

@@ -82,7 +82,7 @@ func (m *model) pressInDialog(key tea.KeyPressMsg) tea.Cmd {
 	case "esc", "enter":
 		if d.entered = key.String() == "enter" && d.reason != ""; !d.entered {
 			m.dialog = nil
-			m.notice = notice{Verdict: "Nothing was ended."}
+			m.notice = notice{Verdict: "Nothing was terminated."}
 		}
 	case "ctrl+k", "ctrl+l":
 		locksConnection := d.connection != nil && key.String() == "ctrl+l"
@@ -112,38 +112,40 @@ func (d *dialog) view(width int) string {
 	case d.err != nil:
 		found = display.Clean(d.err.Error())
 	case d.connection != nil:
-		found = fmt.Sprintf("This ends the connection from %s, and cancels its statement. The session goes on.",
+		found = fmt.Sprintf("This closes the connection from %s and cancels its statement. The session stays live.",
 			d.connection.Source)
 	case d.found != nil:
-		then := "The user can authenticate again."
+		then := "The user can sign in again."
 		if d.found.WouldLock {
-			then = "The user is also locked out, because the provider's cookie would be enough to sign in again."
+			then = "The user will also be locked out, because the provider's cookie would be enough to sign in again."
 		}
-		found = fmt.Sprintf("This destroys %s on this node, and all on other nodes. %s",
+		found = fmt.Sprintf("This destroys %s on this node and any on other nodes. %s",
 			listing.Count(len(d.found.Connections), "connection"), then)
 	}
 	what, reminder := "the session", ""
 	if d.of.all != nil {
 		what = "all sessions"
 		if d.found != nil && d.err == nil {
-			found = fmt.Sprintf("This ends %s. %s", listing.Count(len(d.found.Sessions), "session"), found)
+			found = fmt.Sprintf("This terminates %s. %s", listing.Count(len(d.found.Sessions), "session"), found)
 		}
 	}
 	if d.found != nil && d.err == nil {
 		found += describeProcesses(*d.found)
 	}
-	keys := bad.Render("ctrl+l") + " ends all sessions of the user, and refuses new ones"
+	keys := bad.Render("ctrl+l") + " terminates all of the user's sessions and refuses new ones"
+	whose := " for "
 	if d.connection != nil {
 		what = "the connection"
+		whose = " from "
 		keys = ""
 	}
 	if d.entered {
-		reminder = warning.Render("Nothing has ended yet. Press ctrl+k.")
+		reminder = warning.Render("Nothing has been terminated yet. Press ctrl+k.")
 	}
 	return question.Width(width).Render(strings.Join([]string{
-		bold.Render("End " + what + " of " + display.Clean(d.name()) + "?"), "", found, "",
+		bold.Render("Kill " + what + whose + display.Clean(d.name()) + "?"), "", found, "",
 		"Reason: " + display.Clean(d.reason) + "█", reminder,
-		bad.Render("ctrl+k") + " ends " + what + "    esc: do nothing",
+		bad.Render("ctrl+k") + " kills " + what + "    esc: cancel",
 		keys,
 	}, "\n"))
 }

@@ -54,7 +54,7 @@ func TestKillListsProcesses(t *testing.T) {
 
 	s.press("k")
 	s.check(t, "the dialog", "processes: 40 would end", "sleep as deploy: 2", "a\uFFFD[2J as deploy: 1", "and 35 more",
-		"may go on: processes started through", "esc: do nothing")
+		"may still be running: processes started", "through bastion", "esc: cancel")
 
 	s.press("ctrl+k")
 	s.expect(t, "and 40 processes ended")
@@ -64,10 +64,10 @@ func TestKillOfOneConnection(t *testing.T) {
 	a := newAgent()
 	s := newScreen(t, a, false)
 	s.press("2", "down")
-	s.expect(t, "k end connection")
+	s.expect(t, "k kill connection")
 
 	s.press("k", "ctrl+l")
-	s.expect(t, "End the connection of bob to redis?")
+	s.expect(t, "Kill the connection from bob to redis?")
 
 	s.press("x", "ctrl+k")
 	if want := (api.KillRequest{Connection: 1, Node: "gw-1", Reason: "x"}); len(a.killed) != 1 || a.killed[0] != want {

@@ -16,7 +16,7 @@ import (
 )
 
 func (m *model) lockTable() *table {
-	t := &table{width: m.width, empty: "nobody is locked out",
+	t := &table{width: m.width, empty: "no one is locked out",
 		columns: []column{{"WHO", 28}, {"SINCE", 10}, {"ENDS", 14}, {"BY", 24}, {"REASON", 0}}}
 	names := cli.NamesakesInLocks(m.locks)
 	for _, l := range m.shownLocks() {
@@ -70,7 +70,7 @@ func (m *model) pressInUnlock(key tea.KeyPressMsg) tea.Cmd {
 func unlockView(l *api.Lock, width int) string {
 	return question.Width(width).Render(strings.Join([]string{
 		bold.Render("Lift the lock on " + display.Clean(l.Target()) + "?"), "",
-		display.Clean(fmt.Sprintf("Made by %s %s: %s", l.By, display.Ago(l.Created), l.Reason)), "",
-		bad.Render("ctrl+u") + " lifts the lock    any other key: do nothing",
+		display.Clean(fmt.Sprintf("Created by %s %s: %s", l.By, display.Ago(l.Created), l.Reason)), "",
+		bad.Render("ctrl+u") + " lifts the lock    any other key: cancel",
 	}, "\n"))
 }

@@ -48,7 +48,7 @@ func (n notice) lines(width, height int) []string {
 	add(quiet, "", n.Unseen)
 
 	if len(lines) > height {
-		lines = append(lines[:height-1], quiet.Render(" a larger window shows more"))
+		lines = append(lines[:height-1], quiet.Render(" enlarge the window to see more"))
 	}
 	return lines
 }

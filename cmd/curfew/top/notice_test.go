@@ -26,7 +26,7 @@ func TestAFailedLockNamesThePersonAndKeepsBothCommandsWhole(t *testing.T) {
 
 	all := strings.Join(lines, " ")
 	hasCommands := slices.Contains(lines, req.LockCommand()) && slices.Contains(lines, req.LocalCommand())
-	if !hasCommands || !strings.Contains(all, "This is about alice@example.com.") {
+	if !hasCommands || !strings.Contains(all, "terminated for alice@example.com:") {
 		t.Errorf("got:\n%s", strings.Join(lines, "\n"))
 	}
 }

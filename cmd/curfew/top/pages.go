@@ -68,7 +68,7 @@ func rate(perSecond uint64) string {
 }
 
 func (m *model) nodeTable() *table {
-	t := &table{width: m.width, empty: "this node is in no cluster",
+	t := &table{width: m.width, empty: "this node isn't in a cluster",
 		columns: []column{{"NODE", 20}, {"STATE", 11}, {"ROLE", 10}, {"SESSIONS", 9}, {"CONNECTIONS", 12},
 			{"ADDRESS", 24}, {"VERSION", 0}}}
 	for _, n := range m.cluster.Nodes {

@@ -36,7 +36,7 @@ func TestSessionsAreBelowTheirPerson(t *testing.T) {
 	s := newScreen(t, a, false)
 	s.expect(t, "alice", "2 sessions", a.sessions[0].ID.Short(), a.sessions[2].ID.Short(), "bob", "200 groups")
 	s.press("k")
-	s.expect(t, "End all sessions of alice?")
+	s.expect(t, "Kill all sessions for alice?")
 	s.press("ctrl+k", "down", "down", "k", "ctrl+k")
 	want := []api.KillRequest{{Subject: "alice"}, {Session: a.sessions[2].ID.String()}}
 	if !slices.Equal(a.killed, want) {
@@ -59,11 +59,11 @@ func TestEnterAfterAReasonKeepsTheQuestion(t *testing.T) {
 	a := newAgent()
 	s := newScreen(t, a, false)
 	s.press("k", "x", "\u202e", "enter")
-	s.expect(t, "Reason: x\uFFFD", "Nothing has ended yet")
+	s.expect(t, "Reason: x\uFFFD", "Nothing has been terminated yet")
 	if s.press("esc"); len(a.killed) > 0 {
 		t.Errorf("%+v", a.killed)
 	}
-	s.expect(t, "Nothing was ended")
+	s.expect(t, "Nothing was terminated")
 }
 
 // clusterAgent is an agent that asks other nodes.
@@ -83,7 +83,7 @@ func TestConnectionsOfAllNodes(t *testing.T) {
 	s.expect(t, "NODE", "alice", "gw-1")
 	s.Agent = clusterAgent{a}
 	s.Update(s.poll()())
-	s.expect(t, "no answer from gw-2", "erin", "gw-4")
+	s.expect(t, "no response from gw-2", "erin", "gw-4")
 }
 
 func TestOnlyKeysAreActivity(t *testing.T) {
@@ -125,5 +125,5 @@ func TestNamesakesHaveTheirProviders(t *testing.T) {
 	s.events = []api.Event{{Issuer: "https://a.example", Subject: "eve"}, {Issuer: "https://b.example", Subject: "eve"}}
 	s.expect(t, "eve at b.example", "eve at a.example")
 	s.press("k")
-	s.expect(t, "End the session of alice at login.example.com/staff?")
+	s.expect(t, "Kill the session for alice at login.example.com/staff?")
 }

@@ -9,7 +9,7 @@ import (
 )
 
 func (m *model) serviceTable() *table {
-	t := &table{width: m.width, empty: "there is no service",
+	t := &table{width: m.width, empty: "there are no services",
 		columns: []column{{"SERVICE", 28}, {"PROTOCOL", 10}, {"UPSTREAM", 22}, {"NODES", 0}}}
 	for _, s := range m.services {
 		nodes := strings.Join(s.Nodes, ", ")

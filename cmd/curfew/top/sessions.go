@@ -75,7 +75,7 @@ func byPerson(sessions []api.SessionInfo) (rows []entry) {
 }
 
 func (m *model) sessionTable() *table {
-	t := &table{width: m.width, total: m.total, empty: "nobody is signed in",
+	t := &table{width: m.width, total: m.total, empty: "no one is signed in",
 		columns: []column{{"WHO", 20}, {"CONNECTED TO", 0}, {"TIME LEFT", 25}, {"RATE", 11}, {"GROUPS", 16}, {"FROM", 16}}}
 	for _, e := range m.people {
 		who, groups := e.name(), groupsCell(e.Identity.Groups)

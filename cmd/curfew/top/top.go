@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package top is the live view of an agent in a terminal: sessions, connections, nodes and events, and a way to end sessions. It gets
-// everything from the operators' API.
+// Package top is a live terminal view of an agent's sessions, connections, nodes, and events, from which an
+// administrator can also terminate sessions. It gets all its data from the admin API.
 package top
 
 import (

@@ -144,9 +144,9 @@ func TestView(t *testing.T) {
 	if text := s.text(); strings.Contains(text, "alice") || !strings.Contains(text, `1 match "bo"`) {
 		t.Errorf("the filter does not work:\n%s", text)
 	}
-	a.err = errors.New("the agent has stopped")
+	a.err = errors.New("the agent stopped")
 	s.Update(s.fetch()())
-	s.check(t, "no answer", "no answer: the agent has stopped", "bob")
+	s.check(t, "no answer", "no response: the agent stopped", "bob")
 }
 
 // A wrong key ends no session: the default answer is no, and a read-only view does not ask.
@@ -154,7 +154,7 @@ func TestKillAsks(t *testing.T) {
 	a := newAgent()
 	s := newScreen(t, a, false)
 	s.press("down", "k")
-	s.check(t, "the question", "End the session of bob?", "destroys 4 connections", "Reason:")
+	s.check(t, "the question", "Kill the session for bob?", "destroys 4 connections", "Reason:")
 	s.press("enter")
 	s.press("k", "esc")
 	if len(a.killed) != 0 {
@@ -166,10 +166,10 @@ func TestKillAsks(t *testing.T) {
 	}
 	s.check(t, "after the kill", "4 connections ended")
 	s.press("down")
-	s.check(t, "after the next key", "k end session")
+	s.check(t, "after the next key", "k kill session")
 	a.nodes = []api.KilledNode{{Name: "gw-1", State: api.KillAcknowledged, Verified: true}, {Name: "gw-2", State: api.KillSilent}}
 	s.press("k", "ctrl+k")
-	s.check(t, "a silent node", "The kill is incomplete: no answer from gw-2")
+	s.check(t, "a silent node", "The kill is incomplete: no response from gw-2")
 	readOnly := newScreen(t, a, true)
 	readOnly.press("k", "ctrl+k")
 	if len(a.killed) != 2 || readOnly.dialog != nil {
@@ -211,7 +211,7 @@ func TestCursorFollowsItsSession(t *testing.T) {
 	a.sessions = a.sessions[1:]
 	s.Update(s.fetch()())
 	s.press("k")
-	s.check(t, "the question", "End the session of backup?")
+	s.check(t, "the question", "Kill the session for backup?")
 }
 
 // Keys that are typed while the agent answers cause one more request, and no other timer.
@@ -233,9 +233,9 @@ func TestKillWarnsOfStatementsThatMayRun(t *testing.T) {
 	lines := ordered(api.KillRequest{Subject: "alice"}, res, nil).lines(60, 10)
 
 	// The verdict is first, in its colour, and whole although the screen is narrow.
-	const verdict = "Access may not be over: 1 statement may still run. Stop the"
+	const verdict = "Access may not be fully terminated: 1 statement may still"
 	rest := strings.Join(lines[1:], "\n")
-	if !strings.Contains(lines[0], bad.Bold(true).Render(verdict)) || !strings.Contains(rest, "repeat the kill") ||
+	if !strings.Contains(lines[0], bad.Bold(true).Render(verdict)) || !strings.Contains(rest, "kill again") ||
 		!strings.Contains(rest, "mongo") {
 		t.Errorf("%q", lines)
 	}

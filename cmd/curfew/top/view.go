@@ -35,7 +35,7 @@ func (m *model) View() tea.View {
 	var lines []string
 	switch {
 	case m.width == 0 || m.at.IsZero() && m.err == nil:
-		lines = []string{" asking the agent..."}
+		lines = []string{" contacting the agent..."}
 	case m.help:
 		lines = strings.Split(helpText, "\n")
 	case m.dialog != nil:
@@ -76,11 +76,11 @@ func (m *model) state() string {
 	nodes := fmt.Sprintf("%d of %d nodes enforcing", enforcing, members)
 	switch {
 	case m.err != nil:
-		return bad.Render("no answer: " + display.Clean(m.err.Error()))
+		return bad.Render("no response: " + display.Clean(m.err.Error()))
 	case m.status.Enforcement != "kernel":
 		return warning.Render("enforcing in user space only")
 	case len(m.status.Layers) > 0 && !slices.Contains(m.status.Layers, "gate"):
-		return bad.Render("the gate does not work")
+		return bad.Render("the gate isn't working")
 	case enforcing+passed < members:
 		return warning.Render(nodes)
 	case members > 1:
@@ -190,11 +190,11 @@ func (m *model) statusLine() string {
 	if m.page == pageSessions {
 		keys = "enter connections   s sort"
 		if !m.ReadOnly {
-			keys += "   k end session"
+			keys += "   k kill session"
 		}
 	}
 	if m.page == pageConnections && !m.ReadOnly {
-		keys += "   k end connection"
+		keys += "   k kill connection"
 	}
 	if m.page == pageLocks && !m.ReadOnly {
 		keys += "   u unlock"

@@ -83,16 +83,18 @@ func mysql(path string, s *config.Service) []Part {
 		"SET SESSION sql_mode = @former_mode;\n"
 
 	return []Part{
-		keepAuthorities(path, "Run this in a shell. Give mysql, or mariadb, the options that it needs to log in.", askMySQL),
-		{"reload-tls", "Only for MySQL: as root, use the file without a restart. This keeps the server's own certificate.\n" +
-			"If the reload fails, add the CAs of that certificate to the file.",
+		keepAuthorities(path, "Run this in a shell, adding any options that mysql or mariadb needs to log in.", askMySQL),
+		{"reload-tls", "MySQL only: as root, load the file without a restart. " +
+			"This keeps the server's own certificate.\nIf the reload fails, add that certificate's CAs to the file.",
 			"SET PERSIST ssl_cert = @@ssl_cert, ssl_key = @@ssl_key, ssl_ca = '" + path + "';\nALTER INSTANCE RELOAD TLS;\n"},
-		{"my.cnf", "Only for MariaDB: in my.cnf, beside the server's own ssl_cert and ssl_key. Then restart the server.\n" +
-			"If it has an ssl_ca already, you can name that file with --path. Then FLUSH SSL replaces the restart.",
+		{"my.cnf", "MariaDB only: add this to my.cnf, next to the server's own ssl_cert and ssl_key, " +
+			"then restart the server.\nIf it already has an ssl_ca, " +
+			"you can pass that file to --path and run FLUSH SSL instead of restarting.",
 			"[mysqld]\nssl_ca = " + path + "\n"},
-		{"sql", "As root, create the accounts. They and older users of the same name then need a certificate, and\n" +
-			"have no password. The password policy stays on for all other users.\n" +
-			"The agent uses " + session.CancelUser + " to stop procedures and triggers. Grant it nothing else.\n" +
-			"Its procedure runs with your privileges, so use an administrator whose user will stay.", sql},
+		{"sql", "As root, create the accounts. They, and any existing users with the same name, " +
+			"will then require a\ncertificate and have no password. " +
+			"The password policy still applies to all other users.\nThe agent uses " + session.CancelUser +
+			" to stop procedures and triggers, so don't grant it anything else.\nIts procedure runs with your " +
+			"privileges, so use an administrator account that won't be removed.", sql},
 	}
 }

@@ -19,34 +19,40 @@ func pgbouncer(file string, s *config.Service) []Part {
 	rules := path.Join(path.Dir(file), "pgbouncer_hba.conf")
 
 	return []Part{
-		keepAuthorities(file, "Run this in a shell, in the directory of pgbouncer.ini.",
+		keepAuthorities(file, "Run this in a shell, in the directory that contains pgbouncer.ini.",
 			`sed -n 's/^ *client_tls_ca_file *= *//p' pgbouncer.ini`),
-		{"pgbouncer.ini", "In the section [pgbouncer] of pgbouncer.ini. If it has an auth_hba_file, keep that one.\n" +
-			"PgBouncer needs its own certificate, and a client_tls_sslmode other than disable.",
+		{"pgbouncer.ini", "Add this to the [pgbouncer] section of pgbouncer.ini. " +
+			"If it already has an auth_hba_file, keep that one.\nPgBouncer needs its own certificate, " +
+			"and a client_tls_sslmode other than disable.",
 			"client_tls_ca_file = " + file + "\nauth_type = hba\nauth_hba_file = " + rules + "\n"},
-		{"auth_hba_file", "As the first lines of the auth_hba_file. Replace DATABASES by the databases that the\n" +
-			"accounts may use, as [databases] names them, such as postgres,shop_people. curfew doctor does not check\n" +
-			"this list. Never write all, or a database whose line has user=.\n" +
-			"An account would become that user, and could set its password.",
+		{"auth_hba_file", "Add these lines at the top of the auth_hba_file. " +
+			"Replace DATABASES with the databases that the\naccounts can use, as named in [databases], " +
+			"such as postgres,shop_people. curfew doctor doesn't check\nthis list. Never use all, " +
+			"or a database whose line has user=, because an account would then\nbecome that user and could set " +
+			"its password.",
 			"hostssl " + doctorDatabase + ",DATABASES " + names + " 0.0.0.0/0 cert\n" +
 				"hostssl " + doctorDatabase + ",DATABASES " + names + " ::/0 cert\n" +
 				"host    all " + names + " 0.0.0.0/0 reject\n" +
 				"host    all " + names + " ::/0 reject\n" +
 				"local   all " + names + " reject\n"},
-		{"other-clients", "Only if auth_type was not hba before: as the last lines of that file, for all other clients.\n" +
-			"If auth_type was not scram-sha-256, write its former value here. For plain, write password.",
+		{"other-clients", "Only if auth_type wasn't already hba: add these lines at the end of that file, " +
+			"for all other clients.\nIf auth_type wasn't scram-sha-256, use its previous value here. For plain, " +
+			"use password.",
 			"host    all all 0.0.0.0/0 scram-sha-256\nhost    all all ::/0 scram-sha-256\nlocal   all all scram-sha-256\n"},
-		{"userlist.txt", "In PgBouncer's auth_file, in place of older lines for these users.",
+		{"userlist.txt", "Add this to PgBouncer's auth_file, replacing any existing lines for these users.",
 			each(accounts, `"ACCOUNT" ""`)},
-		{"databases", "In the section [databases]. curfew doctor uses this line. Add one like it for each database of\n" +
-			"the accounts, without user=. If applications use a name already, take a new one, such as shop_people.\n" +
-			"The commands that curfew status shows use the name postgres. If no application uses that name, add\n" +
-			"postgres = host=/var/run/postgresql, too. Otherwise, tell users which name to export as PGDATABASE.\n" +
-			"For PostgreSQL on another host, see docs/guides/accounts.md#pgbouncer.",
+		{"databases", "Add this to the [databases] section. curfew doctor uses this line. Add a similar line, " +
+			"without user=, for\neach database that the accounts use. If applications already use a name, " +
+			"pick a new one, such as shop_people.\nThe commands that curfew status shows use the name postgres. " +
+			"If no application uses that name, also add\npostgres = host=/var/run/postgresql. Otherwise, " +
+			"tell users which name to export as PGDATABASE.\nFor PostgreSQL on another host, " +
+			"see docs/guides/accounts.md#pgbouncer.",
 			doctorDatabase + " = host=/var/run/postgresql dbname=postgres\n"},
-		{"pg_ident.conf", "In PostgreSQL's pg_ident.conf. Replace postgres if PgBouncer runs as another system user.",
+		{"pg_ident.conf", "Add this to PostgreSQL's pg_ident.conf. Replace postgres if PgBouncer runs as a " +
+			"different system user.",
 			each(accounts, `curfew_pooler postgres "ACCOUNT"`)},
-		{"pg_hba.conf", "As the first lines of PostgreSQL's pg_hba.conf. Then no password opens these accounts.",
+		{"pg_hba.conf", "Add these lines at the top of PostgreSQL's pg_hba.conf, " +
+			"so that no password works for these accounts.",
 			"local   all " + names + " peer map=curfew_pooler\n" + rejectOthers(accounts)},
 		createRoles(accounts),
 	}

@@ -17,13 +17,14 @@ const askPostgres = `psql -XAtc "SELECT regexp_replace(current_setting('ssl_ca_f
 func postgres(path string, s *config.Service) []Part {
 	accounts := s.CertificateAccounts()
 	return []Part{
-		keepAuthorities(path, "Run this in a shell. Give psql the options that it needs to log in as a superuser.",
+		keepAuthorities(path, "Run this in a shell, adding any options that psql needs to log in as a superuser.",
 			askPostgres),
-		{"postgresql.conf", "At the end of postgresql.conf. The server needs its own certificate, and ssl = on.",
+		{"postgresql.conf", "Add this at the end of postgresql.conf. The server needs its own certificate and ssl = on.",
 			"ssl_ca_file = '" + path + "'\nlog_connections = on\n"},
-		{"alter-system", "As a superuser. A value from ALTER SYSTEM would override that line.",
+		{"alter-system", "Run this as a superuser, because a value from ALTER SYSTEM would override that line.",
 			"ALTER SYSTEM RESET ssl_ca_file;\n"},
-		{"pg_hba.conf", "As the first lines of pg_hba.conf. Without reject, users can set a password and log in with it.",
+		{"pg_hba.conf", "Add these lines at the top of pg_hba.conf. Without reject, " +
+			"users could set a password and log in with it.",
 			"hostssl all " + hbaNames(accounts) + " all cert\n" + rejectOthers(accounts)},
 		createRoles(accounts),
 	}
@@ -47,8 +48,8 @@ func createRoles(accounts []string) Part {
 	const checkClient = `DO $$ BEGIN ALTER ROLE "ACCOUNT" SET client_connection_check_interval = '1s'; ` +
 		"EXCEPTION WHEN undefined_object OR invalid_parameter_value THEN NULL; END $$;"
 
-	return Part{"sql", "As a superuser, create the accounts that are missing. Then grant them what they need.\n" +
-		"Grant privileges, never a role that can log in: its members can set its password.\n" +
-		"The interval makes the server stop a statement whose connection is lost.",
+	return Part{"sql", "As a superuser, create any missing accounts, then grant them what they need.\nGrant " +
+		"privileges, but never a role that can log in, because anyone in that role can set its password.\nThe " +
+		"interval makes the server stop a statement whose connection is lost.",
 		each(accounts, fmt.Sprintf(ifMissing, `CREATE ROLE "ACCOUNT" LOGIN`)) + each(accounts, checkClient)}
 }

@@ -26,22 +26,24 @@ func redis(path string, s *config.Service) []Part {
 	accounts := s.CertificateAccounts()
 
 	askForCertificates := Part{"tls-auth-clients",
-		"Only if CONFIG GET tls-auth-clients says no. Clients without a certificate still get in.",
+		"Only run this if CONFIG GET tls-auth-clients returns no. Clients without a certificate can still connect.",
 		"CONFIG SET tls-auth-clients optional\n"}
 	optional := ""
 	if len(accounts) < len(s.Accounts) {
-		askForCertificates.Instruction = "The accounts with password_file show no certificate, so the server must not insist."
+		askForCertificates.Instruction = "Accounts with password_file don't present a certificate, " +
+			"so the server must not require one."
 		optional = "tls-auth-clients optional\n"
 	}
 
 	parts := []Part{
-		keepAuthorities(path, "Run this in a shell. Give redis-cli the options that it needs to log in as an administrator.",
+		keepAuthorities(path, "Run this in a shell, adding any options that redis-cli needs to log in as an administrator.",
 			askRedis),
-		{"new-users", "In redis-cli, only for the users that ACL USERS does not list yet. They can then read all keys.\n" +
-			"Leave out the line of a user that exists: it would widen that user's permissions.",
+		{"new-users", "Run this in redis-cli, but only for users that ACL USERS doesn't list yet. " +
+			"It lets them read all keys.\nSkip the line for any existing user, " +
+			"because it would widen that user's permissions.",
 			each(accounts, "ACL SETUSER ACCOUNT "+newUserRules)},
-		{"redis-cli", "In redis-cli, for all users. The server needs a tls-port and its own certificate.\n" +
-			"Redis 7 lacks tls-auth-clients-user, and needs password_file.",
+		{"redis-cli", "Run this in redis-cli for all users. The server needs a tls-port and its own " +
+			"certificate.\nRedis 7 doesn't support tls-auth-clients-user, so it needs password_file.",
 			"CONFIG SET tls-ca-cert-file " + path + " tls-auth-clients-user CN\n" +
 				each(accounts, "ACL SETUSER ACCOUNT "+accountRules)},
 		askForCertificates,
@@ -49,18 +51,20 @@ func redis(path string, s *config.Service) []Part {
 
 	if !slices.ContainsFunc(s.Accounts, func(a config.Account) bool { return a.Name == "default" }) {
 		parts = append(parts, Part{"default-user",
-			"Only if no application uses the user default, as those with only a password do. CLIENT LIST shows users.\n" +
-				"You need another administrator first. If default stays on, it needs a password that people do not know.",
+			"Only run this if no application uses the default user, " +
+				"which applications with only a password do.\nCLIENT LIST shows their users. " +
+				"You need another administrator account first.\nIf default stays on, " +
+				"it needs a password that your users don't know.",
 			"ACL SETUSER default off\n"})
 	}
 
 	return append(parts,
-		Part{"save", "Keep the changes after a restart. If the server has an aclfile, also run ACL SAVE.",
+		Part{"save", "Run this to keep the changes after a restart. If the server has an aclfile, also run ACL SAVE.",
 			"CONFIG REWRITE\n"},
 		Part{"redis.conf",
-			"Only if the server cannot rewrite its file: in redis.conf or valkey.conf. With an aclfile, the\n" +
-				"users belong there. Also add the optional changes that you have made.\n" +
-				"If a user has a line already, replace that by the user's line in ACL LIST, and not by the one below.",
+			"Only if the server can't rewrite its file: add this to redis.conf or valkey.conf. With an aclfile, " +
+				"put the\nusers in that file instead. Also add any optional changes that you made.\nIf a user " +
+				"already has a line, replace it with that user's line from ACL LIST, not with the one below.",
 			"tls-ca-cert-file " + path + "\n" + optional + "tls-auth-clients-user CN\n" +
 				each(accounts, "user ACCOUNT "+newUserRules+" "+accountRules)})
 }

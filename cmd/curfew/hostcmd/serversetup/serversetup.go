@@ -1,8 +1,9 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package serversetup writes down the settings with which a server trusts the authority of a service. It changes nothing.
+// Package serversetup generates the settings that make a server trust a service CA. It doesn't change anything itself.
 //
-// The server may be in use. So the steps keep its other authorities and users, and close each other way to the accounts.
+// Because the server may be in use, the steps preserve its other CAs and users while blocking every other way to log in
+// to the accounts.
 package serversetup
 
 import (
@@ -87,18 +88,18 @@ func For(s *config.Service, o Options) (Setup, error) {
 	server := servers[s.Protocol]
 	if o.PgBouncer {
 		if s.Protocol != config.ProtocolPostgres {
-			return Setup{}, fmt.Errorf("%s has the protocol %s: leave out --pgbouncer", s.Name, s.Protocol)
+			return Setup{}, fmt.Errorf("%s uses the %s protocol, so omit --pgbouncer", s.Name, s.Protocol)
 		}
 		server = pooler
 	}
 
 	path := cmp.Or(o.Path, fmt.Sprintf(server.path, servicename.Plain(s.Name)))
 	if !plainPath().MatchString(path) {
-		return Setup{}, fmt.Errorf("%q cannot stand in a server's settings: use letters, digits and _ . @ + / -", path)
+		return Setup{}, fmt.Errorf("%q can't be used in a server's settings; use only letters, digits, and _ . @ + / -", path)
 	}
 	reserved := func(a config.Account) bool { return a.Name == session.CancelUser }
 	if s.Protocol == config.ProtocolMySQL && slices.ContainsFunc(s.Accounts, reserved) {
-		return Setup{}, fmt.Errorf("the agent needs the user %s for itself: rename that account", session.CancelUser)
+		return Setup{}, fmt.Errorf("the agent reserves the user %s for itself; rename that account", session.CancelUser)
 	}
 	a, err := s.ReadAuthority()
 	if connector := servicename.Host(s.Name); err == nil && connector != "" && s.Protocol != config.ProtocolSSH {
@@ -107,10 +108,10 @@ func For(s *config.Service, o Options) (Setup, error) {
 	if err != nil {
 		return Setup{}, err
 	}
-	public := Part{"authority", "These steps reserve the accounts for people: " +
-		strings.Join(s.CertificateAccounts(), ", ") + ".\n" +
-		"If an application logs in as one of them, stop here, and give that account another name.\n" +
-		"On the server, add this to " + path + ". Everybody may read that file.", a.Certificate()}
+	public := Part{"authority", "These steps reserve the following accounts for people: " +
+		strings.Join(s.CertificateAccounts(), ", ") +
+		".\nIf an application logs in as one of them, stop here and rename that account.\nOn the server, add this to " +
+		path + ". The file can be world-readable.", a.Certificate()}
 	if s.Protocol == config.ProtocolPostgres && !o.PgBouncer {
 		public.Instruction = "If the upstream is PgBouncer, run this command with --pgbouncer instead.\n" +
 			public.Instruction
@@ -120,7 +121,7 @@ func For(s *config.Service, o Options) (Setup, error) {
 	}
 	return Setup{Service: s.Name, Protocol: s.Protocol, Path: path,
 		Parts: append([]Step{{public, 1}}, server.laterSteps(path, s)...),
-		Last:  server.reload + ". Then run here: curfew reload && curfew doctor"}, nil
+		Last:  server.reload + ". Then run this here: curfew reload && curfew doctor"}, nil
 }
 
 // laterSteps returns all parts but the authority.
@@ -148,8 +149,8 @@ func each(accounts []string, line string) string {
 // OpenSSL stops reading.
 func keepAuthorities(path, where, ask string) Part {
 	return Part{"other-authorities",
-		"Copy the CAs that the server trusts now into that file, so that their clients still get in.\n" + where +
-			"\nIf it prints an error, stop here. Without this copy, the next steps lock out existing applications.",
+		"Copy the CAs that the server currently trusts into that file, so that their clients can still connect.\n" + where +
+			"\nIf it prints an error, stop here. Without this copy, the next steps would lock out existing applications.",
 		ask + " |\n    grep -vxF -e '' -e " + path + ` | xargs -rd '\n' awk '/BEGIN.*CERTIFICATE/,/END.*CERTIFICATE/' >> ` +
 			path + "\n"}
 }

@@ -21,8 +21,9 @@ func sshd(path string, s *config.Service) []Part {
 		principal = authority.Principal(principal, connector)
 	}
 
-	return []Part{{"sshd_config", "At the end of sshd_config, but before other Match blocks: the first match wins.\n" +
-		"These accounts then take no other key and no password, so keep another one for emergencies.",
+	return []Part{{"sshd_config", "Add this at the end of sshd_config, but before any other Match blocks, " +
+		"because the first match wins.\nThese accounts will accept no other key and no password, " +
+		"so keep another account for emergencies.",
 		"Match User " + strings.Join(s.CertificateAccounts(), ",") + "\n" +
 			"    TrustedUserCAKeys " + path + "\n" +
 			"    AuthorizedPrincipalsCommand /bin/echo " + principal + "\n" +
