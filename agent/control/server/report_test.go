@@ -55,7 +55,7 @@ func TestOnlyTheDashboardGetsTextsAboutProcesses(t *testing.T) {
 		},
 		"GET /v1/audit/records": {
 			`"process_summary":"1 ended, 0 left (sleep as ann on db1: 1 ended); others may have depended on 1 process ` +
-				`of containers or mounts; restart the containers or mounts, even if they look healthy"`,
+				`belonging to containers or mounts; restart the containers or mounts, even if they look healthy"`,
 			`"process_summary":"a connection to box wasn't tagged, so any jobs started from it keep running"`,
 		},
 	} {
