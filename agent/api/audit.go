@@ -30,11 +30,11 @@ const (
 	// AuditKill means that an administrator or webhook terminated sessions or a connection. After `kill --local`, the
 	// agent writes the record once it's running again, and the message gives the time of the command.
 	AuditKill = "kill"
-	// AuditPolicy means that the configuration, one of its certificates, or a security event stream changed, or that an
+	// AuditPolicy means that the configuration, one of its certificates, or a security event stream changed, or an
 	// upgrade was completed or abandoned.
 	AuditPolicy  = "policy"
 	AuditCluster = "cluster" // cluster membership changed, or a node was drained
-	// AuditLock means that an administrator locked out a user or group, in which case a `kill` follows, or that a SCIM
+	// AuditLock means that an administrator locked out a user or group, in which case a `kill` follows, or a SCIM
 	// client deactivated a user, in which case `by` is `scim/NAME`.
 	AuditLock   = "lock"
 	AuditUnlock = "unlock" // an administrator or SCIM client lifted a lock
@@ -49,7 +49,7 @@ const (
 	// AuditKeepActive means that a user kept a session active for a command. The message gives the program's name as
 	// reported by the client.
 	AuditKeepActive = "keep-active"
-	// AuditStatement means that a database statement was running when its connection closed, or that its state changed
+	// AuditStatement means that a database statement was running when its connection closed, or its state changed
 	// later. The reason is `may-run`, `not-visible`, `stopped` (by the agent), `ended` (some other way, so it may have
 	// committed), `expired` (it may still be running), or `cleared`. The message gives the server's ID for the
 	// connection.

@@ -12,7 +12,7 @@ type ClusterConnections struct {
 	Connections []NodeConnection `json:"connections"`
 	Total       int              `json:"total"` // the number of matching connections on the nodes that responded
 	// Silent lists the nodes that didn't respond, and Outdated lists those that are too old to support this request.
-	// Connections on these nodes are missing.
+	// Their connections are missing.
 	Silent   []string `json:"silent_nodes,omitempty"`
 	Outdated []string `json:"outdated_nodes,omitempty"`
 }

@@ -82,7 +82,7 @@ type LoginRequest struct {
 	Service string `json:"service,omitempty"`
 }
 
-// LoginStarted contains the URL that the user must open.
+// LoginStarted contains the page that the user must open.
 type LoginStarted struct {
 	URL       string  `json:"url"`
 	Provider  string  `json:"provider"`
@@ -133,8 +133,8 @@ type Session struct {
 // LoggedOut is the response to a sign-out.
 type LoggedOut struct {
 	Session Session `json:"session"`
-	// Revoked means that the provider revoked the session's tokens (RFC 7009), or that there were none; otherwise, the
-	// agent retries. Irrevocable means that the provider can't revoke them, so the agent erased them.
+	// Revoked means that the provider revoked the session's tokens (RFC 7009) or there were none; otherwise, the agent
+	// retries. Irrevocable means that the provider can't revoke them, so the agent erased them.
 	Revoked     bool `json:"revoked"`
 	Irrevocable bool `json:"irrevocable,omitempty"`
 	// Shared accompanies Irrevocable if revoking the tokens might have ended another of the user's sessions.

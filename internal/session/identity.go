@@ -33,8 +33,8 @@ type Identity struct {
 	// EmailDoubted means that the provider also passes along unverified addresses and didn't vouch for Email, so the
 	// address is treated as unverified.
 	EmailDoubted bool `json:"email_doubted,omitempty"`
-	// EmailVouched means that a provider that passes along unverified addresses vouched for Email, or that the
-	// administrator trusts the provider's addresses.
+	// EmailVouched means that a provider that passes along unverified addresses vouched for Email, or the administrator
+	// trusts the provider's addresses.
 	EmailVouched bool `json:"email_vouched,omitempty"`
 }
 
