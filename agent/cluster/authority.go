@@ -137,8 +137,8 @@ func (n *Node) Token(_ context.Context, req api.TokenRequest, by api.Caller) (ap
 	}
 	expires := n.cfg.Clock.Wall().Add(req.TTL.Duration())
 	n.cfg.Log.Info("token created", "uses", req.Uses, "expires", expires, "by", by.Name)
-	n.cfg.Recorder.ClusterChanged(by, fmt.Sprintf("join token created, uses: %d, "+
-		"valid until %s", req.Uses, expires.UTC().Format(time.RFC3339)))
+	n.cfg.Recorder.ClusterChanged(by,
+		fmt.Sprintf("join token created, uses: %d, valid until %s", req.Uses, expires.UTC().Format(time.RFC3339)))
 	return api.TokenResult{Token: token.Text(), Expires: expires}, nil
 }
 
@@ -216,8 +216,8 @@ func (n *Node) find(text string) (roster.ID, error) {
 		return "", &api.Error{Code: api.CodeBadRequest, Message: fmt.Sprintf("%d nodes are named %s", len(ids), text),
 			Hint: "specify the ID: " + n.describeIDs(ids)}
 	case ids[0] == n.self():
-		return "", &api.Error{Code: api.CodeBadRequest, Message: "that name or ID refers to this node", Hint: "run this on " +
-			"another authority node; to leave the cluster temporarily, stop the agent"}
+		return "", &api.Error{Code: api.CodeBadRequest, Message: "that name or ID refers to this node",
+			Hint: "run this on another authority node; to leave the cluster temporarily, stop the agent"}
 	}
 	return ids[0], nil
 }

@@ -191,8 +191,8 @@ func (n *Node) believeStopped(ctx context.Context, from, id roster.ID) error {
 	if err := n.noteStopped(ctx, r); err != nil {
 		return err
 	}
-	n.cfg.Recorder.ClusterChanged(api.Caller{}, fmt.Sprintf("removed node %s isn't serving anyone, "+
-		"according to %s", r.Name, n.members.NameOf(from)))
+	n.cfg.Recorder.ClusterChanged(api.Caller{},
+		fmt.Sprintf("removed node %s isn't serving anyone, according to %s", r.Name, n.members.NameOf(from)))
 	return nil
 }
 

@@ -41,8 +41,8 @@ func (n *Node) admission() (reason session.Reason, hint string, err error) {
 		return session.ReasonNotReady, "sign in on another node, or wait; see: curfew nodes", errNotReady
 	}
 	if n.standing.LeaseOver(1) {
-		return session.ReasonNoMajority, "start the other nodes, or remove the ones that are lost; see: " +
-			"curfew nodes", errNoLease
+		return session.ReasonNoMajority,
+			"start the other nodes, or remove the ones that are lost; see: curfew nodes", errNoLease
 	}
 	return "", "", nil
 }

@@ -102,6 +102,6 @@ func (n *Node) replace(ctx context.Context, id roster.ID) {
 		return
 	}
 	n.cfg.Log.Warn("the earlier node with this name was removed", "id", id)
-	n.cfg.Recorder.ClusterChanged(api.Caller{}, fmt.Sprintf("node %s (%s) was removed because this "+
-		"node replaces it", n.cfg.Name, id.Short()))
+	n.cfg.Recorder.ClusterChanged(api.Caller{},
+		fmt.Sprintf("node %s (%s) was removed because this node replaces it", n.cfg.Name, id.Short()))
 }

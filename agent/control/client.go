@@ -157,8 +157,8 @@ func readError(resp *http.Response, result any) error {
 func (c *Client) explain(err error) error {
 	switch {
 	case c.remote && !errors.Is(err, context.Canceled):
-		return c.unreachable(fmt.Sprintf("no response from %s: %v", c.socket, err), "check that the agent is running "+
-			"and that this host can reach it", err)
+		return c.unreachable(fmt.Sprintf("no response from %s: %v", c.socket, err),
+			"check that the agent is running and that this host can reach it", err)
 	case runtime.GOOS != "linux" && !errors.Is(err, context.Canceled):
 		return c.unreachable("no agent is listening on "+
 			c.socket, "agents only run on Linux; specify one with --agent HOST", err)

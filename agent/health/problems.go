@@ -154,8 +154,8 @@ func (m *Monitor) statementProblems() (list problemList) {
 func (m *Monitor) serviceProblems(services []config.Service) (list problemList) {
 	for _, s := range services {
 		if err := m.Authorizer.EngineFailure(s.Key()); err != nil {
-			list.add("policy engine of "+s.Name, "new connections are refused because the engine isn't "+
-				"returning decisions: "+err.Error(),
+			list.add("policy engine of "+s.Name,
+				"new connections are refused because the engine isn't returning decisions: "+err.Error(),
 				"check the engine at opa.url; existing connections stay open for opa.revalidate.grace")
 		}
 

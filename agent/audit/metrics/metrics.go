@@ -75,15 +75,15 @@ func New(version string) *Metrics {
 	m := &Metrics{registry: prometheus.NewRegistry()}
 	gaugeVec(m, "build_info", "Always 1; the version is in the label.", "version").WithLabelValues(version).Set(1)
 	m.connections = gaugeVec(m, "connections", "Live connections.", "service")
-	m.connectionsTotal = counterVec(m, "connections_total", "Relayed connections that "+
-		"closed, by reason.", "service", "reason")
-	m.refused = counterVec(m, "refused_total", "Refused connections, by reason. The service label is empty if the "+
-		"service is unknown.", "service", "reason")
+	m.connectionsTotal = counterVec(m, "connections_total",
+		"Relayed connections that closed, by reason.", "service", "reason")
+	m.refused = counterVec(m, "refused_total",
+		"Refused connections, by reason. The service label is empty if the service is unknown.", "service", "reason")
 	m.bytes = counterVec(m, "bytes_total", "Relayed payload, by the side that sent it: client or upstream.", "service", "from")
 	m.sessionsEnded = counterVec(m, "sessions_ended_total", "Sessions that have ended.", "reason")
 	m.sockets = counterVec(m, "sockets_destroyed_total", "Sockets of ended sessions that were destroyed, by layer.", "layer")
-	m.socketsLeft = plainCounter(m, "sockets_left_total", "Sockets that still existed after a kill. "+
-		"This should be 0. The sweep retries them.")
+	m.socketsLeft = plainCounter(m, "sockets_left_total",
+		"Sockets that still existed after a kill. This should be 0. The sweep retries them.")
 	m.statements = counterVec(m, "statements_total",
 		"Database statements that were running when the agent closed their connections, by outcome: "+
 			"cancelled or may-run.", "outcome")
@@ -98,10 +98,10 @@ func New(version string) *Metrics {
 	m.export(&m.Logins, "logins_total", "Sign-in and sign-out steps, by result.", "result")
 	m.export(&m.PolicyAnswers, "policy_engine_answers_total", "Requests to a service's policy engine, by result: "+
 		"allowed, denied, cached, undefined, malformed, timeout, error, or busy.", "service", "result")
-	m.storeErrors = counterVec(m, "store_errors_total", "Errors in the store that keeps sessions "+
-		"across restarts.", "operation")
-	m.export(&m.Cluster, "cluster_events_total", "Events between cluster nodes, by the component that reports "+
-		"them: mesh, gossip, engine, or pki.", "part", "event")
+	m.storeErrors = counterVec(m, "store_errors_total",
+		"Errors in the store that keeps sessions across restarts.", "operation")
+	m.export(&m.Cluster, "cluster_events_total",
+		"Events between cluster nodes, by the component that reports them: mesh, gossip, engine, or pki.", "part", "event")
 
 	// These series have alerts too.
 	m.storeErrors.WithLabelValues("flush")
@@ -123,8 +123,8 @@ func (m *Metrics) Watch(src Source) {
 		Help: "Database statements that may still be running even though their connections are closed.",
 	}, func() float64 { return float64(src.Statements()) }))
 	add(m, prometheus.NewGaugeFunc(prometheus.GaugeOpts{
-		Namespace: namespace, Name: "ready", Help: "1 while the agent is accepting new connections on all its " +
-			"addresses and isn't draining, 0 otherwise.",
+		Namespace: namespace, Name: "ready",
+		Help: "1 while the agent is accepting new connections on all its addresses and isn't draining, 0 otherwise.",
 	}, func() float64 {
 		if ready, _ := src.State(); ready {
 			return 1

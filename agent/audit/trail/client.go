@@ -220,8 +220,8 @@ func (c *Client) addGap() {
 	}
 	c.mu.Unlock()
 	if due {
-		c.Add(api.AuditRecord{Time: time.Now(), Node: node, Action: api.AuditGap, Message: fmt.Sprintf("records "+
-			"lost since the agent started: %d", missing)})
+		c.Add(api.AuditRecord{Time: time.Now(), Node: node, Action: api.AuditGap,
+			Message: fmt.Sprintf("records lost since the agent started: %d", missing)})
 	}
 }
 

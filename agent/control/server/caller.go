@@ -81,8 +81,8 @@ func receiveBody(w http.ResponseWriter, r *http.Request) error {
 func (s *Server) refuse(r *http.Request, role string) *api.Error {
 	c := callerOf(r).Caller
 	s.cfg.Recorder.RoleMissing(c, role, r.Pattern)
-	e := &api.Error{Code: api.CodeForbidden, Hint: "an administrator can assign roles in the admins section of the " +
-		"configuration"}
+	e := &api.Error{Code: api.CodeForbidden,
+		Hint: "an administrator can assign roles in the admins section of the configuration"}
 	switch {
 	case len(c.Roles) == 0:
 		e.Message = c.Name + " isn't allowed to administer this agent"

@@ -88,8 +88,8 @@ func (r *Revoker) Run(ctx context.Context) error {
 			if r.HasTokens(s.ID) && now.Sub(since[s.ID]) < lastAttempt {
 				continue
 			}
-			end := session.End{Reason: session.ReasonUnvalidated, By: s.Identity.Issuer, Message: "no node checked " +
-				"it with the provider", At: r.Clock.Wall()}
+			end := session.End{Reason: session.ReasonUnvalidated, By: s.Identity.Issuer,
+				Message: "no node checked it with the provider", At: r.Clock.Wall()}
 			longest := known[signInPlace{s.Origin.Node, s.Identity.Issuer}].longest()
 			if err := r.Table.Overdue(s.ID, longest, end); err != nil {
 				r.Log.Error("session not ended, although its revalidation is overdue", "session", s.ID, "error", err)

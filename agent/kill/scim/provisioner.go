@@ -139,8 +139,8 @@ func badRequest(kind, format string, args ...any) error {
 
 var (
 	errNoResource = &requestError{http.StatusNotFound, "", "no such resource"}
-	errTaken      = &requestError{http.StatusConflict, "uniqueness", "a resource with this name already exists; " +
-		"look it up instead"}
+	errTaken      = &requestError{http.StatusConflict, "uniqueness",
+		"a resource with this name already exists; look it up instead"}
 )
 
 // fail answers with an error. It logs and counts the error, unless a resource was not found.

@@ -29,15 +29,15 @@ var streamStatuses = map[string]string{api.StreamsEnable: statusEnabled, api.Str
 func (s *Admin) Streams(ctx context.Context, req api.StreamsRequest) ([]api.StreamInfo, error) {
 	of, err := s.Signals.current.Load().Streams(req.Transmitter)
 	if err != nil {
-		return nil, &api.Error{Code: api.CodeNotFound, Message: err.Error(), Hint: "use a name from the signals " +
-			"section of the configuration"}
+		return nil, &api.Error{Code: api.CodeNotFound, Message: err.Error(),
+			Hint: "use a name from the signals section of the configuration"}
 	}
 	list, err := s.do(ctx, of, req)
 	if err == nil {
 		return list, nil
 	}
-	e := &api.Error{Code: api.CodeUnavailable, Message: err.Error(), Cause: err, Hint: "the transmitter refused " +
-		"the request or didn't respond; see its log and docs/guides/signals.md"}
+	e := &api.Error{Code: api.CodeUnavailable, Message: err.Error(), Cause: err,
+		Hint: "the transmitter refused the request or didn't respond; see its log and docs/guides/signals.md"}
 	switch {
 	case errors.Is(err, ErrNoEndpoint):
 		e.Hint = "set up the stream in the transmitter's console"

@@ -196,8 +196,8 @@ func (s subjects) issSub(c jose.Claims, as role) ([]session.Match, error) {
 		}
 	}
 	if len(found) == 0 {
-		return nil, &unmatched{EventForeign, fmt.Sprintf("the transmitter isn't allowed to terminate sessions of "+
-			"users from %q", jose.Printable(iss))}
+		return nil, &unmatched{EventForeign,
+			fmt.Sprintf("the transmitter isn't allowed to terminate sessions of users from %q", jose.Printable(iss))}
 	}
 	return found, nil
 }

@@ -45,9 +45,9 @@ const noteTimeout = 2 * time.Second
 // can only use All, Session and Subject. With All, KillLocal also kills the proxy process. It needs root.
 func KillLocal(b BreakGlass, req api.KillRequest) (api.KillResult, error) {
 	if req.Empty() || !req.Plain() {
-		return api.KillResult{}, &api.Error{Code: api.CodeBadRequest, Message: "--local can only select by " +
-			"session or subject",
-			Hint: "specify a session, --subject, or --all"}
+		return api.KillResult{}, &api.Error{Code: api.CodeBadRequest,
+			Message: "--local can only select by session or subject",
+			Hint:    "specify a session, --subject, or --all"}
 	}
 	if req.SpareProcesses {
 		return api.KillResult{}, &api.Error{Code: api.CodeBadRequest, Hint: "omit one of them",
@@ -98,9 +98,9 @@ func KillLocal(b BreakGlass, req api.KillRequest) (api.KillResult, error) {
 			"these users back in: %w", instance, infoErr)
 	}
 	if err == nil && matcher.unsure() {
-		err = errUnsure(req, matcher, fmt.Sprintf("sessions terminated: %d; the agent will terminate the rest as "+
-			"soon as it's running",
-			len(result.Sessions)))
+		err = errUnsure(req, matcher,
+			fmt.Sprintf("sessions terminated: %d; the agent will terminate the rest as soon as it's running",
+				len(result.Sessions)))
 	}
 	return result, err
 }
@@ -282,9 +282,9 @@ func (b BreakGlass) instance(info rundir.Info) (string, error) {
 		return "", &api.Error{Code: api.CodeUnavailable, Message: "no agent has pinned anything on this host",
 			Hint: "is this the right host? If so, " + stoppedHint}
 	case len(names) > 1:
-		return "", &api.Error{Code: api.CodeBadRequest, Message: fmt.Sprintf("this host has "+
-			"several agents: %s", strings.Join(names, ", ")),
-			Hint: "choose one with --instance"}
+		return "", &api.Error{Code: api.CodeBadRequest,
+			Message: fmt.Sprintf("this host has several agents: %s", strings.Join(names, ", ")),
+			Hint:    "choose one with --instance"}
 	}
 	return names[0], nil
 }

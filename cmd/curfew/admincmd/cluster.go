@@ -77,8 +77,8 @@ standard error.`,
 	}
 	cmd.Flags().DurationVar(&ttl, "ttl", ttl, "how long the token is valid")
 	cmd.Flags().IntVar(&req.Uses, "uses", 1, "how many nodes can join with the token; defaults to 1,000 for connectors")
-	cmd.Flags().StringVar(&connector, "connector", "", "create a token for connectors with this name; "+
-		"* matches any characters")
+	cmd.Flags().StringVar(&connector, "connector", "",
+		"create a token for connectors with this name; * matches any characters")
 	cmd.Flags().StringSliceVar(&labels, "label", nil, "a KEY=VALUE label for those connectors (repeatable)")
 	cmd.Flags().BoolVar(&replace, "replace", false, "let a rebuilt host take over the name of a disconnected connector")
 	return cmd

@@ -116,8 +116,8 @@ func (f *killFlags) add(cmd *cobra.Command) {
 		"sessions that are connected to this service or have used this web application")
 	flags.StringVar(&f.req.Node, "node", "", "sessions that use a service on this node; they're terminated on all nodes")
 	flags.StringVar(&f.req.Where, "where", "", "sessions for which this CEL expression is true")
-	flags.StringVar(&f.connection, "connection", "", "only the connection with this `ID`, on any node; "+
-		"its session stays live")
+	flags.StringVar(&f.connection, "connection", "",
+		"only the connection with this `ID`, on any node; its session stays live")
 	flags.BoolVar(&f.req.All, "all", false, "every session")
 	flags.StringVar(&f.req.Reason, "reason", "", "the reason, for users and the audit log")
 	flags.BoolVar(&f.req.SpareProcesses, "spare-processes", false, "for maintenance: leave users' jobs on SSH hosts running")
@@ -145,8 +145,8 @@ func (a *app) kill(ctx context.Context, req api.KillRequest, local bool, target 
 	kill := a.client().Kill
 	if local {
 		if killLocal == nil {
-			return cli.Hint(errors.New("this system can't kill sessions without the agent"), "--local only works on "+
-				"Linux, so omit it")
+			return cli.Hint(errors.New("this system can't kill sessions without the agent"),
+				"--local only works on Linux, so omit it")
 		}
 		kill = func(_ context.Context, req api.KillRequest) (api.KillResult, error) { return killLocal(target, req) }
 	}

@@ -217,8 +217,8 @@ func clusterVerdict(info api.ClusterInfo) error {
 		return cli.Hint(fmt.Errorf("no response from %s", strings.Join(absent, ", ")),
 			"unreachable nodes will receive the changes they missed when they recover; %s", lost)
 	case !info.Majority:
-		return cli.Hint(fmt.Errorf("a majority of the cluster isn't reachable"), "strict services are refusing "+
-			"connections; see: curfew events")
+		return cli.Hint(fmt.Errorf("a majority of the cluster isn't reachable"),
+			"strict services are refusing connections; see: curfew events")
 	}
 	return nil
 }

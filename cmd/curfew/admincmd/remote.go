@@ -112,8 +112,8 @@ func (a *app) standInFor(c *cobra.Command, args []string) standIn {
 func (a *app) connectRemote(ctx context.Context, fits standIn) error {
 	agent, err := a.UserAgent(ctx, a.Agent)
 	if fits != nil && standin.IsNeeded(err) { // so it cannot prove which cluster it belongs to
-		return cli.Hint(err, "check the address; to allow falling back to another node, "+
-			"set --agent to the address where you signed in")
+		return cli.Hint(err,
+			"check the address; to allow falling back to another node, set --agent to the address where you signed in")
 	}
 	if err != nil {
 		return err

@@ -45,6 +45,6 @@ func (a *app) repeat() string {
 
 // addVerboseFlag is for the orders that end connections.
 func (a *app) addVerboseFlag(cmd *cobra.Command) {
-	cmd.Flags().BoolVarP(&a.verbose, "verbose", "v", false, "also show the verification, all counts and programs, "+
-		"and each node")
+	cmd.Flags().BoolVarP(&a.verbose, "verbose", "v", false,
+		"also show the verification, all counts and programs, and each node")
 }

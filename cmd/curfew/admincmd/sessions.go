@@ -201,8 +201,8 @@ func (a *app) printSession(s api.SessionInfo) {
 	if s.State == api.StateLive {
 		lines = append(lines, [2]string{"expires", display.In(s.Left.Duration())})
 		if s.IdleTimeout > 0 {
-			lines = append(lines, [2]string{"idle", fmt.Sprintf("expires %s "+
-				"without activity", display.In(s.IdleLeft.Duration()))})
+			lines = append(lines, [2]string{"idle",
+				fmt.Sprintf("expires %s without activity", display.In(s.IdleLeft.Duration()))})
 		}
 	}
 	if e := s.Ended; e != nil {

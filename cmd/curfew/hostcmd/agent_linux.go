@@ -76,8 +76,8 @@ token.`,
 	cmd.Flags().StringVar(&config, "config", cli.DefaultConfig, "the configuration file")
 	cmd.Flags().StringVar(&join, "join", os.Getenv("CURFEW_JOIN"), "join a cluster with this token (or set CURFEW_JOIN)")
 	cmd.Flags().Lookup("join").DefValue = "" // the token is a secret
-	cmd.Flags().StringVar(&joinFile, "join-file", "", "join a cluster with the token in this file, "+
-		"which keeps it out of the process list")
+	cmd.Flags().StringVar(&joinFile, "join-file", "",
+		"join a cluster with the token in this file, which keeps it out of the process list")
 	cmd.Flags().BoolVar(&check, checkFlag, false, "respond to a running agent's check")
 	cmd.Flags().Lookup(checkFlag).Hidden = true
 	cmd.MarkFlagsMutuallyExclusive("join", "join-file")

@@ -100,8 +100,8 @@ works before a reload. It never prints secrets.`,
 		},
 	}
 	cmd.Flags().StringVar(&configPath, "config", cli.DefaultConfig, "the configuration file")
-	cmd.Flags().StringVar(&server.Path, "path", "", "the file on the server for the public part; "+
-		"defaults to one next to its settings")
+	cmd.Flags().StringVar(&server.Path, "path", "",
+		"the file on the server for the public part; defaults to one next to its settings")
 	cmd.Flags().BoolVar(&server.PgBouncer, "pgbouncer", false, "print the steps for a PgBouncer upstream")
 	return cmd
 }

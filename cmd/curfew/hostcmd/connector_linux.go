@@ -44,8 +44,8 @@ See docs/guides/connectors.md.`,
 	flags.StringVar(&cfg.Name, "name", "", "the connector's name, if the token has a pattern; defaults to the hostname")
 	flags.StringVar(&file, "config", "", "a YAML file with join, allow, and name")
 	flags.StringVar(&cfg.Dir, "state", "", "the directory for the connector's key; defaults to ~/.config/curfew-connector")
-	flags.StringVar(&cfg.Ready, "ready-listen", "", "a HOST:PORT where /readyz responds with 200 while the "+
-		"connector is connected")
+	flags.StringVar(&cfg.Ready, "ready-listen", "",
+		"a HOST:PORT where /readyz responds with 200 while the connector is connected")
 	logFlags(cmd, &level, &format)
 	cmd.AddCommand(a.newConnectorStatusCmd())
 	return cmd

@@ -106,8 +106,8 @@ func judgeHost(list []agent.Finding, canStart bool) error {
 		return cli.Hint(errors.New("can't tell what this host can enforce, "+
 			"because a test didn't finish"), "%s", list[slow].Hint)
 	case !canStart && !gateDenied:
-		return cli.Hint(errors.New("the agent won't start without the gate"), "fix the problem, or set "+
-			"enforcement: userspace")
+		return cli.Hint(errors.New("the agent won't start without the gate"),
+			"fix the problem, or set enforcement: userspace")
 	case denied >= 0:
 		unknown := &cli.Hinted{Err: errTestDenied, Hint: list[denied].Hint}
 		if canStart {

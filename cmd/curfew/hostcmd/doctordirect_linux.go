@@ -92,8 +92,8 @@ func describeClients(clients []direct.Client, members []api.NodeInfo) string {
 
 	var parts []string
 	for _, s := range sources[:min(len(sources), maxSources)] {
-		parts = append(parts, fmt.Sprintf("%d from %s "+
-			"(idle for %s)", count[s], nameClient(s, members), display.Age(quiet[s])))
+		parts = append(parts,
+			fmt.Sprintf("%d from %s (idle for %s)", count[s], nameClient(s, members), display.Age(quiet[s])))
 	}
 	if more := len(sources) - maxSources; more > 0 {
 		parts = append(parts, "and "+listing.Count(more, "more source"))

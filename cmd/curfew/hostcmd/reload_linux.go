@@ -118,8 +118,8 @@ func (a *app) reload(ctx context.Context, run string, dryRun bool) error {
 		}
 	}
 	if result.Error != "" {
-		return cli.Hint(errors.New(result.Error), "the old configuration is still in effect; "+
-			"fix %s and reload again", result.Config)
+		return cli.Hint(errors.New(result.Error),
+			"the old configuration is still in effect; fix %s and reload again", result.Config)
 	}
 	if err == nil && dryRun && result.Cut != nil && !result.Cut.Certain() {
 		return &cli.Hinted{Err: cli.ErrQuiet, Code: cli.ExitLeft}

@@ -103,12 +103,12 @@ docs/guides/ssh.md for processes=.`,
 		},
 	}
 	flags := cmd.Flags()
-	flags.StringVar(&s.url, "url", "", "the URL that browsers and clients use to reach this host; "+
-		"defaults to https://HOSTNAME:8443")
+	flags.StringVar(&s.url, "url", "",
+		"the URL that browsers and clients use to reach this host; defaults to https://HOSTNAME:8443")
 	flags.StringVar(&s.issuer, "issuer", "", "the OpenID provider's issuer URL or discovery URL")
 	flags.StringVar(&s.clientID, "client-id", "", "the client ID registered with the provider")
-	flags.StringVar(&s.secretFile, "client-secret-file", "", "a file containing the client secret; "+
-		"omit it for a public client")
+	flags.StringVar(&s.secretFile, "client-secret-file", "",
+		"a file containing the client secret; omit it for a public client")
 	flags.Var(serviceFlag{&s}, "service", "a service (repeatable): "+serviceSyntax)
 	flags.StringVar(&s.token, "join", "", "join a cluster with this token; use - to read it from standard input")
 	flags.StringVar(&s.name, "name", "", "this node's name; defaults to the hostname")
@@ -163,8 +163,8 @@ func (s *setup) services() []firstService { return append([]firstService{s.servi
 
 func (a *app) setUp(ctx context.Context, s *setup) error {
 	if _, err := os.Stat(s.path); err == nil && !s.force && !s.dryRun {
-		return cli.Hint(fmt.Errorf("%s already exists", s.path), "edit it and run `systemctl reload curfew`, "+
-			"or replace it with --force")
+		return cli.Hint(fmt.Errorf("%s already exists", s.path),
+			"edit it and run `systemctl reload curfew`, or replace it with --force")
 	}
 	if s.secretFile != "" {
 		secret, err := os.ReadFile(s.secretFile)
@@ -245,8 +245,8 @@ func (a *app) printSetup(s *setup, started bool) error {
 	}
 	fmt.Fprintf(a.Out, "\nThen, on a user's computer:\n  curfew login %s\n  curfew up\n  curfew status\n",
 		shell.Quote(loginAddress(s.url)))
-	_, err := fmt.Fprint(a.Out, "\nTo check whether groups arrive and how soon a disabled user loses access:\n  sudo "+
-		"curfew doctor --sign-in\n")
+	_, err := fmt.Fprint(a.Out,
+		"\nTo check whether groups arrive and how soon a disabled user loses access:\n  sudo curfew doctor --sign-in\n")
 	return err
 }
 

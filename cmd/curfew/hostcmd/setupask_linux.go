@@ -44,8 +44,8 @@ func (s *setup) questions() []question {
 		{flag: "issuer", text: "Issuer URL of your OpenID provider", answer: &s.issuer,
 			tidy: s.tidyIssuer, check: s.online(s.checkIssuer)},
 		{flag: "client-id", text: "Client ID registered with the provider", answer: &s.clientID},
-		{flag: "client-secret-file", text: "Client secret (leave empty for a " +
-			"public client)", answer: &s.secret, optional: true, hidden: true},
+		{flag: "client-secret-file",
+			text: "Client secret (leave empty for a public client)", answer: &s.secret, optional: true, hidden: true},
 		{flag: "service", text: "Name of the first service", answer: &s.service.name},
 		{flag: "service", text: "Its address, as HOST:PORT", answer: &s.service.upstream,
 			tidy: s.service.tidyUpstream, check: s.checkAddress},
@@ -114,8 +114,8 @@ func (a *app) answer(ctx context.Context, s *setup, in *bufio.Reader) error {
 	}
 	s.advice, _ = openid.AdviceFor(ctx, s.issuer, !s.offline) // checkIssuer has reported what is wrong
 	if s.offline {
-		fmt.Fprintln(a.Err, "note: with --offline, the profile is based only on the issuer URL, "+
-			"so the agent may detect a different one")
+		fmt.Fprintln(a.Err,
+			"note: with --offline, the profile is based only on the issuer URL, so the agent may detect a different one")
 		fmt.Fprintf(a.Err, "note: the provider must report its issuer as exactly %s; a trailing slash matters\n", s.issuer)
 	}
 	return nil

@@ -93,12 +93,12 @@ func (s *setup) checkIssuer(ctx context.Context, issuer string) error {
 	}
 	switch {
 	case resp.StatusCode != http.StatusOK || err != nil || document.Issuer == "":
-		return cli.Hint(fmt.Errorf("%s isn't a discovery document (%s)", page, resp.Status), "look up the issuer URL "+
-			"in the provider's documentation")
+		return cli.Hint(fmt.Errorf("%s isn't a discovery document (%s)", page, resp.Status),
+			"look up the issuer URL in the provider's documentation")
 	case strings.TrimSuffix(document.Issuer, "/") != strings.TrimSuffix(issuer, "/"):
 		return cli.Hint(fmt.Errorf("issuer mismatch: the provider reports %q, "+
-			"but you entered %q", document.Issuer, issuer), "use exactly "+
-			"the URL that the provider reports")
+			"but you entered %q", document.Issuer, issuer),
+			"use exactly the URL that the provider reports")
 	}
 
 	s.issuer = document.Issuer

@@ -56,8 +56,8 @@ func examineLocalSSHD(ctx context.Context, f agent.Finding, upstream string) age
 		f.Detail += ": " + err.Error()
 		return f
 	case spared:
-		return agent.Finding{Name: f.Name, OK: true, Detail: fmt.Sprintf("sshd's settings exempt %v, "+
-			"provided that sshd has loaded them", from)}
+		return agent.Finding{Name: f.Name, OK: true,
+			Detail: fmt.Sprintf("sshd's settings exempt %v, provided that sshd has loaded them", from)}
 	}
 
 	list := sshpenalty.List(netip.PrefixFrom(from, from.BitLen()))

@@ -27,23 +27,23 @@ The agent sends each request using the credentials from that configuration.`,
 	}
 	cmd.AddCommand(
 		a.streamsCmd(api.StreamsList, "list NAME", "List the streams that a transmitter has for this agent", `  curfew streams list corp`),
-		a.streamsCmd(api.StreamsCreate, "create NAME", "Ask a transmitter to send its events "+
-			"to this agent", `  curfew streams create corp
+		a.streamsCmd(api.StreamsCreate, "create NAME",
+			"Ask a transmitter to send its events to this agent", `  curfew streams create corp
   curfew streams create corp --poll    # if it can't reach this agent`),
 		a.streamsCmd(api.StreamsUpdate, "update NAME STREAM", "Update a stream to match the current "+
 			"configuration", "  curfew streams update corp f67e39a0a4d3    # after changing its token"),
-		a.streamsCmd(api.StreamsAdd, "add NAME STREAM SUBJECT", "Ask a transmitter to send events "+
-			"about a subject", `  curfew streams add corp f67e39a0a4d3 alice@example.com
+		a.streamsCmd(api.StreamsAdd, "add NAME STREAM SUBJECT",
+			"Ask a transmitter to send events about a subject", `  curfew streams add corp f67e39a0a4d3 alice@example.com
   curfew streams add corp f67e39a0a4d3 '{"format":"iss_sub","iss":"https://idp.example.com","sub":"00u1a2b3"}'`),
 		a.streamsCmd(api.StreamsRemove, "remove NAME STREAM SUBJECT", "Ask a transmitter to stop sending events "+
 			"about a subject", `  curfew streams remove corp f67e39a0a4d3 alice@example.com`),
-		a.streamsCmd(api.StreamsVerify, "verify NAME STREAM", "Ask a transmitter to send a test event, "+
-			"and wait for it", `  curfew streams verify corp f67e39a0a4d3`),
+		a.streamsCmd(api.StreamsVerify, "verify NAME STREAM",
+			"Ask a transmitter to send a test event, and wait for it", `  curfew streams verify corp f67e39a0a4d3`),
 		a.streamsCmd(api.StreamsEnable, "enable NAME STREAM", "Resume a stream", `  curfew streams enable corp f67e39a0a4d3`),
 		a.streamsCmd(api.StreamsPause, "pause NAME STREAM", "Pause a stream, so the transmitter holds its "+
 			"events for later", `  curfew streams pause corp f67e39a0a4d3 --reason maintenance`),
-		a.streamsCmd(api.StreamsDisable, "disable NAME STREAM", "Disable a stream, so the transmitter "+
-			"drops its events", `  curfew streams disable corp f67e39a0a4d3`),
+		a.streamsCmd(api.StreamsDisable, "disable NAME STREAM",
+			"Disable a stream, so the transmitter drops its events", `  curfew streams disable corp f67e39a0a4d3`),
 		a.streamsCmd(api.StreamsDelete, "delete NAME STREAM", "Delete a stream", `  curfew streams delete corp f67e39a0a4d3`),
 	)
 	return cmd

@@ -109,9 +109,9 @@ func (k Kill) namesakes() (warnings []string) {
 			command = "curfew kill --subject " + shell.Quote(address)
 		}
 
-		warnings = append(warnings, fmt.Sprintf("%s does not match %s, who is still signed in; "+
-			"if you meant that user, run: %s",
-			shell.Quote(k.Request.Subject), shell.Quote(address), command))
+		warnings = append(warnings,
+			fmt.Sprintf("%s does not match %s, who is still signed in; if you meant that user, run: %s",
+				shell.Quote(k.Request.Subject), shell.Quote(address), command))
 	}
 	return warnings
 }

@@ -48,11 +48,11 @@ func pgbouncer(file string, s *config.Service) []Part {
 			"tell users which name to export as PGDATABASE.\nFor PostgreSQL on another host, " +
 			"see docs/guides/accounts.md#pgbouncer.",
 			doctorDatabase + " = host=/var/run/postgresql dbname=postgres\n"},
-		{"pg_ident.conf", "Add this to PostgreSQL's pg_ident.conf. Replace postgres if PgBouncer runs as a " +
-			"different system user.",
+		{"pg_ident.conf",
+			"Add this to PostgreSQL's pg_ident.conf. Replace postgres if PgBouncer runs as a different system user.",
 			each(accounts, `curfew_pooler postgres "ACCOUNT"`)},
-		{"pg_hba.conf", "Add these lines at the top of PostgreSQL's pg_hba.conf, " +
-			"so that no password works for these accounts.",
+		{"pg_hba.conf",
+			"Add these lines at the top of PostgreSQL's pg_hba.conf, so that no password works for these accounts.",
 			"local   all " + names + " peer map=curfew_pooler\n" + rejectOthers(accounts)},
 		createRoles(accounts),
 	}

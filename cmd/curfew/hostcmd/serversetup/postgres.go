@@ -23,8 +23,8 @@ func postgres(path string, s *config.Service) []Part {
 			"ssl_ca_file = '" + path + "'\nlog_connections = on\n"},
 		{"alter-system", "Run this as a superuser, because a value from ALTER SYSTEM would override that line.",
 			"ALTER SYSTEM RESET ssl_ca_file;\n"},
-		{"pg_hba.conf", "Add these lines at the top of pg_hba.conf. Without reject, " +
-			"users could set a password and log in with it.",
+		{"pg_hba.conf",
+			"Add these lines at the top of pg_hba.conf. Without reject, users could set a password and log in with it.",
 			"hostssl all " + hbaNames(accounts) + " all cert\n" + rejectOthers(accounts)},
 		createRoles(accounts),
 	}
