@@ -64,8 +64,9 @@ func (a *Agent) checkService(s api.Service) error {
 	if serviceName().MatchString(s.Name) && hostAndPort().MatchString(s.Host) && hostAndPort().MatchString(s.Address) {
 		return nil
 	}
-	return &api.Error{Code: api.CodeForbidden, Message: fmt.Sprintf("%s has a service with a forbidden name: %q at %q", a.Address, s.Name, s.Host+s.Address),
-		Hint: "it could start programs on your computer; tell the operator"}
+	return &api.Error{Code: api.CodeForbidden, Message: fmt.Sprintf("%s lists a service with an unsafe "+
+		"name: %q at %q", a.Address, s.Name, s.Host+s.Address),
+		Hint: "the name could be used to run programs on your computer; contact your administrator"}
 }
 
 // Access returns how the user reaches services. Up may be nil.

@@ -56,7 +56,7 @@ func (a *Agent) explainUnlisted(ctx context.Context, service string) error {
 		return nil
 	}
 	return &api.Error{Code: api.CodeNotFound, Cause: session.ErrSignInTooOld,
-		Message: "your sign-in is too old for " + service, Hint: "run `curfew extend`"}
+		Message: service + " requires a more recent sign-in", Hint: "run `curfew extend`"}
 }
 
 // GroupEnds merges the ends that come in the same second. Service then names them for people, with their accounts.
@@ -85,7 +85,8 @@ func nameOfEnd(end api.AccessEnd) string {
 		return end.Service
 	}
 	if end.AllConnections {
-		return end.Service + " as " + end.Account + " (which, once used, cuts your other logins there too)"
+		return end.Service + " as " + end.Account +
+			" (if you used this account, your other logins to the service will also close)"
 	}
 	return end.Service + " as " + end.Account
 }
@@ -155,14 +156,15 @@ func (w *accessWatcher) check(ends []api.AccessEnd, complete bool, warn func(str
 }
 
 func accessWarning(end api.AccessEnd) string {
-	warning := "your access to " + end.Service + " ends in " + display.Roughly(end.Left.Duration()) + " with its connections"
+	warning := "your access to " + end.Service + " expires in " + display.Countdown(end.Left.Duration()) +
+		", which will close its connections"
 	if end.Extendable {
-		return warning + "; `curfew extend` renews it, and nothing is cut"
+		return warning + "; run `curfew extend` to renew it and keep them open"
 	}
 	if end.Grant != "" {
-		return warning + "; if you get the grant " + display.Clean(end.Grant) + " again before that, nothing is cut"
+		return warning + "; to keep them open, get the " + display.Clean(end.Grant) + " grant again before then"
 	}
-	return warning + ", because policy allows it only until then"
+	return warning + "; policy doesn't allow access after that"
 }
 
 // maxWatched limits the services whose own nodes `curfew up` asks for their ends.

@@ -17,7 +17,7 @@ func TestTwoWarningsBeforeEachEndOfAccess(t *testing.T) {
 	var got []string
 	var w accessWatcher
 	warn := func(message string) {
-		what, _, _ := strings.Cut(message, " with its")
+		what, _, _ := strings.Cut(message, ", which will close its")
 		got = append(got, fmt.Sprint(now, " ", what))
 	}
 
@@ -44,10 +44,10 @@ func TestTwoWarningsBeforeEachEndOfAccess(t *testing.T) {
 	}
 
 	want := []string{
-		"20m0s your access to db as owner, wiki ends in 10 minutes",
-		"29m0s your access to wiki ends in 1 minute",
-		"40m0s your access to db as owner ends in 10 minutes",
-		"49m0s your access to db as owner ends in 1 minute",
+		"20m0s your access to db as owner, wiki expires in 10 min",
+		"29m0s your access to wiki expires in 1 min",
+		"40m0s your access to db as owner expires in 10 min",
+		"49m0s your access to db as owner expires in 1 min",
 	}
 	if !slices.Equal(got, want) {
 		t.Errorf("the warnings:\n%s", strings.Join(got, "\n"))

@@ -20,7 +20,7 @@ type Address struct{ host, port string }
 func ParseAddress(s string) (Address, error) { return parseAddress(s, DefaultPort) }
 
 func parseAddress(s, defaultPort string) (Address, error) {
-	bad := fmt.Errorf("agent address %q: want HOST, HOST:PORT or https://HOST:PORT", s)
+	bad := fmt.Errorf("invalid agent address %q: expected HOST, HOST:PORT, or https://HOST:PORT", s)
 	if !strings.Contains(s, "://") {
 		if strings.Count(s, ":") > 1 && !strings.HasPrefix(s, "[") { // a bare IPv6 address
 			s = "[" + s + "]"

@@ -142,16 +142,17 @@ func (cfg *Config) decide(ctx context.Context, chain []*x509.Certificate) (Trust
 	}
 	return Trust{}, &api.Error{Code: api.CodeForbidden,
 		Message: fmt.Sprintf("%s is not trusted yet; its fingerprint is %s", cfg.Agent, have),
-		Hint:    "if the operator confirms it (sudo curfew status shows it on the agent's host), add --fingerprint " + have.String()}
+		Hint: "if your administrator confirms it (sudo curfew status shows it on the agent's host), add --fingerprint " +
+			have.String()}
 }
 
 func otherFingerprint(addr Address, t Trust) error {
-	msg := fmt.Sprintf("%s is trusted by the system's CAs, not by its fingerprint", addr)
+	msg := fmt.Sprintf("%s is trusted through the system's CAs, not by its fingerprint", addr)
 	if t.Pin != nil {
-		msg = fmt.Sprintf("%s is trusted by another fingerprint, %s", addr, t.Pin)
+		msg = fmt.Sprintf("%s is already trusted with a different fingerprint, %s", addr, t.Pin)
 	}
 	return &api.Error{Code: api.CodeForbidden, Message: msg,
-		Hint: "if the operator confirms the new one, add --forget"}
+		Hint: "if your administrator confirms the new one, add --forget"}
 }
 
 func newAgent(addr Address, trust Trust, store *Store, roots *x509.CertPool, cert *tls.Certificate) *Agent {
@@ -237,7 +238,7 @@ func (a *Agent) do(ctx context.Context, method, path string, in, out any) error 
 	defer cancel()
 	req, err := http.NewRequestWithContext(asking, method, u.String(), body)
 	if err != nil {
-		return fmt.Errorf("make request: %w", err)
+		return fmt.Errorf("create request: %w", err)
 	}
 	if in != nil {
 		req.Header.Set("Content-Type", "application/json")
@@ -270,15 +271,15 @@ func readAnswer(addr Address, resp *http.Response, out any) error {
 	if resp.StatusCode >= 200 && resp.StatusCode <= 299 {
 		if err := json.Unmarshal(b, out); err != nil {
 			return &api.Error{Code: api.CodeInternal, Cause: err,
-				Message: fmt.Sprintf("the answer of %s is not valid: %v", addr, err),
-				Hint:    "check that it is a curfew agent of the same version"}
+				Message: fmt.Sprintf("invalid response from %s: %v", addr, err),
+				Hint:    "check that it's a Curfew agent of the same version"}
 		}
 		return nil
 	}
 	e := new(api.Error)
 	if json.Unmarshal(b, e) != nil || e.Code == "" {
-		e = &api.Error{Code: api.CodeInternal, Message: fmt.Sprintf("%s answered %s", addr, resp.Status),
-			Hint: "check that it is a curfew agent"}
+		e = &api.Error{Code: api.CodeInternal, Message: fmt.Sprintf("%s responded with %s", addr, resp.Status),
+			Hint: "check that it's a Curfew agent"}
 	}
 	if e.Verdict != nil { // an incomplete sign-out still has its result, and the caller shows the verdict
 		return json.Unmarshal(b, out)

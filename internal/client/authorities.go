@@ -21,14 +21,14 @@ func (a *Agent) keepAuthorities(ctx context.Context) {
 		if rmErr := os.Remove(a.Store.Path(CAFile)); rmErr != nil && !errors.Is(rmErr, fs.ErrNotExist) {
 			err = errors.Join(err, rmErr) // it may be that of an earlier certificate
 		}
-		fmt.Fprintf(a.log, "There is no %s for psql and other programs: %v.\n", CAFile, err)
+		fmt.Fprintf(a.log, "No %s is available for psql and other programs: %v.\n", CAFile, err)
 	} else if err != nil {
-		fmt.Fprintf(a.log, "%s for psql and other programs was not updated: %v.\n", CAFile, err)
+		fmt.Fprintf(a.log, "Couldn't update %s for psql and other programs: %v.\n", CAFile, err)
 	}
 }
 
-var errNoRoot = errors.New("the agent does not know the root CA of its certificate; " +
-	"ask the operator to append the root to the file in tls.certificate")
+var errNoRoot = errors.New("the agent doesn't have the root CA for its certificate; " +
+	"ask your administrator to append the root to the tls.certificate file")
 
 // updateTrust is keepAuthorities with an error.
 func (a *Agent) updateTrust(ctx context.Context) error {

@@ -36,7 +36,7 @@ func startInBackground(ctx context.Context, dir string, args []string, ask func(
 		return Up{}, fmt.Errorf("find this program: %w", err)
 	}
 	if err := os.MkdirAll(dir, 0o700); err != nil {
-		return Up{}, fmt.Errorf("make directory: %w", err)
+		return Up{}, fmt.Errorf("create directory: %w", err)
 	}
 	path := filepath.Join(dir, UpLog)
 	log, err := os.OpenFile(path, os.O_CREATE|os.O_TRUNC|os.O_WRONLY|os.O_APPEND, 0o600)
@@ -61,7 +61,7 @@ func startInBackground(ctx context.Context, dir string, args []string, ask func(
 		case <-ended:
 			said, _ := os.ReadFile(path)
 			why := strings.TrimPrefix(strings.TrimSpace(string(said)), phrase.ErrorPrefix)
-			return Up{}, fmt.Errorf("curfew up has ended: %s", why)
+			return Up{}, fmt.Errorf("curfew up exited: %s", why)
 		case <-time.After(20 * time.Millisecond):
 		}
 	}

@@ -18,8 +18,9 @@ import (
 func (a *Agent) checkPage(page string) (own bool, err error) {
 	u, err := url.Parse(page)
 	if err != nil || u.Scheme != "https" || u.Host == "" || u.User != nil || strings.ContainsFunc(page, func(r rune) bool { return r <= ' ' || r > '~' }) {
-		return false, &api.Error{Code: api.CodeForbidden, Message: fmt.Sprintf("%s wants to open %q in your browser, which is no https address", a.Address, page),
-			Hint: "it was not opened; tell the operator"}
+		return false, &api.Error{Code: api.CodeForbidden, Message: fmt.Sprintf("%s tried to open %q in your "+
+			"browser, but that's not an https URL", a.Address, page),
+			Hint: "the URL wasn't opened; contact your administrator"}
 	}
 	port := u.Port()
 	if port == "" {

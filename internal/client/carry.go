@@ -173,8 +173,8 @@ func mayHideOutage(s tcpstate.State, unanswered int64) bool {
 }
 
 var (
-	errUploadRefused = errors.New("the service has closed it before the end of the upload")
-	errPause         = errors.New("the agent was out of reach for longer than the service's pause_timeout")
+	errUploadRefused = errors.New("the service closed it before the upload finished")
+	errPause         = errors.New("the agent was unreachable for longer than the service's pause_timeout")
 )
 
 // localError is a failure on the side of the user's program.
@@ -273,7 +273,7 @@ func (t *Tunnel) askAboutBreak(ctx context.Context, watched *watchedTunnel, caus
 		return err
 	case watched.lost.Load():
 		return &api.Error{Code: api.CodeUnavailable, Cause: cause, Hint: "connect again",
-			Message: "the connection was lost, because " + errNetworkChanged.Error()}
+			Message: "the connection was lost because " + errNetworkChanged.Error()}
 	case isUsualEnd:
 		return nil
 	}

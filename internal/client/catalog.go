@@ -83,14 +83,14 @@ func unknownService(service string, services []api.Service) *api.Error {
 	if onNodes != nil {
 		names = onNodes
 	}
-	hint := "you may use: " + strings.Join(names[:min(len(names), maxSuggested)], ", ")
+	hint := "available services: " + strings.Join(names[:min(len(names), maxSuggested)], ", ")
 	if len(names) == 0 {
-		hint = "you may use none at the moment; ask the operator"
+		hint = "you don't have access to any services right now; ask your administrator"
 	} else if len(names) > maxSuggested {
 		hint += ", and more"
 	}
 	return &api.Error{Code: api.CodeNotFound, Hint: hint,
-		Message: fmt.Sprintf("there is no service %q, or you may not use it", service)}
+		Message: fmt.Sprintf("service %q doesn't exist, or you don't have access to it", service)}
 }
 
 // fetchCatalog asks for the catalog, and stores it.
@@ -139,7 +139,7 @@ func (a *Agent) remember(v *clusterView) {
 		v = &clusterView{Catalog: api.Catalog{TunnelsByHost: v.TunnelsByHost}, Alone: v.Alone}
 	}
 	if err := a.Store.saveCluster(v, last); err != nil {
-		fmt.Fprintf(a.log, "The nodes of the cluster were not stored: %v.\n", err)
+		fmt.Fprintf(a.log, "Couldn't save the list of cluster nodes: %v.\n", err)
 	}
 }
 

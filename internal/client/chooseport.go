@@ -114,8 +114,8 @@ func (t *portTable) checkChoice(service string, port int, former map[int]string,
 	case owner != "":
 		agent, other, _ := strings.Cut(owner, "/")
 		return 0, &api.Error{Code: api.CodeBadRequest,
-			Message: fmt.Sprintf("%s cannot have port %d: the service %s of %s has it", service, port, other, agent),
-			Hint: fmt.Sprintf("choose another port, or first move that service with: curfew up --port %s --agent %s",
+			Message: fmt.Sprintf("%s can't use port %d: it's assigned to %s at %s", service, port, other, agent),
+			Hint: fmt.Sprintf("choose another port, or move that service first with: curfew up --port %s --agent %s",
 				shell.Quote(other+"=auto"), shell.Quote(agent))}
 	}
 	if held[port] && wildcards.check(port) == nil { // curfew up closes it before it opens it again
@@ -125,7 +125,7 @@ func (t *portTable) checkChoice(service string, port int, former map[int]string,
 	listeners, err := listenWhole(port)
 	if err != nil {
 		return 0, &api.Error{Code: api.CodeBadRequest, Cause: err, Hint: "choose another port",
-			Message: fmt.Sprintf("%s cannot have port %d: %s", service, port, whyNoPort(err))}
+			Message: fmt.Sprintf("%s can't use port %d: %s", service, port, whyNoPort(err))}
 	}
 	closeAll(listeners)
 	return port, nil
@@ -135,16 +135,16 @@ func (t *portTable) checkChoice(service string, port int, former map[int]string,
 func whyNoPort(err error) string {
 	switch {
 	case isPortInUse(err):
-		return "another program uses it"
+		return "another program is using it"
 	case errors.Is(err, fs.ErrPermission):
-		return "your system reserves it"
+		return "it's reserved by your system"
 	}
 	return err.Error()
 }
 
 func errNoFreePort(service string) error {
 	return &api.Error{Code: api.CodeUnavailable,
-		Message: fmt.Sprintf("%s has no local port: none from %d to %d can be opened",
+		Message: fmt.Sprintf("%s has no local port: couldn't open any port from %d to %d",
 			service, firstPort, firstPort+portCount-1),
-		Hint: "check the limit of open files, or choose one with: curfew up --port " + shell.Quote(service+"=PORT")}
+		Hint: "check the open file limit, or choose a port with: curfew up --port " + shell.Quote(service+"=PORT")}
 }

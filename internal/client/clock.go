@@ -13,7 +13,7 @@ import (
 )
 
 // errDates is the cause of an error for a certificate that would be good at another time.
-var errDates = errors.New("the certificate is not valid at the time of this computer's clock")
+var errDates = errors.New("the certificate is not valid according to this computer's clock")
 
 // checkDates returns an error that names the clock if a chain passes a check at some time, but not now. It only explains
 // a refusal, and accepts nothing.
@@ -37,16 +37,17 @@ func checkDates(addr Address, chain []*x509.Certificate, opts x509.VerifyOptions
 		var problem, hint string
 		switch {
 		case now.Before(c.NotBefore):
-			problem = "is not yet valid by this computer's clock: it begins at " + c.NotBefore.UTC().Format(layout)
-			hint = "this computer's clock is probably behind: correct it; if it is right, tell the operator"
+			problem = "isn't valid yet according to this computer's clock: it's valid from " +
+				c.NotBefore.UTC().Format(layout)
+			hint = "this computer's clock is probably behind, so fix it; if the time is correct, contact your administrator"
 		case now.After(c.NotAfter):
-			problem = "has expired by this computer's clock: it ends at " + c.NotAfter.UTC().Format(layout)
-			hint = "if that clock is ahead, correct it; if it is right, the certificate has expired: tell the operator"
+			problem = "has expired according to this computer's clock: it's valid until " + c.NotAfter.UTC().Format(layout)
+			hint = "if the clock is ahead, fix it; otherwise, tell your administrator that the certificate has expired"
 		default:
 			continue
 		}
 		return &api.Error{Code: api.CodeForbidden, Cause: errDates, Hint: hint,
-			Message: fmt.Sprintf("the certificate of %s %s, and the clock says %s; nothing was sent",
+			Message: fmt.Sprintf("the certificate for %s %s, and the clock says %s; nothing was sent",
 				addr, problem, now.UTC().Format(layout))}
 	}
 	return nil

@@ -44,7 +44,7 @@ func TestWrongClockIsNamed(t *testing.T) {
 	now := time.Now()
 	for offset, want := range map[time.Duration]string{
 		0: "", -2 * 24 * time.Hour: "probably behind", -20 * year: "probably behind",
-		8 * 24 * time.Hour: "if it is right, the certificate has expired", 30 * year: "if that clock is ahead",
+		8 * 24 * time.Hour: "otherwise, tell your administrator that the certificate has expired", 30 * year: "if the clock is ahead",
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			time.Sleep(time.Until(now.Add(offset)))

@@ -39,7 +39,7 @@ const closeNotifyBytes = 24
 
 var (
 	errDelivered   = errors.New("nothing is left to deliver")
-	errUnconfirmed = errors.New("the service has neither answered the last bytes nor closed the connection")
+	errUnconfirmed = errors.New("the service neither responded to the last bytes nor closed the connection")
 )
 
 // delivery follows the connections of one local port. The zero value is for a port without a command. It is safe for
@@ -152,7 +152,7 @@ func (d *delivery) loss(service string) error {
 	if err == nil {
 		return nil
 	}
-	return fmt.Errorf("%s may not have received all that the command sent: %w", service, err)
+	return fmt.Errorf("%s may not have received everything the command sent: %w", service, err)
 }
 
 func isClosed(c <-chan struct{}) bool {

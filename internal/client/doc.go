@@ -1,18 +1,20 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package client is the user's side of Curfew: it stores the client key, signs in and out, and connects to services through the agent.
+// Package client is the user's side of Curfew: it stores the client key, signs in and out, and connects to services
+// through the agent.
 //
-// It runs on Linux, macOS and Windows without privileges, and never gets the tokens of a user's provider. It prints only progress, to the
-// writers of its callers. Errors that a user can correct are *api.Error values with a hint.
+// It runs without privileges on Linux, macOS, and Windows, and never receives the identity provider's tokens. It only
+// prints progress, to writers that its callers supply. Errors that a user can fix are *api.Error values with a hint.
 //
-// Only a service knows what it has read. So the wait for a command's last data (delivery.go) can miss a loss:
+// Only a service knows what it has read, so waiting for a command's last data (delivery.go) can miss a loss in these
+// cases:
 //
-//   - The service answers before it has read everything, and is then silent or sends a long answer.
-//   - The command's last bytes are few enough for a QUIT, and the service or a router resets the connection.
-//   - The command closes without reading all answers. That resets its connection, and drops what is still on the way.
+//   - The service responds before it has read everything, and then goes quiet or sends a long response.
+//   - The command's last bytes are short enough to be a QUIT, and the service or a router resets the connection.
+//   - The command closes without reading all responses, which resets its connection and drops any data in flight.
 //
-// After a change of network (losttunnels.go), the agent's side of a tunnel stays until pause_timeout if the client
-// exits before its report. It can also stay if the program resets its connection during an outage: on macOS and
-// Windows, or before the client has noticed the outage. The operating system can end a paused tunnel sooner. Linux does
-// so after about 15 minutes if it has data but no route, and the others if data was on its way.
+// After a network change (losttunnels.go), the agent's side of a tunnel stays open until pause_timeout if the client
+// exits before reporting the loss. It can also stay open if the program resets its connection during an outage, either
+// on macOS and Windows or before the client notices the outage. The operating system may close a paused tunnel sooner:
+// Linux does after about 15 minutes if it has data but no route, and other systems do if data was in flight.
 package client

@@ -83,11 +83,11 @@ func TestProxyErrorsSayWhatToDo(t *testing.T) {
 	at := behindProxy(t, a)
 	for value, want := range map[string]string{
 		"http://alice:secret@":    "status 407",
-		"http://alice:secret%40@": "403 Forbidden; if this computer reaches the agent without the proxy, add other.test",
+		"http://alice:secret%40@": "403 Forbidden; if this computer can reach the agent without the proxy, add other.test",
 		"https://alice:secret@":   "tls:",
-		"http://alice:secret%@":   "is not the URL",
-		"http://alice:secret#@":   "is not the URL",
-		"ftp://alice:secret@":     "is not the URL",
+		"http://alice:secret%@":   "is not a valid",
+		"http://alice:secret#@":   "is not a valid",
+		"ftp://alice:secret@":     "is not a valid",
 	} {
 		setProxyEnv(t, "https_proxy="+value+at)
 		_, err := probe(t.Context(), Address{host: "other.test", port: DefaultPort})

@@ -24,7 +24,7 @@ const (
 	keepActiveRetry = 5 * time.Second
 )
 
-const keepActiveHint = "start slow jobs with `curfew connect --keep-active SERVICE -- COMMAND`"
+const keepActiveHint = "run long jobs with `curfew connect --keep-active SERVICE -- COMMAND`"
 
 // keepActive keeps the session from ending as idle, until stop is called. It returns an error if the first request fails.
 func (t *Tunnel) keepActive(ctx context.Context, program string) (stop func(), err error) {
@@ -35,7 +35,7 @@ func (t *Tunnel) keepActive(ctx context.Context, program string) (stop func(), e
 		return nil, t.agent.explain(starting, err)
 	}
 	if limit := first.ServiceIdleTimeout.Duration(); limit > 0 {
-		t.tell(fmt.Sprintf("%s ends a connection that is idle for %v, also with --keep-active", t.service, limit))
+		t.tell(fmt.Sprintf("%s closes connections that are idle for %v, even with --keep-active", t.service, limit))
 	}
 
 	ctx, cancel := context.WithCancel(ctx)
@@ -67,8 +67,8 @@ type activityTarget interface {
 // refusal, which a reload can lift.
 func repeatActivity(ctx context.Context, to activityTarget, program string, idleTimeout time.Duration) {
 	trouble := outage{
-		began: "your session is no longer kept active, and can end as idle",
-		ended: "your session is kept active again",
+		began: "your session is no longer being kept active and may time out",
+		ended: "your session is being kept active again",
 	}
 
 	for wait.For(ctx, keepActivePause(idleTimeout, trouble.failures > 0)) {

@@ -37,7 +37,7 @@ var (
 func NewKey() (*Key, error) {
 	private, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
 	if err != nil {
-		return nil, fmt.Errorf("make client key: %w", err)
+		return nil, fmt.Errorf("generate client key: %w", err)
 	}
 	template := &x509.Certificate{
 		SerialNumber: big.NewInt(1),
@@ -49,11 +49,11 @@ func NewKey() (*Key, error) {
 	}
 	der, err := x509.CreateCertificate(rand.Reader, template, template, private.Public(), private)
 	if err != nil {
-		return nil, fmt.Errorf("make client certificate: %w", err)
+		return nil, fmt.Errorf("create client certificate: %w", err)
 	}
 	cert, err := x509.ParseCertificate(der)
 	if err != nil {
-		return nil, fmt.Errorf("make client certificate: %w", err)
+		return nil, fmt.Errorf("create client certificate: %w", err)
 	}
 	return &Key{private: private, cert: cert}, nil
 }
@@ -62,11 +62,11 @@ func NewKey() (*Key, error) {
 func keyOf(cert tls.Certificate) (*Key, error) {
 	private, ok := cert.PrivateKey.(*ecdsa.PrivateKey)
 	if !ok {
-		return nil, fmt.Errorf("the client key has the unknown type %T", cert.PrivateKey)
+		return nil, fmt.Errorf("unknown client key type %T", cert.PrivateKey)
 	}
 	leaf, err := x509.ParseCertificate(cert.Certificate[0])
 	if err != nil {
-		return nil, fmt.Errorf("the client's certificate: %w", err)
+		return nil, fmt.Errorf("client certificate: %w", err)
 	}
 	return &Key{private: private, cert: leaf}, nil
 }

@@ -143,7 +143,7 @@ func (s *Store) LoadKey() (tls.Certificate, error) {
 		return cert, s.notSignedIn()
 	}
 	return cert, &api.Error{Code: api.CodeNoCertificate, Cause: err,
-		Message: fmt.Sprintf("the client key in %s cannot be used: %v", s.dir, err), Hint: "run `curfew login` again"}
+		Message: fmt.Sprintf("can't use the client key in %s: %v", s.dir, err), Hint: "run `curfew login` again"}
 }
 
 // certificate returns the client's certificate in DER, or nil. That is much cheaper than LoadKey.
@@ -226,8 +226,8 @@ func overwrite(path string) {
 
 // CurrentAgent returns the address of the agent of the last sign-in.
 func CurrentAgent(home string) (Address, error) {
-	none := &api.Error{Code: api.CodeNotFound, Message: "you have not signed in at any agent yet",
-		Hint: "run `curfew login HOST`; the operator of the agent knows HOST"}
+	none := &api.Error{Code: api.CodeNotFound, Message: "you haven't signed in to an agent yet",
+		Hint: "run `curfew login HOST`; your administrator can tell you the host"}
 	name, err := os.ReadFile(filepath.Join(home, currentFile))
 	if err != nil {
 		return Address{}, none
@@ -270,7 +270,7 @@ func (s *Store) write(file string, data []byte) error {
 // writeFile replaces a file, and creates its directory if that is missing. Only the user can read them.
 func writeFile(path string, data []byte) error {
 	if err := os.MkdirAll(filepath.Dir(path), 0o700); err != nil {
-		return fmt.Errorf("make directory: %w", err)
+		return fmt.Errorf("create directory: %w", err)
 	}
 	if err := retryInUse(func() error { return atomicfile.Write(path, data) }); err != nil {
 		return fmt.Errorf("write %s: %w", path, err)

@@ -83,8 +83,8 @@ const noPort = "127.0.0.1:0"
 // use writes the file, and returns the variables that make programs use only that.
 func (k kubeconfig) use(address string) ([]Variable, error) {
 	if strings.ContainsRune(k.path, os.PathListSeparator) { // programs would read two other files
-		return nil, &api.Error{Code: api.CodeBadRequest, Hint: "move that folder to a path without it",
-			Message: fmt.Sprintf("KUBECONFIG cannot name %s, because of the %q", k.path, os.PathListSeparator)}
+		return nil, &api.Error{Code: api.CodeBadRequest, Hint: "move the directory to a path without that character",
+			Message: fmt.Sprintf("can't use %s in KUBECONFIG because it contains %q", k.path, os.PathListSeparator)}
 	}
 	if err := k.write(address); err != nil {
 		return nil, err
@@ -108,7 +108,7 @@ func (t *Tunnel) commandEnv(at net.Addr) (vars []Variable, remove func(), err er
 
 	dir, err := os.MkdirTemp("", "curfew-kube-")
 	if err != nil {
-		return nil, nil, fmt.Errorf("make a folder for the kubeconfig: %w", err)
+		return nil, nil, fmt.Errorf("create kubeconfig directory: %w", err)
 	}
 	remove = func() { _ = os.RemoveAll(dir) } // it has no secret
 

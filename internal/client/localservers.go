@@ -27,8 +27,8 @@ func UsualPortWarning(service string, port int) string {
 	if server == "" {
 		return ""
 	}
-	return fmt.Sprintf("%d is the usual port of %s: programs that are meant for a server on this computer will reach %s; "+
-		"choose another port if you ever run one", port, server, service)
+	return fmt.Sprintf("%d is the default port for %s, so programs that expect a local server will reach %s "+
+		"instead; choose another port if you ever run one", port, server, service)
 }
 
 // wildcardsAge is how long a list of listeners is used. `curfew up` can open a thousand ports at once.
@@ -62,9 +62,9 @@ func (g *wildcardGuard) check(port int) error {
 
 	switch {
 	case g.ports[port]:
-		return fmt.Errorf("a program listens on port %d of all addresses: %w", port, syscall.EADDRINUSE)
+		return fmt.Errorf("another program is listening on port %d on all addresses: %w", port, syscall.EADDRINUSE)
 	case g.err != nil && usualServers[port] != "": // other ports are too unlikely to be worth all access
-		return fmt.Errorf("look for your own %s at port %d: %w", usualServers[port], port, g.err)
+		return fmt.Errorf("check for a local %s on port %d: %w", usualServers[port], port, g.err)
 	}
 	return nil
 }

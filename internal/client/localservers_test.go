@@ -26,7 +26,7 @@ func TestNoPortTakesLocalhostFromAServer(t *testing.T) {
 	imitateWildcards(t, map[int]bool{port: true, port - 1: true}, nil)
 
 	_, err := agent.ChoosePorts(t.Context(), map[string]int{"db": port - 1})
-	if !strings.Contains(fmt.Sprint(err), "another program uses it") {
+	if !strings.Contains(fmt.Sprint(err), "another program is using it") {
 		t.Errorf("a choice: %v", err)
 	}
 	for _, host := range []string{"localhost", "127.0.0.1"} {
@@ -38,7 +38,7 @@ func TestNoPortTakesLocalhostFromAServer(t *testing.T) {
 
 	// The earlier choice stays, but its port is closed for now.
 	up := startUp(t, agent).now(t)
-	if up.Services["db"] != "" || !strings.Contains(up.Problems["db"].Message, fmt.Sprint("port ", port, " of db")) {
+	if up.Services["db"] != "" || !strings.Contains(up.Problems["db"].Message, fmt.Sprint("port ", port, " for db")) {
 		t.Errorf("curfew up: %+v", up)
 	}
 }

@@ -64,7 +64,8 @@ func Login(ctx context.Context, cfg LoginConfig) (api.Session, error) {
 		return agent.keep(ctx, key, sess)
 	})
 	if errors.Is(err, context.DeadlineExceeded) && ctx.Err() == nil {
-		err = &api.Error{Code: api.CodeLoginInvalid, Message: "nobody signed in in time", Hint: "run `curfew login` again"}
+		err = &api.Error{Code: api.CodeLoginInvalid,
+			Message: "timed out waiting for you to sign in", Hint: "run `curfew login` again"}
 	}
 	return sess, err
 }
@@ -101,10 +102,12 @@ func (cfg *LoginConfig) show(started api.LoginStarted) (opened bool, err error) 
 	}
 	provider := clean(started.Provider)
 	if opened {
-		fmt.Fprintf(cfg.Progress, "Your browser opens to sign in at %s. If it does not, open this yourself, on this machine:\n\n    %s\n\n", provider, started.URL)
+		fmt.Fprintf(cfg.Progress, "Opening your browser to sign in to %s. If it doesn't open, "+
+			"visit this URL on this machine:\n\n    %s\n\n", provider, started.URL)
 		return true, nil
 	}
-	fmt.Fprintf(cfg.Progress, "Open this in a browser on this machine to sign in at %s:\n\n    %s\n\n", provider, started.URL)
+	fmt.Fprintf(cfg.Progress, "To sign in to %s, open this URL in a browser on this "+
+		"machine:\n\n    %s\n\n", provider, started.URL)
 	return false, nil
 }
 

@@ -37,7 +37,8 @@ func LoginDevice(ctx context.Context, cfg LoginConfig) (api.Session, error) {
 	defer cancel()
 	sess, err := cfg.pollDevice(waiting, agent, started)
 	if errors.Is(err, context.DeadlineExceeded) && ctx.Err() == nil {
-		err = &api.Error{Code: api.CodeLoginInvalid, Message: "nobody entered the code in time", Hint: "run `curfew login --device` again"}
+		err = &api.Error{Code: api.CodeLoginInvalid,
+			Message: "the code wasn't entered in time", Hint: "run `curfew login --device` again"}
 	}
 	if err != nil {
 		return api.Session{}, err
@@ -47,12 +48,15 @@ func LoginDevice(ctx context.Context, cfg LoginConfig) (api.Session, error) {
 
 // showCode shows the code to the user.
 func (cfg *LoginConfig) showCode(s api.DeviceStarted) {
-	fmt.Fprintf(cfg.Progress, "To sign in at %s, open this in a browser, on any device:\n\n    %s\n\nand enter the code\n\n    %s\n\n",
+	fmt.Fprintf(cfg.Progress, "To sign in to %s, open this URL in a browser on any device:\n\n    %s\n\nand enter the "+
+		"code\n\n    %s\n\n",
 		clean(s.Provider), clean(s.VerificationURI), clean(s.UserCode))
 	if s.VerificationURIComplete != "" {
-		fmt.Fprintf(cfg.Progress, "or open this, and compare the code:\n\n    %s\n\n", clean(s.VerificationURIComplete))
+		fmt.Fprintf(cfg.Progress, "or open this URL and check that the code "+
+			"matches:\n\n    %s\n\n", clean(s.VerificationURIComplete))
 	}
-	fmt.Fprintf(cfg.Progress, "Enter this code only if you have just run curfew login yourself: otherwise you sign in a stranger\nunder your name. The code is valid for %s; Ctrl-C cancels.\n",
+	fmt.Fprintf(cfg.Progress, "Only enter this code if you just ran curfew login yourself. Otherwise, "+
+		"you'd be signing someone else\nin as you. The code is valid for %s; press Ctrl-C to cancel.\n",
 		s.ExpiresIn.Duration().Round(time.Second))
 }
 

@@ -66,7 +66,8 @@ func TestLoginDevice(t *testing.T) {
 	if err != nil || sess.State != api.StateLive {
 		t.Fatalf("%+v, %v", sess, err)
 	}
-	for _, want := range []string{"https://idp.example/enter", "ABCD-EFGH", "only if you have just run curfew login yourself", "Still waiting: the agent at"} {
+	for _, want := range []string{"https://idp.example/enter", "ABCD-EFGH",
+		"if you just ran curfew login yourself", "Still waiting: no response from the agent at"} {
 		if !strings.Contains(out.String(), want) {
 			t.Errorf("%q is not in\n%s", want, &out)
 		}

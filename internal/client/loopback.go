@@ -84,12 +84,14 @@ func (lb *loopback) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	w.Header().Set("Connection", "close")
 	// The check of Host stops pages of attackers whose name resolves to this address.
 	if r.URL.Path != loopbackPath || r.Method != http.MethodGet || r.Host != lb.listener.Addr().String() {
-		page.Write(w, http.StatusNotFound, "Page not found", "this address is only for the sign-in that runs on this computer", "")
+		page.Write(w, http.StatusNotFound, "Page not found", "this address is only used for the sign-in in "+
+			"progress on this computer", "")
 		return
 	}
 	q := r.URL.Query()
 	if subtle.ConstantTimeCompare([]byte(q.Get("state")), []byte(lb.state)) != 1 {
-		page.Write(w, http.StatusBadRequest, "Not signed in", "this page does not belong to the sign-in that runs on this machine", "run `curfew login` again")
+		page.Write(w, http.StatusBadRequest, "Not signed in", "this page doesn't belong to the sign-in in progress "+
+			"on this computer", "run `curfew login` again")
 		return
 	}
 	a := arrival{code: q.Get("code"), err: refusal(q), outcome: make(chan error, 1)}
@@ -98,7 +100,7 @@ func (lb *loopback) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	case <-r.Context().Done():
 		return
 	case <-time.After(lastPageTimeout): // another request has come first
-		page.Write(w, http.StatusConflict, "Not signed in", "this sign-in is used up", "run `curfew login` again")
+		page.Write(w, http.StatusConflict, "Not signed in", "this sign-in was already used", "run `curfew login` again")
 		return
 	}
 	if err := <-a.outcome; err != nil {
@@ -109,7 +111,7 @@ func (lb *loopback) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		page.Write(w, http.StatusForbidden, "Not signed in", err.Error(), hint)
 		return
 	}
-	page.Write(w, http.StatusOK, "You are signed in", "you can close this page and go on in your terminal", "")
+	page.Write(w, http.StatusOK, "You are signed in", "you can close this page and return to your terminal", "")
 }
 
 // refusal returns the error in the query, if there is no code.
@@ -121,7 +123,7 @@ func refusal(q url.Values) error {
 	if what == "" {
 		what = "the agent gave no reason"
 	}
-	hint := "run `curfew login` again; if that does not help, ask the operator"
+	hint := "run `curfew login` again; if that doesn't help, ask your administrator"
 	if q.Get("error") == string(session.ReasonLocked) {
 		hint = lockedHint
 	}

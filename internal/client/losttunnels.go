@@ -33,7 +33,7 @@ const (
 	maxUnreported = 10_000          // broken tunnels that wait until the agent answers
 )
 
-var errNetworkChanged = errors.New("the network of this computer has changed")
+var errNetworkChanged = errors.New("this computer's network changed")
 
 // lostTunnels watches all tunnels of this process, because they share its network.
 var lostTunnels = &tunnelWatch{open: map[*watchedTunnel]bool{}, unreported: map[*watchedTunnel]time.Time{}}

@@ -120,11 +120,11 @@ func (f *forwarder) portProblem(service string, port int, isOpenOnIPv4 bool, err
 	}
 
 	e := &api.Error{Code: api.CodeUnavailable, Cause: err,
-		Message: fmt.Sprintf("port %d of %s cannot be opened: %s", port, service, whyNoPort(err)),
+		Message: fmt.Sprintf("can't open port %d for %s: %s", port, service, whyNoPort(err)),
 		Hint:    "free the port, or move the service with: " + choose}
 	if isOpenOnIPv4 {
-		e.Message = fmt.Sprintf("port %d of %s is open on 127.0.0.1, but not on ::1: %s", port, service, whyNoPort(err))
-		e.Hint = "do not connect to localhost; " + e.Hint
+		e.Message = fmt.Sprintf("port %d for %s is open on 127.0.0.1 but not on ::1: %s", port, service, whyNoPort(err))
+		e.Hint = "don't connect to localhost; " + e.Hint
 	}
 	return e
 }
@@ -148,9 +148,9 @@ func (f *forwarder) announce(service string, problem error) {
 // whyClosed returns the message for the port of a service that is no longer listed.
 func (f *forwarder) whyClosed(name string) string {
 	if err := f.agent.mustChoose(f.agent.Store.loadCluster(), name); err != nil {
-		return "the port of " + name + " is closed: " + describe(err)
+		return "the port for " + name + " is closed: " + describe(err)
 	}
-	return "you may no longer use " + name + ": its port is closed; see `curfew status`"
+	return "you no longer have access to " + name + ", so its port was closed; see `curfew status`"
 }
 
 func (f *forwarder) openPort(ctx context.Context, s api.Service, listeners []net.Listener, problem error) {

@@ -16,7 +16,7 @@ import (
 	"github.com/curfew-proxy/curfew/internal/client/sameuser"
 )
 
-var errNoSocket = errors.New("its program has closed it already, or is on another network")
+var errNoSocket = errors.New("the program already closed it or is on another network")
 
 // checksByList says whether the owner of a connection takes a list of all sockets. It is a variable for tests.
 var checksByList = !kernelNamesOwner
@@ -93,8 +93,8 @@ func tryOwnerCheck(ctx context.Context) error {
 		return nil
 	}
 	return &api.Error{Code: api.CodeUnavailable, Cause: err,
-		Message: fmt.Sprintf("this computer can't tell your programs from those of other users: %v", err),
-		Hint:    "fix that, or let all its users connect to your ports with: curfew up --allow-other-users"}
+		Message: fmt.Sprintf("this computer can't distinguish your programs from other users' programs: %v", err),
+		Hint:    "fix that, or let all users of this computer connect to your ports with: curfew up --allow-other-users"}
 }
 
 func checkOwnConnection(ctx context.Context) error {
@@ -126,11 +126,11 @@ func checkOwnConnection(ctx context.Context) error {
 // closedPace spreads the handshakes for programs that have closed already. A burst would keep Accept from the processors.
 var closedPace = rate.NewLimiter(300, 1)
 
-const otherUsersHint = "to serve other users and containers, start curfew with --allow-other-users"
+const otherUsersHint = "to allow other users and containers, start curfew with --allow-other-users"
 
 func unknownOwner(why error) error {
 	return &api.Error{Code: api.CodeForbidden, Cause: why, Hint: otherUsersHint,
-		Message: fmt.Sprintf("refused a connection whose user is unknown: %v", why)}
+		Message: fmt.Sprintf("refused a connection from an unknown user: %v", why)}
 }
 
 func judgeOwner(peer peerSocket, err error) error {
@@ -139,7 +139,7 @@ func judgeOwner(peer peerSocket, err error) error {
 		return unknownOwner(err)
 	case peer.uid != uint32(os.Geteuid()):
 		return &api.Error{Code: api.CodeForbidden, Hint: otherUsersHint,
-			Message: fmt.Sprintf("refused a connection of another user (uid %d)", peer.uid)}
+			Message: fmt.Sprintf("refused a connection from another user (uid %d)", peer.uid)}
 	}
 	return nil
 }

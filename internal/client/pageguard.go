@@ -12,7 +12,7 @@ import (
 
 // errForeignPage names no page, because the page would choose the text of the user's notification.
 var errForeignPage = &api.Error{Code: api.CodeBadRequest,
-	Message: "refused a browser's request that came from another site, or named another host",
+	Message: "refused a browser request that came from another site or named another host",
 	Hint:    "to use this port in a browser, open it as localhost or 127.0.0.1"}
 
 // pageGuard applies a foreignpage.Guard to a local connection. Only the connection's reader may call check.

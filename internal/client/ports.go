@@ -68,7 +68,7 @@ func (t *portTable) read() error {
 		now.gone = nil // the times begin again
 	}
 	if err := now.check(); err != nil {
-		return &api.Error{Code: api.CodeBadRequest, Hint: "correct that entry, or delete it",
+		return &api.Error{Code: api.CodeBadRequest, Hint: "fix or delete that entry",
 			Message: fmt.Sprintf("%s: %v", filepath.Join(t.home, portsFile), err)}
 	}
 
@@ -89,8 +89,8 @@ func (t *portTable) readFile(name string, into any) error {
 	}
 
 	if err := json.Unmarshal(textfile.Decode(b), into); err != nil {
-		return &api.Error{Code: api.CodeBadRequest, Cause: err, Message: fmt.Sprintf("%s is damaged: %v", path, err),
-			Hint: "correct it, or delete it; ports can change then"}
+		return &api.Error{Code: api.CodeBadRequest, Cause: err, Message: fmt.Sprintf("%s is corrupt: %v", path, err),
+			Hint: "fix the file, or delete it (your ports may change)"}
 	}
 	return nil
 }
@@ -105,12 +105,12 @@ func (t *portTable) check() error {
 	owners := make(map[portOfAgent]string, len(t.ports))
 	for key, port := range t.ports {
 		if port < 1 || port > math.MaxUint16 {
-			return fmt.Errorf("%q has %d, which is no port", key, port)
+			return fmt.Errorf("%q has invalid port %d", key, port)
 		}
 
 		agent, _, _ := strings.Cut(key, "/")
 		if other, isTaken := owners[portOfAgent{agent, port}]; isTaken {
-			return fmt.Errorf("%q and %q both have port %d", min(key, other), max(key, other), port)
+			return fmt.Errorf("%q and %q both use port %d", min(key, other), max(key, other), port)
 		}
 		owners[portOfAgent{agent, port}] = key
 	}

@@ -118,10 +118,10 @@ func TestChosenPortAppliesAtOnceAndStays(t *testing.T) {
 	taken := portOf(occupy(t, "127.0.0.1", 0))
 	free := firstPort - 1
 	for want, choices := range map[string]map[string]int{
-		"another program uses it": {"cache": free, "db": taken},
-		"the service cache of":    {"db": portIn(u.Services["cache"])},
-		"db cannot have port":     {"cache": free, "db": free},
-		`no service "dv"`:         {"dv": free},
+		"another program is using it": {"cache": free, "db": taken},
+		"it's assigned to cache at":   {"db": portIn(u.Services["cache"])},
+		"db can't use port":           {"cache": free, "db": free},
+		`service "dv" doesn't exist`:  {"dv": free},
 	} {
 		if _, err := agent.ChoosePorts(t.Context(), choices); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%v: %v, want %q", choices, err, want)
@@ -241,10 +241,10 @@ func TestRenamedServiceCanTakeItsOldPort(t *testing.T) {
 func TestEditedFilesOfPorts(t *testing.T) {
 	for _, c := range []struct{ file, content, want string }{
 		{portsFile, "\xef\xbb\xbf" + `{"a:1/db": 5432, "b:1/db": 5432}`, ""},
-		{portsFile, `{"a:1/db": 0}`, `"a:1/db" has 0`},
-		{portsFile, `{"a:1/db": 70000}`, "no port"},
-		{portsFile, `{"a:1/db": 5432, "a:1/prod": 5432}`, "both have port 5432"},
-		{portsFile, `[]`, "is damaged"},
+		{portsFile, `{"a:1/db": 0}`, `"a:1/db" has invalid port 0`},
+		{portsFile, `{"a:1/db": 70000}`, "invalid port 70000"},
+		{portsFile, `{"a:1/db": 5432, "a:1/prod": 5432}`, "both use port 5432"},
+		{portsFile, `[]`, "is corrupt"},
 		{goneFile, ``, ""},
 	} {
 		home := t.TempDir()

@@ -34,11 +34,11 @@ const (
 
 // Why a computer does not report input. Each fits after "because".
 var (
-	errSlowDesktop   = errors.New("the desktop does not answer in time")
-	errUnusedDesktop = errors.New("nobody has used this computer's desktop since you signed in")
-	errNoPerson      = errors.New("this is not a person's session")
+	errSlowDesktop   = errors.New("the desktop is too slow to respond")
+	errUnusedDesktop = errors.New("this computer's desktop hasn't been used since you signed in")
+	errNoPerson      = errors.New("this session doesn't belong to a human user")
 	errNoSession     = errors.New("you are not signed in")
-	errOtherUsers    = errors.New("the ports serve other users, too")
+	errOtherUsers    = errors.New("the ports are shared with other users")
 )
 
 // thisComputer is shared by all tunnels of the process.

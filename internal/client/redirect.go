@@ -45,7 +45,7 @@ func (a *Agent) checkRedirect(local net.Conn, service string) error {
 		return nil
 	}
 	return &api.Error{Code: api.CodeForbidden,
-		Message: fmt.Sprintf("refused a connection for %s at %s: an old rule has led it to this port",
+		Message: fmt.Sprintf("refused a connection for %s at %s: an outdated rule redirected it to this port",
 			meantService, meantAgent),
-		Hint: fmt.Sprintf("renew the rules: curfew addresses --install --agent %s", shell.Quote(meantAgent))}
+		Hint: fmt.Sprintf("update the rules: curfew addresses --install --agent %s", shell.Quote(meantAgent))}
 }

@@ -78,17 +78,17 @@ func explainAlert(service string, now api.Service, cause error) error {
 	switch refusal := refusals[now.Refusal]; {
 	case is(endtext.CertificateExpired):
 		return &api.Error{Code: api.CodeUnavailable, Cause: cause, Hint: "connect again",
-			Message: "the agent has ended the connection to " + service + ": it was idle or open for too long, " +
-				"or the agent stops"}
+			Message: "the agent closed the connection to " + service +
+				": it was idle or open for too long, or the agent is shutting down"}
 
 	case is(endtext.AccessDenied) && now.Name != "": // the rules still allow the service
-		hint := "your session goes on; ask the operator if you still need it"
+		hint := "your session is still active; ask your administrator if you still need access"
 		if now.Protocol == "ssh" && now.Accounts != nil {
-			hint = "if you have lost an account, wait two minutes for your other accounts"
+			hint = "if you just lost access to an account, wait two minutes before using your other accounts"
 		}
 		return &api.Error{Code: api.CodeForbidden, Cause: cause, Hint: hint,
-			Message: "an operator or policy does not allow this connection to " + service + " now, " +
-				"or its policy engine is down"}
+			Message: "this connection to " + service +
+				" is currently blocked by an administrator or by policy, or the policy engine is down"}
 
 	case is(endtext.InternalError) && refusal != nil:
 		e := endtext.Of(service, refusal.Reason, refusal).APIError()
@@ -96,8 +96,8 @@ func explainAlert(service string, now api.Service, cause error) error {
 		return e
 
 	case is(endtext.InternalError):
-		return &api.Error{Code: api.CodeUnavailable, Cause: cause, Hint: "try again; the agent's log has the reason",
-			Message: "the agent has ended or refused the connection to " + service + ", and does not say why"}
+		return &api.Error{Code: api.CodeUnavailable, Cause: cause, Hint: "try again; the reason is in the agent's log",
+			Message: "the agent closed or refused the connection to " + service + " without giving a reason"}
 	}
 	return cause
 }

@@ -28,12 +28,12 @@ func (cfg *LoginConfig) adviseRemoteShell(ctx context.Context, agent *Agent, sta
 		return p.Name == started.Provider && p.Device
 	})
 
-	fmt.Fprintf(cfg.Progress, "Waiting for up to %s. If your browser is on another computer, ",
+	fmt.Fprintf(cfg.Progress, "Waiting up to %s. If your browser is on another computer, ",
 		started.ExpiresIn.Duration().Round(time.Second))
 	if !hasDevice || cfg.service != "" {
 		listener, _ := url.Parse(lb.url()) // the listener has made it
-		fmt.Fprintf(cfg.Progress, "first run there: ssh -N -L %s:%s THIS-HOST\n"+
-			"The agent does not offer --device for this sign-in.\n", listener.Port(), listener.Host)
+		fmt.Fprintf(cfg.Progress, "first run this on that computer: ssh -N -L %s:%s THIS-HOST\nThe agent doesn't "+
+			"support --device for this sign-in.\n", listener.Port(), listener.Host)
 		return
 	}
 

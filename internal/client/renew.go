@@ -96,8 +96,9 @@ func (r *renewal) failed(token string, err error) {
 // warn reports that the session has ended with its token.
 func (r *renewal) warn() {
 	if r.due.IsZero() && !time.Now().Before(r.ends) {
-		r.reportError(&api.Error{Code: api.CodeSessionEnded, Message: "the session has ended with its token, and there is no new one yet",
-			Hint: "the token must be replaced before it expires"})
+		r.reportError(&api.Error{Code: api.CodeSessionEnded,
+			Message: "the session expired with its token, and no new token is available yet",
+			Hint:    "replace the token before it expires"})
 	}
 }
 

@@ -20,7 +20,7 @@ import (
 // the authorities of that certificate. It learns them only from a handshake or an answer that the trusted key has
 // signed. They vouch for the agent's host name only: a public authority issues certificates to everybody.
 
-var errOtherKey = errors.New("the key is not the pinned one")
+var errOtherKey = errors.New("the key doesn't match the pinned key")
 
 // verifyRenewed checks a chain whose key is not the pinned one.
 func (t Trust) verifyRenewed(addr Address, chain []*x509.Certificate) error {
@@ -80,8 +80,8 @@ func (cfg *Config) trustBy(ctx context.Context, chain []*x509.Certificate, f api
 	}
 
 	return Trust{}, &api.Error{Code: api.CodeForbidden,
-		Message: fmt.Sprintf("the fingerprint of %s is %s, not the one given", addr, have),
-		Hint:    "ask the operator for the right one; nothing was sent"}
+		Message: fmt.Sprintf("the fingerprint of %s is %s, which doesn't match the one you gave", addr, have),
+		Hint:    "ask your administrator for the correct fingerprint; nothing was sent"}
 }
 
 // hasFingerprint reports whether a chain matches the fingerprint that the user has given.

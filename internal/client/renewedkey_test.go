@@ -91,7 +91,7 @@ func TestRenewalByTheSameAuthorityIsAccepted(t *testing.T) {
 			r.accepts(given)
 		}
 		_, err := r.ask(next.Leaf)
-		wantForbidden(t, "a fingerprint that the agent never had", err, "is trusted by")
+		wantForbidden(t, "a fingerprint that the agent never had", err, "is already trusted with")
 	})
 	t.Run("with a root that nobody knows", func(t *testing.T) {
 		r := newRenewing(t, selfsigned.Chain(old.Leaf, old.Intermediate), old.Key)
@@ -137,7 +137,7 @@ func TestAuthorityVouchesOnlyForTheHost(t *testing.T) {
 		_, err := r.ask(nil)
 		wantForbidden(t, name, err, tc.want)
 		_, err = newRenewing(t, tc.chain, tc.key).ask(old.Root)
-		atFirst := "not the one given"
+		atFirst := "which doesn't match the one you gave"
 		if tc.want == "expired" { // the fingerprint is right
 			atFirst = tc.want
 		}

@@ -66,6 +66,7 @@ func (a *Agent) endReplaced(ctx context.Context, key tls.Certificate, last api.S
 	if err == nil || errors.As(err, &e) && e.Code == api.CodeUnknownKey { // the agent forgets sessions that ended long ago
 		return
 	}
-	fmt.Fprintf(a.log, "Your earlier session %s could not be ended: %v.\nIt ends by itself at the latest %s. An operator can end it now: curfew kill %s\n",
+	fmt.Fprintf(a.log, "Couldn't terminate your previous session %s: %v.\nIt will expire no later than %s. "+
+		"An administrator can terminate it now: curfew kill %s\n",
 		last.ID.Short(), err, last.Deadline.Local().Format(time.DateTime), last.ID.Short())
 }

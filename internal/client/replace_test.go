@@ -46,7 +46,9 @@ func TestSignInEndsTheSessionThatItReplaces(t *testing.T) {
 	a.broken = true
 	a.mu.Unlock()
 	last := next()
-	if said := log.String(); !strings.Contains(said, "could not be ended: the disk is full") || !strings.Contains(said, "curfew kill "+a.session.ID.Short()) {
+	said, id := log.String(), a.session.ID.Short()
+	if !strings.Contains(said, "Couldn't terminate your previous session "+id+": the disk is full") ||
+		!strings.Contains(said, "curfew kill "+id) {
 		t.Errorf("the user is told %q", said)
 	}
 	if have, err := agent.Store.LoadKey(); err != nil || session.KeyOf(have.Leaf) != last.ID() {

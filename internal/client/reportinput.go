@@ -136,7 +136,7 @@ func (l tunnelInput) report(ctx context.Context, age time.Duration) (answer api.
 	report := api.InputReport{Service: l.tunnel.service, Age: api.Seconds(age)}
 	err = node.do(ctx, http.MethodPost, api.PathInput, report, &answer)
 	if errors.Is(err, context.DeadlineExceeded) {
-		err = unreachable(l.node, errors.New("the request has timed out"))
+		err = unreachable(l.node, errors.New("the request timed out"))
 	}
 	return answer, err
 }
@@ -144,8 +144,8 @@ func (l tunnelInput) report(ctx context.Context, age time.Duration) (answer api.
 // run reports new input until ctx is done or the session has ended. The node knows of input at the time reported.
 func (r *inputReports) run(ctx context.Context, link inputLink, reported time.Time, idleTimeout time.Duration) {
 	trouble := outage{
-		began: "the agent does not learn that you use this computer, so your session can end as idle",
-		ended: "the agent learns again that you use this computer",
+		began: "your activity on this computer isn't reaching the agent, so your session may time out",
+		ended: "your activity on this computer is reaching the agent again",
 	}
 
 	for wait.For(ctx, inputPause(idleTimeout, time.Since(reported), trouble.failures > 0)) {

@@ -213,7 +213,7 @@ func (a *Agent) tlsConfig(ctx context.Context, v *clusterView, at attempt, servi
 // otherSite refuses a server that has answered a tunnel, but knows none. Its certificate may well be valid.
 func otherSite(addr Address, serverName string) error {
 	return &api.Error{Code: api.CodeForbidden,
-		Message: fmt.Sprintf("another server than Curfew answers at %s for the TLS server name %s; nothing was sent",
+		Message: fmt.Sprintf("a server other than Curfew responded at %s for the TLS server name %s; nothing was sent",
 			addr, serverName),
-		Hint: "tell the operator: a balancer must send that name to Curfew, and must not terminate TLS"}
+		Hint: "tell your administrator that the load balancer must route that name to Curfew without terminating TLS"}
 }

@@ -31,7 +31,9 @@ type Command struct {
 // CommandError is the exit status of a command that did not succeed.
 type CommandError struct{ Code int }
 
-func (e *CommandError) Error() string { return fmt.Sprintf("the command ended with status %d", e.Code) }
+func (e *CommandError) Error() string {
+	return fmt.Sprintf("the command exited with status %d", e.Code)
+}
 
 // ExitCode returns the command's exit status.
 func (e *CommandError) ExitCode() int { return e.Code }
@@ -97,7 +99,7 @@ func (t *Tunnel) awaitServed(d *delivery, served <-chan error, stop func()) erro
 			stop()
 		case <-slow:
 			if d.awaitingReason.Load() == 0 {
-				t.say(errors.New("still delivering what the command has sent; Ctrl-C gives up"))
+				t.say(errors.New("still delivering the command's data; press Ctrl-C to give up"))
 			}
 		}
 	}

@@ -125,7 +125,7 @@ func (p *tunnelPort) report(used *Agent, err error) {
 		p.stop()
 	case hasHappened(p.delivery.stopping): // Serve returns a loss
 	case isEnd: // the user has signed in again, so the hint would be wrong
-		p.tunnel.tell("a connection to " + p.tunnel.service + " has ended with your earlier session")
+		p.tunnel.tell("a connection to " + p.tunnel.service + " closed when your previous session ended")
 	case !errors.Is(err, p.ctx.Err()): // a command can end before the reason is known
 		p.tunnel.say(err)
 	}

@@ -202,20 +202,20 @@ func (a *Agent) mustChoose(v *clusterView, name string) error {
 
 	err := unknownService(name, v.services(named))
 	if s.Connector != "" {
-		err.Hint = "name one of its nodes with --agent"
+		err.Hint = "specify one of its nodes with --agent"
 	}
 
 	last := v.Bindings[meaningKey(named, name)]
 	forget := a.forgetHint()
 	switch {
 	case len(serversAt(s, v.namesAt(named)...)) > 0 || v.servedAt(named, s.Nodes):
-		err.Message = fmt.Sprintf("%s now has its own %s, but the name has led to another node so far", named, name)
-		err.Hint += fmt.Sprintf("; to make %s mean the one at %s for good, %s", name, named, forget)
+		err.Message = fmt.Sprintf("%s now has its own %s, but until now that name pointed to another node", named, name)
+		err.Hint += fmt.Sprintf("; to make %s permanently refer to the one on %s, %s", name, named, forget)
 	case s.Servers == nil:
-		err.Message = fmt.Sprintf("%s now leads to another server than before", name)
-		err.Hint += "; to accept that server for good, " + forget
+		err.Message = fmt.Sprintf("%s now points to a different server", name)
+		err.Hint += "; to accept that server permanently, " + forget
 	default: // the name would still be ambiguous after --forget
-		err.Message = fmt.Sprintf("%s leads to different servers on different nodes", name)
+		err.Message = fmt.Sprintf("%s points to different servers on different nodes", name)
 	}
 
 	if _, remains := last.successor(s); !remains && last.Nodes != nil && serversOf(s) != nil {

@@ -51,8 +51,9 @@ func Logout(ctx context.Context, agent *Agent, atProvider bool) (api.LoggedOut, 
 		return out, agent.Store.SaveSession(*signedIn.cert, out.Session)
 	case errors.As(err, &e) && e.Code == api.CodeUnreachable:
 		err = &api.Error{Code: e.Code, Cause: e.Cause,
-			Message: "the key is wiped, but the agent did not answer: " + e.Message,
-			Hint:    "the session goes on until its time limit; an operator can end it with `curfew kill --subject NAME`"}
+			Message: "your key was wiped, but the agent didn't respond: " + e.Message,
+			Hint: "the session stays active until it expires; an administrator can terminate it with `curfew " +
+				"kill --subject NAME`"}
 	}
 	return out, errors.Join(err, agent.Store.WipeKey())
 }
@@ -89,7 +90,7 @@ func Ended(sess api.Session) *EndedError {
 		cause: &api.Error{Code: api.CodeSessionEnded, Message: msg, Hint: hint}}
 }
 
-const lockedHint = "ask an operator to lift the lock, and then run `curfew login`"
+const lockedHint = "ask an administrator to lift the lock, then run `curfew login`"
 
 // explain asks the agent whether a connection broke because the session has ended. It returns an *EndedError if so, and otherwise cause.
 func (a *Agent) explain(ctx context.Context, cause error) error {
@@ -100,7 +101,8 @@ func (a *Agent) explain(ctx context.Context, cause error) error {
 		return Ended(sess)
 	case errors.As(err, &e) && e.Code == api.CodeUnknownKey:
 		return &EndedError{Reason: session.ReasonUnknownKey, cause: &api.Error{Code: e.Code, Cause: cause,
-			Message: "your session has ended, and the agent no longer knows why", Hint: "run `curfew login` to sign in again"}}
+			Message: "your session has ended, and the agent no longer has a " +
+				"record of why", Hint: "run `curfew login` to sign in again"}}
 	case errors.As(err, &e) && e.Code == api.CodeUnreachable:
 		return errors.Join(cause, err)
 	}

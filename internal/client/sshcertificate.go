@@ -63,7 +63,7 @@ func (s *Store) SSHAccounts(host string) []string {
 // SetSSHAccounts stores the user's accounts at a host.
 func (s *Store) SetSSHAccounts(host string, accounts []string) error {
 	if !serviceName().MatchString(host) {
-		return fmt.Errorf("%q is not the name of a service", host)
+		return fmt.Errorf("%q is not a valid service name", host)
 	}
 	if stored := s.SSHAccounts(host); stored != nil && slices.Equal(accounts, stored) {
 		return nil
@@ -99,7 +99,7 @@ func (t *Tunnel) SSHCertificate(ctx context.Context, host string) (cert api.SSHC
 func (a *Agent) SSHCertificateAs(ctx context.Context, service, host, account string) (api.SSHCertificate, error) {
 	if account != "" && !accountName().MatchString(account) {
 		return api.SSHCertificate{}, &api.Error{Code: api.CodeBadRequest,
-			Message: fmt.Sprintf("%q is not the name of an account", account), Hint: "see yours with: curfew status"}
+			Message: fmt.Sprintf("%q is not a valid account name", account), Hint: "list your accounts with: curfew status"}
 	}
 	signedIn, err := a.SignedIn()
 	if err != nil {
@@ -135,7 +135,7 @@ func (a *Agent) AskEarly(service string, request func() error) (wait func() (hol
 
 func (t *Tunnel) sshCertificate(ctx context.Context, host, account string) (cert api.SSHCertificate, err error) {
 	if !serviceName().MatchString(host) {
-		return cert, fmt.Errorf("%q is not the name of a service", host)
+		return cert, fmt.Errorf("%q is not a valid service name", host)
 	}
 	path := api.PathSSHCertificate
 	if account != "" {
@@ -172,7 +172,7 @@ func (a *Agent) saveSSHCertificate(host, account string, cert api.SSHCertificate
 	if now, err := a.Store.LoadKey(); err != nil {
 		return err
 	} else if !bytes.Equal(now.Certificate[0], a.cert.Certificate[0]) {
-		return &api.Error{Code: api.CodeUnavailable, Message: "you have just signed in anew", Hint: "try again"}
+		return &api.Error{Code: api.CodeUnavailable, Message: "you just signed in again", Hint: "try again"}
 	}
 	if err := a.Store.write(sshPublicKeyFile, public); err != nil {
 		return err

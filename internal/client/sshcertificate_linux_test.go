@@ -74,7 +74,7 @@ func TestSSHCertificateRefusals(t *testing.T) {
 	}{
 		{&[]string{"deploy"}, api.CodeNoAccounts, "db", ErrNoAccounts.Error()},
 		{&[]string{"deploy"}, api.CodeForbidden, "db", "refused"},
-		{&[]string{"deploy"}, "", "db./../../key", "not the name of a service"},
+		{&[]string{"deploy"}, "", "db./../../key", "not a valid service name"},
 	} {
 		a.offer(api.Service{Name: "db", Protocol: "ssh", Accounts: tc.accounts})
 		a.mu.Lock()

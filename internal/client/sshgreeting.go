@@ -34,6 +34,6 @@ func (t *Tunnel) fromService(conn closeWriter) closeWriter {
 
 // turnedAway explains sshpenalty.ErrTurnedAway.
 func (t *Tunnel) turnedAway() error {
-	return &api.Error{Code: api.CodeUnavailable, Message: "the sshd of " + t.service + " " + sshpenalty.Cause,
+	return &api.Error{Code: api.CodeUnavailable, Message: "sshd on " + t.service + " " + sshpenalty.Cause,
 		Hint: "try again later; " + sshpenalty.Advice}
 }

@@ -33,7 +33,7 @@ func LoginForService(ctx context.Context, cfg LoginConfig, service string) (api.
 	if err != nil || svc.Missing == "" {
 		return sess, err
 	}
-	fmt.Fprintf(cfg.Progress, "%s asks for another sign-in: %s.\n", clean(service), clean(svc.Missing))
+	fmt.Fprintf(cfg.Progress, "%s requires you to sign in again: %s.\n", clean(service), clean(svc.Missing))
 	listed := cfg.Agent.Store.loadCluster().listedName(service, cfg.Agent.Named())
 	cfg.extend, cfg.service = true, cmp.Or(listed, service)
 	return Login(ctx, cfg)
@@ -44,7 +44,8 @@ func stepUp(svc api.Service) error {
 	if svc.Missing == "" {
 		return nil
 	}
-	return &api.Error{Code: api.CodeStepUp, Message: fmt.Sprintf("%s asks for another sign-in: %s", svc.Name, svc.Missing),
+	return &api.Error{Code: api.CodeStepUp, Message: fmt.Sprintf("%s requires you to sign "+
+		"in again: %s", svc.Name, svc.Missing),
 		Hint: "run `curfew login --service " + svc.Name + "`"}
 }
 

@@ -15,10 +15,10 @@ import (
 // stopLimit is the time for that. Tests change it.
 var stopLimit = 10 * time.Second
 
-var errStopLimit = errors.New("the port was closed, and the delivery took too long")
+var errStopLimit = errors.New("the port was closed, and delivery timed out")
 
 // ErrUndelivered means that a port is closed, and data of a program that had closed its connection may be lost.
-var ErrUndelivered = errors.New("may not have received all that a program sent")
+var ErrUndelivered = errors.New("may not have received everything a program sent")
 
 // linger returns a context that ends stopLimit after ctx, with the cause errStopLimit.
 func linger(ctx context.Context) (lingering context.Context, cancel func()) {

@@ -49,7 +49,7 @@ func (a *Agent) verify(ctx context.Context, at Address, chain []*x509.Certificat
 
 	if at == a.Address && a.Store != nil {
 		if err := a.handOver(next, chain); err != nil {
-			fmt.Fprintf(a.log, "The agent's new certificate was not stored: %v.\n", err)
+			fmt.Fprintf(a.log, "Couldn't save the agent's new certificate: %v.\n", err)
 		}
 	}
 	return nil

@@ -143,7 +143,7 @@ func TestOnlyTheRootHandsTrustOver(t *testing.T) {
 	r.refuses("a member's certificate without the root")
 	r.cfg.Home = t.TempDir()
 	_, err := r.ask(r.root)
-	wantForbidden(t, "the same at the first contact", err, "not the one given")
+	wantForbidden(t, "the same at the first contact", err, "which doesn't match the one you gave")
 }
 
 func TestBothCertificatesCountUntilAllNodesHaveChanged(t *testing.T) {
@@ -181,7 +181,7 @@ func TestChosenPinStaysAPin(t *testing.T) {
 func TestTunnelRefusesAnotherSiteWithTheSameCertificate(t *testing.T) {
 	r := newTrial(t)
 	_, err := r.up.dial(t.Context(), r.up.toNamed, "db", nil)
-	wantForbidden(t, "a server without tunnels", err, "another server than Curfew")
+	wantForbidden(t, "a server without tunnels", err, "a server other than Curfew")
 }
 
 // An authority without tls goes on endorsing the root's certificates.

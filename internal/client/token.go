@@ -59,14 +59,14 @@ func checkToken(from, token string) (string, error) {
 	case token == "":
 		return "", badToken(from, errors.New("is empty"))
 	case len(token) > maxToken || strings.Count(token, ".") != 2:
-		return "", badToken(from, errors.New("does not hold a token (JWT)"))
+		return "", badToken(from, errors.New("doesn't contain a token (JWT)"))
 	}
 	return token, nil
 }
 
 func badToken(from string, err error) error {
 	return &api.Error{Code: api.CodeBadRequest, Message: fmt.Sprintf("the token in %s: %v", from, err), Cause: err,
-		Hint: "it must have one unchanged token; see docs/guides/machines.md"}
+		Hint: "it must contain exactly one unmodified token; see docs/guides/machines.md"}
 }
 
 // reasonOf returns err without the operation and the name of the file.

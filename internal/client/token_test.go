@@ -17,8 +17,8 @@ func TestTokenSources(t *testing.T) {
 	for name, tc := range map[string]struct{ content, want string }{
 		"good":         {"a.b.c\n", ""},
 		"empty":        {" \n", "is empty"},
-		"something":    {"secret", "does not hold a token"},
-		"long":         {strings.Repeat("a", maxToken) + ".b.c", "does not hold a token"},
+		"something":    {"secret", "doesn't contain a token"},
+		"long":         {strings.Repeat("a", maxToken) + ".b.c", "doesn't contain a token"},
 		"with newline": {"\r\na.b.c\r\n", ""},
 	} {
 		path := filepath.Join(dir, name)

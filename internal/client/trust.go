@@ -48,7 +48,7 @@ type Trust struct {
 // TLS server name, which can be that of a service.
 func (t Trust) verify(addr Address, roots *x509.CertPool, chain []*x509.Certificate) error {
 	if len(chain) == 0 {
-		return errors.New("the agent showed no certificate")
+		return errors.New("the agent didn't present a certificate")
 	}
 	if t.Pin == nil {
 		_, err := verifyByName(addr, roots, chain)
@@ -104,20 +104,22 @@ func verifyChain(addr Address, chain []*x509.Certificate, opts x509.VerifyOption
 
 func badCertificate(addr Address, err error) error {
 	return &api.Error{Code: api.CodeForbidden, Cause: err,
-		Message: fmt.Sprintf("the certificate of %s is not valid: %v", addr, err),
-		Hint:    "nothing was sent; ask the operator before you go on"}
+		Message: fmt.Sprintf("the certificate for %s is not valid: %v", addr, err),
+		Hint:    "nothing was sent; check with your administrator before you continue"}
 }
 
 // changedKey refuses an agent that has shown a chain, because it was known by another fingerprint.
 func changedKey(addr Address, roots *x509.CertPool, chain []*x509.Certificate, want api.Fingerprint) error {
 	have := api.FingerprintOf(chain...)
-	cause := "Somebody may be between you and the agent"
+	cause := "Someone may be intercepting your connection to the agent"
 	if root := api.ClusterRoot(chain); root != nil && replaces(root, want) {
-		cause = "The new key says that it replaces the old one, as after `curfew cluster reset`; but an attacker's key could say so, too"
+		cause = "The new key claims to replace the old one, which is normal after `curfew cluster reset`, " +
+			"but an attacker's key could make the same claim"
 	}
 	return &api.Error{Code: api.CodeForbidden, Cause: errOtherKey,
-		Message: fmt.Sprintf("THE KEY OF %s HAS CHANGED: its fingerprint is %s, and was %s. %s. Nothing was sent", addr, have, want, cause),
-		Hint:    hintForNewKey(addr, roots, chain)}
+		Message: fmt.Sprintf("THE KEY FOR %s HAS CHANGED: its fingerprint is now %s but used to be %s. %s. "+
+			"Nothing was sent", addr, have, want, cause),
+		Hint: hintForNewKey(addr, roots, chain)}
 }
 
 // hintForNewKey proposes a fingerprint only if the system does not trust the chain. The user is then as well off as a
@@ -127,7 +129,7 @@ func hintForNewKey(addr Address, roots *x509.CertPool, chain []*x509.Certificate
 	if _, err := verifyByName(addr, roots, chain); err != nil {
 		login += " --fingerprint " + api.FingerprintOf(chain...).String()
 	}
-	return "if the operator confirms the new key, run `" + login + "`"
+	return "if your administrator confirms the new key, run `" + login + "`"
 }
 
 // replaces reports whether a cluster's root says that it was made in place of the one with this fingerprint.
@@ -168,6 +170,6 @@ func unreachable(addr Address, err error) error {
 	if errors.As(err, &e) { // such as a changed key
 		return e
 	}
-	return &api.Error{Code: api.CodeUnreachable, Message: fmt.Sprintf("the agent at %s does not answer: %v", addr, err),
-		Hint: "check the address and that the agent runs", Cause: err}
+	return &api.Error{Code: api.CodeUnreachable, Message: fmt.Sprintf("no response from the agent at %s: %v", addr, err),
+		Hint: "check the address, and make sure the agent is running", Cause: err}
 }

@@ -91,7 +91,11 @@ func TestChangedKeyIsRefused(t *testing.T) {
 		other := api.FingerprintOf(b.cert.Leaf)
 		cfg.Fingerprint = &other
 		_, err = Connect(t.Context(), cfg)
-		wantForbidden(t, "another fingerprint", err, "is trusted by")
+		want = "is already trusted with"
+		if byName {
+			want = "is trusted through"
+		}
+		wantForbidden(t, "another fingerprint", err, want)
 		cfg.Forget = true
 		if agent, err = Connect(t.Context(), cfg); err != nil || *agent.Trust.Pin != other {
 			t.Errorf("with --forget: %v", err)
@@ -179,8 +183,8 @@ func TestRootOfAClusterIsPinned(t *testing.T) {
 		"a certificate of 8 days ago":         {Trust{Pin: &oldPin}, old, "expired"},
 		"a node certificate":                  {trust, chainOf(t, nodeCert), "not valid"},
 		"a stranger's, with the root":         {trust, []*x509.Certificate{chainOf(t, stranger.Gateway())[0], first[1]}, "not valid"},
-		"another cluster's":                   {trust, chainOf(t, newGateway(t)), "Somebody may be between"},
-		"the same cluster's, after its reset": {trust, chainOf(t, reset(t, authority)), "it replaces the old one"},
+		"another cluster's":                   {trust, chainOf(t, newGateway(t)), "Someone may be intercepting"},
+		"the same cluster's, after its reset": {trust, chainOf(t, reset(t, authority)), "claims to replace the old one"},
 	} {
 		wantForbidden(t, name, tt.trust.verify(addr, nil, tt.chain), tt.want)
 	}

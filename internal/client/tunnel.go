@@ -169,12 +169,12 @@ func (t *Tunnel) explain(ctx context.Context, cause error, suspect *watchedTunne
 			return cause
 		}
 
-		message := "policy no longer allows " + t.service
+		message := "policy no longer allows access to " + t.service
 		if t.settings.Connector != "" {
 			message += ", or its connector was removed"
 		}
 		return &api.Error{Code: api.CodeForbidden, Cause: cause, Message: message,
-			Hint: "your session goes on; ask the operator if you still need it"}
+			Hint: "your session is still active; ask your administrator if you still need access"}
 	}
 
 	asks := stepUp(svc)

@@ -198,7 +198,7 @@ func TestOldTunnelSparesTheNewKey(t *testing.T) {
 		t.Fatal(err)
 	}
 	a.kill("the old one")
-	kit.Eventually(t, "the tunnel knows of the end", func() bool { return strings.Contains(log.String(), "earlier session") })
+	kit.Eventually(t, "the tunnel knows of the end", func() bool { return strings.Contains(log.String(), "previous session") })
 	cert, err := store.LoadKey()
 	if err != nil || session.KeyOf(cert.Leaf) != key.ID() {
 		t.Errorf("the new key: %v", err)
@@ -353,7 +353,7 @@ func TestTunnelSaysThatPolicyNoLongerAllowsTheService(t *testing.T) {
 		a.reset()
 	}
 	err := connectStdio(t, tunnel, blocked(t), io.Discard)
-	if err == nil || err.Error() != "policy no longer allows db" {
+	if err == nil || err.Error() != "policy no longer allows access to db" {
 		t.Errorf("Stdio = %v", err)
 	}
 }

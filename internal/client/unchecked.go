@@ -23,7 +23,7 @@ func askUnchecked(ctx context.Context, addr Address) (info api.AgentInfo, chain 
 	defer cancel()
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, "https://"+addr.String()+api.PathInfo, nil)
 	if err != nil {
-		return info, nil, fmt.Errorf("make request: %w", err)
+		return info, nil, fmt.Errorf("create request: %w", err)
 	}
 
 	cfg := &tls.Config{MinVersion: tls.VersionTLS13, ServerName: addr.Host(), InsecureSkipVerify: true}

@@ -48,7 +48,8 @@ func (a *Agent) doubtUnknownKey(ctx context.Context, answer error) error {
 	if reason == "" {
 		return answer
 	}
-	return &api.Error{Code: api.CodeUnavailable, Hint: "your session may go on: try again later, or tell the operator",
-		Message: fmt.Sprintf("the node that answers for %s is not ready (%s), and does not know your session",
+	return &api.Error{Code: api.CodeUnavailable,
+		Hint: "your session may still be active; try again later, or contact your administrator",
+		Message: fmt.Sprintf("the node serving %s isn't ready (%s) and has no record of your session",
 			a.Named(), reason)}
 }

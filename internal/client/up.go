@@ -17,7 +17,7 @@ const upLock = "up.lock"
 const updateTimeout = time.Second
 
 // ErrUp means that `curfew up` runs already.
-var ErrUp = errors.New("curfew up runs already")
+var ErrUp = errors.New("curfew up is already running")
 
 var errStopUp = errors.New("stopped by another process")
 

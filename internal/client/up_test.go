@@ -214,7 +214,7 @@ func TestPortsFollowTheServices(t *testing.T) {
 	}
 	stop()
 	f.refresh(ctx)
-	if len(f.describe().Services) != 2 || !strings.Contains(log.String(), "does not answer") {
+	if len(f.describe().Services) != 2 || !strings.Contains(log.String(), "no response from the agent") {
 		t.Errorf("after an outage: %v\n%s", f.describe().Services, log)
 	}
 }

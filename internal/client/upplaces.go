@@ -20,7 +20,7 @@ import (
 func lockUp(home string, agent Address) (dir string, unlock func(), err error) {
 	store := OpenStore(home, agent)
 	if err := os.MkdirAll(store.dir, 0o700); err != nil {
-		return "", nil, fmt.Errorf("make directory: %w", err)
+		return "", nil, fmt.Errorf("create directory: %w", err)
 	}
 	unlockStore, err := lockFile(store.Path(upLock))
 	if err != nil {

@@ -114,7 +114,7 @@ func answerUp(l net.Listener, describe func() Up, stop func() error) {
 				answerStop(conn, stop)
 			default:
 				_ = json.NewEncoder(conn).Encode(upAnswer{Version: upVersion,
-					Error: "the running `curfew up` does not know this request of a newer Curfew: run curfew down, then curfew up"})
+					Error: "the running `curfew up` is too old to support this request: run curfew down, then curfew up"})
 			}
 		})
 	}
@@ -158,7 +158,7 @@ func stopUpIn(ctx context.Context, dir string) error {
 	_, second, _ := bytes.Cut(answer, []byte("\n"))
 	var last upAnswer
 	if json.Unmarshal(second, &last) != nil {
-		return fmt.Errorf("services %w: the process of their ports was ended during the delivery", ErrUndelivered)
+		return fmt.Errorf("services %w: the process serving their ports was stopped during delivery", ErrUndelivered)
 	}
 	if last.Undelivered != "" {
 		return undeliveredError(last.Undelivered)
@@ -181,8 +181,8 @@ func RunningUp(ctx context.Context, home string) (Up, error) {
 		err = json.Unmarshal(answer, &decoded)
 	}
 	if decoded.Version > upVersion {
-		return Up{}, fmt.Errorf("the running `curfew up` is of a newer Curfew (messages of version %d): "+
-			"use that one, or run curfew down", decoded.Version)
+		return Up{}, fmt.Errorf("the running `curfew up` is from a newer Curfew (message version %d): "+
+			"use that version, or run curfew down", decoded.Version)
 	}
 	return up, err
 }

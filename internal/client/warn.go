@@ -20,7 +20,7 @@ const (
 )
 
 // DailyEndNote tells the user why a session cannot last longer.
-const DailyEndNote = "sessions end at this time every day, also extended ones: run `curfew login` afterwards"
+const DailyEndNote = "all sessions expire at this time every day, even if extended; run `curfew login` afterward"
 
 // Warning says that the user's session ends soon.
 type Warning struct {
@@ -35,22 +35,23 @@ type Warning struct {
 
 // String returns a sentence for the user.
 func (w Warning) String() string {
-	left := display.Roughly(w.Left)
+	left := display.Countdown(w.Left)
 	if w.Unconfirmed {
-		return "your session ends in " + left + " with its connections, because the provider has not confirmed it; " +
-			"`curfew extend` renews it, and nothing is cut"
+		return "your session expires in " + left + ", which will close its connections, " +
+			"because the provider hasn't confirmed it; run `curfew extend` to renew it and keep them open"
 	}
 	if w.Idle && w.Person {
-		return "your session ends in " + left + ", because it is idle: press a key while a program is connected, " +
-			"or run `curfew extend`; " + keepActiveHint
+		return "your session expires in " + left +
+			" due to inactivity: press a key while an application is connected, or run `curfew extend`; " + keepActiveHint
 	}
 	if w.Idle {
-		return "your session ends in " + left + ", because it is idle: use it, or run `curfew extend`; " + keepActiveHint
+		return "your session expires in " + left + " due to inactivity: use it, or run `curfew extend`; " + keepActiveHint
 	}
 	if w.DailyEnd {
-		return "your session ends in " + left + " with its connections; " + DailyEndNote
+		return "your session expires in " + left + ", which will close its connections; " + DailyEndNote
 	}
-	return "your session ends in " + left + " with its connections; `curfew extend` renews it, and nothing is cut"
+	return "your session expires in " + left +
+		", which will close its connections; run `curfew extend` to renew it and keep them open"
 }
 
 // Watch calls warn 10 minutes and 1 minute before the user's session ends, until ctx is done. If the session was extended or used, it

@@ -85,11 +85,14 @@ func TestWarnings(t *testing.T) {
 		session *watched
 		want    []string
 	}{
-		"long":       {&watched{lasts: 8 * time.Hour}, []string{"7h50m0s your session ends in 10 minutes with", "7h59m0s your session ends in 1 minute with"}},
-		"short":      {&watched{lasts: 15 * time.Minute}, []string{"14m0s your session ends in 1 minute "}},
-		"daily end":  {&watched{lasts: 15 * time.Minute, daily: true}, []string{"14m0s your session ends in 1 minute with its connections; sessions end at this time"}},
+		"long": {&watched{lasts: 8 * time.Hour},
+			[]string{"7h50m0s your session expires in 10 min, which will close", "7h59m0s your session expires in 1 min, which will close"}},
+		"short": {&watched{lasts: 15 * time.Minute}, []string{"14m0s your session expires in 1 min,"}},
+		"daily end": {&watched{lasts: 15 * time.Minute, daily: true},
+			[]string{"14m0s your session expires in 1 min, which will close its connections; all sessions expire at this time"}},
 		"very short": {&watched{lasts: time.Minute}, nil},
-		"idle":       {&watched{lasts: 8 * time.Hour, idle: time.Hour}, []string{"50m0s your session ends in 10 minutes, because it is idle", "59m0s your session ends in 1 minute, because it is idle"}},
+		"idle": {&watched{lasts: 8 * time.Hour, idle: time.Hour},
+			[]string{"50m0s your session expires in 10 min due to inactivity", "59m0s your session expires in 1 min due to inactivity"}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
@@ -125,7 +128,7 @@ func TestWarningsAfterAnOutage(t *testing.T) {
 		s.start(t)
 		s.at(49*time.Minute, func() { s.err = errors.New("no answer") })
 		s.at(52*time.Minute, func() { s.err = nil })
-		s.at(2*time.Hour, func() { s.want(t, "52m30s your session ends in 8 minutes", "59m0s ") })
+		s.at(2*time.Hour, func() { s.want(t, "52m30s your session expires in 7 min", "59m0s ") })
 	})
 }
 
@@ -136,8 +139,8 @@ func TestWarningsOfAnUnconfirmedSession(t *testing.T) {
 		s.confirmed = func() time.Duration { return min(time.Since(s.created).Truncate(10*time.Minute), 2*time.Hour) }
 		s.start(t)
 		s.at(3*time.Hour+9*time.Minute+30*time.Second, func() {
-			s.want(t, "3h0m0s your session ends in 10 minutes with its connections, because the provider has not",
-				"3h9m0s your session ends in 1 minute with its connections, because the provider has not")
+			s.want(t, "3h0m0s your session expires in 10 min, which will close its connections, because the provider hasn't",
+				"3h9m0s your session expires in 1 min, which will close its connections, because the provider hasn't")
 		})
 	})
 }

@@ -56,7 +56,7 @@ func (sys System) dropOldNames(names map[string]netip.Addr) error {
 	}
 
 	if err := unix.Access(sys.path(hostsPath), unix.W_OK); err != nil && !errors.Is(err, unix.ENOENT) {
-		return fmt.Errorf("%s cannot be changed: %w", hostsPath, err)
+		return fmt.Errorf("can't modify %s: %w", hostsPath, err)
 	}
 
 	maps.DeleteFunc(hosts.own, func(name string, ip netip.Addr) bool { return names[name] != ip })
@@ -92,7 +92,7 @@ func (sys System) install(before, next State) error {
 		return fmt.Errorf("load the rules: %w", err)
 	}
 	if err := sys.reroute(before, next); err != nil {
-		return fmt.Errorf("%w; to undo what is installed, run: curfew addresses --remove", err)
+		return fmt.Errorf("%w; to undo the installation, run: curfew addresses --remove", err)
 	}
 
 	if err := replaceFile(sys.path(rulesPath), rules); err != nil {
@@ -136,7 +136,7 @@ func (sys System) removeAll(before, empty State) error {
 			return fmt.Errorf("remove the rules: %w", err)
 		}
 	} else if before.Probe.IsValid() && sys.loaded(before.Probe) {
-		return errors.New("the rules stay until the next boot, because the program nft is missing")
+		return errors.New("nft is not installed, so the rules will remain until the next reboot")
 	} else if err := sys.reroute(before, empty); err != nil {
 		return err
 	}

@@ -193,18 +193,18 @@ func TestRootTrustsNoPlan(t *testing.T) {
 	one := func(redirect string) string { return `{"agent": "gw:1", "redirects": [{` + redirect + `}]}` }
 	const rest = `"service": "s", "local_port": 1, `
 	for plan, want := range map[string]string{
-		one(rest + `"known_as": "a\n0.0.0.0 bank:1"`):                            "only letters",
+		one(rest + `"known_as": "a\n0.0.0.0 bank:1"`):                            "only contain letters",
 		one(rest + `"known_as": "localhost:1"`):                                  "own computer",
 		one(rest + `"known_as": "DB:1"`):                                         "written as db:1",
 		one(rest + `"known_as": "printer:1"`):                                    "line 1 of /etc/hosts",
 		one(rest + `"known_as": "gw:2"`):                                         "gw must keep its real address",
-		one(rest + `"known_as": "10.0.0.1:1"`):                                   "10.0.0.1 alone",
+		one(rest + `"known_as": "10.0.0.1:1"`):                                   "only 10.0.0.1",
 		one(rest + `"known_as": "db:1", "real_addresses": ["127.0.0.1"]`):        "own computer",
 		one(rest + `"known_as": "db:1", "real_addresses": ["fe80::1%a\nflush"]`): "IPv6",
 		one(rest + `"known_as": "db:1", "real_addresses": [""]`):                 "IPv6",
-		one(`"known_as": "db:1", "service": "a b", "local_port": 1`):             "name of a service",
+		one(`"known_as": "db:1", "service": "a b", "local_port": 1`):             "valid service name",
 		one(`"known_as": "db:1", "service": "s"`):                                "no local port",
-		`{"agent": "gw:1\n"}`:                                                    "address of an agent",
+		`{"agent": "gw:1\n"}`:                                                    "not a valid agent address",
 		`{"uid": 0}`:                                                             "unknown field",
 		strings.Repeat(" ", maxPlanBytes) + "{}":                                 "read the plan",
 		one(strings.Repeat("}, {", maxRedirects)):                                "more than 1024",
@@ -231,9 +231,9 @@ func TestSeveralAgentsAndUsers(t *testing.T) {
 		plan Plan
 		want string
 	}{
-		{alice, planOf("test:1", "new:1", "db:1"), "db:1 leads to s0 at prod:1 already"},
-		{alice, planOf("test:1", "10.0.0.5:1"), "10.0.0.5:1 leads to s1 at prod:1 already"},
-		{alice, planOf("test:1", "10.0.0.6:2"), "node:2 leads to s2 at prod:1 already"},
+		{alice, planOf("test:1", "new:1", "db:1"), "db:1 already points to s0 at prod:1"},
+		{alice, planOf("test:1", "10.0.0.5:1"), "10.0.0.5:1 already points to s1 at prod:1"},
+		{alice, planOf("test:1", "10.0.0.6:2"), "node:2 already points to s2 at prod:1"},
 		{bob, planOf("test:1", "prod:2"), "prod must keep its real address"},
 		{bob, planOf("test:1", "node:3"), "node must keep its real address"},
 		{alice, planOf("test:1", "db:2"), "<nil>"},
@@ -340,12 +340,12 @@ func TestChangeTouchesOnlyItsOwnAddresses(t *testing.T) {
 
 func TestFailedInstallAddsNoName(t *testing.T) {
 	for want, spoil := range map[string]func(*fakeSystem){
-		"nft is missing":   func(f *fakeSystem) { f.must(os.Remove(f.path("/usr/sbin/nft"))) },
-		"load the rules":   func(f *fakeSystem) { f.failing = "nft" },
-		"it has failed":    func(f *fakeSystem) { f.failing = "systemctl" },
-		"not a plain text": func(f *fakeSystem) { f.write(hostsPath, "\xff\xfe1\x002\x007\x00") },
-		"is damaged":       func(f *fakeSystem) { f.write(statePath, `{"installations": [{"agent": "gw:1"}]}`) },
-		"a newer Curfew":   func(f *fakeSystem) { f.write(statePath, `{"version": 2, "installations": 1}`) },
+		"nft is not installed":      func(f *fakeSystem) { f.must(os.Remove(f.path("/usr/sbin/nft"))) },
+		"load the rules":            func(f *fakeSystem) { f.failing = "nft" },
+		"it has failed":             func(f *fakeSystem) { f.failing = "systemctl" },
+		"not a plain text":          func(f *fakeSystem) { f.write(hostsPath, "\xff\xfe1\x002\x007\x00") },
+		"is corrupt":                func(f *fakeSystem) { f.write(statePath, `{"installations": [{"agent": "gw:1"}]}`) },
+		"a newer version of Curfew": func(f *fakeSystem) { f.write(statePath, `{"version": 2, "installations": 1}`) },
 	} {
 		f := newFakeSystem(t, "127.0.0.1 localhost\n")
 		spoil(f)

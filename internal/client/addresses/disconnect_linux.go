@@ -23,7 +23,7 @@ func (sys System) disconnect(before, next State) error {
 	for filters := range slices.Chunk(removedSockets(before, next), filterSize) {
 		filter := strings.Join(filters, " or ")
 		if err := sys.run("", sys.find("ss"), "--kill", "--tcp", "--numeric", filter); err != nil {
-			return fmt.Errorf("end the redirected connections: %w", err)
+			return fmt.Errorf("close the redirected connections: %w", err)
 		}
 	}
 	return nil

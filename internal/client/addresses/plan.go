@@ -67,7 +67,7 @@ var (
 func (p Plan) check() error {
 	removesAll := p.Agent == "" && len(p.Redirects) == 0
 	if !removesAll && (len(p.Agent) > maxName || !agentAddress().MatchString(p.Agent)) {
-		return fmt.Errorf("%.80q is not the address of an agent", p.Agent)
+		return fmt.Errorf("%.80q is not a valid agent address", p.Agent)
 	}
 	if len(p.Redirects) > maxRedirects {
 		return fmt.Errorf("%s has more than %d addresses", p.Agent, maxRedirects)
@@ -76,7 +76,7 @@ func (p Plan) check() error {
 	seen := map[string]bool{}
 	for _, r := range p.Redirects {
 		if err := r.check(); err != nil {
-			return fmt.Errorf("%.80q cannot be installed: %w", r.KnownAs, err)
+			return fmt.Errorf("can't install %.80q: %w", r.KnownAs, err)
 		}
 		if seen[r.KnownAs] {
 			return fmt.Errorf("%s is listed twice", r.KnownAs)
@@ -103,14 +103,14 @@ func (r Redirect) check() error {
 	case r.Port == 0:
 		return fmt.Errorf("%s has no local port", r.Service)
 	case isIP && !slices.Equal(r.Real, []netip.Addr{ip}):
-		return fmt.Errorf("it must redirect %s alone", ip)
+		return fmt.Errorf("it must redirect only %s", ip)
 	}
 	return checkReal(r.Real)
 }
 
 func checkService(name string) error {
 	if len(name) > maxName || !serviceName().MatchString(name) {
-		return fmt.Errorf("%.80q is not the name of a service", name)
+		return fmt.Errorf("%.80q is not a valid service name", name)
 	}
 	return nil
 }

@@ -21,7 +21,7 @@ func replaceFile(path, content string) error {
 	if target, err := filepath.EvalSymlinks(path); err == nil {
 		path = target
 	} else if _, err := os.Readlink(path); err == nil {
-		return fmt.Errorf("%s is a link to a file that does not exist", path)
+		return fmt.Errorf("%s is a broken symbolic link", path)
 	}
 
 	err := renameOver(path, content)

@@ -78,10 +78,12 @@ const maxWarnings = 5
 // Warnings returns a sentence for each thing that is wrong with the installed addresses.
 func (r Report) Warnings() (list []string) {
 	if lost := slices.DeleteFunc(slices.Clone(r.Addresses), func(e Entry) bool { return !e.isLost }); len(lost) > 0 {
-		list = append(list, "the redirects of "+knownAsOf(lost)+" are lost: another server can answer there")
+		list = append(list, "the redirects for "+knownAsOf(lost)+
+			" are missing, so connections could reach a different server")
 	}
 	if obsolete := r.In(Obsolete); len(obsolete) > 0 {
-		list = append(list, "none of your services has these installed addresses any more: "+knownAsOf(obsolete))
+		list = append(list, "these addresses are installed but no longer belong to any of your services: "+
+			knownAsOf(obsolete))
 	}
 
 	for _, e := range r.In(Outdated, Unusable, Unrouted) {

@@ -99,7 +99,7 @@ func (s State) with(uid uint32, p Plan, hosts hostsFile) (State, error) {
 	}
 	for _, r := range p.Redirects {
 		if lines := hosts.others[r.address().Host]; r.needsHostsLine() && len(lines) > 0 {
-			return State{}, fmt.Errorf("line %d of %s has %s already", lines[0].number, hostsPath, r.address().Host)
+			return State{}, fmt.Errorf("line %d of %s already lists %s", lines[0].number, hostsPath, r.address().Host)
 		}
 	}
 
@@ -154,7 +154,7 @@ func (s State) checkConflicts(added Installation, others []Installation) error {
 	for _, r := range added.Redirects {
 		for _, destination := range s.destinations(r) {
 			if first, taken := services[destination]; taken && first != r.Service {
-				return fmt.Errorf("%s would lead to both %s and %s", destination, first, r.Service)
+				return fmt.Errorf("%s would point to both %s and %s", destination, first, r.Service)
 			}
 			services[destination] = r.Service
 		}
@@ -167,7 +167,7 @@ func (s State) checkConflicts(added Installation, others []Installation) error {
 		for _, r := range other.Redirects {
 			isWanted := func(destination netip.AddrPort) bool { return services[destination] != "" }
 			if other.UID == added.UID && slices.ContainsFunc(s.destinations(r), isWanted) {
-				message := fmt.Sprintf("%s leads to %s at %s already", r.KnownAs, r.Service, other.Agent)
+				message := fmt.Sprintf("%s already points to %s at %s", r.KnownAs, r.Service, other.Agent)
 				return other.conflict(added.UID, message)
 			}
 		}
@@ -176,7 +176,7 @@ func (s State) checkConflicts(added Installation, others []Installation) error {
 			return other.conflict(added.UID, fmt.Sprintf("%s must keep its real address for %s", name, other.Agent))
 		}
 		if name, lost := added.losesNameTo(other); lost {
-			return other.conflict(added.UID, fmt.Sprintf("%s has a line in %s for %s", name, hostsPath, other.Agent))
+			return other.conflict(added.UID, fmt.Sprintf("%s has an entry in %s for %s", name, hostsPath, other.Agent))
 		}
 	}
 	return nil
@@ -202,7 +202,7 @@ func (in Installation) losesNameTo(other Installation) (name string, lost bool) 
 
 // conflict returns an error that tells a user how to remove this installation.
 func (in Installation) conflict(uid uint32, message string) error {
-	hint := fmt.Sprintf("to give those addresses up, run: curfew addresses --remove --agent %s", shell.Quote(in.Agent))
+	hint := fmt.Sprintf("to release those addresses, run: curfew addresses --remove --agent %s", shell.Quote(in.Agent))
 	if in.UID != uid {
 		hint = fmt.Sprintf("if that user agrees, run as root: curfew addresses --remove --user %s --agent %s",
 			shell.Quote(fmt.Sprint(in.UID)), shell.Quote(in.Agent))

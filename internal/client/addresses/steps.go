@@ -33,7 +33,7 @@ func ManualSteps(goos string, p Plan) (string, error) {
 
 	for _, r := range p.Redirects {
 		if named == nil || !r.needsHostsLine() {
-			fmt.Fprintf(&b, "There are no steps for %s on this system.\n", r.KnownAs)
+			fmt.Fprintf(&b, "No instructions are available for %s on this system.\n", r.KnownAs)
 		}
 	}
 	return b.String(), nil
@@ -50,7 +50,7 @@ func ManualDestinations(knownAs []string) (list []netip.AddrPort) {
 	return list
 }
 
-const untested = "These steps are UNTESTED: nobody has run them on this system yet.\n"
+const untested = "These steps are UNTESTED on this system.\n"
 
 func (s State) writeMacSteps(b *strings.Builder, named []Redirect) {
 	b.WriteString(untested + "\n1. Add to /etc/hosts:\n\n" + hostsFile{}.with(s.Names))
@@ -68,16 +68,16 @@ func (s State) writeMacSteps(b *strings.Builder, named []Redirect) {
 	}
 	b.WriteString("pfctl -a com.apple/curfew -f /etc/pf.anchors/curfew\npfctl -E\n\n")
 
-	b.WriteString("4. Keep curfew up running. The rules lead to its ports, which work again after each sign-in.\n\n")
+	b.WriteString("4. Keep curfew up running. The rules point to its ports, which resume working after each sign-in.\n\n")
 }
 
 func (s State) writeWindowsSteps(b *strings.Builder, agent string, named []Redirect) {
 	b.WriteString(untested + "\n1. As an administrator, add to C:\\Windows\\System32\\drivers\\etc\\hosts:\n\n" +
 		hostsFile{}.with(s.Names))
 
-	b.WriteString("\n2. Keep these commands running. While one does not run, a server on this computer can answer\n" +
-		"   in its place. Windows keeps port 445 for itself. The commands go on when your session\n" +
-		"   ends, and work again after your next sign-in.\n\n")
+	b.WriteString("\n2. Keep these commands running. If one stops, a server on this computer could respond in\n   " +
+		"its place. Windows reserves port 445. The commands keep running when your session ends,\n   and resume " +
+		"working after your next sign-in.\n\n")
 	for _, r := range named {
 		fmt.Fprintf(b, "curfew connect --keep-open --agent %s --listen %s %s\n",
 			shell.Quote(agent), shell.Quote(s.destinations(r)[0].String()), shell.Quote(r.Service))

@@ -102,7 +102,8 @@ func (sys System) newSurvey(uid uint32, c Catalog) (*survey, error) {
 			if in.Agent == c.Agent {
 				s.installed[r.KnownAs] = r
 			} else {
-				s.otherAgents[r.KnownAs] = fmt.Sprintf("it leads to %s at %s; remove it there first", r.Service, in.Agent)
+				s.otherAgents[r.KnownAs] = fmt.Sprintf("it already points to %s at %s; "+
+					"remove it for that agent first", r.Service, in.Agent)
 			}
 		}
 	}
@@ -153,7 +154,7 @@ func (s *survey) judgeOffers(ctx context.Context, claims []Redirect) Entry {
 		entry.State = Unusable
 		entry.Problem = err.Error()
 		if isLoaded && errors.Is(err, errNoPort) {
-			entry.Problem = fmt.Sprintf("another program can answer at port %d, because %v", old.Port, err)
+			entry.Problem = fmt.Sprintf("another program could respond on port %d because %v", old.Port, err)
 		}
 	} else if problem := s.difference(old, wanted); isLoaded && problem != "" {
 		entry.State = Outdated
@@ -180,7 +181,7 @@ func refuseSharedDestinations(entries []Entry) {
 		}
 		for _, e := range rivals {
 			e.State = Unusable
-			e.Problem = fmt.Sprintf("on this computer, an address of another service also means %s", destination)
+			e.Problem = fmt.Sprintf("on this computer, another service's address also resolves to %s", destination)
 		}
 	}
 }
@@ -199,15 +200,15 @@ func (s *survey) judgeRule(r Redirect) Entry {
 		entry.State = Lost
 	case r.needsHostsLine() && s.hosts.own[name] != s.state.Names[name]:
 		entry.State = Lost
-		entry.Problem = "its line in " + hostsPath + " is gone"
+		entry.Problem = "its entry is missing from " + hostsPath
 	case s.routed.covers(r.routingRules(s.uid)): // it needs no network
 	case slices.ContainsFunc(s.state.destinations(r), isUnrouted):
 		entry.State = Unrouted
-		entry.Problem = "this computer has no route to it, which a redirect needs"
+		entry.Problem = "this computer has no route to it, and a redirect needs one"
 	case len(r.routingRules(s.uid)) > 0:
 		entry.State = Outdated
-		entry.Problem = "its routing rule is missing, so its connections would hang after a change of network; " +
-			"if you have just upgraded, restart curfew up before you install"
+		entry.Problem = "its routing rule is missing, so connections would hang after a network change; " +
+			"if you just upgraded, restart curfew up before installing"
 	}
 
 	entry.isLost = entry.State == Lost
@@ -218,17 +219,17 @@ func (s *survey) judgeRule(r Redirect) Entry {
 func (s *survey) difference(old, wanted Redirect) string {
 	switch {
 	case !slices.Equal(old.Real, wanted.Real):
-		return "its rule is for another IP address than the name has now"
+		return "the name's IP address changed since its rule was installed"
 	case !s.UpRuns:
 	case old.Service != wanted.Service:
-		return fmt.Sprintf("its rule leads to %s, but it belongs to %s now", old.Service, wanted.Service)
+		return fmt.Sprintf("its rule points to %s, but the address now belongs to %s", old.Service, wanted.Service)
 	case old.Port != wanted.Port:
-		return fmt.Sprintf("its rule leads to port %d, but %s has port %d now", old.Port, wanted.Service, wanted.Port)
+		return fmt.Sprintf("its rule points to port %d, but %s now uses port %d", old.Port, wanted.Service, wanted.Port)
 	}
 	return ""
 }
 
-var errNoPort = errors.New("has no open port; `curfew up` or its log says why")
+var errNoPort = errors.New("has no open port; run `curfew up` or check its log to see why")
 
 // redirectFor returns the redirect for the offers of one address, or the reason why there can be none.
 func (s *survey) redirectFor(ctx context.Context, claims []Redirect) (Redirect, error) {
@@ -247,7 +248,7 @@ func (s *survey) redirectFor(ctx context.Context, claims []Redirect) (Redirect, 
 		for _, claim := range claims {
 			names = append(names, claim.Service)
 		}
-		return r, fmt.Errorf("%s all have it; tell the operator", listing.FirstFew(names, ", "))
+		return r, fmt.Errorf("%s all use this address; contact your administrator", listing.FirstFew(names, ", "))
 	}
 	if s.UpRuns && r.Port == 0 {
 		return r, fmt.Errorf("%s %w", r.Service, errNoPort)
@@ -258,7 +259,7 @@ func (s *survey) redirectFor(ctx context.Context, claims []Redirect) (Redirect, 
 		return r, err
 	}
 	if s.isGateway(ctx, address, ips) {
-		return r, errors.New("it is the address of an agent, which Curfew must reach itself")
+		return r, errors.New("it's an agent's address, which Curfew needs to reach directly")
 	}
 
 	r.Real = ips
@@ -274,7 +275,7 @@ func (s *survey) realAddresses(ctx context.Context, address servicename.KnownAs)
 
 	for _, line := range s.hosts.others[address.Host] {
 		if servicename.CheckIP(line.ip) != nil {
-			return nil, fmt.Errorf("line %d of %s gives the name the address %s; delete the name there",
+			return nil, fmt.Errorf("line %d of %s maps the name to %s; remove the name from that line",
 				line.number, hostsPath, line.ip)
 		}
 		ips = append(ips, line.ip)
@@ -293,7 +294,8 @@ func (s *survey) realAddresses(ctx context.Context, address servicename.KnownAs)
 
 func (s *survey) gatewayAddresses(ctx context.Context, address servicename.KnownAs) ([]netip.Addr, error) {
 	if s.hosts.own[address.Host].IsValid() {
-		return nil, fmt.Errorf("an agent has this name now, and its line in %s hides that agent; install twice", hostsPath)
+		return nil, fmt.Errorf("an agent now uses this name, and the entry in %s hides that agent; "+
+			"run the installation twice", hostsPath)
 	}
 
 	ips, err := s.lookUp(ctx, address.Host)
@@ -301,7 +303,7 @@ func (s *survey) gatewayAddresses(ctx context.Context, address servicename.Known
 		return slices.Clone(old.Real), nil
 	}
 	if err != nil || len(ips) == 0 {
-		return nil, errors.New("an agent has this name, too, and its IPv4 address was not found")
+		return nil, errors.New("an agent also uses this name, and its IPv4 address couldn't be resolved")
 	}
 
 	for i := range ips {

@@ -33,13 +33,13 @@ func TestWhatCanBeInstalled(t *testing.T) {
 		"DB:1":          "{{db:1 s0 20000 []} new",
 		"printer:1":     "[10.0.0.9]} new",
 		"gw:5432":       "[10.0.0.1 10.0.0.2]} new",
-		"gw:8443":       "unusable it is the address of an agent",
-		"10.0.0.2:8443": "unusable it is the address of an agent",
+		"gw:8443":       "unusable it's an agent's address",
+		"10.0.0.2:8443": "unusable it's an agent's address",
 		"10.0.0.3:8443": "new",
-		"node:1":        "unusable an agent has this name, too",
-		"laptop:1":      "unusable line 2 of /etc/hosts gives the name the address 127.0.1.1",
+		"node:1":        "unusable an agent also uses this name",
+		"laptop:1":      "unusable line 2 of /etc/hosts maps the name to 127.0.1.1",
 		"both:1":        "unusable line 4",
-		"db:1,DB:1":     "unusable s0, s1 all have it",
+		"db:1,DB:1":     "unusable s0, s1 all use this address",
 		"a\x1b\nb:1":    `{{"a\x1b\nb:1" s0 20000 []} unusable`,
 	} {
 		report := f.survey(catalogOf(strings.Split(offers, ",")...))
@@ -120,24 +120,25 @@ func TestSurveyFindsWhatHasChanged(t *testing.T) {
 		{func(*fakeSystem, *Catalog) {}, "installed installed", "", 0},
 		{func(f *fakeSystem, _ *Catalog) { f.dns = nil }, "installed installed", "", 0},
 		{func(_ *fakeSystem, c *Catalog) { *c = Catalog{Agent: c.Agent, Unknown: true} }, "installed installed", "", 0},
-		{func(f *fakeSystem, _ *Catalog) { f.rules = "" }, "lost lost", "db:1, gw:2 are lost", 0},
-		{func(f *fakeSystem, _ *Catalog) { f.write(hostsPath, "") }, "lost installed", "db:1 are lost", 0},
+		{func(f *fakeSystem, _ *Catalog) { f.rules = "" }, "lost lost", "db:1, gw:2 are missing", 0},
+		{func(f *fakeSystem, _ *Catalog) { f.write(hostsPath, "") }, "lost installed", "db:1 are missing", 0},
 		{func(f *fakeSystem, _ *Catalog) { f.offline = true }, "installed installed", "", 0},
 		{func(f *fakeSystem, _ *Catalog) { f.routed = false }, "installed outdated", "gw:2: its routing rule is missing", 0},
 		{func(f *fakeSystem, _ *Catalog) {
 			f.offline = true
 			f.routed = false
 		}, "installed unrouted", "gw:2: this computer has no route", 0},
-		{func(_ *fakeSystem, c *Catalog) { c.Offers[0].Port = 5 }, "outdated installed", "s0 has port 5 now", 0},
+		{func(_ *fakeSystem, c *Catalog) { c.Offers[0].Port = 5 }, "outdated installed", "s0 now uses port 5", 0},
 		{func(_ *fakeSystem, c *Catalog) { c.Offers[0].Port = 0 }, "unusable installed",
-			"another program can answer at port 20000, because s0 has no open port", 0},
+			"another program could respond on port 20000 because s0 has no open port", 0},
 		{func(f *fakeSystem, c *Catalog) {
 			f.rules = ""
 			c.Offers = []Redirect{{KnownAs: "db:1", Service: "s0"}}
-		}, "unusable obsolete", "db:1, gw:2 are lost", 0},
-		{func(_ *fakeSystem, c *Catalog) { c.Offers[0].Service = "a" }, "outdated installed", "belongs to a now", 1},
-		{func(_ *fakeSystem, c *Catalog) { c.Offers[0].KnownAs = "e:1" }, "obsolete new installed", "any more: db:1", 1},
-		{func(f *fakeSystem, _ *Catalog) { f.dns["gw"][0] = f.dns["gw"][0].Next() }, "installed outdated", "another IP", 1},
+		}, "unusable obsolete", "db:1, gw:2 are missing", 0},
+		{func(_ *fakeSystem, c *Catalog) { c.Offers[0].Service = "a" }, "outdated installed", "now belongs to a", 1},
+		{func(_ *fakeSystem, c *Catalog) { c.Offers[0].KnownAs = "e:1" }, "obsolete new installed",
+			"any of your services: db:1", 1},
+		{func(f *fakeSystem, _ *Catalog) { f.dns["gw"][0] = f.dns["gw"][0].Next() }, "installed outdated", "IP address changed", 1},
 		{func(_ *fakeSystem, c *Catalog) { c.Gateways = []string{"db:8443"} }, "unusable installed", "hides that agent", 0},
 	} {
 		f := newFakeSystem(t, "")
@@ -176,7 +177,8 @@ func TestOtherSystemsGetUntestedStepsForNames(t *testing.T) {
 		"windows": fmt.Sprintf("curfew connect --keep-open --agent gw:1 --listen %s:1 s0\n", ip),
 	} {
 		steps, err := ManualSteps(goos, planOf("gw:1", "db:1", "10.0.0.5:1"))
-		for _, text := range []string{want, "UNTESTED", ip.String() + " db ", "no steps for 10.0.0.5:1"} {
+		for _, text := range []string{want, "UNTESTED", ip.String() + " db ",
+			"No instructions are available for 10.0.0.5:1"} {
 			if err != nil || !strings.Contains(steps, text) {
 				t.Errorf("%s: %v: no %q in\n%s", goos, err, text, steps)
 			}

@@ -99,14 +99,15 @@ func (sys System) State() (State, error) {
 	var s State
 	err = json.Unmarshal(content, &s)
 	if s.Version > stateVersion {
-		return State{}, &api.Error{Code: api.CodeUnavailable, Message: "a newer Curfew has written " + statePath,
-			Hint: "use that one for addresses"}
+		return State{}, &api.Error{Code: api.CodeUnavailable, Message: statePath +
+			" was written by a newer version of Curfew",
+			Hint: "use that version to manage addresses"}
 	}
 	if err == nil {
 		err = s.check()
 	}
 	if err != nil {
-		return State{}, &api.Error{Code: api.CodeUnavailable, Message: fmt.Sprintf("%s is damaged: %v", statePath, err),
+		return State{}, &api.Error{Code: api.CodeUnavailable, Message: fmt.Sprintf("%s is corrupt: %v", statePath, err),
 			Hint: "delete it as root; then each user must run: curfew addresses --install"}
 	}
 	return s, nil
@@ -156,13 +157,13 @@ func (sys System) Check(uid uint32, p Plan) (State, error) {
 			Hint: "save it as UTF-8"}
 	}
 	if Supported && len(next.Installations) > 0 && sys.find("nft") == "" {
-		return State{}, &api.Error{Code: api.CodeUnavailable, Message: "the program nft is missing",
-			Hint: "install the package nftables; its service need not run"}
+		return State{}, &api.Error{Code: api.CodeUnavailable, Message: "nft is not installed",
+			Hint: "install the nftables package; its service doesn't need to be running"}
 	}
 	needsIP := !next.routing().isEmpty() || !sys.routing().isEmpty()
 	if Supported && needsIP && sys.find("ip") == "" {
-		return State{}, &api.Error{Code: api.CodeUnavailable, Message: "the program ip is missing",
-			Hint: "install the package iproute2, which some systems call iproute"}
+		return State{}, &api.Error{Code: api.CodeUnavailable, Message: "the ip command is not installed",
+			Hint: "install the iproute2 package (iproute on some systems)"}
 	}
 	return next, nil
 }

@@ -1,10 +1,10 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package foreignpage keeps web pages of other sites from using a local port that relays plain TCP. Any page can make a
-// browser send HTTP requests to such a port, and they would reach the server in the user's session.
+// Package foreignpage prevents web pages from other sites from using a local port that relays plain TCP. Any page can
+// make a browser send HTTP requests to such a port, and those requests would reach the server under the user's session.
 //
-// The package only looks at bytes. It never holds any back or waits for more, so programs that aren't browsers notice
-// nothing, even if they wait for the server to speak.
+// The package only inspects bytes. It never holds any back or waits for more, so programs other than browsers are
+// unaffected, even if they wait for the server to speak first.
 package foreignpage
 
 import (

@@ -11,7 +11,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-var errOtherUser = errors.New("you are not the user at this Mac's screen")
+var errOtherUser = errors.New("you aren't the user at this Mac's console")
 
 // askDesktop asks the kernel's registry of devices, because the frameworks for that need cgo.
 func askDesktop(ctx context.Context) (Reading, error) {

@@ -12,8 +12,8 @@ import (
 )
 
 var (
-	errWSL     = errors.New("WSL does not see the input of Windows")
-	errWayland = errors.New("this Wayland desktop does not tell when it is used")
+	errWSL     = errors.New("WSL can't see Windows input")
+	errWayland = errors.New("this Wayland desktop doesn't report activity")
 )
 
 func askDesktop(ctx context.Context) (Reading, error) {

@@ -10,7 +10,7 @@ import (
 	"golang.org/x/sys/windows"
 )
 
-var errServiceSession = errors.New("services of Windows have no desktop")
+var errServiceSession = errors.New("Windows services have no desktop")
 
 var getLastInputInfo = windows.NewLazySystemDLL("user32.dll").NewProc("GetLastInputInfo")
 

@@ -1,8 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package lastinput tells how long ago somebody used this computer. It asks the desktop or the terminals for the time
-// of the last input, and never learns which input it was. It needs no permission, starts no bus or service, and knows
-// nothing of sessions.
+// Package lastinput reports how long ago someone last used this computer. It asks the desktop or the terminals for the
+// time of the last input, and never sees the input itself. It needs no permissions, doesn't start a bus or service, and
+// is unaware of sessions.
 package lastinput
 
 import (
@@ -26,7 +26,7 @@ const maxAhead = time.Minute
 var (
 	errRemoteShell = errors.New("this is a remote shell")
 	errNoDesktop   = errors.New("no desktop was found")
-	errNoAnswer    = errors.New("the desktop does not answer")
+	errNoAnswer    = errors.New("the desktop isn't responding")
 )
 
 // AtDesktop asks the user's desktop for its last input. It also finds a desktop that starts later, or restarts. It

@@ -13,9 +13,9 @@ import (
 )
 
 var (
-	errOtherHost     = errors.New("the display is reached over the network")
-	errRefused       = errors.New("the X server refuses this program")
-	errNoScreenSaver = errors.New("the X server does not tell when it is used")
+	errOtherHost     = errors.New("the display is remote")
+	errRefused       = errors.New("the X server refused the connection")
+	errNoScreenSaver = errors.New("the X server doesn't report activity")
 )
 
 // The minor opcodes of the extensions' requests.

@@ -1,7 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package portrefusal tells a program on a local port, in its own protocol, why it gets no connection. It speaks only where
-// the agent cannot, because the session has ended or the agent is out of reach. It knows nothing of sessions.
+// Package portrefusal tells a program on a local port, in the program's own protocol, why its connection was refused.
+// It only does so when the agent can't, because the session has ended or the agent is unreachable. It's unaware of
+// sessions.
 package portrefusal
 
 import (
@@ -100,7 +101,7 @@ func answerRequest(program net.Conn, why Reason, answer failure) error {
 
 	message := why.String()
 	if !isLocal(request.Host) { // a web page can point its own name to this port, and then read the answer
-		message = "curfew: this port has no connection to its service; run `curfew status`"
+		message = "curfew: this port isn't connected to its service; run `curfew status`"
 	}
 
 	code, header, body := answer(message, why.Denied)

@@ -122,17 +122,17 @@ func acceptTLS(program net.Conn) net.Conn {
 var certificate = sync.OnceValues(func() (*tls.Certificate, error) {
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
 	if err != nil {
-		return nil, fmt.Errorf("make key: %w", err)
+		return nil, fmt.Errorf("generate key: %w", err)
 	}
 
 	template := &x509.Certificate{
-		Subject:   pkix.Name{CommonName: "no connection; see why with: curfew status"},
+		Subject:   pkix.Name{CommonName: "not connected; to see why, run: curfew status"},
 		NotBefore: time.Now().AddDate(0, 0, -1),
 		NotAfter:  time.Now().AddDate(10, 0, 0),
 	}
 	der, err := x509.CreateCertificate(rand.Reader, template, template, key.Public(), key)
 	if err != nil {
-		return nil, fmt.Errorf("make certificate: %w", err)
+		return nil, fmt.Errorf("create certificate: %w", err)
 	}
 	return &tls.Certificate{Certificate: [][]byte{der}, PrivateKey: key}, nil
 })

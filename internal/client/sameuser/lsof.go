@@ -75,7 +75,7 @@ func runLsof() (string, error) {
 	case err == nil, foundNothing:
 		return string(out), nil
 	case ctx.Err() != nil:
-		return "", fmt.Errorf("%s has not answered within %v", program, lsofTimeout)
+		return "", fmt.Errorf("no response from %s within %v", program, lsofTimeout)
 	case hasRun:
 		return "", fmt.Errorf("%s: %w: %.200q", program, err, exit.Stderr)
 	}

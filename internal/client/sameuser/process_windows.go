@@ -50,7 +50,7 @@ func (b binding) checkUser(user *windows.SID) error {
 	// A process can hand a socket on and end. A later process with its ID has nothing to do with that socket.
 	var started, unused windows.Filetime
 	if err := windows.GetProcessTimes(process, &started, &unused, &unused, &unused); err != nil {
-		return fmt.Errorf("find the start of process %d: %w", b.PID, err)
+		return fmt.Errorf("get the start time of process %d: %w", b.PID, err)
 	}
 	hasTime := b.At != windows.Filetime{} // Wine has none
 	if hasTime && time.Duration(started.Nanoseconds()-b.At.Nanoseconds()) > clockTick {

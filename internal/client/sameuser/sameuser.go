@@ -1,8 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package sameuser checks that a program of this user has made a TCP connection. It is for macOS and Windows, where
-// that takes a list of all sockets. It needs no privileges, and takes no data from a connection. The same list
-// shows the ports at which programs listen on all addresses.
+// Package sameuser checks that a TCP connection was opened by one of this user's programs. It's for macOS and Windows,
+// where that requires listing all sockets. It needs no privileges and doesn't read from the connection. The same list
+// shows which ports have programs listening on all addresses.
 package sameuser
 
 import (

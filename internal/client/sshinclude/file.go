@@ -50,7 +50,7 @@ func (c *Config) CheckWritable() error {
 		return nil
 	}
 	if strings.Contains(c.content, "\x00") {
-		return fmt.Errorf("%s is not in UTF-8, but perhaps in UTF-16", c.path)
+		return fmt.Errorf("%s is not UTF-8 (it may be UTF-16)", c.path)
 	}
 
 	info, err := os.Stat(c.path)
@@ -94,7 +94,7 @@ func (c *Config) write(content string) error {
 		return err
 	}
 	if now, err := Read(c.path); err != nil || *now != *c {
-		return errors.Join(fmt.Errorf("another program has just changed %s", c.path), err)
+		return errors.Join(fmt.Errorf("another program just modified %s", c.path), err)
 	}
 
 	var err error
@@ -113,15 +113,16 @@ func (c *Config) write(content string) error {
 func (c *Config) overwrite(content string) error {
 	backup := c.path + backupSuffix
 	if _, err := os.Lstat(backup); err == nil {
-		return fmt.Errorf("an earlier change of %s was interrupted: compare it with %s, and delete that", c.path, backup)
+		return fmt.Errorf("an earlier update of %s was interrupted: compare it with the backup %s, "+
+			"then delete the backup", c.path, backup)
 	}
 	if err := atomicfile.Write(backup, []byte(c.content)); err != nil {
-		return fmt.Errorf("make a copy of %s: %w", c.path, err)
+		return fmt.Errorf("back up %s: %w", c.path, err)
 	}
 
 	err := writeInPlace(c.path, content)
 	if err != nil && writeInPlace(c.path, c.content) != nil {
-		return fmt.Errorf("%w; its earlier content is in %s", err, backup)
+		return fmt.Errorf("%w; its previous contents are in %s", err, backup)
 	}
 	return errors.Join(err, os.Remove(backup))
 }

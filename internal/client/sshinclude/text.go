@@ -1,7 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package sshinclude adds one Include to a user's ~/.ssh/config, and takes it out again. It changes no other byte of
-// that file, and does not know what the included files say. It also finds the names that the user has in use.
+// Package sshinclude adds one Include line to a user's ~/.ssh/config and removes it again. It leaves every other byte
+// of that file unchanged, and is unaware of what the included files contain. It also finds the host names that the user
+// already uses.
 package sshinclude
 
 import (

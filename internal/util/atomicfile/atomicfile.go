@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package atomicfile replaces files as a whole: a reader sees the old content or the new, also after a crash.
-// It also records the version of the files in a directory: see Format.
+// Package atomicfile replaces files atomically: a reader sees either the old content or the new, even after a crash. It
+// also records the format version of the files in a directory; see Format.
 package atomicfile
 
 import (

@@ -15,7 +15,7 @@ import (
 )
 
 // ErrNewer means that a later release has written a directory, in a format that this one does not know.
-var ErrNewer = errors.New("a newer Curfew has written it")
+var ErrNewer = errors.New("it was written by a newer Curfew")
 
 // Format is the format of the files in a directory. The file NAME.version there has its number. A directory without
 // that file has version 1.
@@ -66,9 +66,11 @@ func (f Format) read(dir string) (int, error) {
 	have, err := strconv.Atoi(strings.TrimSpace(string(text)))
 	switch {
 	case err != nil || have < 1:
-		return 0, fmt.Errorf("%s has no version number: restore it, or delete it if no newer Curfew has run here", file.Name())
+		return 0, fmt.Errorf("%s has no version number: restore it, or delete it if you've never run a newer "+
+			"Curfew on this host", file.Name())
 	case have > f.Version:
-		return 0, fmt.Errorf("%s: %w (%s format %d; this one reads up to %d). It was left as it is: use the newer Curfew",
+		return 0, fmt.Errorf("%s: %w (%s format %d; this version reads up to %d). It was left unchanged: "+
+			"use the newer Curfew",
 			dir, ErrNewer, f.Name, have, f.Version)
 	}
 	return have, nil

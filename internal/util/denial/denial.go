@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package denial gives advice when the kernel has denied an operation to this process. It never tells root to become
-// root. It only reads /proc and /sys, and changes nothing.
+// Package denial gives advice when the kernel denies an operation to this process. It never tells root to become root.
+// It only reads /proc and /sys, and changes nothing.
 package denial
 
 import (
@@ -25,7 +25,7 @@ var (
 )
 
 // asService is the way out of an administrator's confinement: systemd starts the command in the domain of a service.
-const asService = "let systemd run the command, as in `systemd-run --wait curfew kill --subject NAME`, " +
+const asService = "run the command through systemd, as in `systemd-run --wait curfew kill --subject NAME`, " +
 	"and read its output in the journal; see docs/guides/hardened-hosts.md"
 
 // Hint returns the advice for a permission error. An ordinary user gets forUser. Root gets the likely cause, which can
@@ -74,13 +74,13 @@ func (p process) causeForRoot(needed []Capability) string {
 
 	switch {
 	case len(missing) > 0:
-		return "this process lacks " + strings.Join(missing, ", ") + ": allow that in its container or systemd unit"
+		return "this process lacks " + strings.Join(missing, ", ") + ": add what's missing to its container or systemd unit"
 	case apparmor:
-		return fmt.Sprintf("AppArmor probably denies this to the profile %s; %s", profile, asService)
+		return fmt.Sprintf("AppArmor is probably blocking this for the %s profile; %s", profile, asService)
 	case p.selinux:
 		domain := strings.Split(p.label, ":")[2]
-		return fmt.Sprintf("SELinux probably denies this to the domain %s; %s", domain, asService)
+		return fmt.Sprintf("SELinux is probably blocking this for the %s domain; %s", domain, asService)
 	}
-	return "something limits root here, probably a container, a sandbox or a security module: " +
-		"try it from a login on the host itself, and see the kernel's log"
+	return "something is restricting root, probably a container, sandbox, or security module: " +
+		"log in to the host itself and try again, and check the kernel log"
 }

@@ -11,10 +11,10 @@ import (
 func TestRootGetsTheLikelyCause(t *testing.T) {
 	const all = ^uint64(0)
 	for want, p := range map[string]process{
-		"domain sysadm_t; let systemd run": {capabilities: all, label: "sysadm_u:sysadm_r:sysadm_t:s0", selinux: true},
-		"profile /usr/bin/bash;":           {capabilities: all, label: "/usr/bin/bash (enforce)"},
-		"lacks CAP_BPF:":                   {capabilities: 1 << NetAdmin.bit, label: "docker-default (enforce)"},
-		"something limits root":            {capabilities: all, label: "unconfined"},
+		"sysadm_t domain; run the command through systemd": {capabilities: all, label: "sysadm_u:sysadm_r:sysadm_t:s0", selinux: true},
+		"/usr/bin/bash profile;":                           {capabilities: all, label: "/usr/bin/bash (enforce)"},
+		"lacks CAP_BPF:":                                   {capabilities: 1 << NetAdmin.bit, label: "docker-default (enforce)"},
+		"something is restricting root":                    {capabilities: all, label: "unconfined"},
 	} {
 		if got := p.causeForRoot([]Capability{BPF, NetAdmin}); !strings.Contains(got, want) {
 			t.Errorf("%+v: got %q, want %q in it", p, got, want)

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package display makes untrusted text safe to show, and formats durations and sizes for people. Stored records contain
-// some of its results.
+// Package display makes untrusted text safe to display, and formats durations and sizes for people to read. Some of its
+// output ends up in stored records.
 package display
 
 import (

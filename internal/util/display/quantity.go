@@ -108,7 +108,7 @@ func Setting(d time.Duration) string {
 	return text
 }
 
-// Countdown writes a duration as the script of the bar does.
+// Countdown formats the time until a session or access expires, such as 10 min. It matches the warning bar's script.
 func Countdown(d time.Duration) string {
 	switch s := int(max(0, d).Round(time.Second) / time.Second); {
 	case s < 60:
@@ -118,17 +118,6 @@ func Countdown(d time.Duration) string {
 	default:
 		return fmt.Sprintf("%d h %d min", s/3600, s%3600/60)
 	}
-}
-
-// Roughly writes the time until an end in minutes, or in seconds if it is near.
-func Roughly(left time.Duration) string {
-	if n := int(left.Round(time.Minute) / time.Minute); n > 1 {
-		return fmt.Sprintf("%d minutes", n)
-	}
-	if left < 45*time.Second {
-		return fmt.Sprintf("%d seconds", int(left/time.Second))
-	}
-	return "1 minute"
 }
 
 // More formats the time that is left, such as 3 more hours. Unlike a time of day, it needs no time zone.

@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package indexheap is a heap whose elements know their positions, so that it moves or removes any element without a search.
+// Package indexheap implements a heap whose elements track their positions, so any element can be moved or removed
+// without a search.
 package indexheap
 
 import "container/heap"

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package lazy keeps work out of the program's start, for which each kill and each ssh waits.
+// Package lazy keeps work out of program startup, which every kill and every ssh connection has to wait for.
 package lazy
 
 import (

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package listing searches, counts, labels and shortens the lists and texts that people read. It knows no protocol,
-// and sends nothing.
+// Package listing searches, counts, labels, and shortens lists and text for display. It's protocol-independent and
+// doesn't send anything.
 package listing
 
 import (
@@ -33,15 +33,20 @@ func FirstFew(names []string, separator string) string {
 	return strings.Join(names, separator)
 }
 
-// FirstOf joins up to limit names in their order, and counts the rest, as in "a, b and 3 more". Total is the length of
+// FirstOf joins up to limit names in their order, and counts the rest, as in "a, b, and 3 more". Total is the length of
 // the whole list, of which names may be only the beginning.
 func FirstOf(names []string, limit, total int) string {
 	shown := names[:min(len(names), limit)]
 	text := strings.Join(shown, ", ")
-	if more := total - len(shown); more > 0 {
-		text += fmt.Sprintf(" and %d more", more)
+
+	more := total - len(shown)
+	if more <= 0 {
+		return text
 	}
-	return text
+	if len(shown) > 1 {
+		text += ","
+	}
+	return fmt.Sprintf("%s and %d more", text, more)
 }
 
 // Count formats a number with its noun, as in "1 node" or "2 processes". The plural adds "s", or "es" after an "s".

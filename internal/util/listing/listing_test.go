@@ -30,7 +30,7 @@ func TestFirstOfCountsTheRest(t *testing.T) {
 	}{
 		{nil, 0, ""},
 		{[]string{"b", "a"}, 2, "b, a"},
-		{[]string{"c", "b", "a"}, 3, "c, b and 1 more"},
+		{[]string{"c", "b", "a"}, 3, "c, b, and 1 more"},
 		{[]string{"a"}, 5, "a and 4 more"},
 	} {
 		if got := FirstOf(c.names, 2, c.total); got != c.want {

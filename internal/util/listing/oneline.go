@@ -40,9 +40,9 @@ func FitLine(message, hint string) (_, _ string) {
 // commands for missing grants.
 func shortHint(long string) string {
 	if unicode.IsUpper(rune(long[0])) {
-		return "See what to do with: curfew status"
+		return "For next steps, run: curfew status"
 	}
-	return "see what to do with: curfew status"
+	return "for next steps, run: curfew status"
 }
 
 // clean replaces control characters and invalid UTF-8, so that a text is safe in every protocol.

@@ -18,7 +18,7 @@ func TestHintIsWholeOrReplaced(t *testing.T) {
 
 			want := hint
 			if min(len(message), minMessage)+len(". "+hint) > MaxLine {
-				want = "See what to do with: curfew status"
+				want = "For next steps, run: curfew status"
 			}
 			if gotHint != want || len(gotMessage+". "+gotHint) > MaxLine || !utf8.ValidString(gotMessage) {
 				t.Fatalf("FitLine(%q, %q) = %q, %q", message, hint, gotMessage, gotHint)

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package phrase has the pieces of text that a program looks for in the messages of another process, or in stored
-// records. The other side can be of another release, so a reworded message must keep its phrase.
+// Package phrase defines the text fragments that a program looks for in another process's messages or in stored
+// records. The other side may be a different release, so a reworded message must keep its phrase.
 package phrase
 
 // The client looks for these in the last bytes of a tunnel, to tell the agent's notice of an end from other data.

@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package shell puts values into the commands that hints suggest, so that users can paste them. It runs nothing.
+// Package shell quotes values for the commands that hints suggest, so that users can paste them. It doesn't run
+// anything.
 package shell
 
 import (

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package textfile decodes files that people save with an editor or a shell. It works on bytes, and opens no file.
+// Package textfile decodes files that users save from an editor or a shell. It works on bytes and doesn't open files.
 package textfile
 
 import (
@@ -24,9 +24,10 @@ func Decode(content []byte) []byte {
 
 // The errors of DecodeKey. Each fits after the name of a file.
 var (
-	errStrayMark = errors.New("has a stray byte order mark, perhaps from joining files; save each part as UTF-8 without one")
-	errAmbiguous = errors.New("could be UTF-16, UTF-32 or binary; if it is text, save it as UTF-8, " +
-		"and otherwise replace it with a secret that is text")
+	errStrayMark = errors.New("has a stray byte order mark, possibly from concatenating files; " +
+		"save each part as UTF-8 without one")
+	errAmbiguous = errors.New("could be UTF-16, UTF-32, or binary; if it's text, save it as UTF-8, and if not, " +
+		"replace it with a text secret")
 )
 
 // DecodeKey is Decode for secrets, keys and certificates, in which every byte matters. Binary content bypasses the

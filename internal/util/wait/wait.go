@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package wait has what loops need to pause and to wake each other.
+// Package wait provides helpers that let loops pause and wake each other.
 package wait
 
 import (
