@@ -2,21 +2,22 @@
 
 //go:build linux
 
-// Package connector is the program that dials out to the members of a cluster, and connects them to local servers. It
-// has no privileges, no sessions and no policy, and accepts no user's connection. Package dialout has the protocol.
+// Package connector implements the program that dials out to a cluster's nodes and connects them to local servers. It
+// has no privileges, sessions, or policy, and doesn't accept connections from users. Package dialout defines the
+// protocol.
 //
 //	identity.go   its key and certificate, and their file
 //	enrol.go      joining and renewing
 //	copy.go       keeps a clone of its host from using the key
-//	greet.go      the handshake with a member
-//	members.go    which members it dials
-//	member.go     its dials to one member, and their retries
-//	spare.go      a connection that waits there
+//	greet.go      the handshake with a node
+//	members.go    which nodes it dials
+//	member.go     dials one node, with retries
+//	spare.go      an idle connection that waits at a node
 //	ready.go      tells a service manager whether it is connected
 //	upstreams.go  the servers that it may reach
-//	relay.go      one user's connection; resets.go notices the end of its session
+//	relay.go      one user's connection; resets.go detects when its session ends
 //	memberconn.go copies its payload
-//	stop.go       an orderly stop
+//	stop.go       graceful shutdown
 package connector
 
 import (

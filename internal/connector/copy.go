@@ -25,7 +25,7 @@ import (
 // hardwareFile is where the systemd unit puts the ID of the hardware, in $RUNTIME_DIRECTORY. Only root can read the original.
 const hardwareFile = "hardware-id"
 
-var errFoundCopy = errors.New("the members have shown that this connector is a copy")
+var errFoundCopy = errors.New("the nodes identified this connector as a copy")
 
 // home says where the key was made, and where it is now.
 type home struct {
@@ -80,7 +80,7 @@ func (c *connector) noteHome(next keyhome.Home) {
 
 	c.home.was = next
 	if err := next.Write(c.home.path); err != nil { // the connector must start on a full disk
-		c.log.Warn("the host of this connector is not noted: a copy of it may start", "error", err)
+		c.log.Warn("couldn't record this connector's host, so a copy of it could start", "error", err)
 	}
 }
 
@@ -96,9 +96,9 @@ func (c *connector) replaceCopiedKey(why, token, name string) error {
 		return c.enrol(token, name)
 	}
 
-	refusal := fmt.Errorf("the key of connector %s was copied %s, and two hosts must not share a key", old.claims.Name, why)
-	hint := fmt.Sprintf("give this host a name of its own, and a valid token for that name; to make it a stand-in for %s: "+
-		"rm %s; if the connector has moved here, and will never run at its old place again: rm %s",
+	refusal := fmt.Errorf("the key for connector %s was copied %s, and two hosts must not share a key", old.claims.Name, why)
+	hint := fmt.Sprintf("give this host its own name and a valid token for that name; to make it a standby for %s: "+
+		"rm %s; if the connector moved here and will never run on its old host again: rm %s",
 		old.claims.Name, shell.Quote(c.identity.path()), shell.Quote(c.home.path))
 
 	t, err := dialout.ParseToken(token)
@@ -114,7 +114,7 @@ func (c *connector) replaceCopiedKey(why, token, name string) error {
 		return problem(fmt.Errorf("%w; %w", refusal, err), hint)
 	}
 
-	c.log.Warn("this host was a copy of another one, and has joined with a key of its own", "original", old.claims.Name)
+	c.log.Warn("this host was a copy of another host and joined with its own key", "original", old.claims.Name)
 	return nil
 }
 
@@ -131,10 +131,10 @@ func (m *member) refusedAsDuplicate() {
 		return
 	}
 
-	m.log.Error("another running connector has the key of this one, so this one no longer dials a member",
+	m.log.Error("another running connector has the same key, so this one stopped dialing a node",
 		"member", m.listed.Load().Name,
-		"hint", "on the copy, delete "+m.identity.path()+", and restart the connector with a name of its own; "+
-			"if this host is the original, restart its connector afterwards")
+		"hint", "on the copy, delete "+m.identity.path()+
+			" and restart the connector with its own name; if this host is the original, restart its connector afterward")
 }
 
 // stopDialsIfConfirmed stops the dials to all members, if two of them or the only one have refused this connector. A

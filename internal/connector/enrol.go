@@ -18,7 +18,7 @@ import (
 	"github.com/curfew-proxy/curfew/internal/tunnel/dialout"
 )
 
-const newTokenHint = "give it a new token, from an authority: curfew cluster token --connector NAME"
+const newTokenHint = "give it a new token from an authority node: curfew cluster token --connector NAME"
 
 // joinPatience is how long a connector tries to join. A service manager then sees the failure, and starts it again.
 const joinPatience = 20 * time.Second
@@ -51,11 +51,12 @@ func (c *connector) joinIfNeeded(text, name string) error {
 	case text == "" && valid:
 		return nil
 	case text == "":
-		return problem(errors.New(c.identity.dir.Name()+" has no valid certificate, and there is no token"), newTokenHint)
+		return problem(errors.New(c.identity.dir.Name()+
+			" has no valid certificate, and no token was provided"), newTokenHint)
 	}
 	t, err := dialout.ParseToken(text)
 	if err != nil {
-		return problem(err, "give the whole output of: curfew cluster token --connector NAME")
+		return problem(err, "use the complete output of: curfew cluster token --connector NAME")
 	}
 	if !valid || s.Cluster != t.Root {
 		return c.join(s, t, name)
@@ -71,7 +72,7 @@ func (c *connector) joinIfNeeded(text, name string) error {
 	}
 	own := s.claims
 	if cmp.Or(name, own.Name) != own.Name || t.Grant.Allows(own.Name) != nil || !maps.Equal(t.Grant.Labels, own.Labels) {
-		c.log.Warn("the connector keeps its name and labels, until it is removed and gets a new token",
+		c.log.Warn("the connector keeps its name and labels until it's removed and given a new token",
 			"name", own.Name, "labels", own.Labels.String())
 	}
 	return nil
@@ -103,7 +104,7 @@ func hostLabel() string {
 func (c *connector) join(own *state, t dialout.Token, name string) error {
 	name = nameFor(t, name)
 	if err := t.Grant.Allows(name); err != nil {
-		return problem(err, "set a name that fits, with --name or in the connector's file")
+		return problem(err, "set a matching name with --name or in the connector's file")
 	}
 	key, err := x509.MarshalPKIXPublicKey(&own.key.PublicKey)
 	if err != nil {
@@ -123,10 +124,11 @@ func (c *connector) join(own *state, t dialout.Token, name string) error {
 			c.noteHome(c.home.now)
 			return nil
 		case w.Final, w.Error != "" && time.Since(began) > joinPatience:
-			return problem(fmt.Errorf("the cluster refuses the connector: %w", err), "see docs/guides/connectors.md")
+			return problem(fmt.Errorf("the cluster refused the connector: %w", err), "see docs/guides/connectors.md")
 		case time.Since(began) > joinPatience:
 			return problem(fmt.Errorf("join the cluster: %w", err),
-				"check that this host reaches one of "+strings.Join(t.Addresses, ", ")+", and that an authority runs")
+				"check that this host can reach one of "+strings.Join(t.Addresses, ", ")+
+					", and that an authority node is running")
 		}
 		c.warn("not joined yet", err, "addresses", t.Addresses)
 		if w.Error != "" { // a member answers, and the name may be free in a moment
@@ -144,7 +146,7 @@ func (c *connector) renew() {
 	for wait := time.Duration(0); pause(c.ctx, wait); wait = renewCheck {
 		s := c.identity.now.Load()
 		if time.Now().After(s.leaf.NotAfter) {
-			c.fail(problem(errors.New("the certificate of this connector has expired"), newTokenHint))
+			c.fail(problem(errors.New("this connector's certificate has expired"), newTokenHint))
 			return
 		}
 		if time.Now().Before(dialout.RenewalTime(s.leaf)) {

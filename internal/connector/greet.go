@@ -36,12 +36,12 @@ func (s *state) tlsConfig(id string) *tls.Config {
 			shown, err := pki.VerifyMember(c.PeerCertificates, s.Cluster, time.Now())
 			switch {
 			case err != nil:
-				return problem(err, "check the clocks, and that nothing on the way terminates TLS; "+
-					"after a reset of the cluster, restart the connector with a new token")
+				return problem(err, "check the clocks, and make sure nothing in between terminates TLS; "+
+					"after a cluster reset, restart the connector with a new token")
 			case slices.Contains(s.Distrusted, shown):
-				return errors.New("the node that answered was removed from the cluster")
+				return errors.New("the node that responded was removed from the cluster")
 			case id != "" && shown != id:
-				return errors.New("another member has answered")
+				return errors.New("a different node responded")
 			}
 			return nil
 		}}
@@ -100,7 +100,7 @@ func (c *connector) askAt(addresses []string, s *state, hello dialout.Hello) (di
 		return s.dialMember(ctx, address, "")
 	})
 	if conn == nil {
-		return dialout.Welcome{}, nil, errors.Join(errors.New("no member answers"), err)
+		return dialout.Welcome{}, nil, errors.Join(errors.New("no response from any node"), err)
 	}
 	defer closeNow(conn)
 	w, err := s.greet(c.ctx, conn, hello)

@@ -86,10 +86,10 @@ func openIdentity(dir string) (i *identity, err error) {
 		i.dir, err = os.Open(dir)
 	}
 	if err != nil {
-		return nil, problem(err, "give a directory that this user may write, with --state")
+		return nil, problem(err, "use --state to choose a directory that this user can write to")
 	}
 	if syscall.Flock(int(i.dir.Fd()), syscall.LOCK_EX|syscall.LOCK_NB) == syscall.EWOULDBLOCK {
-		err = problem(errors.New("another connector uses "+dir), "give each its own directory, with --state")
+		err = problem(errors.New("another connector is using "+dir), "use --state to give each connector its own directory")
 	} else if err = format.Claim(dir); err == nil {
 		err = i.read()
 	}
@@ -123,7 +123,7 @@ func (s *state) decode(content []byte, path string) error {
 		err = s.parse()
 	}
 	if err != nil {
-		return problem(fmt.Errorf("%s is damaged: %w", path, err), "delete it, and join again")
+		return problem(fmt.Errorf("%s is corrupt: %w", path, err), "delete it and join again")
 	}
 	return nil
 }
@@ -146,7 +146,7 @@ func ReadMembership(dir string) (Membership, error) {
 		return Membership{}, nil
 	}
 	if err != nil {
-		return Membership{}, problem(err, "use an account that may read it, or name another directory with --state")
+		return Membership{}, problem(err, "use an account that can read it, or choose another directory with --state")
 	}
 
 	var s state

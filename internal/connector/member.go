@@ -60,7 +60,7 @@ func (m *member) keepSpare() {
 		case errClosed: // by a balancer, as idle; if the member has stopped, the next dial fails
 			wait = minBackoff
 		case errSilent:
-			m.warn("a connection to a member was lost", err, "member", m.listed.Load().Name)
+			m.warn("lost a connection to a node", err, "member", m.listed.Load().Name)
 			wait = m.returnSpread()
 		default:
 			m.noteDown(err)
@@ -106,14 +106,14 @@ func (m *member) connectInTurn() *spare {
 func (m *member) noteDown(err error) {
 	m.up.Store(false)
 	if m.ctx.Err() == nil && m.mayDial() {
-		m.warn("no connection to a member", err, "member", m.listed.Load().Name)
+		m.warn("no connection to a node", err, "member", m.listed.Load().Name)
 	}
 }
 
 // connect returns a connection that the member has accepted as a spare.
 func (m *member) connect() (*spare, error) {
 	if !m.mayDial() {
-		return nil, errors.New("the member takes this connector for a copy")
+		return nil, errors.New("the node considers this connector a copy")
 	}
 
 	conn, address, err := m.dial(m.ctx)

@@ -22,7 +22,7 @@ const (
 	bulkSize   = 8 * recordSize
 )
 
-var errClientGone = errors.New("the member has closed the connection")
+var errClientGone = errors.New("the node closed the connection")
 
 // memberConn is the socket below the TLS to a member. It tells a FIN from close_notify. One goroutine may read, and any
 // may write.

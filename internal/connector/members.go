@@ -35,7 +35,7 @@ func (c *connector) findMembers() {
 		w, _, err := c.ask(c.identity.now.Load(), dialout.Hello{})
 		c.learn(w, "")
 		if err == nil && len(w.Members) == 0 {
-			err = errors.New("no member has a service with connectors")
+			err = errors.New("no node has a service that uses connectors")
 		}
 		if err != nil {
 			c.warn("not connected", err)
@@ -88,7 +88,7 @@ func (c *connector) learn(w dialout.Welcome, from string) {
 		}
 	})
 	if err != nil {
-		c.warn("the list of members is not stored", err)
+		c.warn("couldn't save the list of nodes", err)
 	}
 }
 

@@ -28,7 +28,7 @@ func (c *connector) serveReadiness(address string) error {
 
 	l, err := net.Listen("tcp", address)
 	if err != nil {
-		return problem(err, "give --ready-listen a free HOST:PORT, such as 127.0.0.1:8080")
+		return problem(err, "set --ready-listen to a free HOST:PORT, such as 127.0.0.1:8080")
 	}
 
 	mux := http.NewServeMux()

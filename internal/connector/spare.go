@@ -33,9 +33,9 @@ const maxCallbacks = 2 * dialout.MaxCallbacks
 var spareKeepAlive = net.KeepAliveConfig{Enable: true, Idle: 15 * time.Second, Interval: 5 * time.Second, Count: 3}
 
 var (
-	errRedial = errors.New("the member wants a new connection")
-	errClosed = errors.New("the spare was closed")
-	errSilent = errors.New("the member has fallen silent")
+	errRedial = errors.New("the node requested a new connection")
+	errClosed = errors.New("the spare connection was closed")
+	errSilent = errors.New("the node stopped responding")
 )
 
 // spare is a connection that waits at a member.
@@ -69,7 +69,7 @@ func (s *spare) wait(until time.Time) error {
 		case r.Action == dialout.ActionRedial:
 			err = errRedial
 		default:
-			err = fmt.Errorf("the member asks for %.40q: upgrade this connector", r.Action)
+			err = fmt.Errorf("the node requested %.40q: upgrade this connector", r.Action)
 		}
 
 		if err != nil {
@@ -141,7 +141,7 @@ func (m *member) callBack(until time.Time, id string) *tls.Conn {
 	for backoff := time.Duration(0); pause(ctx, backoff); backoff = longer(backoff) {
 		conn, _, err := m.dial(ctx)
 		if err != nil {
-			m.warn("no further connection to a member", err, "member", m.listed.Load().Name)
+			m.warn("couldn't open another connection to a node", err, "member", m.listed.Load().Name)
 			continue
 		}
 

@@ -44,7 +44,7 @@ func (p *Provider) login(w http.ResponseWriter, r *http.Request, next func(conte
 	case errors.Is(err, errNoUser):
 		p.writeLogin(w, http.StatusForbidden, id, "There is no such user.")
 	case err != nil:
-		p.writeLogin(w, http.StatusBadRequest, "", "This sign-in is too old. Start it again.")
+		p.writeLogin(w, http.StatusBadRequest, "", "This sign-in has expired. Please start again.")
 	default:
 		http.Redirect(w, r, next(r.Context(), id), http.StatusSeeOther)
 	}
@@ -72,7 +72,7 @@ func SignIn(ctx context.Context, client *http.Client, start, user string) error 
 
 	at := *resp.Request.URL
 	if !isLoginPage(&at) {
-		return fmt.Errorf("sign in: %s does not lead to a demo provider", start)
+		return fmt.Errorf("sign in: %s is not a demo provider", start)
 	}
 	for range 2 { // an authentication within the second of an end does not count, and the agent asks for another
 		if at, err = submitLogin(ctx, client, at, user); err != nil || !isLoginPage(&at) {
@@ -99,7 +99,7 @@ func submitLogin(ctx context.Context, client *http.Client, at url.URL, user stri
 	}
 	_ = resp.Body.Close()
 	if resp.StatusCode != http.StatusOK {
-		return at, fmt.Errorf("sign in: %s answered %s", resp.Request.URL.Host, resp.Status)
+		return at, fmt.Errorf("sign in: %s responded with %s", resp.Request.URL.Host, resp.Status)
 	}
 	return *resp.Request.URL, nil
 }

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package demoprovider is an OpenID provider for the demo. It has no passwords, keeps its state in memory and listens
-// only on loopback. Use it only for demonstrations.
+// Package demoprovider is an OpenID provider for the demo. It has no passwords, keeps its state in memory, and only
+// listens on loopback. Don't use it for anything but demonstrations.
 package demoprovider
 
 import (

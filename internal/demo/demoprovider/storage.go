@@ -58,7 +58,7 @@ func newStorage(cfg Config) (*storage, error) {
 	}
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
 	if err != nil {
-		return nil, fmt.Errorf("demo provider: make signing key: %w", err)
+		return nil, fmt.Errorf("demo provider: generate signing key: %w", err)
 	}
 	return &storage{
 		cfg: cfg, key: signingKey{id: rand.Text(), private: key},

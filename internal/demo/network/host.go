@@ -2,8 +2,8 @@
 
 //go:build linux
 
-// Package network creates hosts from network namespaces, and networks between them, for tests and the demo. A host exists as long as a
-// process or descriptor refers to it. The package needs root.
+// Package network creates hosts out of network namespaces, and networks between them, for tests and the demo. A host
+// exists as long as a process or descriptor refers to it. The package requires root.
 package network
 
 import (
@@ -29,7 +29,7 @@ func NewHost() (*Host, error) {
 		return err
 	})
 	if err != nil {
-		return nil, fmt.Errorf("make network namespace: %w", err)
+		return nil, fmt.Errorf("create network namespace: %w", err)
 	}
 	h := &Host{os.NewFile(uintptr(ns), "network namespace")}
 	if err := h.Do(func() error { return netlink.LinkSetUp(device("lo")) }); err != nil {

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package bearer reads bearer tokens from HTTP requests (RFC 6750, section 2.1), and compares them with secrets.
+// Package bearer reads bearer tokens from HTTP requests (RFC 6750, section 2.1) and compares them with secrets.
 package bearer
 
 import (

@@ -1,10 +1,10 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package h2limit limits the HTTP/2 streams that no handler serves, and the data that no handler has read. It reads
-// only the headers of frames and the updates of windows, and knows no session.
+// Package h2limit limits HTTP/2 streams that no handler is serving and data that no handler has read. It only reads
+// frame headers and window updates, and is unaware of sessions.
 //
-// net/http answers some requests itself, such as those with a forbidden header. No handler can count them, and a client
-// that does not take the answers keeps hundreds of them in memory on each connection.
+// net/http responds to some requests itself, such as those with a forbidden header. No handler can count those
+// requests, and a client that doesn't read the responses can keep hundreds of them in memory per connection.
 package h2limit
 
 import (
@@ -42,7 +42,7 @@ const (
 	flagEndStream = 1
 )
 
-var errUnserved = errors.New("the client does not take the answers to its invalid requests")
+var errUnserved = errors.New("the client isn't reading the responses to its invalid requests")
 
 // Conn is the server's side of an HTTP/2 connection, above TLS. Read holds a new stream back while too many have no
 // handler. One goroutine may read while another one writes.

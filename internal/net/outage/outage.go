@@ -1,7 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package outage tells a provider that is down from one that refuses, or whose answer the agent refuses. Waiting helps
-// only with the first. The result chooses words for people, and must not decide about access.
+// Package outage distinguishes a provider that's down from one that refuses a request or sends a response that the
+// agent rejects. Waiting only helps in the first case. The result is only for wording messages and must not be used for
+// access decisions.
 package outage
 
 import (
@@ -16,7 +17,7 @@ import (
 // Status is the error for an HTTP answer with an unwanted status.
 type Status int
 
-func (s Status) Error() string { return fmt.Sprintf("answered %d", int(s)) }
+func (s Status) Error() string { return fmt.Sprintf("responded with %d", int(s)) }
 
 // Is reports whether an error says that the server gave no answer, or that it cannot answer now.
 func Is(err error) bool {
@@ -45,10 +46,10 @@ func Refusal(provider any) error {
 // are not about a certificate.
 func Hint(err error, otherwise string) string {
 	if _, ok := errors.AsType[*tls.CertificateVerificationError](err); ok {
-		return "check the provider's certificate; if your own CA has issued it, name that in ca_file"
+		return "check the provider's certificate; if your own CA issued it, set ca_file to that CA"
 	}
 	return otherwise
 }
 
 // CheckSource is the hint for most errors of Refusal.
-const CheckSource = "check the provider's issuer, discovery_url or metadata in the configuration"
+const CheckSource = "check the provider's issuer, discovery_url, or metadata in the configuration"

@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package proxyenv keeps the passwords in HTTPS_PROXY and HTTP_PROXY out of errors and logs. It opens no connection.
+// Package proxyenv keeps the passwords in HTTPS_PROXY and HTTP_PROXY out of errors and logs. It doesn't open
+// connections.
 package proxyenv
 
 import (
@@ -43,7 +44,7 @@ func Sanitize() (warnings []string) {
 		}
 
 		if Misread(value) || malformed(value) {
-			warnings = append(warnings, name+" cannot be used: percent-encode its user name and password")
+			warnings = append(warnings, "can't use "+name+": percent-encode its username and password")
 		}
 	}
 	return warnings

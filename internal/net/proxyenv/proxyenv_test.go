@@ -28,7 +28,7 @@ func TestSanitizeReplacesOnlyMisreadProxies(t *testing.T) {
 }
 
 func TestSanitizeWarnsOfMissingPercentEncoding(t *testing.T) {
-	const warning = "https_proxy cannot be used: percent-encode its user name and password"
+	const warning = "can't use https_proxy: percent-encode its username and password"
 	for value, want := range map[string]bool{
 		"":                          false,
 		"http://bob:a%25%20@p:3128": false,

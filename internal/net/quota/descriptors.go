@@ -16,7 +16,7 @@ import (
 // a new descriptor closes it if its number is too high.
 
 // ErrReserved means that a descriptor belongs to the reserve.
-var ErrReserved = errors.New("the agent is nearly out of file descriptors: raise LimitNOFILE of its service")
+var ErrReserved = errors.New("the agent is almost out of file descriptors: raise LimitNOFILE for its service")
 
 // Use says what a descriptor is for.
 type Use int

@@ -1,8 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package quota limits what clients can use before they have proved who they are: Slots for work that is under way, and FailureLimit for
-// failed attempts. Both count by network, so that no network can keep out the clients of others. It also keeps a
-// reserve of file descriptors.
+// Package quota limits what clients can use before they authenticate: Slots limits work in progress, and FailureLimit
+// limits failed attempts. Both count per network, so one network can't lock out clients from others. The package also
+// maintains a reserve of file descriptors.
 package quota
 
 import (

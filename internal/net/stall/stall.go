@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package stall has timeouts for transfers that end when nothing moves, and not after a fixed time. The same timeout
-// then suits a short answer on a local network and a long one on a slow line.
+// Package stall provides transfer timeouts that fire when progress stops rather than after a fixed time. That way, one
+// timeout suits both a short response on a local network and a long one on a slow link.
 package stall
 
 import (

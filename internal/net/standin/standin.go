@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package standin chooses the node that gets an administrator's request when the preferred node is out of service. It
-// only asks questions that change nothing, so no request that may have arrived is ever sent again.
+// Package standin chooses which node receives an administrator's request when the preferred node is unavailable. It
+// only sends read-only queries, so a request that may have arrived is never sent twice.
 package standin
 
 import (

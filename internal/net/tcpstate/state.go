@@ -1,8 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package tcpstate asks the kernel what has become of the data of a TCP socket, and of its peer. Both ends of a tunnel
-// use it. It never takes or writes payload. Only Linux answers Of; elsewhere, all queues look empty to it. Readable and
-// Draining tell less, but work on all systems.
+// Package tcpstate asks the kernel about the state of a TCP socket's data and its peer. Both sides of a tunnel use it,
+// and it never reads or writes payload. Of only works on Linux; on other systems, it reports all queues as empty.
+// Readable and Draining provide less information but work everywhere.
 package tcpstate
 
 import (

@@ -40,7 +40,7 @@ func (e *ClosedError) Until(whoHas string) string {
 	}
 
 	if len(until) == 0 {
-		return "closed: the time that policy allows is over"
+		return "closed: the time allowed by policy has passed"
 	}
 	return "closed until " + strings.Join(until, ", or until ")
 }

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package endtext says what a user is told when a connection ends or is refused. The proxy, the pages of web
-// applications and the client all use its table. It knows no protocol, and sends nothing.
+// Package endtext defines what a user is told when a connection is closed or refused. The proxy, the pages for web
+// applications, and the client all use its table. It's protocol-independent and doesn't send anything.
 package endtext
 
 import (
@@ -28,14 +28,14 @@ const (
 )
 
 // ErrNoDecision is in a refusal because a policy engine has failed.
-var ErrNoDecision = errors.New("the policy engine gave no decision")
+var ErrNoDecision = errors.New("the policy engine returned no decision")
 
 // Errors in a refusal by the service of a Kubernetes cluster.
 var (
 	ErrNoClusterToken       = errors.New("its token_file cannot be used")
-	ErrClusterTokenRejected = errors.New("the cluster rejects the token in token_file")
+	ErrClusterTokenRejected = errors.New("the cluster rejected the token in token_file")
 	ErrUnnamedProvider      = errors.New("this node has no name for the session's identity provider")
-	ErrSharedPort           = errors.New("the client is too old, or did not know that its port needs no password")
+	ErrSharedPort           = errors.New("the client is too old, or wasn't aware that its port requires no password")
 )
 
 // Text describes one end or refusal.
@@ -52,7 +52,7 @@ func Of(service string, reason session.Reason, why error) Text {
 	if ended, ok := errors.AsType[*session.EndedError](why); ok {
 		hint := `Sign in again with "` + phrase.Login + `".`
 		if ended.End.Reason == session.ReasonIdle {
-			hint += ` Start slow jobs with "curfew connect --keep-active SERVICE -- COMMAND".`
+			hint += ` Run long jobs with "curfew connect --keep-active SERVICE -- COMMAND".`
 		}
 		return Text{CertificateRevoked, api.CodeSessionEnded, phrase.SessionEnded + ": " + ended.End.Explain(), hint}
 	}
@@ -84,7 +84,7 @@ func operatorMessage(reason session.Reason, why error) string {
 
 func find(reason session.Reason, why error) Text {
 	if closed, ok := errors.AsType[*ClosedError](why); ok {
-		return denied("SERVICE is "+closed.Error(), "Ask the operator if you need it now.")
+		return denied("SERVICE is "+closed.Error(), "Ask your administrator if you need access now.")
 	}
 
 	for _, row := range byCause {

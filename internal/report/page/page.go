@@ -1,8 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package page writes the HTML pages that a user's browser shows during a sign-in. Each has a title, a sentence that says what has happened,
-// and one that says what to do. The agent and the client use the same pages. They load nothing.
-// Scripts only lead on to the next page, or warn before the end of a session.
+// Package page renders the HTML pages that a user's browser shows during a sign-in. Each page has a title, a sentence
+// about what happened, and a sentence about what to do next. The agent and the client share these pages, which load no
+// external resources. Scripts only advance to the next page or warn that a session is about to expire.
 package page
 
 import (
@@ -69,7 +69,7 @@ const submit = "document.forms[0].submit()"
 func WriteForm(w http.ResponseWriter, action string, fields url.Values) {
 	w.Header().Set("Content-Security-Policy", basePolicy+"; script-src "+hashSource(submit))
 	w.Header().Set("Referrer-Policy", "strict-origin") // with no-referrer, the provider gets "Origin: null"
-	render(w, http.StatusOK, map[string]any{"Title": "One moment", "Message": "your identity provider comes next",
+	render(w, http.StatusOK, map[string]any{"Title": "One moment", "Message": "redirecting you to your identity provider",
 		"Action": action, "Fields": fields, "Script": template.JS(submit)})
 }
 

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package kubeapi has the two parts of Kubernetes' API that Curfew speaks: impersonation, and the Status of a failure.
-// It knows no session, and sends nothing.
+// Package kubeapi implements the two parts of the Kubernetes API that Curfew uses: impersonation and failure Status
+// objects. It's unaware of sessions and doesn't send anything.
 package kubeapi
 
 import (

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package loophole names the ways in which users can get past a rule. Package authz finds them, and package config
-// refuses them.
+// Package loophole lists the ways that users can bypass a rule. Package authz detects them, and package config rejects
+// them.
 package loophole
 
 // Kind is a way past a rule.

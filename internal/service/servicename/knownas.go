@@ -47,12 +47,12 @@ var (
 func ParseKnownAs(text string) (KnownAs, error) {
 	host, port, err := net.SplitHostPort(text)
 	if err != nil {
-		return KnownAs{}, errors.New("it is not one host with a port")
+		return KnownAs{}, errors.New("expected a single host and port")
 	}
 
 	number, err := strconv.ParseUint(port, 10, 16)
 	if err != nil || number == 0 {
-		return KnownAs{}, errors.New("the port is not one number from 1 to 65535")
+		return KnownAs{}, errors.New("the port must be a single number from 1 to 65535")
 	}
 
 	if err := checkHost(host); err != nil {
@@ -71,11 +71,11 @@ func checkHost(host string) error {
 	case strings.ContainsAny(host, "*/"):
 		return errors.New("wildcards and ranges are not allowed")
 	case len(host) > maxName || !hostName().MatchString(host):
-		return errors.New("a name has only letters, digits, hyphens and underscores, with dots between them")
+		return errors.New("a name can only contain letters, digits, hyphens, and underscores, separated by dots")
 	case endsInNumber().MatchString(lower):
 		return errors.New("the host is neither a name nor a complete IPv4 address")
 	case localName().MatchString(lower):
-		return errors.New("the name means the user's own computer")
+		return errors.New("the name refers to the user's own computer")
 	}
 	return nil
 }
@@ -89,11 +89,11 @@ var (
 func CheckIP(ip netip.Addr) error {
 	switch {
 	case ip.IsLoopback() || ip.IsUnspecified():
-		return fmt.Errorf("%s means the user's own computer", ip.WithZone(""))
+		return fmt.Errorf("%s refers to the user's own computer", ip.WithZone(""))
 	case !ip.Is4():
 		return errors.New("IPv6 addresses cannot be redirected")
 	case !ip.IsGlobalUnicast() || thisNetwork.Contains(ip) || reserved.Contains(ip):
-		return fmt.Errorf("%s is a link-local, multicast or reserved address", ip)
+		return fmt.Errorf("%s is a link-local, multicast, or reserved address", ip)
 	}
 	return nil
 }

@@ -21,10 +21,10 @@ func TestParse(t *testing.T) {
 	}
 
 	for reason, texts := range map[string][]string{
-		"one host with a port": {"", "db", "a:1,b:2", "mongodb://db:1", "fd00::1:1"},
-		"the port":             {"db:", "db:0", "db:65536", "db:1-9", "db:*", "db:+1", "db:1\n", "db:http"},
-		"wildcards":            {"*.internal:1", "10.0.0.0/24:1"},
-		"only letters": {":1", "a b:1", "a\nb:1", "a\n:1", "a\tb:1", "a#b:1", "db.:1", "a..b:1", "-a:1", "bücher:1",
+		"expected a single host and port": {"", "db", "a:1,b:2", "mongodb://db:1", "fd00::1:1"},
+		"the port":                        {"db:", "db:0", "db:65536", "db:1-9", "db:*", "db:+1", "db:1\n", "db:http"},
+		"wildcards":                       {"*.internal:1", "10.0.0.0/24:1"},
+		"only contain letters": {":1", "a b:1", "a\nb:1", "a\n:1", "a\tb:1", "a#b:1", "db.:1", "a..b:1", "-a:1", "bücher:1",
 			"\u212Aafka:1", "{connector}.internal:1", strings.Repeat("a", 64) + ":1", strings.Repeat("a.", 127) + "a:1"},
 		"complete IPv4": {"127.1:1", "2130706433:1", "0x7F000001:1", "010.0.0.1:1", "10.0.0.256:1"},
 		"own computer": {"localhost:1", "LocalHost:1", "db.localhost:1", "localhost.localdomain:1", "ip6-localhost:1",

@@ -1,10 +1,10 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package servicename reads the names of services. One that belongs to a node or a connector is SERVICE.HOST, such as
-// ssh.web17.
+// Package servicename parses service names. A service that belongs to a node or a connector is named SERVICE.HOST, such
+// as ssh.web17.
 //
-// A node can have two services with one plain name: its own, and one for connectors. Look up settings by Key. Use Plain
-// only for what people and policies see.
+// A node can have two services with the same plain name: its own, and one for connectors. Look up settings by Key, and
+// only use Plain for what users and policies see.
 package servicename
 
 import "strings"

@@ -1,9 +1,9 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package sshpenalty knows the penalties of OpenSSH 9.8 and newer. After a few failed logins, sshd turns away all
-// connections from their address. Behind Curfew, all users share one address, so that needs an exemption.
+// Package sshpenalty deals with the penalties in OpenSSH 9.8 and newer. After a few failed logins, sshd refuses all
+// connections from the offending address. Behind Curfew, all users share one address, so it needs an exemption.
 //
-// The package changes no setting, and causes no penalty.
+// The package never changes a setting or triggers a penalty.
 package sshpenalty
 
 import (
@@ -25,8 +25,8 @@ const CheckName = "sshd penalties "
 
 // Cause and Advice are for users. sshd does not say which of the two causes applies.
 const (
-	Cause  = "turns away Curfew's address, after somebody's failed logins or too many logins at once"
-	Advice = "ask the operator to check sshd's PerSourcePenaltyExemptList and MaxStartups"
+	Cause  = "is blocking Curfew's address because of someone's failed logins or too many simultaneous logins"
+	Advice = "ask your administrator to check sshd's PerSourcePenaltyExemptList and MaxStartups"
 )
 
 // ErrTurnedAway means that sshd has sent a refusal in place of its greeting.
@@ -53,8 +53,9 @@ func HasPenalties(greeting string) bool {
 }
 
 // Instruction explains Script.
-const Instruction = "OpenSSH 9.8 and newer block an address after failed logins, and all users share Curfew's.\n" +
-	"Run this in root's shell on the server. It keeps other exemptions, and leaves an older sshd as it is."
+const Instruction = "OpenSSH 9.8 and newer block an address after failed logins, " +
+	"and all users share Curfew's address.\nRun this in a root shell on the server. " +
+	"It keeps existing exemptions and leaves an older sshd unchanged."
 
 // An older sshd does not start with the keyword, so the script asks first. sshd takes only the first such line, and
 // none in a Match block. Its test needs /run/sshd on Debian, which is missing until a socket unit has started sshd.

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package sshrefusal tells an SSH client why it is refused. The protocol allows that in clear text, before the key
-// exchange (RFC 4253, sections 4.2, 6 and 11.1).
+// Package sshrefusal tells an SSH client why it was refused. The protocol allows this in cleartext, before the key
+// exchange (RFC 4253, sections 4.2, 6, and 11.1).
 package sshrefusal
 
 import (

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package authority is the certificate authority of a service with accounts: its file, and the certificates that it
-// signs for databases and for SSH. It does no I/O, and does not decide who gets a certificate.
+// Package authority implements the service CA for a service with accounts: its file format, and the certificates that
+// it signs for databases and SSH. It does no I/O and doesn't decide who gets a certificate.
 package authority
 
 import (
@@ -74,11 +74,11 @@ func encodePEM(kind string, der []byte) []byte {
 func Parse(file []byte) (*Authority, error) {
 	pair, err := tls.X509KeyPair(file, file)
 	if err != nil {
-		return nil, errors.New("it needs a private key and its certificate")
+		return nil, errors.New("it must contain a private key and its certificate")
 	}
 	key, ok := pair.PrivateKey.(*ecdsa.PrivateKey)
 	if !ok || !pair.Leaf.IsCA || pair.Leaf.Subject.String() != "CN="+Name {
-		return nil, errors.New("it is not a file that Curfew has made")
+		return nil, errors.New("it wasn't created by Curfew")
 	}
 	signer, err := ssh.NewSignerFromKey(key)
 	if err != nil {

@@ -1,10 +1,10 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package endorsement has the statement by which a cluster's root key hands the trust of clients over to another
-// certificate. It stores nothing, and does not use the network.
+// Package endorsement defines the statement that a cluster's root key signs to transfer clients' trust to another
+// certificate. It doesn't store anything or use the network.
 //
-// An authority endorses only the certificate in its own configuration, and never one that a member asks for. So a
-// stolen member can pass endorsements on, but gets none of its own.
+// An authority node only endorses the certificate in its own configuration, never one that another node requests. A
+// stolen node can therefore pass endorsements on, but can't obtain its own.
 package endorsement
 
 import (
@@ -85,7 +85,7 @@ func Parse(text string, now time.Time) (*Endorsement, error) {
 	parsed, _ := x509.ParsePKIXPublicKey(e.Key) // nil after an error
 	key, ok := parsed.(*ecdsa.PublicKey)
 	if !ok || !ecdsa.VerifyASN1(key, digest(data), signature) {
-		return nil, errors.New("the signature of the endorsement is wrong")
+		return nil, errors.New("invalid endorsement signature")
 	}
 	if now.Sub(e.Issued).Abs() > Lifetime {
 		return nil, errors.New("the endorsement is not valid at this time")

@@ -68,7 +68,7 @@ func parseSigningKey(data []byte) (gojose.SigningKey, error) {
 	var algorithm gojose.SignatureAlgorithm
 	switch k := key.(type) {
 	case nil:
-		return gojose.SigningKey{}, errors.New("there is no private key in PEM, or it has a password")
+		return gojose.SigningKey{}, errors.New("no PEM private key found, or the key is password-protected")
 	case *rsa.PrivateKey:
 		if k.N.BitLen() >= minRSABits {
 			algorithm = gojose.RS256
@@ -80,7 +80,7 @@ func parseSigningKey(data []byte) (gojose.SigningKey, error) {
 		algorithm = gojose.EdDSA
 	}
 	if algorithm == "" {
-		return gojose.SigningKey{}, errors.New("the key must be RSA of at least 2048 bits, ECDSA or Ed25519")
+		return gojose.SigningKey{}, errors.New("the key must be RSA (at least 2048 bits), ECDSA, or Ed25519")
 	}
 	return gojose.SigningKey{Algorithm: algorithm, Key: key}, nil
 }

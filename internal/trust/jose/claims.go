@@ -49,7 +49,7 @@ func ParseClaims(payload []byte) (Claims, error) {
 		}
 		n := name.(string) // the decoder admits nothing else here
 		if other, dup := folded[fold(n)]; dup {
-			return nil, fmt.Errorf("claims %q and %q are the same but for case", other, n)
+			return nil, fmt.Errorf("claims %q and %q differ only in case", other, n)
 		}
 		folded[fold(n)], all[n] = n, value
 	}
@@ -57,7 +57,7 @@ func ParseClaims(payload []byte) (Claims, error) {
 		return nil, fmt.Errorf("read claims: %w", err)
 	}
 	if dec.More() {
-		return nil, errors.New("claims are followed by more")
+		return nil, errors.New("unexpected data after the claims")
 	}
 	return all, nil
 }
@@ -156,7 +156,7 @@ func (c Claims) Subject() (string, error) {
 	case len(sub) > MaxSubject:
 		return "", fmt.Errorf("claim sub is longer than %d bytes", MaxSubject)
 	case !IsPrintable(sub):
-		return "", errors.New("claim sub has characters that are not printable")
+		return "", errors.New("claim sub contains unprintable characters")
 	}
 	return sub, nil
 }
@@ -177,11 +177,11 @@ func (c Claims) CheckAudience(audience string, trusted []string) error {
 		return err
 	}
 	if !slices.Contains(names, audience) {
-		return fmt.Errorf("%w does not name %q", ErrAudience, audience)
+		return fmt.Errorf("%w does not include %q", ErrAudience, audience)
 	}
 	for _, name := range names {
 		if name != audience && !slices.Contains(trusted, name) {
-			return fmt.Errorf("%w names %q, which is not a trusted audience", ErrAudience, Printable(name))
+			return fmt.Errorf("%w includes %q, which is not a trusted audience", ErrAudience, Printable(name))
 		}
 	}
 	return nil
@@ -200,11 +200,11 @@ func (c Claims) CheckTimes(now time.Time) (issued, expires time.Time, err error)
 	case exp.IsZero():
 		err = errors.New("claim exp is missing")
 	case iat.After(now.Add(Leeway)):
-		err = fmt.Errorf("claim iat is %s in the future: are the clocks right?", iat.Sub(now).Round(time.Second))
+		err = fmt.Errorf("claim iat is %s in the future: check the clocks", iat.Sub(now).Round(time.Second))
 	case nbf.After(now.Add(Leeway)):
-		err = fmt.Errorf("is not good before %s from now: are the clocks right?", nbf.Sub(now).Round(time.Second))
+		err = fmt.Errorf("is not valid for another %s: check the clocks", nbf.Sub(now).Round(time.Second))
 	case !now.Before(exp):
-		err = fmt.Errorf("has expired %s ago", now.Sub(exp).Round(time.Second))
+		err = fmt.Errorf("expired %s ago", now.Sub(exp).Round(time.Second))
 	}
 	return iat, exp, err
 }

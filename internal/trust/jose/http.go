@@ -27,7 +27,7 @@ const (
 )
 
 // ErrTooBig is the error of reading an answer that is longer than 1 MiB.
-var ErrTooBig = errors.New("the answer is too big")
+var ErrTooBig = errors.New("the response is too large")
 
 // NewHTTPClient returns a client for requests to providers and policy engines. It limits the time and size of answers, and refuses
 // redirects. It checks certificates against ca, in PEM, or against the system's authorities if ca is empty.
@@ -37,7 +37,7 @@ func NewHTTPClient(ca []byte) (*http.Client, error) {
 	if len(ca) > 0 {
 		transport.TLSClientConfig.RootCAs = x509.NewCertPool()
 		if !transport.TLSClientConfig.RootCAs.AppendCertsFromPEM(ca) {
-			return nil, errors.New("ca: holds no certificate in PEM")
+			return nil, errors.New("ca: no PEM certificate found")
 		}
 	}
 	transport.IdleConnTimeout = idleTimeout
@@ -48,7 +48,7 @@ func NewHTTPClient(ca []byte) (*http.Client, error) {
 		Transport: limitBody{transport},
 		Timeout:   Timeout,
 		CheckRedirect: func(req *http.Request, _ []*http.Request) error {
-			return fmt.Errorf("the answer is a redirect where none belongs: to %s", req.URL.Host)
+			return fmt.Errorf("unexpected redirect to %s", req.URL.Host)
 		},
 	}, nil
 }
@@ -147,7 +147,7 @@ func readDiscovery(body []byte, issuer string, doc any) error {
 		return err
 	}
 	if name != issuer { // section 4.3: otherwise one issuer could speak for another
-		return fmt.Errorf("the issuer calls itself %q, not %q", Printable(name), issuer)
+		return fmt.Errorf("issuer mismatch: the provider reports %q, but the configuration has %q", Printable(name), issuer)
 	}
 	return json.Unmarshal(body, doc)
 }

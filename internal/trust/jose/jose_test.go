@@ -21,11 +21,11 @@ func TestCheckType(t *testing.T) {
 		{`{"typ":null}`, []string{Untyped, TypeJWT}, ""},
 		{`{"typ":"JWT"}`, []string{Untyped, TypeJWT}, ""},
 		{`{"typ":"application/Logout+JWT"}`, []string{TypeLogout}, ""},
-		{`{}`, []string{TypeLogout}, "want logout+jwt"},
-		{`{"typ":"at+jwt"}`, []string{Untyped, TypeJWT}, "want jwt"},
-		{`{"typ":"x"}`, []string{TypeJWT, TypeAccess}, "want jwt or at+jwt"},
+		{`{}`, []string{TypeLogout}, "expected logout+jwt"},
+		{`{"typ":"at+jwt"}`, []string{Untyped, TypeJWT}, "expected jwt"},
+		{`{"typ":"x"}`, []string{TypeJWT, TypeAccess}, "expected jwt or at+jwt"},
 		{`{"typ":7}`, []string{Untyped}, "typ"},
-		{`{"typ":"JWT","TYP":"x"}`, []string{TypeJWT}, "same but for case"},
+		{`{"typ":"JWT","TYP":"x"}`, []string{TypeJWT}, "differ only in case"},
 		{`typ`, []string{Untyped}, "header"},
 	} {
 		err := CheckType(jwt.Encode([]byte(tc.header))+".e30.x", tc.allowed...)

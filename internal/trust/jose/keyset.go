@@ -34,9 +34,9 @@ var (
 	// ErrNoKeys means that a token could not be checked, because the keys of its issuer are not available.
 	ErrNoKeys = errors.New("signing keys")
 	// ErrTooManyFetches comes with ErrNoKeys if the keys were fetched too often. They can be fetched again within seconds.
-	ErrTooManyFetches = errors.New("were fetched a moment ago and are not fetched again yet")
+	ErrTooManyFetches = errors.New("were just fetched and can't be fetched again yet")
 	// ErrSignature means that no key of the issuer made the signature.
-	ErrSignature = errors.New("the signature is not by a key of the issuer")
+	ErrSignature = errors.New("the signature doesn't match any of the issuer's keys")
 )
 
 // KeySet holds the signing keys of an issuer. It is safe for concurrent use.
@@ -202,7 +202,7 @@ func parseKeys(jwks []byte) ([]gojose.JSONWebKey, error) {
 		return nil, errors.New("are not a JWK Set")
 	}
 	if len(set.Keys) > maxKeys {
-		return nil, fmt.Errorf("are more than %d", maxKeys)
+		return nil, fmt.Errorf("exceed the limit of %d", maxKeys)
 	}
 	var keys []gojose.JSONWebKey
 	for _, raw := range set.Keys {
@@ -212,7 +212,7 @@ func parseKeys(jwks []byte) ([]gojose.JSONWebKey, error) {
 		}
 	}
 	if len(keys) == 0 {
-		return nil, errors.New("are none that can be used in the JWK Set")
+		return nil, errors.New("are all unusable or missing from the JWK Set")
 	}
 	return keys, nil
 }

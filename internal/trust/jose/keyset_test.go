@@ -138,8 +138,8 @@ func TestDiscoveredKeys(t *testing.T) {
 	name := issuer.URL + "/realm"
 	for _, tc := range []struct{ doc, want string }{
 		{fmt.Sprintf(`{"issuer":%q,"jwks_uri":%q}`, name, s.URL), ""},
-		{fmt.Sprintf(`{"issuer":%q,"jwks_uri":%q}`, name+"/", s.URL), "calls itself"},
-		{fmt.Sprintf(`{"issuer":%q,"Issuer":"x","jwks_uri":%q}`, name, s.URL), "same but for case"},
+		{fmt.Sprintf(`{"issuer":%q,"jwks_uri":%q}`, name+"/", s.URL), "provider reports"},
+		{fmt.Sprintf(`{"issuer":%q,"Issuer":"x","jwks_uri":%q}`, name, s.URL), "differ only in case"},
 		{fmt.Sprintf(`{"issuer":%q}`, name), "jwks_uri"},
 		{fmt.Sprintf(`{"issuer":%q,"jwks_uri":"http://elsewhere.example/"}`, name), "https"},
 		{`[]`, "not a JSON object"},

@@ -33,11 +33,11 @@ func CheckEndpoint(raw string) error {
 	case err != nil:
 		return fmt.Errorf("%q is not a URL", shown)
 	case u.Host == "" || u.User != nil || u.Fragment != "":
-		return fmt.Errorf("%q is not an absolute URL without user and fragment", shown)
+		return fmt.Errorf("%q must be an absolute URL with no user or fragment", shown)
 	case u.Scheme == "https", u.Scheme == "http" && isLoopback(u.Hostname()):
 		return nil
 	}
-	return fmt.Errorf("%q: want https (http only to loopback)", shown)
+	return fmt.Errorf("%q: expected https (http is only allowed for loopback)", shown)
 }
 
 func isLoopback(host string) bool {

@@ -17,7 +17,7 @@ func (c Claims) CheckTimesUntil(now time.Time, lifetime time.Duration) (issued, 
 	}
 	if age := now.Sub(issued); age >= lifetime {
 		return issued, issued.Add(lifetime),
-			fmt.Errorf("was issued %s ago, more than %s", age.Round(time.Second), lifetime)
+			fmt.Errorf("was issued %s ago, and the limit is %s", age.Round(time.Second), lifetime)
 	}
 	c = maps.Clone(c)
 	c["exp"] = strconv.AppendInt(nil, issued.Add(lifetime).Unix(), 10)

@@ -1,9 +1,9 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package jose verifies signed tokens (JWT, RFC 7519) of OpenID providers and other issuers, and fetches the issuers' keys. It is stricter
-// than go-oidc and encoding/json: see Claims and KeySet.
+// Package jose verifies signed tokens (JWT, RFC 7519) from OpenID providers and other issuers, and fetches the issuers'
+// keys. It's stricter than go-oidc and encoding/json; see Claims and KeySet.
 //
-// It does not know sessions, or what a token is used for.
+// It's unaware of sessions and of what a token is used for.
 package jose
 
 import (
@@ -71,7 +71,7 @@ func (v *Verifier) Verify(ctx context.Context, token string) (Claims, error) {
 		return nil, err
 	}
 	if !slices.Contains(v.Algorithms, alg) {
-		return nil, fmt.Errorf("is signed by algorithm %q, want %s", Printable(alg), strings.Join(v.Algorithms, ", "))
+		return nil, fmt.Errorf("is signed with algorithm %q, expected %s", Printable(alg), strings.Join(v.Algorithms, ", "))
 	}
 	payload, err := v.Keys.verify(ctx, token, v.WaitForKeys)
 	if err != nil {
@@ -90,7 +90,7 @@ func (v *Verifier) Verify(ctx context.Context, token string) (Claims, error) {
 func (v *Verifier) checkIssuer(c Claims) error {
 	iss, err := c.Text("iss")
 	if err == nil && iss != v.Issuer {
-		err = fmt.Errorf("%w is %q, want %q", ErrIssuer, Printable(iss), v.Issuer)
+		err = fmt.Errorf("%w is %q, expected %q", ErrIssuer, Printable(iss), v.Issuer)
 	}
 	return err
 }
@@ -140,7 +140,7 @@ func (c Claims) checkType(allowed []string) error {
 		return nil
 	}
 	names := slices.DeleteFunc(slices.Clone(allowed), func(t string) bool { return t == Untyped })
-	return fmt.Errorf("is of type %q, want %s", Printable(typ), strings.Join(names, " or "))
+	return fmt.Errorf("has type %q, expected %s", Printable(typ), strings.Join(names, " or "))
 }
 
 // header returns the header of a token, which nobody has verified.
@@ -157,7 +157,7 @@ func header(token string) (Claims, error) {
 
 	// No key from a header is ever used, but go-jose would parse it. See withoutCertificates.
 	if key, ok := h["jwk"]; ok && fips140.Enforced() && hasCertificates(key) {
-		return nil, errors.New("header has a key with x5c, whose SHA-1 GODEBUG=fips140=only forbids")
+		return nil, errors.New("header has a key with x5c, which needs SHA-1, but GODEBUG=fips140=only forbids it")
 	}
 	return h, nil
 }

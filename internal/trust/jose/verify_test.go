@@ -58,7 +58,7 @@ func TestVerify(t *testing.T) {
 		{"alg none", func(_, h object) { h["alg"] = "none" }, "algorithm"},
 		{"alg HS256", func(_, h object) { h["alg"] = "HS256" }, "algorithm"},
 		{"no alg", func(_, h object) { delete(h, "alg") }, "algorithm"},
-		{"two algs", func(_, h object) { h["ALG"] = "HS256" }, "same but for case"},
+		{"two algs", func(_, h object) { h["ALG"] = "HS256" }, "differ only in case"},
 		{"critical header", func(_, h object) { h["crit"] = []string{"x"}; h["x"] = 1 }, "signature"},
 		{"access token", func(_, h object) { h["typ"] = "at+jwt" }, "type"},
 		{"other issuer", func(c, _ object) { c["iss"] = "https://idp.example/" }, "iss"},
@@ -68,7 +68,7 @@ func TestVerify(t *testing.T) {
 		{"foreign audience", func(c, _ object) { c["aud"] = []string{"us", "them"} }, "not a trusted audience"},
 		{"only the trusted one", func(c, _ object) { c["aud"] = "friend" }, "aud"},
 		{"aud is an object", func(c, _ object) { c["aud"] = object{"us": 1} }, "aud"},
-		{"ISS beside iss", func(c, _ object) { c["ISS"] = "x" }, "same but for case"},
+		{"ISS beside iss", func(c, _ object) { c["ISS"] = "x" }, "differ only in case"},
 		{"too long", func(c, _ object) { c["x"] = strings.Repeat("a", MaxToken) }, "longer"},
 	} {
 		claims, head := object{"iss": "https://idp.example", "aud": "us", "sub": "a"}, object{"alg": "ES256", "kid": "k"}
@@ -146,10 +146,10 @@ func TestCheckTimes(t *testing.T) {
 		`{"iat":1000000}`:                           "exp is missing",
 		`{"iat":1000000,"exp":-1}`:                  "exp is not a date",
 		`{"iat":1000000,"exp":"1000001"}`:           "exp is not a date",
-		`{"iat":1000000,"exp":1000000}`:             "has expired",
-		`{"iat":1,"exp":1}`:                         "has expired",
+		`{"iat":1000000,"exp":1000000}`:             "expired",
+		`{"iat":1,"exp":1}`:                         "expired",
 		`{"iat":1,"exp":1000001,"nbf":1000060}`:     "",
-		`{"iat":1,"exp":1000001,"nbf":1000061}`:     "is not good before",
+		`{"iat":1,"exp":1000001,"nbf":1000061}`:     "is not valid for another",
 		`{"iat":1,"exp":1000001,"nbf":"x"}`:         "nbf is not a date",
 		`{"iat":0.5,"exp":1000000000000,"nbf":0.5}`: "",
 	} {

@@ -1,10 +1,10 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package keyhome notes on which host a member or a connector has made its key, so that a clone of the host does not use
-// it. It never touches the key.
+// Package keyhome records the host on which a node or connector generated its key, so that a clone of the host doesn't
+// use that key. It never touches the key itself.
 //
-// A clone that keeps all IDs is noticed only by a node that meets both. Nothing tells a resumed snapshot with memory
-// from its original.
+// A clone that keeps all of the original's IDs is only detected by a node that sees both. A snapshot that's resumed
+// with its memory is indistinguishable from the original.
 package keyhome
 
 import (

@@ -49,7 +49,7 @@ func hashOf(root *x509.Certificate) string {
 func newKey() (privateKey, error) {
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
 	if err != nil {
-		return privateKey{}, fmt.Errorf("make key: %w", err)
+		return privateKey{}, fmt.Errorf("generate key: %w", err)
 	}
 	return privateKey{key}, nil
 }
@@ -119,7 +119,7 @@ func verifyNode(chain []*x509.Certificate, root *x509.Certificate, now time.Time
 	leaf := chain[0]
 	unit := leaf.Subject.OrganizationalUnit
 	if leaf.IsCA || len(unit) != 1 || unit[0] != unitNode && unit[0] != unitAuthority {
-		return "", errors.New("not a certificate of a node")
+		return "", errors.New("not a node certificate")
 	}
 	pool := x509.NewCertPool()
 	pool.AddCert(root)
@@ -136,7 +136,7 @@ func verifyAuthority(chain []*x509.Certificate, hash string, now time.Time) (id 
 		return "", nil, err
 	}
 	if !slices.Contains(chain[0].Subject.OrganizationalUnit, unitAuthority) {
-		err = errors.New("the node that answered is not an authority")
+		err = errors.New("the node that responded is not an authority node")
 	}
 	return id, chain[1], err
 }

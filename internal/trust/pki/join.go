@@ -59,14 +59,14 @@ var anyToken = lazy.Regexp(`^curfew-join-([1-9][0-9]{0,8})\.`)
 func ParseToken(text string) (t Token, err error) {
 	encoded, ok := strings.CutPrefix(strings.Join(strings.Fields(text), ""), tokenPrefix) // a mail program can wrap it
 	if m := anyToken().FindStringSubmatch(encoded); !ok && m != nil {
-		return Token{}, fmt.Errorf("the token has version %s, from a newer Curfew: upgrade this node", m[1])
+		return Token{}, fmt.Errorf("the token is from a newer Curfew (token version %s): upgrade this node", m[1])
 	}
 	if strings.HasPrefix(encoded, "curfew-connector-") {
-		return Token{}, errors.New("this token is for a connector, not for a member of the cluster")
+		return Token{}, errors.New("this token is for a connector, not a node")
 	}
 	body, err := base64.RawURLEncoding.DecodeString(encoded)
 	if !ok || err != nil || json.Unmarshal(body, &t) != nil || len(t.Addrs) == 0 || t.Root == "" || t.ID == "" || len(t.Secret) == 0 {
-		return Token{}, errors.New("this is not a token, or a part of it is missing")
+		return Token{}, errors.New("the token is invalid or incomplete")
 	}
 	return t, nil
 }
@@ -138,14 +138,14 @@ type welcome struct {
 func (i *Identity) Admit(conn io.ReadWriter, check func(name string) error) (name, id string, err error) {
 	var h hello
 	if err := json.NewDecoder(io.LimitReader(conn, maxHello)).Decode(&h); err != nil {
-		return "", "", fmt.Errorf("read request to join: %w", err)
+		return "", "", fmt.Errorf("read join request: %w", err)
 	}
 	var w welcome
 	if name, id, err = i.admit(h, &w, check); err != nil {
 		w = welcome{Error: err.Error()}
 	}
 	if sendErr := json.NewEncoder(conn).Encode(w); err == nil && sendErr != nil {
-		err = fmt.Errorf("answer request to join: %w", sendErr)
+		err = fmt.Errorf("respond to join request: %w", sendErr)
 	}
 	return name, id, err
 }
@@ -246,13 +246,13 @@ func (i *Identity) joinAt(ctx context.Context, t Token, addr string, next *state
 	}
 	switch {
 	case err != nil:
-		return false, fmt.Errorf("ask to join: %w", err)
+		return false, fmt.Errorf("join request: %w", err)
 	case w.Error == ErrToken.Error():
 		return true, ErrToken
 	case w.Error == ErrNameTaken.Error():
 		return true, ErrNameTaken
 	case w.Error != "" || w.Answer.Node.Certificate == nil:
-		return true, fmt.Errorf("ask to join: %s", cmp.Or(w.Error, "the answer has no certificate"))
+		return true, fmt.Errorf("join request: %s", cmp.Or(w.Error, "the response contains no certificate"))
 	}
 	if err := remember(authority, addr); err != nil {
 		return true, err

@@ -17,7 +17,7 @@ func (i *Identity) Root() *x509.Certificate { return i.load().Root.Certificate }
 // check removals.
 func VerifyMember(chain []*x509.Certificate, cluster string, now time.Time) (id string, err error) {
 	if len(chain) != 2 || hashOf(chain[1]) != cluster {
-		return "", errors.New("the node that answered belongs to another cluster")
+		return "", errors.New("the node that responded belongs to another cluster")
 	}
 	return verifyNode(chain, chain[1], now)
 }

@@ -1,13 +1,13 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package pki is the certificate authority of a cluster: it issues and checks the certificates of nodes.
+// Package pki is a cluster's certificate authority: it issues and verifies node certificates.
 //
-// A node is identified by the hash of its public key, its ID. Names are for people. Nodes that hold the root key are
-// authorities: they admit new nodes by token, renew certificates and remove nodes. The root also signs the certificate that
-// the gateway of a node shows to clients.
+// A node is identified by its ID, the hash of its public key; names are only for display. Nodes that hold the root key
+// are authority nodes, which admit new nodes by token, renew certificates, and remove nodes. The root also signs the
+// certificate that a node presents to clients on its main port.
 //
-// The package owns two files: identity.json (keys, certificates, tokens) and removed.json (removals). It does not use the
-// network: its callers carry requests, answers and removals.
+// The package owns two files: identity.json (keys, certificates, and tokens) and removed.json (removals). It doesn't
+// use the network; its callers carry the requests, responses, and removals.
 package pki
 
 import (
@@ -36,8 +36,8 @@ const (
 
 // Errors of an Identity.
 var (
-	ErrNotMember    = errors.New("this node belongs to no cluster yet")
-	ErrNotAuthority = errors.New("this node is not an authority of the cluster")
+	ErrNotMember    = errors.New("this node doesn't belong to a cluster yet")
+	ErrNotAuthority = errors.New("this node is not an authority node")
 )
 
 // Config configures an Identity. Now is optional.
@@ -91,7 +91,7 @@ func (i *Identity) read() error {
 		return err
 	}
 	if !info.IsDir() || info.Mode().Perm()&0o077 != 0 {
-		return fmt.Errorf("%s must be a directory with mode 0700, because it holds keys", i.cfg.Dir)
+		return fmt.Errorf("%s must be a directory with mode 0700 because it contains keys", i.cfg.Dir)
 	}
 	if err := format.Claim(i.cfg.Dir); err != nil {
 		return err

@@ -62,7 +62,7 @@ func (r Removal) check(root certificate) error {
 	}
 	key, ok := root.PublicKey.(*ecdsa.PublicKey)
 	if !ok || !IsID(r.Node) || len(r.Name) > maxText || len(r.By) > maxText || !ecdsa.VerifyASN1(key, r.digest(), r.Signature) {
-		return errors.New("removal that no authority has signed")
+		return errors.New("the removal wasn't signed by an authority node")
 	}
 	return nil
 }
@@ -116,7 +116,7 @@ func (i *Identity) issue(r Removal) ([]byte, error) {
 		return []byte((&RemovedError{known}).CloseReason()), err
 	}
 	if len(i.RemovedSince(time.Time{}, maxRemovals)) == maxRemovals {
-		return nil, errors.New("too many nodes were removed in the last 180 days; make a new root: curfew cluster reset")
+		return nil, errors.New("too many nodes were removed in the last 180 days; create a new root: curfew cluster reset")
 	}
 	if err := r.sign(s.RootKey, i.cfg.Now()); err != nil {
 		return nil, err

@@ -53,7 +53,7 @@ func RetiredID(proof []byte) (string, error) {
 		return "", fmt.Errorf("proof of a retired key: %w", err)
 	}
 	if string(s.Data) != retiredText {
-		return "", errors.New("the statement retires no key")
+		return "", errors.New("the statement doesn't retire a key")
 	}
 
 	leaf, err := s.signer()

@@ -122,10 +122,10 @@ func (s *state) install(a answer, gatewayKey privateKey) error {
 			continue
 		}
 		if issued.key.PrivateKey == nil || !issued.key.PublicKey.Equal(issued.cert.PublicKey) {
-			return errors.New("certificate from the authority: it belongs to another key")
+			return errors.New("certificate from the authority node: it belongs to another key")
 		}
 		if err := issued.cert.CheckSignatureFrom(s.Root.Certificate); err != nil {
-			return fmt.Errorf("certificate from the authority: %w", err)
+			return fmt.Errorf("certificate from the authority node: %w", err)
 		}
 	}
 	if a.Node.Certificate != nil {
@@ -192,7 +192,7 @@ func parseRequest(der []byte) (*x509.CertificateRequest, error) {
 		return nil, fmt.Errorf("certificate request: %w", err)
 	}
 	if _, ok := csr.PublicKey.(*ecdsa.PublicKey); !ok || len(csr.Subject.CommonName) > maxText {
-		return nil, errors.New("certificate request: want an ECDSA key and a name of at most 64 bytes")
+		return nil, errors.New("certificate request: expected an ECDSA key and a name of at most 64 bytes")
 	}
 	return csr, nil
 }

@@ -55,11 +55,11 @@ func (i *Identity) Author(s Statement) (id string, err error) {
 func (s Statement) signer() (*x509.Certificate, error) {
 	leaf, err := x509.ParseCertificate(s.Certificate)
 	if err != nil {
-		return nil, fmt.Errorf("certificate of a statement: %w", err)
+		return nil, fmt.Errorf("statement certificate: %w", err)
 	}
 	key, ok := leaf.PublicKey.(*ecdsa.PublicKey)
 	if !ok || !ecdsa.VerifyASN1(key, s.digest(), s.Signature) {
-		return nil, errors.New("the signature of a statement is wrong")
+		return nil, errors.New("invalid statement signature")
 	}
 	return leaf, nil
 }

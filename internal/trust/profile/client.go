@@ -23,13 +23,13 @@ func CheckClientAuth(method string, hasSecret, hasKey bool) error {
 	case !slices.Contains([]string{"", AuthSecretBasic, AuthSecretPost, AuthPrivateKey, AuthNone}, method):
 		return fmt.Errorf("%q is not a known method", method)
 	case hasSecret && hasKey:
-		return errors.New("a client has either client_secret_file or client_key_file")
+		return errors.New("a client can have client_secret_file or client_key_file, but not both")
 	case (method == AuthSecretBasic || method == AuthSecretPost) && !hasSecret:
-		return errors.New(method + " needs client_secret_file")
+		return errors.New(method + " requires client_secret_file")
 	case method == AuthPrivateKey && !hasKey:
-		return errors.New(method + " needs client_key_file")
+		return errors.New(method + " requires client_key_file")
 	case method == AuthNone && (hasSecret || hasKey):
-		return errors.New("a client with the method none has no secret and no key")
+		return errors.New("a client that uses the none method can't have a secret or a key")
 	}
 	return nil
 }
@@ -38,13 +38,13 @@ func CheckClientAuth(method string, hasSecret, hasKey bool) error {
 func CheckParameter(name, value string) error {
 	switch name {
 	case "scope":
-		return errors.New("scopes have a setting of their own")
+		return errors.New("scopes have their own setting")
 	case "", "client_id", "client_secret", "redirect_uri", "response_type", "response_mode", "state", "nonce",
 		"code_challenge", "code_challenge_method", "request", "request_uri":
-		return errors.New("the agent decides this part of a request itself")
+		return errors.New("the agent sets this parameter itself")
 	case "prompt":
 		if slices.Contains(strings.Fields(value), "none") {
-			return errors.New("with the value none, the provider could not ask anybody for a password")
+			return errors.New("the value none would prevent the provider from prompting for a password")
 		}
 	}
 	return nil

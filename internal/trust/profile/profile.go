@@ -1,8 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package profile describes how OpenID providers differ, as one table of data. No other code names a vendor. It also
-// checks the settings that can override a profile. The package makes no requests and knows no sessions.
-// docs/guides/providers.md has a recipe for each row.
+// Package profile describes the differences between OpenID providers in a single table, so no other code has to name a
+// vendor. It also validates the settings that can override a profile. The package makes no requests and is unaware of
+// sessions. See docs/guides/providers.md for instructions for each row.
 package profile
 
 import (

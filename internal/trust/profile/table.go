@@ -23,8 +23,8 @@ var (
 var table = []Profile{{
 	Name:       standard,
 	Offline:    Offline{Scope: offline.Scope, Parameters: consent, IfListed: true},
-	ForRefresh: "allow the grant type refresh_token and the scope offline_access",
-	ForGroups:  "send the claim groups, in the ID token or in userinfo",
+	ForRefresh: "allow the refresh_token grant type and the offline_access scope",
+	ForGroups:  "send the groups claim in the ID token or in userinfo",
 }, {
 	Name:            "entra",
 	Issuer:          `^https://(login\.microsoftonline\.(com|us)|login\.partner\.microsoftonline\.cn|sts\.windows\.net)/`,
@@ -45,8 +45,8 @@ var table = []Profile{{
 	Audience:      CalledEndpoint,
 	OnlyAssertion: true,
 	Logout:        NoLogout,
-	ForRefresh:    "switch on the grant type Refresh Token",
-	ForGroups:     "set a filter for the claim groups, under Sign On or at the custom authorization server",
+	ForRefresh:    "enable the Refresh Token grant type",
+	ForGroups:     "set a filter for the groups claim, under Sign On or in the custom authorization server",
 }, {
 	Name:        "google",
 	Issuer:      `^https://accounts\.google\.com$`,
@@ -54,47 +54,47 @@ var table = []Profile{{
 	ClientAuth:  AuthSecretPost, // the device endpoint needs the client ID in the form
 	GroupsClaim: "hd",
 	Logout:      NoLogout,
-	ForRefresh:  "keep the consent screen out of the status Testing, in which tokens expire",
+	ForRefresh:  "don't leave the consent screen in Testing status, where tokens expire",
 	ForGroups:   "use Workspace accounts, whose domain counts as their only group",
 }, {
 	Name:       "keycloak", // offline_access would make the refresh token outlive a logout
 	Document:   map[string]string{"token_endpoint": `/protocol/openid-connect/token"`},
-	ForRefresh: "leave Use refresh tokens on, and keep SSO Session Idle above revalidate.every",
-	ForGroups:  "add a mapper of the type Group Membership for the claim groups, with Full group path off",
+	ForRefresh: "leave Use refresh tokens on, and keep SSO Session Idle longer than revalidate.every",
+	ForGroups:  "add a Group Membership mapper for the groups claim, with Full group path off",
 }, {
 	Name:       "auth0",
 	Issuer:     `^https://[^/]+\.auth0\.com/$`,
 	Document:   map[string]string{"mfa_challenge_endpoint": "."},
 	Offline:    offline,
 	Audience:   IssuerURL,
-	ForRefresh: "switch on the grant type Refresh Token",
-	ForGroups:  "let an Action add a claim to the ID token, and name it in groups_claim",
+	ForRefresh: "enable the Refresh Token grant type",
+	ForGroups:  "use an Action to add a claim to the ID token, and set groups_claim to its name",
 }, {
 	Name:          "adfs",
 	Document:      map[string]string{"access_token_issuer": ".", "token_endpoint": `/adfs/oauth2/token`},
 	UserNameClaim: "unique_name",
 	Logout:        FrontChannel,
-	ForRefresh:    "set IssueOAuthRefreshTokensTo of the web API to AllDevices",
-	ForGroups:     "issue the claim groups by a rule, permit the scope allatclaims, and add it to scopes",
+	ForRefresh:    "set the web API's IssueOAuthRefreshTokensTo to AllDevices",
+	ForGroups:     "add a rule that issues the groups claim, permit the allatclaims scope, and add it to scopes",
 }, {
 	Name:       "authentik",
 	Document:   map[string]string{"token_endpoint": `/application/o/token/"`},
 	Offline:    offline,
 	Reuse:      wayBack,
 	ReuseAsAge: true, // it takes max_age=0 for no limit, and obeys prompt=login once in a browser's session
-	ForRefresh: "add the scope mapping offline_access to the provider",
-	ForGroups:  "keep the scope mapping profile, which has the groups",
-	Caveat:     "version 2024.10 refreshes the tokens of a deactivated user; try it with a test account",
+	ForRefresh: "add the offline_access scope mapping to the provider",
+	ForGroups:  "keep the profile scope mapping, which includes the groups",
+	Caveat:     "version 2024.10 keeps refreshing a deactivated user's tokens; check with a test account",
 }, {
 	Name:       "authelia",
 	Document:   map[string]string{"token_endpoint": `/api/oidc/token"`, "authorization_endpoint": `/api/oidc/authoriz`},
 	Offline:    offline,
 	Scopes:     []string{"groups"},
 	Logout:     NoLogout,
-	ForRefresh: "give the client the scope offline_access and the grant type refresh_token",
-	ForGroups:  "give the client the scope groups",
-	Caveat: "some versions refresh the tokens of a disabled user, who then only loses the groups; " +
-		"name a group in each rule, and try it with a test account",
+	ForRefresh: "give the client the offline_access scope and the refresh_token grant type",
+	ForGroups:  "give the client the groups scope",
+	Caveat: "some versions keep refreshing a disabled user's tokens and only remove the groups; " +
+		"require a group in every rule, and check with a test account",
 }, {
 	Name: "dex",
 	Document: map[string]string{"authorization_endpoint": `/auth"`, "jwks_uri": `/keys"`,
@@ -105,17 +105,17 @@ var table = []Profile{{
 	OneToken:    true,
 	Logout:      NoLogout,
 	ForRefresh:  "use a connector that supports refresh tokens, such as ldap or oidc",
-	ForGroups:   "configure the groups of the connector",
+	ForGroups:   "configure groups for the connector",
 	BareRefusal: true,
-	Caveat: "a refused user and a broken connector look alike; " +
-		"if two users are refused with no good refresh in between, the second one has the grace time",
+	Caveat: "a refused user looks the same as a broken connector; if two users are refused with no successful " +
+		"refresh in between, the second one gets the grace period",
 }, {
 	Name:          "gitlab",
 	Document:      map[string]string{"claims_supported": `"groups_direct"`},
 	UserNameClaim: "nickname",
 	Logout:        NoLogout,
 	ForRefresh:    "no setting is needed",
-	ForGroups:     "give the application the scopes openid, profile and email",
+	ForGroups:     "give the application the openid, profile, and email scopes",
 }, {
 	Name:                "cognito",
 	Issuer:              `^https://(issuer[.-])?cognito-idp\.[^/]+/`,
@@ -123,8 +123,8 @@ var table = []Profile{{
 	UserNameClaim:       "cognito:username",
 	PostLogoutParameter: "logout_uri",
 	Logout:              NoLogout,
-	ForRefresh:          "keep the expiration of refresh tokens above sessions.absolute_timeout",
-	ForGroups:           "add the users to groups of the user pool",
+	ForRefresh:          "keep the refresh token expiration longer than sessions.absolute_timeout",
+	ForGroups:           "add users to groups in the user pool",
 }, {
 	Name: "lemonldap",
 	Document: map[string]string{"jwks_uri": `/oauth2/jwks"`, "userinfo_endpoint": `/oauth2/userinfo"`,
@@ -132,10 +132,10 @@ var table = []Profile{{
 	Offline:     Offline{Scope: offline.Scope, Parameters: consent},
 	BareRefusal: true,
 	Reuse:       5 * time.Second,
-	ForRefresh:  "switch on the option Allow offline access",
-	ForGroups:   "export the attribute groups",
-	Caveat: "a refresh looks the user up only with the option Allow offline access; " +
-		"without it, a disabled user stays until the session at the portal ends",
+	ForRefresh:  "enable the Allow offline access option",
+	ForGroups:   "export the groups attribute",
+	Caveat: "a refresh only looks up the user if Allow offline access is enabled; otherwise, " +
+		"a disabled user stays signed in until the portal session expires",
 }, {
 	Name: "glewlwyd",
 	Document: map[string]string{"authorization_endpoint": `/auth"`, "jwks_uri": `/jwks"`,
@@ -143,16 +143,16 @@ var table = []Profile{{
 	RefusesZeroAge: true,
 	Untimed:        true,
 	ForRefresh:     "allow refresh tokens in the plugin and for the client",
-	ForGroups:      "add a property of the users to the plugin, as the mandatory claim groups",
-	Caveat:         "the provider goes on refreshing the tokens of a disabled user, so lock that user, too",
+	ForGroups:      "add a user property to the plugin as a mandatory claim named groups",
+	Caveat:         "the provider keeps refreshing a disabled user's tokens, so you also need to lock the user",
 }, {
 	Name:              "gitea",
 	Document:          map[string]string{"token_endpoint": `/login/oauth/access_token"`, "jwks_uri": `/login/oauth/keys"`},
 	RefusesAtUserInfo: true,
 	Logout:            NoLogout,
 	ForRefresh:        "no setting is needed",
-	ForGroups:         "add the users to organizations and teams",
-	Caveat:            "a disabled user also gets the grace time, unlike a deleted one",
+	ForGroups:         "add users to organizations and teams",
+	Caveat:            "unlike a deleted user, a disabled user gets the grace period",
 }, {
 	Name:       "vault",
 	Document:   map[string]string{"token_endpoint": `/identity/oidc/provider/[^/]+/token"`},
@@ -160,8 +160,8 @@ var table = []Profile{{
 	Reuse:      wayBack,
 	ReuseAsAge: true, // it refuses max_age=0, but only after the password
 	Logout:     NoLogout,
-	ForRefresh: "there are none, so shorten the agent's sessions.absolute_timeout",
-	ForGroups:  "make a scope groups whose template has the claim groups, and add it to scopes_supported",
+	ForRefresh: "the provider doesn't issue any, so shorten the agent's sessions.absolute_timeout",
+	ForGroups:  "create a groups scope whose template includes the groups claim, and add it to scopes_supported",
 }}
 
 // HasGroupsAsKeys reports whether a claim, or a JSON pointer to it, is an object with a key for each group. Zitadel has

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package dialer opens the TLS connections of clients and connectors to an agent, directly or through HTTPS_PROXY. It does
-// not decide whom to trust.
+// Package dialer opens TLS connections from clients and connectors to an agent, either directly or through HTTPS_PROXY.
+// It doesn't decide whom to trust.
 package dialer
 
 import (

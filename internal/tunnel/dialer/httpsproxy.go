@@ -28,7 +28,7 @@ var proxyPorts = map[string]string{"http": "80", "https": "443", "socks5": "1080
 // maxProxyAnswer is the maximum length of the answer to CONNECT.
 const maxProxyAnswer = 64 << 10
 
-var errProxyCredentials = errors.New("it wants a valid user name and password (status 407)")
+var errProxyCredentials = errors.New("it requires a valid username and password (status 407)")
 
 // proxyFor returns the proxy that HTTPS_PROXY and NO_PROXY choose for a host:port, or nil for a direct connection.
 func proxyFor(address string) (*url.URL, error) {
@@ -42,8 +42,8 @@ func proxyFor(address string) (*url.URL, error) {
 	parsed := err == nil && via != nil && !proxyenv.Misread(env.HTTPSProxy)
 	if !parsed || proxyPorts[via.Scheme] == "" || via.Hostname() == "" || len(via.Path) > 1 {
 		return nil, &api.Error{Code: api.CodeUnreachable, // without the value, which can have a password
-			Message: "HTTPS_PROXY or https_proxy is not the URL of an http, https or socks5 proxy",
-			Hint:    "write http://HOST:PORT or http://USER:PASSWORD@HOST:PORT, and percent-encode the password"}
+			Message: "HTTPS_PROXY or https_proxy is not a valid http, https, or socks5 proxy URL",
+			Hint:    "use http://HOST:PORT or http://USER:PASSWORD@HOST:PORT, and percent-encode the password"}
 	}
 	via.Host = net.JoinHostPort(via.Hostname(), cmp.Or(via.Port(), proxyPorts[via.Scheme]))
 	return via, nil
@@ -88,11 +88,11 @@ func requestConnect(conn net.Conn, user *url.Userinfo, address string) error {
 	resp, err := http.ReadResponse(bufio.NewReader(io.LimitReader(conn, maxProxyAnswer)), req)
 	switch {
 	case err != nil:
-		return fmt.Errorf("read the answer to CONNECT: %w", err)
+		return fmt.Errorf("read CONNECT response: %w", err)
 	case resp.StatusCode == http.StatusProxyAuthRequired:
 		return errProxyCredentials
 	case resp.StatusCode/100 != 2:
-		return fmt.Errorf("it answered %d %s", resp.StatusCode, http.StatusText(resp.StatusCode))
+		return fmt.Errorf("it responded with %d %s", resp.StatusCode, http.StatusText(resp.StatusCode))
 	}
 	return nil
 }
@@ -103,12 +103,12 @@ func proxyFailed(via *url.URL, address string, err error) error {
 		return e
 	}
 	host, _, _ := net.SplitHostPort(address)
-	hint := "if this computer reaches the agent without the proxy, add " + host + " to NO_PROXY"
+	hint := "if this computer can reach the agent without the proxy, add " + host + " to NO_PROXY"
 	if errors.Is(err, errProxyCredentials) {
 		hint = "set HTTPS_PROXY to " + via.Scheme + "://USER:PASSWORD@" + via.Host
 	}
 	return &api.Error{Code: api.CodeUnreachable, Cause: err, Hint: hint,
-		Message: fmt.Sprintf("no connection to %s through the proxy %s (HTTPS_PROXY): %v", address, via.Host, err)}
+		Message: fmt.Sprintf("can't connect to %s through the proxy %s (HTTPS_PROXY): %v", address, via.Host, err)}
 }
 
 // dialSOCKS returns the socket itself. Package proxy would hide it, and with it its options.

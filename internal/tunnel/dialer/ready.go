@@ -74,7 +74,7 @@ type search struct {
 	firstErr, secondErr error // of the first target, in each round
 }
 
-var errNoNode = errors.New("no node has taken the connection")
+var errNoNode = errors.New("no node accepted the connection")
 
 // askAll looks for a node that is ready.
 func (s *search) askAll(ctx context.Context) (*tls.Conn, error) {

@@ -52,10 +52,10 @@ func (a *Authority) Redeem(text string, now time.Time) (Grant, error) {
 	}
 	t.Grant.Replace = !hmac.Equal(t.Secret, a.Secret(t.Grant)) // the secret must then fit with it
 	if t.Grant.Check() != nil || !hmac.Equal(t.Secret, a.Secret(t.Grant)) {
-		return Grant{}, errors.New("the token is damaged, or from another cluster")
+		return Grant{}, errors.New("the token is corrupt or belongs to another cluster")
 	}
 	if expires := time.Unix(t.Grant.Expires, 0); now.After(expires) {
-		return Grant{}, fmt.Errorf("the token has expired at %s", expires.UTC().Format(time.RFC3339))
+		return Grant{}, fmt.Errorf("the token expired at %s", expires.UTC().Format(time.RFC3339))
 	}
 	return t.Grant, nil
 }
@@ -64,7 +64,7 @@ func (a *Authority) Redeem(text string, now time.Time) (Grant, error) {
 func (a *Authority) Issue(c Claims, key []byte, now time.Time) ([]byte, error) {
 	public, _ := x509.ParsePKIXPublicKey(key) // nil after an error
 	if _, ok := public.(*ecdsa.PublicKey); !ok {
-		return nil, errors.New("the connector's key is no ECDSA key")
+		return nil, errors.New("the connector's key is not an ECDSA key")
 	}
 	claims, _ := json.Marshal(c) // strings and numbers: never fails
 	return x509.CreateCertificate(rand.Reader, &x509.Certificate{

@@ -52,7 +52,7 @@ func Verify(leaf, root *x509.Certificate, now time.Time) (c Claims, err error) {
 		KeyUsages: []x509.ExtKeyUsage{x509.ExtKeyUsageClientAuth}}
 	options.Roots.AddCert(root)
 	if _, err := leaf.Verify(options); err != nil {
-		return c, fmt.Errorf("certificate of the connector: %w", err)
+		return c, fmt.Errorf("connector certificate: %w", err)
 	}
 	for _, attribute := range leaf.Subject.Names {
 		text, _ := attribute.Value.(string)
@@ -61,7 +61,7 @@ func Verify(leaf, root *x509.Certificate, now time.Time) (c Claims, err error) {
 			return c, err
 		}
 	}
-	return c, errors.New("not a certificate of a connector")
+	return c, errors.New("not a connector certificate")
 }
 
 // RenewalTime returns when a connector should ask for its next certificate.

@@ -1,29 +1,29 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package dialout is what connectors and members agree on: messages, tokens, certificates and removals. It opens no
-// connection, and keeps no state.
+// Package dialout defines the protocol between connectors and nodes: messages, tokens, certificates, and removals. It
+// doesn't open connections or keep state.
 //
-// A connector dials a member's gateway port with TLS 1.3. Both show certificates of the cluster's authority. The
-// connection then waits at the member as a spare, until it carries one user's connection:
+// A connector dials a node's main port with TLS 1.3, and both sides present certificates from the cluster's CA. The
+// connection then waits at the node as a spare until it carries one user's connection:
 //
-//	connector                 member
+//	connector                 node
 //	Hello          ----->
 //	               <-----     Welcome
 //	               <-----     Request, at any later time
 //	Answer         ----->
 //	payload        <---->     payload
 //
-// A member keeps the last spare, and sends ActionCallBack on it. The connector then opens a new connection. There it
-// sends a Hello with the request's ID, and at once the Answer. That saves a burst of users one round trip.
+// A node keeps its last spare and sends ActionCallBack on it. The connector then opens a new connection and sends a
+// Hello with the request's ID, immediately followed by the Answer. This saves one round trip during a burst of users.
 //
-// A balancer or proxy can hide the loss of either end. So the member also sends ActionProbe or ActionKeepAlive on each
-// spare, and both ends give up the spares of a silent peer.
+// A load balancer or proxy can hide the loss of either side, so the node also sends ActionProbe or ActionKeepAlive on
+// each spare, and both sides drop the spares of an unresponsive peer.
 //
-// The member ends its payload in one of three ways:
+// The node ends its payload in one of three ways:
 //
-//	close_notify   the stream is complete; the other direction goes on
-//	FIN            the client has gone: deliver what has arrived, and then reset the server
-//	RST            the session has ended: drop what waits for the server, and reset it
+//	close_notify   the stream is complete; the other direction stays open
+//	FIN            the client is gone: deliver what has arrived, then reset the server
+//	RST            the session has ended: drop any data queued for the server, and reset it
 package dialout
 
 import (
@@ -165,7 +165,7 @@ func Receive(r io.Reader, limit uint32, into any) error {
 	}
 	size := binary.BigEndian.Uint32(head[:])
 	if size > limit {
-		return fmt.Errorf("a message of %d bytes: the limit is %d", size, limit)
+		return fmt.Errorf("message is %d bytes: the limit is %d", size, limit)
 	}
 	body := make([]byte, size)
 	if _, err := io.ReadFull(r, body); err != nil {

@@ -21,8 +21,8 @@ var (
 // CheckName returns an error unless a connector can have a name. It becomes a part of host names.
 func CheckName(name string) error {
 	if !namePattern().MatchString(name) {
-		return fmt.Errorf("%.80q cannot be the name of a connector: use up to 63 lower-case letters, digits and "+
-			"inner hyphens", name)
+		return fmt.Errorf("%.80q is not a valid connector name: use up to 63 lowercase letters, digits, "+
+			"and inner hyphens", name)
 	}
 	return nil
 }
@@ -33,12 +33,12 @@ type Labels map[string]string
 // Check returns an error unless a connector can have these labels.
 func (l Labels) Check() error {
 	if len(l) > maxLabels {
-		return fmt.Errorf("%d labels are too many: use at most %d", len(l), maxLabels)
+		return fmt.Errorf("too many labels (%d): use at most %d", len(l), maxLabels)
 	}
 	for key, value := range l {
 		if !labelPattern().MatchString(key) || !labelPattern().MatchString(value) {
-			return fmt.Errorf("%.160q cannot be a label: give its key and its value 1 to 63 letters, digits "+
-				"and . _ / -", key+"="+value)
+			return fmt.Errorf("%.160q is not a valid label: its key and value must each be 1 to 63 letters, "+
+				"digits, or . _ / -", key+"="+value)
 		}
 	}
 	return nil

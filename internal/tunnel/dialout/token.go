@@ -56,7 +56,7 @@ func (g Grant) Check() error {
 // Allows returns an error unless a connector may take a name.
 func (g Grant) Allows(name string) error {
 	if matches, _ := path.Match(g.Name, name); !matches { // false after an error
-		return fmt.Errorf("the token is for the name %s, not for %.80q", g.Name, name)
+		return fmt.Errorf("the token is for the name %s, not %.80q", g.Name, name)
 	}
 	return CheckName(name)
 }
@@ -71,11 +71,11 @@ func (t Token) Text() string {
 func ParseToken(text string) (t Token, err error) {
 	encoded, ok := strings.CutPrefix(strings.Join(strings.Fields(text), ""), TokenPrefix)
 	if strings.HasPrefix(encoded, "curfew-join-") {
-		return t, errors.New("this token is for a member of the cluster, not for a connector")
+		return t, errors.New("this token is for a node, not a connector")
 	}
 	body, err := base64.RawURLEncoding.DecodeString(encoded)
 	if !ok || err != nil || json.Unmarshal(body, &t) != nil || t.Root == "" || len(t.Addresses) == 0 {
-		return Token{}, errors.New("this is not a token for a connector, or a part of it is missing")
+		return Token{}, errors.New("the connector token is invalid or incomplete")
 	}
 	return t, nil
 }

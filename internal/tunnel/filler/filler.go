@@ -1,13 +1,13 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package filler has the keep-alive that a gateway sends to a tunnel's client or a connector, so that a balancer or
-// proxy does not cut a quiet connection. It opens no connection, and knows no key.
+// Package filler defines the keep-alive that an agent sends to a tunnel's client or to a connector, so that a load
+// balancer or proxy doesn't drop a quiet connection. It doesn't open connections or handle keys.
 //
-// A filler travels between two TLS records, and the receiver removes it below TLS. It cannot be a real record:
-// crypto/tls refuses more than 16 in a row without payload, also key updates. It is not authenticated, so its arrival
-// must never mean anything to the receiver.
+// A filler is sent between two TLS records, and the receiver strips it below TLS. It can't be a real record, because
+// crypto/tls rejects more than 16 consecutive records without payload, including key updates. A filler isn't
+// authenticated, so the receiver must never attach any meaning to it.
 //
-// No filler is sent while the buffers on the way are full, or after the server has closed its side of the connection.
+// No filler is sent while the buffers along the path are full, or after the server closes its side of the connection.
 package filler
 
 import (

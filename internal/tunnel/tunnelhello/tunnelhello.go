@@ -1,11 +1,11 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package tunnelhello says how the TLS hello of a tunnel names its service. There are two forms:
+// Package tunnelhello defines how a tunnel's TLS hello identifies its service. There are two forms:
 //
-//   - By host. The server name is the gateway's host, so a balancer sends a tunnel where it sends the sign-in. The
-//     service is a further name in ALPN. A node that does not know this form shares no protocol with the client. So it
-//     refuses the handshake, and cannot take the host db.example.com for its service db.
-//   - By service. The server name is the service. All releases know this form.
+//   - By host. The server name is the agent's host, so a load balancer routes a tunnel the same way as the sign-in.
+//     The service is an additional name in ALPN. A node that doesn't support this form has no protocol in common with
+//     the client, so it refuses the handshake and can't mistake the host db.example.com for its db service.
+//   - By service. The server name is the service. All releases support this form.
 package tunnelhello
 
 import (
