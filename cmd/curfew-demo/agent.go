@@ -102,7 +102,7 @@ func (a *agent) waitReady(ctx context.Context) error {
 		}
 		select {
 		case <-a.exited:
-			return a.failed("the agent does not start")
+			return a.failed("the agent failed to start")
 		case <-ctx.Done():
 			return a.failed(fmt.Sprintf("the agent is not ready: %v %v", err, status.Problems))
 		case <-time.After(20 * time.Millisecond):
@@ -136,7 +136,7 @@ func (a *agent) stop() error {
 	case <-time.After(readyTimeout):
 		_ = a.cmd.Process.Kill() // the error reports it
 		<-a.exited
-		return errors.New("the agent does not stop; it is killed")
+		return errors.New("the agent didn't stop, so it was killed")
 	}
 }
 

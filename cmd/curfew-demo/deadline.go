@@ -46,7 +46,7 @@ func (p *player) deadlineRound(ctx context.Context, n int) (Result, error) {
 		return r, err
 	}
 	defer web.close()
-	p.say("  she also opens a websocket to wss://%s, and reads: %s", webHost, web.first)
+	p.say("  she also opens a websocket to wss://%s and reads: %s", webHost, web.first)
 
 	if err := p.awaitDeadline(ctx, &r, v); err != nil {
 		return r, err
@@ -59,7 +59,7 @@ func (p *player) deadlineRound(ctx context.Context, n int) (Result, error) {
 
 // hangRound shows that the deadline holds while the proxy process is stopped.
 func (p *player) hangRound(ctx context.Context, n int) (Result, error) {
-	r := Result{Round: "the same, while the proxy process hangs", Streams: p.Streams, Enforcement: p.mode.enforcement()}
+	r := Result{Round: "the same again, with the proxy process hung", Streams: p.Streams, Enforcement: p.mode.enforcement()}
 	p.say("Round %d: %s", n, r.Round)
 
 	v, err := p.beginVisit(ctx)
@@ -77,13 +77,13 @@ func (p *player) hangRound(ctx context.Context, n int) (Result, error) {
 	if err := syscall.Kill(proxy, syscall.SIGSTOP); err != nil {
 		return r, fmt.Errorf("stop the proxy process: %w", err)
 	}
-	p.say("  the demo freezes the process that relays them (SIGSTOP); the kernel still knows the deadline")
+	p.say("  the demo freezes the process that relays them (SIGSTOP), but the kernel still has the deadline")
 
 	err = p.awaitDeadline(ctx, &r, v)
 	if err := errors.Join(err, syscall.Kill(proxy, syscall.SIGCONT)); err != nil {
 		return r, err
 	}
-	p.say("  only now does the demo wake that process")
+	p.say("  only now does the demo resume that process")
 	return r, p.after(ctx, &r, v.config)
 }
 
@@ -102,7 +102,7 @@ func (p *player) beginVisit(ctx context.Context) (v visit, err error) {
 		return v, err
 	}
 
-	p.say("  alice signs in, gets a session of %s, and opens %d endless TCP streams", p.Session, p.Streams)
+	p.say("  alice signs in, gets a %s session, and opens %d continuous TCP streams", p.Session, p.Streams)
 	return v, nil
 }
 
@@ -123,7 +123,7 @@ func (p *player) awaitDeadline(ctx context.Context, r *Result, v visit) error {
 	r.Client = lateness(atClients)
 	r.Upstream = lateness(atService)
 
-	p.say("  time is up: %d of %d streams have ended at both ends, within %s",
+	p.say("  time is up: %d of %d streams closed on both sides within %s",
 		r.Destroyed, r.Streams, display.Milliseconds(max(atClients.max, atService.max)))
 	p.say("  %s", p.describeData(r))
 	return nil
@@ -135,18 +135,18 @@ func left(deadline session.Instant) time.Duration { return deadline.Sub(hostcloc
 func (p *player) after(ctx context.Context, r *Result, config *tls.Config) error {
 	r.Refused = !p.letIn(ctx, config)
 	if !p.asPromised(r) {
-		return fmt.Errorf("not as promised: %+v", *r)
+		return fmt.Errorf("unexpected result: %+v", *r)
 	}
 	ended, err := client.Status(ctx, p.alice)
 	if err != nil || ended.Ended == nil {
-		return fmt.Errorf("alice does not learn of the end: %+v, %w", ended, err)
+		return fmt.Errorf("alice wasn't told that her session expired: %+v, %w", ended, err)
 	}
 	_, again, err := p.signIn(ctx)
 	if err != nil {
 		return fmt.Errorf("sign in again: %w", err)
 	}
 	if r.Again = p.letIn(ctx, again); !r.Again {
-		return errors.New("refused after a new sign-in")
+		return errors.New("still refused after signing in again")
 	}
 	p.say("  her new connections are refused until she signs in again\n")
 	return p.endAll(ctx)

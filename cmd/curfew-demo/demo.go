@@ -77,7 +77,7 @@ func runDemo(ctx context.Context, c Config) (results []Result, err error) {
 	}
 	s, err := build(c.Program, m, c.Session)
 	if err != nil {
-		return nil, fmt.Errorf("set the stage: %w", err)
+		return nil, fmt.Errorf("set up the demo: %w", err)
 	}
 	p := &player{c, s}
 	defer func() { err = errors.Join(err, s.tearDown()) }()
@@ -95,9 +95,9 @@ func (p *player) say(format string, args ...any) { fmt.Fprintf(p.Out, format+"\n
 
 func (p *player) play(ctx context.Context) ([]Result, error) {
 	if !p.mode.inKernel() {
-		p.say("The kernel's part is not shown here. %s", kernelNeeds)
+		p.say("This run skips kernel enforcement. %s", kernelNeeds)
 		p.say("  what failed: %v\n", p.mode.noKernel)
-		defer p.say("The kernel's part was not shown: it stops all data at the deadline, even if the agent hangs. %s",
+		defer p.say("This run skipped kernel enforcement, which stops all data at the deadline even if the agent hangs. %s",
 			kernelNeeds)
 	}
 
@@ -107,7 +107,7 @@ func (p *player) play(ctx context.Context) ([]Result, error) {
 	p.say("What happens to open connections when a session ends?")
 	p.say("This demo runs real Curfew agents in front of a web application and a TCP service.")
 	if !p.mode.inKernel() {
-		p.say("They run with enforcement: userspace, so their proxy processes end the connections themselves.")
+		p.say("They run with enforcement: userspace, so their proxy processes close the connections themselves.")
 	}
 	p.say("")
 
@@ -125,7 +125,7 @@ func (p *player) play(ctx context.Context) ([]Result, error) {
 		results = append(results, r)
 	}
 
-	p.say("All connections ended in time. To install curfew and end a connection yourself, see docs/guides/first-kill.md.")
+	p.say("All connections closed on time. To install curfew and kill a connection yourself, see docs/guides/first-kill.md.")
 	if p.Keep {
 		p.keep(ctx)
 	}
@@ -142,17 +142,19 @@ func (p *player) over(ctx context.Context, clients *streams) error {
 	case <-ctx.Done():
 		return ctx.Err()
 	case <-time.After(timeout):
-		return errors.New("streams continue after the deadline")
+		return errors.New("streams kept running after the deadline")
 	}
 }
 
 // describeData says how much data arrived that was sent before the end of the session, and how much that was sent after it.
 func (p *player) describeData(r *Result) string {
 	if !p.mode.inKernel() {
-		return fmt.Sprintf("%s received; %d of %d receivers got data sent after the end, which only the kernel rules out",
+		return fmt.Sprintf("%s received; %d of %d receivers got data sent after the deadline, "+
+			"which only the kernel can prevent",
 			size(r.Before), r.After, 2*r.Streams)
 	}
-	return fmt.Sprintf("data sent before the end: %s received; data sent after it: %d bytes received", size(r.Before), r.After*stampSize)
+	return fmt.Sprintf("data sent before the deadline: %s received; data sent after it: "+
+		"%d bytes received", size(r.Before), r.After*stampSize)
 }
 
 func lateness(v verdict) Lateness {

@@ -20,10 +20,10 @@ func (p *player) endAll(ctx context.Context) error {
 
 // keep leaves everything running and prints commands to try.
 func (p *player) keep(ctx context.Context) {
-	p.say("Everything keeps running until Ctrl-C. In another terminal, as the same user:\n")
+	p.say("Everything keeps running until you press Ctrl-C. In another terminal, as the same user:\n")
 	p.say("  export CURFEW_SOCKET=%s", shell.Quote(p.path("run/control.sock")))
 	// An earlier demo can have had the same address, with another key.
-	p.say("  curfew login %s --forget --accept-new      # user name: alice", shell.Quote(p.gateway))
+	p.say("  curfew login %s --forget --accept-new      # username: alice", shell.Quote(p.gateway))
 	p.say("  curfew connect stream -- bash -c 'cat </dev/tcp/{host}/{port}'")
 	p.say("  curfew sessions; curfew connections; curfew events --follow")
 	p.say("  curfew kill --subject alice --reason \"why not\"")

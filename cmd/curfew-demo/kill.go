@@ -26,7 +26,7 @@ const notVerified = 3
 
 // killRound shows a kill that reaches every node of a cluster.
 func (p *player) killRound(ctx context.Context, n int) (r Result, err error) {
-	r = Result{Round: "a kill in a cluster of three", Streams: clusterSize, Enforcement: p.mode.enforcement()}
+	r = Result{Round: "a kill in a three-node cluster", Streams: clusterSize, Enforcement: p.mode.enforcement()}
 	p.say("Round %d: %s", n, r.Round)
 
 	s, err := startCluster(ctx, p.Program, p.mode)
@@ -53,7 +53,7 @@ func (p *player) killRound(ctx context.Context, n int) (r Result, err error) {
 			return r, fmt.Errorf("open a stream through %s: %w", m.name, err)
 		}
 	}
-	p.say("  alice has a websocket through the first node, and a stream through each node")
+	p.say("  alice has a websocket through the first node and a stream through each node")
 	time.Sleep(time.Second) // time for the viewer
 
 	if err := p.showKernelMap(ctx, s.members[1]); err != nil {
@@ -92,10 +92,10 @@ func (p *player) showKernelMap(ctx context.Context, at *member) error {
 		return nil
 	}
 
-	p.say("  the kernel of the second node knows her session, and both sockets of her stream:\n")
+	p.say("  the second node's kernel is tracking her session and both sockets of her stream:\n")
 	p.say("    $ curfew connections --local")
 	if report, err := p.runCurfew(ctx, at, "connections", "--local"); err != nil {
-		return fmt.Errorf("list the kernel's map at %s: %w\n%s", at.name, err, report)
+		return fmt.Errorf("list the kernel map on %s: %w\n%s", at.name, err, report)
 	}
 	return nil
 }
@@ -119,11 +119,11 @@ func (p *player) runKill(ctx context.Context, at *member) error {
 
 	exit, failed := errors.AsType[*exec.ExitError](err)
 	if !p.mode.inKernel() && failed && exit.ExitCode() == notVerified {
-		p.say("  the command exits with %d, because only the kernel can prove that nothing is left", notVerified)
+		p.say("  the command exits with code %d because only the kernel can prove that nothing is left", notVerified)
 		return nil
 	}
 	if err != nil {
-		return fmt.Errorf("run the kill at %s: %w\n%s", at.name, err, report)
+		return fmt.Errorf("run the kill on %s: %w\n%s", at.name, err, report)
 	}
 	return nil
 }
@@ -139,7 +139,7 @@ func (p *player) showRefusals(r *Result, s *cluster, config *tls.Config) error {
 
 	r.Refused = len(open) == 0
 	if !p.asPromised(r) {
-		return fmt.Errorf("not as promised: %+v, accepted by %s", *r, strings.Join(open, ", "))
+		return fmt.Errorf("unexpected result: %+v, accepted by %s", *r, strings.Join(open, ", "))
 	}
 	p.say("  all nodes refuse her new connections\n")
 	return nil

@@ -2,7 +2,7 @@
 
 //go:build linux
 
-// Command curfew-demo shows on this machine what Curfew does, in under a minute.
+// Command curfew-demo shows Curfew in action on this machine, in under a minute.
 package main
 
 import (
@@ -36,21 +36,23 @@ func newCommand() *cobra.Command {
 	var output string
 	cmd := &cobra.Command{
 		Use:   "curfew-demo",
-		Short: "See on this machine what Curfew does, in under a minute",
-		Long: `See on this machine what Curfew does, in under a minute.
+		Short: "See Curfew in action on this machine, in under a minute",
+		Long: `See Curfew in action on this machine, in under a minute.
 
-The demo starts an OpenID provider, a web application, a TCP service and real agents.
-In the first round, a user's session reaches its deadline: her websocket gets a close
-reason, her streams end, and no data that is sent afterwards arrives. The second round
-repeats that with the agent's proxy process stopped. In the third, three agents form a
-cluster, and curfew kill on one node ends her connections through all three.
+The demo starts an OpenID provider, a web application, a TCP service, and real
+agents. In the first round, a user's session expires: her websocket receives a
+close reason, her streams close, and no data sent after the deadline arrives.
+The second round does the same with the agent's proxy process frozen. In the
+third, three agents form a cluster, and running curfew kill on one node closes
+her connections on all three.
 
-The kernel's part needs root with the right to load BPF programs and to make cgroups.
-Without that, as in a container, the demo runs its agents with enforcement: userspace,
-leaves out the second round, and says so.
+Kernel enforcement requires root, with permission to load BPF programs and
+create cgroups. If that's not available (in a container, for example), the demo
+runs its agents with enforcement: userspace, skips the second round, and tells
+you so.
 
-The demo uses only loopback and network namespaces of its own, and removes everything at
-the end. It fails if a promise is broken.`,
+The demo uses only loopback and its own network namespaces, and cleans up when
+it's done. It fails if any of Curfew's guarantees doesn't hold.`,
 		Example: `  sudo curfew-demo
   sudo curfew-demo --streams 500
   sudo curfew-demo --keep`,
@@ -67,11 +69,11 @@ the end. It fails if a promise is broken.`,
 		},
 	}
 	cmd.AddCommand(newServeCommand(), newBrowserCommand())
-	cmd.Flags().IntVar(&c.Streams, "streams", 50, "streams in each round")
+	cmd.Flags().IntVar(&c.Streams, "streams", 50, "number of streams in each round")
 	cmd.Flags().DurationVar(&c.Session, "session", 0, "how long a session lasts (default 6s)")
-	cmd.Flags().BoolVar(&c.Keep, "keep", false, "leave everything running afterwards, to try things by hand")
-	cmd.Flags().StringVar(&c.Program, "curfew", "", "the curfew program (default: the one beside this program, or in PATH)")
-	cmd.Flags().StringVarP(&output, "output", "o", "text", "how to print: text or json")
+	cmd.Flags().BoolVar(&c.Keep, "keep", false, "leave everything running afterward so you can experiment")
+	cmd.Flags().StringVar(&c.Program, "curfew", "", "path to the curfew program (default: next to this program, or in PATH)")
+	cmd.Flags().StringVarP(&output, "output", "o", "text", "output format: text or json")
 	cli.ExtendDurations(cmd)
 	return cmd
 }
@@ -80,10 +82,11 @@ func newServeCommand() *cobra.Command {
 	var c ServeConfig
 	cmd := &cobra.Command{
 		Use:   "serve",
-		Short: "Run an OpenID provider and a service to try an installed agent with",
-		Long: `Run an OpenID provider and a service on loopback, to try an agent that is installed on this
-machine. The provider has one user, alice, and asks for no password. The service sends the
-time every second. docs/guides/first-kill.md shows how to use them.`,
+		Short: "Run an OpenID provider and a service for trying out an installed agent",
+		Long: `Run an OpenID provider and a service on loopback, so you can try out an agent
+that's installed on this machine. The provider has one user, alice, and doesn't
+ask for a password. The service sends the current time every second. See
+docs/guides/first-kill.md for a walkthrough.`,
 		Example: `  curfew-demo serve`,
 		Args:    cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
@@ -91,17 +94,18 @@ time every second. docs/guides/first-kill.md shows how to use them.`,
 			return Serve(cmd.Context(), c)
 		},
 	}
-	cmd.Flags().StringVar(&c.Provider, "provider", "127.0.0.1:9000", "the address of the provider")
-	cmd.Flags().StringVar(&c.Clock, "service", "127.0.0.1:9001", "the address of the service")
-	cmd.Flags().StringVar(&c.RedirectURL, "redirect-url", "https://localhost:8443/callback/sso", "the redirect URL of the agent")
+	cmd.Flags().StringVar(&c.Provider, "provider", "127.0.0.1:9000", "the provider's address")
+	cmd.Flags().StringVar(&c.Clock, "service", "127.0.0.1:9001", "the service's address")
+	cmd.Flags().StringVar(&c.RedirectURL, "redirect-url", "https://localhost:8443/callback/sso", "the agent's redirect URL")
 	return cmd
 }
 
 func newBrowserCommand() *cobra.Command {
 	return &cobra.Command{
-		Use:     "browser URL",
-		Short:   "Sign in as alice at the provider of curfew-demo serve, without a browser",
-		Long:    "Sign in as alice at the provider of curfew-demo serve. It replaces the browser of curfew login.",
+		Use:   "browser URL",
+		Short: "Sign in as alice with the curfew-demo serve provider, without a browser",
+		Long: "Sign in as alice with the provider that curfew-demo serve runs. " +
+			"Use this in\nplace of a browser for curfew login.",
 		Example: `  BROWSER="curfew-demo browser" curfew login localhost:8443`,
 		Args:    cobra.ExactArgs(1),
 		RunE:    func(cmd *cobra.Command, args []string) error { return Browse(cmd.Context(), args[0]) },
@@ -118,7 +122,7 @@ func findCurfew() (string, error) {
 	}
 	path, err := exec.LookPath("curfew")
 	if err != nil {
-		return "", errors.New("the curfew program is not beside this one and not in PATH; name it with --curfew")
+		return "", errors.New("can't find curfew next to this program or in PATH; specify it with --curfew")
 	}
 	return filepath.Abs(path)
 }
@@ -139,5 +143,5 @@ func run(ctx context.Context, c Config, output string, out io.Writer) error {
 		encoder.SetIndent("", "  ")
 		return errors.Join(encoder.Encode(results), err)
 	}
-	return fmt.Errorf("--output %q: want text or json", output)
+	return fmt.Errorf("--output %q: expected text or json", output)
 }

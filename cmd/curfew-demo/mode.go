@@ -15,8 +15,8 @@ import (
 )
 
 // kernelNeeds ends the first and the last line of a demo without the kernel's part.
-const kernelNeeds = "It needs root with the right to load BPF programs and to make cgroups: " +
-	"a host or a virtual machine gives that, and most containers do not."
+const kernelNeeds = "It requires root, with permission to load BPF programs and create cgroups. " +
+	"You have that on a host or virtual machine, but not in most containers."
 
 // mode is how the demo's agents can run on this host.
 type mode struct {
@@ -65,7 +65,7 @@ func tryUser(name string) error {
 	}
 
 	if err := f.Chown(int(uid), int(gid)); err != nil {
-		return fmt.Errorf("give a file to the user %s: %w", name, errors.Unwrap(err))
+		return fmt.Errorf("change file owner to %s: %w", name, errors.Unwrap(err))
 	}
 	return nil
 }

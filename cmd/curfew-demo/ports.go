@@ -36,7 +36,7 @@ func freePorts(n int) ([]string, error) {
 			return addrs, nil
 		}
 	}
-	return nil, fmt.Errorf("no port from %d to %d is free: %w", firstPort, lastPort, err)
+	return nil, fmt.Errorf("no free port from %d to %d: %w", firstPort, lastPort, err)
 }
 
 // claim keeps every demo from choosing an address again, until this process exits.

@@ -168,5 +168,5 @@ func (s *stage) deadline(ctx context.Context, id session.ID) (session.Instant, e
 			return known.Deadline, nil
 		}
 	}
-	return 0, fmt.Errorf("session %s is not in the kernel's map", id.Short())
+	return 0, fmt.Errorf("session %s is not in the kernel map", id.Short())
 }

@@ -121,11 +121,12 @@ func (p *player) showClose(ctx context.Context, r *Result, c *webClient) error {
 
 	frame, ok := errors.AsType[websocket.CloseError](err)
 	if !ok && p.mode.inKernel() && ctx.Err() == nil {
-		p.say("  her websocket is cut without a reason: this host is busy, and the kernel does not wait for the proxy")
+		p.say("  her websocket is dropped without a close reason: this host is busy, " +
+			"and the kernel doesn't wait for the proxy")
 		return nil
 	}
 	if !ok {
-		return fmt.Errorf("not as promised: the websocket has got no close reason: %w", err)
+		return fmt.Errorf("unexpected result: the websocket received no close reason: %w", err)
 	}
 
 	r.CloseReason = frame.Reason

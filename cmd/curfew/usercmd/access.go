@@ -106,7 +106,7 @@ func signedInNow(ctx context.Context, agent *client.Agent) error {
 // printServices prints the best way to each of the first services.
 func (a *app) printServices(agent client.Address, list []client.Access, most int) error {
 	if len(list) == 0 {
-		_, err := fmt.Fprintln(a.Out, "you may use no services at the moment")
+		_, err := fmt.Fprintln(a.Out, "you don't have access to any services right now")
 		return err
 	}
 	fmt.Fprintln(a.Out)
@@ -125,7 +125,7 @@ func (a *app) printServices(agent client.Address, list []client.Access, most int
 	for _, s := range list[:min(len(list), most)] {
 		nodes := listing.FirstFew(s.Nodes, ", ")
 		if s.Away {
-			nodes = "(away)"
+			nodes = "(unreachable)"
 		}
 		t.Row(columns(s.Name, nodes, listing.FirstFew(s.AccountNames(), ", "), s.Ways[0].Line)...)
 	}
@@ -141,7 +141,8 @@ func (a *app) printServices(agent client.Address, list []client.Access, most int
 	if !slices.ContainsFunc(list, lacksPort) {
 		return nil
 	}
-	_, err := fmt.Fprintln(a.Out, a.Aim("\nTo open a local port for each service, for DBeaver and other programs: curfew up"))
+	_, err := fmt.Fprintln(a.Out, a.Aim("\nTo open a local port for each service (for DBeaver and other programs), "+
+		"run: curfew up"))
 	return err
 }
 
@@ -155,7 +156,7 @@ func (a *app) noteSSHConfig(agent client.Address, list ...client.Access) {
 	}
 
 	if slices.ContainsFunc(sshServices(list), needsSettings) {
-		fmt.Fprintln(a.Out, a.Aim("\nBefore the first ssh, run this once: curfew ssh-config --install"))
+		fmt.Fprintln(a.Out, a.Aim("\nBefore you first use ssh, run this once: curfew ssh-config --install"))
 	}
 }
 
@@ -164,10 +165,10 @@ func (a *app) printAccessEnds(ends []api.AccessEnd) {
 	for _, end := range client.GroupEnds(ends) {
 		line := fmt.Sprintf("your access to %s %s", end.Service, cli.Limits{Deadline: end.At, Left: end.Left.Duration()})
 		if end.Left <= 0 {
-			line = "your sign-in is too old for " + end.Service
+			line = end.Service + " requires a more recent sign-in"
 		}
 		if end.Extendable {
-			line += a.Aim("; `curfew extend` renews it")
+			line += a.Aim("; run `curfew extend` to renew it")
 		}
 		fmt.Fprintln(a.Out, line)
 	}
@@ -229,21 +230,21 @@ func (a *app) serviceStatus(ctx context.Context, host, service string) error {
 		return err
 	}
 	if len(s.AccountNames()) > 0 {
-		fmt.Fprintf(a.Out, "\nYour accounts, which need no password: %s\n", display.Clean(strings.Join(s.AccountNames(), ", ")))
+		fmt.Fprintf(a.Out, "\nYour accounts (no password needed): %s\n", display.Clean(strings.Join(s.AccountNames(), ", ")))
 	}
 	if known := s.KnownAddresses(); len(known) > 0 && addresses.Supported {
 		fmt.Fprintf(a.Out, "\nPrograms can also use %s. %s\n", display.Clean(strings.Join(known, " or ")),
-			a.Aim("To see whether that is set up, run: curfew addresses"))
+			a.Aim("To check whether that's set up, run: curfew addresses"))
 	}
 	a.noteSSHConfig(agent.Address, s)
 	a.warnOfPorts(localProblems(s)...)
 	if s.Away {
-		fmt.Fprintln(a.Out, "\nIts connector is away: the host may be off.")
+		fmt.Fprintln(a.Out, "\nIts connector is unreachable: the host may be down.")
 	}
 	if s.Missing == "" {
 		return nil
 	}
-	_, err = fmt.Fprintf(a.Out, "%s asks for another sign-in: %s\n", display.Clean(s.Name), display.Clean(s.Missing))
+	_, err = fmt.Fprintf(a.Out, "%s requires you to sign in again: %s\n", display.Clean(s.Name), display.Clean(s.Missing))
 	return err
 }
 
@@ -268,7 +269,8 @@ func (a *app) printOwnGrants(held []api.Grant, services []client.Access) {
 
 	byName := func(x, y api.GrantNeed) int { return cmp.Or(cmp.Compare(x.Name, y.Name), cmp.Compare(x.With, y.With)) }
 	for _, need := range slices.SortedFunc(maps.Keys(opens), byName) {
-		fmt.Fprintln(a.Out, display.Clean(need.Describe()+" would open "+listing.FirstFew(opens[need], ", ")))
+		fmt.Fprintln(a.Out, display.Clean(need.Describe()+" would give you access to "+
+			listing.FirstFew(opens[need], ", ")))
 		fmt.Fprintln(a.Out, " ", display.Clean(need.Hint()))
 	}
 }

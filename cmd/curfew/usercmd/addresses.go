@@ -31,16 +31,17 @@ func (a *app) newAddressesCmd() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "addresses",
 		Short: "Let programs reach services at their real addresses (Linux)",
-		Long: `List the addresses that your services are known as, and test those that are installed.
-Clients of MongoDB replica sets, Redis Cluster, Sentinel and Kafka need them, and so do
-TLS clients that check the server's name.
+		Long: `List your services' real addresses, and test the ones that are installed.
+Clients of MongoDB replica sets, Redis Cluster, Sentinel, and Kafka need these
+addresses, as do TLS clients that verify the server's name.
 
---install redirects your connections to these addresses to the ports of curfew up, which
-must run. It asks before it adds an address, and gets root through sudo. It writes marked
-lines into /etc/hosts, and adds an nftables table and routing rules. Run it again when
-the list changes. The exit code is 1 if an address was left out.
+--install redirects your connections to these addresses through the ports of
+curfew up, which must be running. It asks before adding an address, and uses
+sudo to get root. It adds marked lines to /etc/hosts, an nftables table, and
+routing rules. Run it again whenever the list changes. The exit code is 1 if an
+address was skipped.
 
-On macOS and Windows, --install only prints steps, which are untested.
+On macOS and Windows, --install only prints instructions, which are untested.
 See docs/guides/addresses.md.`,
 		Example: `  curfew addresses
   curfew addresses --install
@@ -51,12 +52,12 @@ See docs/guides/addresses.md.`,
 
 	flags := cmd.Flags()
 	agentFlag(cmd, &f.host)
-	flags.BoolVar(&f.install, "install", false, "install the addresses, and remove those that are no longer listed")
-	flags.BoolVar(&f.remove, "remove", false, "remove your addresses: those of all agents, unless --agent names one")
-	flags.BoolVar(&f.yes, "yes", false, "install new addresses without a question")
-	flags.BoolVar(&f.dryRun, "dry-run", false, "show what would be installed or removed, and change nothing")
-	flags.StringVar(&f.user, "user", "", "as root: act for the user with this name or ID; default: the user of sudo")
-	flags.BoolVar(&f.apply, "apply", false, "as root: carry out the plan on standard input")
+	flags.BoolVar(&f.install, "install", false, "install the addresses, and remove any that are no longer listed")
+	flags.BoolVar(&f.remove, "remove", false, "remove your addresses for all agents, or only for the one in --agent")
+	flags.BoolVar(&f.yes, "yes", false, "install new addresses without prompting")
+	flags.BoolVar(&f.dryRun, "dry-run", false, "show what would be installed or removed, without changing anything")
+	flags.StringVar(&f.user, "user", "", "as root: act for the user with this name or ID (default: the user who ran sudo)")
+	flags.BoolVar(&f.apply, "apply", false, "as root: apply the plan from standard input")
 	flags.Lookup("apply").Hidden = true
 	cmd.MarkFlagsMutuallyExclusive("install", "remove", "apply")
 	cmd.MarkFlagsMutuallyExclusive("dry-run", "apply")
@@ -65,7 +66,7 @@ See docs/guides/addresses.md.`,
 
 func (a *app) addresses(ctx context.Context, f addressesFlags) error {
 	if (f.yes || f.dryRun) && !f.install && !f.remove {
-		return cli.Usage("--yes and --dry-run need --install or --remove")
+		return cli.Usage("--yes and --dry-run require --install or --remove")
 	}
 	owner, err := addressOwner(f.user)
 	if err != nil {
@@ -128,7 +129,7 @@ func ownUID() uint32 { return uint32(os.Geteuid()) }
 
 func (a *app) printAddresses(report addresses.Report) error {
 	if len(report.Addresses) == 0 {
-		_, err := fmt.Fprintln(a.Out, "none of your services has an address; the operator sets them with known_as")
+		_, err := fmt.Fprintln(a.Out, "none of your services has an address; your administrator can set them with known_as")
 		return err
 	}
 
@@ -154,7 +155,8 @@ type installResult struct {
 func (a *app) installAddresses(ctx context.Context, owner localUser, report addresses.Report, f addressesFlags) error {
 	plan := report.Plan()
 	if len(plan.Redirects) > 0 && !report.UpRuns {
-		return cli.Hint(errors.New("the addresses lead to the ports of curfew up, which does not run"), "start it: curfew up")
+		return cli.Hint(errors.New("the addresses point to the ports of curfew up, "+
+			"which isn't running"), "start it: curfew up")
 	}
 	if !addresses.Supported {
 		return a.printManualSteps(report)
@@ -193,7 +195,7 @@ func (a *app) installAddresses(ctx context.Context, owner localUser, report addr
 		return err
 	}
 	if left := report.In(addresses.Unusable); len(left) > 0 {
-		return fmt.Errorf("%d of the addresses cannot be installed, such as %s: %s",
+		return fmt.Errorf("can't install %d of the addresses, including %s: %s",
 			len(left), left[0].KnownAs, left[0].Problem)
 	}
 	return nil
@@ -201,7 +203,7 @@ func (a *app) installAddresses(ctx context.Context, owner localUser, report addr
 
 func (a *app) printInstalled(r installResult, dryRun bool) (err error) {
 	if r.BootCommand != "" {
-		fmt.Fprintf(a.Err, "note: this system has no systemd; let root run at each boot: %s\n", r.BootCommand)
+		fmt.Fprintf(a.Err, "note: this system doesn't use systemd; run this as root at every boot: %s\n", r.BootCommand)
 	}
 
 	count := len(r.Plan().Redirects)
@@ -209,7 +211,7 @@ func (a *app) printInstalled(r installResult, dryRun bool) (err error) {
 	case a.JSON():
 		return a.PrintJSON(r)
 	case dryRun:
-		_, err = fmt.Fprintf(a.Out, "addresses to install: %d; nothing has changed\n", count)
+		_, err = fmt.Fprintf(a.Out, "addresses to install: %d; nothing was changed\n", count)
 	case r.Applied:
 		_, err = fmt.Fprintf(a.Out, "addresses installed: %d\n", count)
 	}
@@ -224,9 +226,9 @@ func (a *app) confirmAddresses(ctx context.Context, added []addresses.Redirect, 
 
 	fmt.Fprintln(a.Err, "\nYour connections to these addresses will go to the agent, on every network:")
 	for _, r := range added {
-		effect := "Other ports of this name stop working, for all users of this computer."
+		effect := "Other ports on this name will stop working for all users of this computer."
 		if len(r.Real) > 0 {
-			effect = "This hides the port of any device at " + strings.Trim(fmt.Sprint(r.Real), "[]") + "."
+			effect = "This hides the same port on any device at " + strings.Trim(fmt.Sprint(r.Real), "[]") + "."
 		}
 		fmt.Fprintf(a.Err, "  %s  %s\n", r.KnownAs, effect)
 	}
@@ -240,7 +242,8 @@ func (a *app) confirmAddresses(ctx context.Context, added []addresses.Redirect, 
 	case agreed := <-answer:
 		if !agreed {
 			return cli.Hint(errors.New("nothing was installed"),
-				"answer yes; a script can run: curfew addresses --install --yes%s", cli.Option("user", a.Given("user")))
+				"type yes to confirm; in a script, run: "+
+					"curfew addresses --install --yes%s", cli.Option("user", a.Given("user")))
 		}
 		return nil
 	}
@@ -257,7 +260,7 @@ func (a *app) printManualSteps(report addresses.Report) error {
 	} else {
 		_, err = fmt.Fprint(a.Out, display.CleanLines(steps))
 	}
-	return cmp.Or(err, errors.New("nothing was installed: that works only on Linux"))
+	return cmp.Or(err, errors.New("nothing was installed: this only works on Linux"))
 }
 
 // removeResult is the JSON of --remove.
@@ -271,8 +274,8 @@ type removeResult struct {
 // removeAddresses needs neither a session nor the agent.
 func (a *app) removeAddresses(ctx context.Context, owner localUser, f addressesFlags) error {
 	if !addresses.Supported {
-		return cli.Hint(errors.New("addresses are installed only on Linux"),
-			"undo your steps by hand, first those in the hosts file")
+		return cli.Hint(errors.New("addresses can only be installed on Linux"),
+			"undo the steps manually, starting with the hosts file")
 	}
 
 	var plan addresses.Plan
@@ -320,16 +323,16 @@ func (a *app) printRemoved(r removeResult, owner localUser, before []addresses.I
 		fmt.Fprintln(&lines, verb, redirect.KnownAs)
 	}
 	if r.leftovers {
-		fmt.Fprintln(&lines, verb, "the rest of an earlier installation")
+		fmt.Fprintln(&lines, verb, "leftovers from an earlier installation")
 	} else if len(r.Addresses) == 0 {
 		fmt.Fprintln(&lines, "there are no addresses to remove")
 		for _, in := range before {
 			agent := display.Clean(in.Agent)
 			if in.UID == owner.uid { // --agent has named another agent, or another node of its cluster
-				fmt.Fprintf(a.Err, "hint: to remove those of %s, run: curfew addresses --remove%s%s\n",
+				fmt.Fprintf(a.Err, "hint: to remove the addresses for %s, run: curfew addresses --remove%s%s\n",
 					agent, cli.Option("agent", agent), cli.Option("user", a.Given("user")))
 			} else {
-				fmt.Fprintf(a.Err, "note: the user with ID %d has addresses of %s\n", in.UID, agent)
+				fmt.Fprintf(a.Err, "note: the user with ID %d has addresses installed for %s\n", in.UID, agent)
 			}
 		}
 	}

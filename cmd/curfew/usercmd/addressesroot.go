@@ -68,7 +68,7 @@ func (a *app) surveyFor(ctx context.Context, owner localUser, host string) (repo
 		return a.surveyOwnAddresses(ctx, host)
 	}
 	if owner.account == nil {
-		return report, cli.Hint(fmt.Errorf("/etc/passwd has no user with the ID %d", owner.uid),
+		return report, cli.Hint(fmt.Errorf("no user with ID %d in /etc/passwd", owner.uid),
 			"as that user and without sudo, run: curfew addresses --install")
 	}
 
@@ -130,12 +130,12 @@ func (a *app) applyPlan(ctx context.Context, owner localUser, plan addresses.Pla
 	cmd.Stdin = bytes.NewReader(encoded)
 	cmd.Stderr = a.Err
 	if err := cmd.Run(); err != nil {
-		return fmt.Errorf("the step as root has failed: sudo: %w", err)
+		return fmt.Errorf("the step that runs as root failed: sudo: %w", err)
 	}
 	return nil
 }
 
-var errNoSudo = errors.New("this needs root, and sudo is missing")
+var errNoSudo = errors.New("this requires root, and sudo is not installed")
 
 // applyHandedPlan is the other end of applyPlan.
 func applyHandedPlan(owner localUser) error {

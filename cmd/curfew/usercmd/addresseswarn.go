@@ -24,7 +24,7 @@ func (a *app) warnOfAddresses(ctx context.Context, agent client.Address, service
 
 	report, err := addresses.Local().Survey(ctx, ownUID(), client.KnownAddresses(home, agent, services, up))
 	if err != nil {
-		a.Warnf("the addresses of your services were not tested: %v", err)
+		a.Warnf("couldn't test your services' addresses: %v", err)
 		return
 	}
 
@@ -32,7 +32,7 @@ func (a *app) warnOfAddresses(ctx context.Context, agent client.Address, service
 		a.Warnf("%s", warning)
 	}
 	if names := report.NewServices(); names != "" {
-		fmt.Fprintf(a.Err, "note: the addresses of %s are not installed yet\n", display.Clean(names))
+		fmt.Fprintf(a.Err, "note: the addresses for %s aren't installed yet\n", display.Clean(names))
 	}
 	a.hintAtAddresses(report)
 }
@@ -66,9 +66,9 @@ func (a *app) hintAtAddresses(report addresses.Report) {
 		addresses.Unrouted)) > 0
 	switch {
 	case !report.UpRuns && len(report.In(addresses.Installed)) > 0:
-		fmt.Fprintln(a.Err, a.Aim("hint: the installed addresses work only with: curfew up"))
+		fmt.Fprintln(a.Err, a.Aim("hint: the installed addresses only work while this is running: curfew up"))
 	case needsInstall:
-		fmt.Fprintln(a.Err, a.Aim("hint: to bring the addresses up to date, run: curfew addresses --install"+
+		fmt.Fprintln(a.Err, a.Aim("hint: to update the addresses, run: curfew addresses --install"+
 			cli.Option("user", a.Given("user"))))
 	}
 }

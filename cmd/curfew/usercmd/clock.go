@@ -24,6 +24,7 @@ func clockNote(s api.Session, now time.Time) string {
 	}
 
 	const layout = "2006-01-02 15:04 UTC"
-	return fmt.Sprintf("this computer's clock says %s, and the agent's %s; your session ends by the agent's clock",
+	return fmt.Sprintf("this computer's clock says %s, but the agent's says %s; "+
+		"your session expires according to the agent's clock",
 		now.UTC().Format(layout), atAgent.UTC().Format(layout))
 }

@@ -19,7 +19,7 @@ func TestClockNote(t *testing.T) {
 		want    string
 	}{
 		{live, time.Minute, ""},
-		{live, 5 * time.Minute, "says 2026-03-05 10:05 UTC, and the agent's 2026-03-05 10:00 UTC"},
+		{live, 5 * time.Minute, "says 2026-03-05 10:05 UTC, but the agent's says 2026-03-05 10:00 UTC"},
 		{live, -3 * time.Hour, "says 2026-03-05 07:00 UTC"},
 		{api.Session{Deadline: live.Deadline}, 3 * time.Hour, ""}, // it does not say what is left
 	} {

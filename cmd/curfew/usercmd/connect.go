@@ -34,25 +34,28 @@ func (a *app) newConnectCmd() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "connect SERVICE [-- COMMAND...]",
 		Short: "Connect to a service",
-		Long: `Connect to a service: through a local port, through standard input and output (for ssh's
-ProxyCommand), or for one command. In the arguments of the command, {host} and {port}
-stand for the local port; PowerShell needs quotes around them. $CURFEW_HOST and
-$CURFEW_PORT have the same values. For ports that stay open when you sign out and in, see
-curfew up. --keep-open makes this port one of that kind: the end of a session then does
-not end curfew connect.
+		Long: `Connect to a service through a local port, through standard input and output
+(for ssh's ProxyCommand), or for a single command. In the command's arguments,
+{host} and {port} are replaced with the local address; in PowerShell, put them
+in quotes. The same values are in $CURFEW_HOST and $CURFEW_PORT. For ports that
+stay open when you sign out and back in, see curfew up. --keep-open does the
+same for this port, so curfew connect keeps running when a session ends.
 
-For Kubernetes, the command also gets a KUBECONFIG that has only this cluster.
+For Kubernetes, the command also gets a KUBECONFIG containing only this cluster.
 
-The port serves only your own programs, even outside loopback, unless you give
---allow-other-users. See docs/guides/clients.md#who-can-use-a-local-port.
+Only your own programs can use the port, even if it's not on loopback, unless
+you pass --allow-other-users. See
+docs/guides/clients.md#who-can-use-a-local-port.
 
-The connections end with your session. If the end cuts or refuses a connection, the exit
-code is 4. Otherwise, it is that of the command. But it is 1 if the command has succeeded,
-and what it sent may not have arrived. For Kubernetes, it is also 4 if the command fails
-and your session has ended, and 1 in place of 0 if access was denied or withdrawn.
+Connections close when your session ends. If that causes a connection to be
+closed or refused, the exit code is 4. Otherwise, it's the command's exit code,
+except that it's 1 if the command succeeded but its data may not have arrived.
+For Kubernetes, the exit code is also 4 if the command failed and your session
+has ended, and 1 instead of 0 if access was denied or withdrawn.
 
-A job that sends little can look idle. With --keep-active, your session does not end as
-idle while the command runs. All other limits stay. See docs/guides/timeouts.md.`,
+A job that sends little data can look idle. With --keep-active, your session
+won't hit the idle timeout while the command is running. All other limits still
+apply. See docs/guides/timeouts.md.`,
 		Example: `  curfew connect db --listen 127.0.0.1:15432
   curfew connect db -- psql "host={host} port={port} user=alice"
   curfew connect wiki -- curl "http://{host}:{port}/"
@@ -64,17 +67,17 @@ idle while the command runs. All other limits stay. See docs/guides/timeouts.md.
 				args = args[:n]
 			}
 			if len(args) > 1 {
-				return cli.Usage("write -- between the service and the command")
+				return cli.Usage("put -- between the service and the command")
 			}
 			return oneService(c, args)
 		},
 		RunE: func(c *cobra.Command, args []string) error { return a.connect(c.Context(), f, args[0], args[1:]) },
 	}
-	cmd.Flags().StringVar(&f.listen, "listen", "", "the local address; default: a free port on localhost")
-	cmd.Flags().BoolVar(&f.keepOpen, "keep-open", false, "keep the port open without a session, for your next sign-in")
+	cmd.Flags().StringVar(&f.listen, "listen", "", "local address to listen on (default: a free port on localhost)")
+	cmd.Flags().BoolVar(&f.keepOpen, "keep-open", false, "keep the port open between sessions, ready for your next sign-in")
 	cmd.Flags().BoolVar(&f.stdio, "stdio", false, "use standard input and output for one connection")
-	cmd.Flags().BoolVar(&f.login, "login", false, "with --stdio: at a terminal, sign in if the service needs that")
-	cmd.Flags().BoolVar(&f.keepActive, "keep-active", false, "keep your session from ending as idle while the command runs")
+	cmd.Flags().BoolVar(&f.login, "login", false, "with --stdio: sign in if the service requires it, when run in a terminal")
+	cmd.Flags().BoolVar(&f.keepActive, "keep-active", false, "prevent the idle timeout while the command is running")
 	agentFlag(cmd, &f.agent)
 	otherUsersFlag(cmd, &f.others)
 	f.token.add(cmd)
@@ -85,23 +88,24 @@ idle while the command runs. All other limits stay. See docs/guides/timeouts.md.
 // oneService checks the arguments of a command that takes the name of a service.
 func oneService(_ *cobra.Command, args []string) error {
 	if len(args) != 1 {
-		return cli.Usage("name one service; curfew status lists them")
+		return cli.Usage("specify one service; curfew status lists them")
 	}
 	return nil
 }
 
 func (a *app) connect(ctx context.Context, f connectFlags, service string, command []string) error {
 	if len(command) > 0 && (f.stdio || f.listen != "") {
-		return cli.Usage("a command needs neither --stdio nor --listen")
+		return cli.Usage("a command can't be combined with --stdio or --listen")
 	}
 	if f.keepActive && len(command) == 0 {
-		return cli.Usage("--keep-active lasts as long as a command; write that after --")
+		return cli.Usage("--keep-active only applies while a command is running; put the command after --")
 	}
 	if f.keepOpen && (len(command) > 0 || f.stdio || f.token.set()) {
-		return cli.Usage("--keep-open keeps a port for your next sign-in; leave it out with a command, --stdio or a token")
+		return cli.Usage("--keep-open keeps a port open for your next sign-in, " +
+			"so it can't be combined with a command, --stdio, or a token")
 	}
 	if f.login && (!f.stdio || f.token.set()) {
-		return cli.Usage("--login needs --stdio, and is not for tokens; otherwise run curfew login first")
+		return cli.Usage("--login requires --stdio and doesn't work with tokens; in other cases, run curfew login first")
 	}
 	if err := f.token.check(); err != nil {
 		return err
@@ -186,7 +190,7 @@ func (a *app) noteDefaultAgent(named string, agent *client.Agent) {
 		return
 	}
 	if home, err := client.Home(); err == nil && len(client.KnownAgents(home)) > 1 {
-		fmt.Fprintf(a.Err, "note: using %s, where you signed in last; --agent chooses another\n", agent.Address)
+		fmt.Fprintf(a.Err, "note: using %s, where you last signed in; use --agent to choose another\n", agent.Address)
 	}
 }
 
@@ -198,7 +202,8 @@ func (a *app) serveTunnel(ctx context.Context, tunnel *client.Tunnel, service, l
 	l := listeners[0]
 	a.warnOfUsualPort(service, l.Addr().(*net.TCPAddr).Port)
 	if strings.HasPrefix(listen, "localhost:") && len(listeners) == 1 {
-		a.Warnf("::1 is missing, or another program has the port there; connect to %s, not to localhost", l.Addr())
+		a.Warnf("::1 is unavailable, or another program is using the port on it; "+
+			"connect to %s instead of localhost", l.Addr())
 	}
 	a.noteListenerOnNetwork(l, tunnel.AllowOtherUsers)
 	if a.JSON() {
@@ -207,7 +212,7 @@ func (a *app) serveTunnel(ctx context.Context, tunnel *client.Tunnel, service, l
 			Service string `json:"service"`
 		}{l.Addr().String(), service})
 	} else {
-		_, err = fmt.Fprintf(a.Out, "%s is at %s; Ctrl-C ends it\n", service, l.Addr())
+		_, err = fmt.Fprintf(a.Out, "%s is at %s; press Ctrl-C to stop\n", service, l.Addr())
 	}
 	if err != nil {
 		for _, l := range listeners {

@@ -16,19 +16,23 @@ func (a *app) newEnvCmd() *cobra.Command {
 	var host string
 	cmd := &cobra.Command{
 		Use:   "env SERVICE",
-		Short: "Print environment variables with which programs find a service",
-		Long: `Print environment variables with which programs find a service: PGHOST and others for
-PostgreSQL, MYSQL_HOST and MYSQL_TCP_PORT, or REDIS_URL; and CURFEW_HOST and CURFEW_PORT.
-They have the local port of curfew up. If that does not run, there are only the variables
-of PostgreSQL, for services with an address of their own.
+		Short: "Print environment variables that point programs to a service",
+		Long: `Print environment variables that point programs to a service: PGHOST and related
+variables for PostgreSQL, MYSQL_HOST and MYSQL_TCP_PORT, or REDIS_URL, along
+with CURFEW_HOST and CURFEW_PORT. They refer to the local port that curfew up
+opened. If curfew up isn't running, only the PostgreSQL variables are available,
+and only for services that have their own address.
 
-For PostgreSQL with accounts, PGUSER is your first account, and PGDATABASE is postgres.
-To choose another account or database, export these variables first.
+For PostgreSQL services with accounts, PGUSER is your first account and
+PGDATABASE is postgres. To use another account or database, export those
+variables first.
 
-For Kubernetes, KUBECONFIG names a file that has only this cluster. If curfew env fails,
-your shell still has its earlier settings. So let the command depend on it, as below.
+For Kubernetes, KUBECONFIG points to a file containing only this cluster. If
+curfew env fails, your shell keeps its previous settings, so run your command
+only if it succeeds, as in the examples below.
 
-The text is for sh, bash and zsh. For PowerShell, see docs/guides/clients.md#local-ports.
+The output works in sh, bash, and zsh. For PowerShell, see
+docs/guides/clients.md#local-ports.
 
 The exit code is 4 if your session has ended.`,
 		Example: `  vars=$(curfew env db) && eval "$vars" && psql

@@ -15,11 +15,11 @@ func (a *app) newExtendCmd() *cobra.Command {
 	var f loginFlags
 	cmd := &cobra.Command{
 		Use:   "extend",
-		Short: "Renew your session, and keep its connections",
-		Long: `Renew your session: your browser opens, and you sign in again at the same provider. The
-new session has its own time limit. Connections go on.
+		Short: "Renew your session without closing its connections",
+		Long: `Renew your session by signing in again with the same provider in your browser.
+The new session gets its own time limit, and your connections stay open.
 
-If your session has already ended, the exit code is 4: run curfew login.`,
+If your session has already ended, the exit code is 4; run curfew login instead.`,
 		Example: `  curfew extend
   curfew extend -o json | jq .left_seconds`,
 		Args: cobra.NoArgs,

@@ -33,22 +33,25 @@ func (a *app) newLoginCmd() *cobra.Command {
 	var f loginFlags
 	cmd := &cobra.Command{
 		Use:   "login [HOST[:PORT]]",
-		Short: "Sign in at an agent: in a browser, or with a machine's token",
-		Long: `Sign in at an agent, in your browser. Your session gets a new key, which stays on this
-machine, in files for psql, redis-cli and other programs. The default for HOST is the
-agent of your last sign-in, or the one in $` + cli.AgentEnv + `. The default for PORT is 8443,
-or 443 if the agent is only there. $BROWSER can name the command that opens the page.
+		Short: "Sign in to an agent with a browser or a machine token",
+		Long: `Sign in to an agent in your browser. Your session gets a new key, which stays on
+this machine in files that psql, redis-cli, and other programs can use. HOST
+defaults to the agent you last signed in to, or the one in $` + cli.AgentEnv + `.
+PORT defaults to 8443, or 443 if the agent is only available on that port. Set
+$BROWSER to choose the command that opens the page.
 
-At the first sign-in, you compare the agent's fingerprint with the one from the operator,
-unless this system trusts its certificate.
+The first time you sign in, you're asked to compare the agent's fingerprint with
+the one from your administrator, unless this system already trusts the agent's
+certificate.
 
-One session opens all nodes of a cluster. If you already have one there, it ends with its
-connections. To renew it and keep them, use curfew extend.
+One session works on every node of a cluster. If you already have a session in
+that cluster, it's terminated along with its connections. To renew it and keep
+them open, use curfew extend.
 
-With --device, enter only a code from your own login: the code of a stranger signs the
-stranger in under your name.
+With --device, only enter a code from a sign-in that you started yourself.
+Entering someone else's code signs that person in as you.
 
-See docs/guides/clients.md, docs/guides/providers.md, and for tokens
+See docs/guides/clients.md and docs/guides/providers.md. For tokens, see
 docs/guides/machines.md.`,
 		Example: `  curfew login db.example.com
   curfew login db.example.com --fingerprint sha256:4f1c...
@@ -66,12 +69,13 @@ docs/guides/machines.md.`,
 
 func (f *loginFlags) add(cmd *cobra.Command) {
 	flags := cmd.Flags()
-	flags.StringVar(&f.provider, "provider", "", "the identity provider, if the agent has several")
-	flags.StringVar(&f.fingerprint, "fingerprint", "", "the expected fingerprint of the agent")
+	flags.StringVar(&f.provider, "provider", "", "identity provider to use, if the agent has more than one")
+	flags.StringVar(&f.fingerprint, "fingerprint", "", "the agent's expected fingerprint")
 	flags.BoolVar(&f.acceptNew, "accept-new", false, "trust a new agent without asking")
-	flags.BoolVar(&f.forget, "forget", false, "forget the agent's key and which server each name means; use it with --fingerprint")
-	flags.StringVar(&f.service, "service", "", "sign in as this service requires it")
-	flags.BoolVar(&f.watch, "watch", false, "keep running, and sign in again when the token's file changes")
+	flags.BoolVar(&f.forget, "forget", false, "forget the agent's key and which server each name points to; "+
+		"use with --fingerprint")
+	flags.StringVar(&f.service, "service", "", "sign in the way this service requires")
+	flags.BoolVar(&f.watch, "watch", false, "keep running, and sign in again when the token file changes")
 	f.addForPeople(cmd)
 	f.token.add(cmd)
 	for _, token := range []string{"token-file", "token-env"} {
@@ -85,15 +89,15 @@ func (f *loginFlags) add(cmd *cobra.Command) {
 // addForPeople adds the flags that login and extend have in common.
 func (f *loginFlags) addForPeople(cmd *cobra.Command) {
 	flags := cmd.Flags()
-	flags.BoolVar(&f.noBrowser, "no-browser", false, "print the page's address instead of opening it")
+	flags.BoolVar(&f.noBrowser, "no-browser", false, "print the URL instead of opening it")
 	flags.BoolVar(&f.device, "device", false, "sign in with a code that you enter in a browser on another device")
-	flags.BoolVar(&f.bind, "bind-address", false, "also admit this host's address to the agent's plain listeners")
+	flags.BoolVar(&f.bind, "bind-address", false, "also allow this host's address on the agent's plain listeners")
 	cmd.MarkFlagsMutuallyExclusive("device", "no-browser")
 }
 
 func (f *loginFlags) check() error {
 	if f.watch && f.token.file == "" {
-		return cli.Usage("--watch needs --token-file: other sign-ins need a person")
+		return cli.Usage("--watch requires --token-file: other sign-in methods are interactive")
 	}
 	return f.token.check()
 }
@@ -122,7 +126,7 @@ func (a *app) login(ctx context.Context, host string, f loginFlags) error {
 		agent, err = client.FindMember(ctx, cfg)
 	}
 	if agent != nil {
-		fmt.Fprintf(a.Err, "%s is in the cluster of %s, so one session serves both.\n", cfg.Agent, agent.Address)
+		fmt.Fprintf(a.Err, "%s is in the same cluster as %s, so one session covers both.\n", cfg.Agent, agent.Address)
 	}
 	if agent == nil && err == nil {
 		agent, err = client.Connect(ctx, cfg)
@@ -136,7 +140,7 @@ func (a *app) login(ctx context.Context, host string, f loginFlags) error {
 	s, err := a.loginInBrowser(ctx, agent, f)
 	if e, ok := errors.AsType[*api.Error](err); ok && e.Code == api.CodeUnreachable && host != "" {
 		if moved, _ := client.AnsweringAddress(ctx, host); moved != cfg.Agent && strings.HasSuffix(moved.String(), ":443") {
-			e.Hint = "if the operator confirms that it has moved, run `curfew login " + shell.Quote(moved.String()) + "`"
+			e.Hint = "if your administrator confirms that it moved, run `curfew login " + shell.Quote(moved.String()) + "`"
 		}
 	}
 	if err != nil {
@@ -170,7 +174,7 @@ func (a *app) printLogin(s api.Session) error {
 		return a.PrintJSON(s)
 	}
 	fmt.Fprintf(a.Out, "signed in as %s\nyour session %s\n", display.Clean(s.Identity.Display()), limitsOf(s))
-	_, err := fmt.Fprintln(a.Out, "see how to use your services: curfew status")
+	_, err := fmt.Fprintln(a.Out, "to see how to use your services, run: curfew status")
 	a.printNotice(s)
 	return err
 }
@@ -190,7 +194,7 @@ func (a *app) printNotice(s api.Session) {
 func (a *app) confirm(agent client.Address, acceptNew bool) func(api.Fingerprint) (bool, error) {
 	if acceptNew {
 		return func(fp api.Fingerprint) (bool, error) {
-			fmt.Fprintf(a.Err, "%s is now known by its fingerprint: %s\n", agent, fp)
+			fmt.Fprintf(a.Err, "%s is now trusted by its fingerprint: %s\n", agent, fp)
 			return true, nil
 		}
 	}
@@ -198,7 +202,9 @@ func (a *app) confirm(agent client.Address, acceptNew bool) func(api.Fingerprint
 		return nil
 	}
 	return func(fp api.Fingerprint) (bool, error) {
-		fmt.Fprintf(a.Err, "You sign in at %s for the first time, and this system does not trust its certificate.\nIts fingerprint is %s\nAsk the operator for the right one (sudo curfew status shows it on the agent's host).\nAre they the same? [yes/no] ", agent, fp)
+		fmt.Fprintf(a.Err, "This is your first sign-in to %s, and this system doesn't trust its certificate.\nIts "+
+			"fingerprint is %s\nAsk your administrator for the correct one (sudo curfew status shows it on the "+
+			"agent's host).\nDo they match? [yes/no] ", agent, fp)
 		return cli.SaysYes(), nil
 	}
 }

@@ -22,16 +22,17 @@ func (a *app) newLogoutCmd() *cobra.Command {
 	var provider, noBrowser bool
 	cmd := &cobra.Command{
 		Use:   "logout",
-		Short: "End your session, and all its connections",
-		Long: `End your session, and all its connections. The agent revokes the tokens from the identity
-provider, and your key is wiped from this machine. With --provider, your browser also
-signs out at the identity provider, and perhaps of other applications.
+		Short: "Sign out and close all your session's connections",
+		Long: `Sign out, which terminates your session and closes all its connections. The
+agent revokes the identity provider's tokens, and your key is wiped from this
+machine. With --provider, your browser also signs out of the identity provider,
+which may sign you out of other applications.
 
-After a kill or a timeout, this forgets the ended session, so that curfew status no
-longer reports it.
+After a kill or a timeout, this command forgets the old session, so
+curfew status no longer reports it.
 
-The exit code is 3 if something may be left: for example, a database statement may still
-run, or a node of a cluster has not confirmed the end.`,
+The exit code is 3 if something may be left: for example, a database statement
+may still be running, or a node didn't confirm the sign-out.`,
 		Example: `  curfew logout
   curfew logout --provider`,
 		Args: cobra.NoArgs,
@@ -58,12 +59,12 @@ run, or a node of a cluster has not confirmed the end.`,
 			}
 			switch {
 			case out.Shared:
-				fmt.Fprintln(a.Out, "the agent has wiped the provider's tokens, and not revoked them: "+
-					"that could end another session of yours")
+				fmt.Fprintln(a.Out, "the agent wiped the provider's tokens without revoking them, "+
+					"because that could terminate another of your sessions")
 			case out.Irrevocable:
-				fmt.Fprintln(a.Out, "the identity provider cannot revoke its tokens; the agent has wiped them")
+				fmt.Fprintln(a.Out, "the identity provider can't revoke its tokens, so the agent wiped them")
 			case !out.Revoked:
-				fmt.Fprintln(a.Out, "the identity provider has not revoked its tokens yet; the agent tries again")
+				fmt.Fprintln(a.Out, "the identity provider hasn't revoked its tokens yet; the agent will retry")
 			}
 			if provider {
 				err = a.signOutAtProvider(agent, out.Provider, !noBrowser)
@@ -72,8 +73,8 @@ run, or a node of a cluster has not confirmed the end.`,
 		},
 	}
 	agentFlag(cmd, &host)
-	cmd.Flags().BoolVar(&provider, "provider", false, "sign out at the identity provider, too, in your browser")
-	cmd.Flags().BoolVar(&noBrowser, "no-browser", false, "with --provider: print the page's address instead of opening it")
+	cmd.Flags().BoolVar(&provider, "provider", false, "also sign out of the identity provider in your browser")
+	cmd.Flags().BoolVar(&noBrowser, "no-browser", false, "with --provider: print the URL instead of opening it")
 	return cmd
 }
 
@@ -89,13 +90,14 @@ func (a *app) forgetSession(agent *client.Agent, ended api.Session, atProvider b
 		return err
 	}
 	if atProvider {
-		a.Warnf("--provider needs a live session; sign out on the provider's own page")
+		a.Warnf("--provider requires a live session; sign out on the provider's own page instead")
 	}
 
 	if a.JSON() {
 		return a.PrintJSON(api.LoggedOut{Session: ended})
 	}
-	_, err := fmt.Fprintf(a.Out, "Your session at %s had already ended. This computer has now forgotten it.\n", agent.Address)
+	_, err := fmt.Fprintf(a.Out, "Your session at %s had already ended and is now cleared from "+
+		"this computer.\n", agent.Address)
 	return err
 }
 
@@ -110,10 +112,11 @@ func (a *app) concludeLogout(out api.LoggedOut, signed string, agent *client.Age
 func (a *app) logoutOfMembers(ctx context.Context, agent *client.Agent) (failed error) {
 	members, unsure := agent.OtherSessions(ctx)
 	for _, member := range unsure {
-		a.Warnf("you may still have a session at %s; end it with `curfew logout --agent %s`",
+		a.Warnf("you may still have a session at %s; sign out with `curfew logout --agent %s`",
 			member.Address, shell.Quote(member.Address.String()))
-		failed = a.FailedVerdict(killreport.OfError(killreport.SignOutDoubt, "a node with a separate session has not answered",
-			"sign out there when it is back, or ask an operator to kill your sessions"))
+		failed = a.FailedVerdict(killreport.OfError(killreport.SignOutDoubt, "no response from a node where you "+
+			"have a separate session",
+			"sign out of that node when it recovers, or ask an administrator to kill your sessions"))
 	}
 	for _, member := range members {
 		out, err := client.Logout(ctx, member, false)
@@ -128,7 +131,7 @@ func (a *app) logoutOfMembers(ctx context.Context, agent *client.Agent) (failed 
 // signOutAtProvider opens the page that signs the user out at the provider, or prints its address.
 func (a *app) signOutAtProvider(agent *client.Agent, page string, open bool) error {
 	if page == "" {
-		_, err := fmt.Fprintln(a.Out, "the identity provider has no page for signing out")
+		_, err := fmt.Fprintln(a.Out, "the identity provider has no sign-out page")
 		return err
 	}
 	var browser func(string) error
@@ -140,9 +143,10 @@ func (a *app) signOutAtProvider(agent *client.Agent, page string, open bool) err
 	case err != nil:
 		return err
 	case opened:
-		_, err = fmt.Fprintln(a.Out, "your browser signs out at the identity provider")
+		_, err = fmt.Fprintln(a.Out, "opening your browser to sign out of the identity provider")
 	default:
-		_, err = fmt.Fprintf(a.Out, "to sign out at the identity provider, too, open this in your browser:\n\n  %s\n", page)
+		_, err = fmt.Fprintf(a.Out, "to also sign out of the identity provider, "+
+			"open this URL in your browser:\n\n  %s\n", page)
 	}
 	return err
 }

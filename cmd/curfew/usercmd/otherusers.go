@@ -17,7 +17,8 @@ import (
 )
 
 func otherUsersFlag(cmd *cobra.Command, allow *bool) {
-	cmd.Flags().BoolVar(allow, "allow-other-users", false, "let other users of this computer and containers connect")
+	cmd.Flags().BoolVar(allow, "allow-other-users", false, "allow connections from containers and other users of "+
+		"this computer")
 }
 
 // upUsers has the flags that say who can use the ports of `curfew up`.
@@ -25,7 +26,7 @@ type upUsers struct{ others, onlyMe bool }
 
 func (u *upUsers) add(cmd *cobra.Command) {
 	otherUsersFlag(cmd, &u.others)
-	cmd.Flags().BoolVar(&u.onlyMe, "only-me", false, "serve only your own programs, which is the default")
+	cmd.Flags().BoolVar(&u.onlyMe, "only-me", false, "allow only your own programs (the default)")
 	_ = cmd.Flags().MarkHidden("only-me") // installed units and scripts have it
 	cmd.MarkFlagsMutuallyExclusive("allow-other-users", "only-me")
 }
@@ -62,8 +63,8 @@ func (a *app) noteSharedPorts(up client.Up) {
 	}
 
 	shared := display.Clean(strings.Join(slices.Sorted(maps.Keys(open)), ", "))
-	fmt.Fprintf(a.Err, "note: all users of this computer can use the ports of %s\n"+
-		"hint: to keep them out, run `curfew down`, and then: curfew up%s\n", shared, cli.Option("agent", a.Given("agent")))
+	fmt.Fprintf(a.Err, "note: all users of this computer can use the ports for %s\nhint: to block them, "+
+		"run `curfew down`, and then: curfew up%s\n", shared, cli.Option("agent", a.Given("agent")))
 }
 
 // noteListenerOnNetwork tells the user who can use a port of `curfew connect` that is outside loopback.
@@ -71,9 +72,9 @@ func (a *app) noteListenerOnNetwork(l net.Listener, allowsOthers bool) {
 	switch {
 	case !client.OnNetwork(l):
 	case allowsOthers:
-		fmt.Fprintf(a.Err, "note: %s is not on loopback: everybody who reaches it can use your session\n", l.Addr())
+		fmt.Fprintf(a.Err, "note: %s is not a loopback address, so anyone who can reach it can use your session\n", l.Addr())
 	default:
-		fmt.Fprintf(a.Err, "note: %s serves only your own programs on this computer; "+
-			"--allow-other-users lets everybody who reaches it use your session\n", l.Addr())
+		fmt.Fprintf(a.Err, "note: only your own programs on this computer can use %s; with --allow-other-users, "+
+			"anyone who can reach it can use your session\n", l.Addr())
 	}
 }

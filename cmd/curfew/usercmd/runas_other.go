@@ -12,5 +12,5 @@ import (
 )
 
 func runAs(*exec.Cmd, localUser) error {
-	return cli.Hint(errors.New("root can act for a user only on Linux"), "run the command as that user, without sudo")
+	return cli.Hint(errors.New("root can only act for another user on Linux"), "run the command as that user, without sudo")
 }

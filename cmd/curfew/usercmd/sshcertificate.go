@@ -23,14 +23,16 @@ func (a *app) newSSHCertificateCmd() *cobra.Command {
 	var match, login, prepare, cached bool
 	cmd := &cobra.Command{
 		Use:   "ssh-certificate SERVICE",
-		Short: "Get the certificate with which ssh logs in at a service",
-		Long: `Get a certificate with which your session's key logs in at an SSH service, under the
-accounts that you may use, or under one. It lasts two minutes; connections outlive it. You
-rarely need this command: after curfew ssh-config --install, ssh runs it before each
-connection. The end of a certified account cuts each connection that could have used it.
+		Short: "Get the certificate that ssh uses to log in to a service",
+		Long: `Get a certificate that lets your session's key log in to an SSH service, either
+as any account you're allowed to use or as a single account. The certificate is
+valid for two minutes, but connections stay open after it expires. You rarely
+need this command: after curfew ssh-config --install, ssh runs it before each
+connection. If you lose access to an account in the certificate, every
+connection that could have used that account is closed.
 
-The exit code is 1 if the service has no accounts, so that ssh then uses your own keys.
-It is 4 if your session has ended.`,
+The exit code is 1 if the service has no accounts, which makes ssh fall back to
+your own keys. It's 4 if your session has ended.`,
 		Example: `  curfew ssh-certificate prod
   ssh-keygen -L -f "$(curfew ssh-certificate prod -o json | jq -r .certificate_file)"`,
 		Args: oneService,
@@ -40,7 +42,7 @@ It is 4 if your session has ended.`,
 			case c.Flags().Changed("stored-for"):
 				return a.checkStoredCertificate(host, name, storedFor)
 			case c.Flags().Changed("account") && account == "":
-				return cli.Usage("--account is empty: name one of the accounts that curfew status shows")
+				return cli.Usage("--account is empty: specify one of the accounts that curfew status shows")
 			case cached && prepare && len(a.storedSSHAccounts(host, name)) > 0:
 				return nil
 			case prepare:
@@ -48,26 +50,26 @@ It is 4 if your session has ended.`,
 			case cached && match && account != "":
 				return a.prepareAndCertify(c.Context(), host, name, account, login)
 			case cached:
-				return cli.Usage("--cached needs --prepare, or --match and --account")
+				return cli.Usage("--cached requires --prepare, or --match and --account")
 			case login && account != "":
-				return cli.Usage("with --account, --login needs --cached")
+				return cli.Usage("with --account, --login requires --cached")
 			case match && account != "":
 				return a.certifyRemoteUser(c.Context(), host, name, account)
 			case match:
 				return a.sshCertificateForMatch(c.Context(), host, name, login)
 			case login:
-				return cli.Usage("--login needs --match or --prepare")
+				return cli.Usage("--login requires --match or --prepare")
 			}
 			return a.sshCertificate(c.Context(), host, name, account)
 		},
 	}
 	agentFlag(cmd, &host)
 	cmd.Flags().BoolVar(&match, "match", false, "for ssh's Match exec: print only errors")
-	cmd.Flags().BoolVar(&login, "login", false, "with --match or --prepare: at a terminal, sign in if that is needed")
-	cmd.Flags().StringVar(&account, "account", "", "certify only this account; with --match, it is UID:USER")
+	cmd.Flags().BoolVar(&login, "login", false, "with --match or --prepare: sign in if necessary, when run in a terminal")
+	cmd.Flags().StringVar(&account, "account", "", "request a certificate for only this account; with --match, use UID:USER")
 	cmd.Flags().BoolVar(&prepare, "prepare", false, "for ssh's Match exec: only look up your accounts")
 	cmd.Flags().BoolVar(&cached, "cached", false,
-		"for ssh's Match exec: --prepare takes stored accounts, and --account looks them up")
+		"for ssh's Match exec: --prepare uses the stored accounts, and --account looks them up")
 	cmd.Flags().StringVar(&storedFor, "stored-for", "",
 		"for ssh's Match exec: only check that the stored certificate is for `UID:USER`")
 	cmd.MarkFlagsMutuallyExclusive("account", "prepare", "stored-for")
@@ -105,7 +107,7 @@ func (a *app) sshCertificate(ctx context.Context, host, service, account string)
 	var result error
 	if errors.Is(err, client.ErrNoAccounts) {
 		report, result = sshCertificateReport{Service: service}, cli.ErrQuiet
-		line = service + " has no accounts: ssh uses your own keys"
+		line = service + " has no accounts, so ssh will use your own keys"
 	} else if err != nil {
 		return withExitCode(err)
 	}

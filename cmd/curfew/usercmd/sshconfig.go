@@ -24,18 +24,19 @@ func (a *app) newSSHConfigCmd() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "ssh-config",
 		Short: "Set up ssh for your SSH services, or print the settings",
-		Long: `Set up ssh for the services that you may use with SSH (protocol: ssh in the agent's
-configuration). Then ssh, scp, rsync, git and editors reach them by name. At a terminal,
-they open the sign-in when your session has ended.
+		Long: `Set up ssh for the SSH services you have access to (those with protocol: ssh in
+the agent's configuration), so that ssh, scp, rsync, git, and editors can reach
+them by name. In a terminal, they start a sign-in if your session has ended.
 
---install writes the settings to a file in ~/.ssh/curfew, and adds one Include at the top
-of ~/.ssh/config. Run it once for each agent. Each sign-in adds new services to that file,
-but leaves the names that you already use for other hosts. --install takes those, too.
---remove undoes it: for all agents, or for the one in --agent. Without these flags, the
-command only prints the settings.
+--install writes the settings to a file in ~/.ssh/curfew and adds one Include
+line at the top of ~/.ssh/config. Run it once per agent. Each sign-in adds new
+services to that file, but skips names that you already use for other hosts;
+--install takes over those names as well. --remove undoes the installation for
+all agents, or only for the one in --agent. Without either flag, the command
+just prints the settings.
 
-The exit code is 1 if you must change ~/.ssh/config yourself, because it is read-only. It
-is 4 if your session has ended. See docs/guides/clients.md.`,
+The exit code is 1 if ~/.ssh/config is read-only and you need to edit it
+yourself. It's 4 if your session has ended. See docs/guides/clients.md.`,
 		Example: `  curfew ssh-config --install
   curfew ssh-config --remove --dry-run
   curfew ssh-config -o json | jq -r '.[].host'`,
@@ -45,7 +46,7 @@ is 4 if your session has ended. See docs/guides/clients.md.`,
 				return a.removeSSHConfig(host, dryRun)
 			}
 			if dryRun && !install {
-				return cli.Usage("--dry-run needs --install or --remove")
+				return cli.Usage("--dry-run requires --install or --remove")
 			}
 
 			agent, err := a.UserAgent(c.Context(), host)
@@ -68,7 +69,7 @@ is 4 if your session has ended. See docs/guides/clients.md.`,
 	agentFlag(cmd, &host)
 	cmd.Flags().BoolVar(&install, "install", false, "write the settings to a file that ~/.ssh/config includes")
 	cmd.Flags().BoolVar(&remove, "remove", false, "undo --install")
-	cmd.Flags().BoolVar(&dryRun, "dry-run", false, "with --install or --remove: only say which files would change")
+	cmd.Flags().BoolVar(&dryRun, "dry-run", false, "with --install or --remove: only show which files would change")
 	cmd.MarkFlagsMutuallyExclusive("install", "remove")
 	return cmd
 }
@@ -76,8 +77,8 @@ is 4 if your session has ended. See docs/guides/clients.md.`,
 // programOnPath is the first word of the printed commands. It suits each computer that the text is copied to.
 const programOnPath = "curfew"
 
-var errNoSSHServices = &api.Error{Code: api.CodeNotFound, Message: "you may use no SSH services",
-	Hint: "the operator marks them with protocol: ssh in the agent's configuration"}
+var errNoSSHServices = &api.Error{Code: api.CodeNotFound, Message: "you don't have access to any SSH services",
+	Hint: "your administrator marks them with protocol: ssh in the agent's configuration"}
 
 // sshHost is a block of ~/.ssh/config.
 type sshHost struct {
@@ -180,7 +181,7 @@ func (a *app) sshHosts(program string, agent *client.Agent, list []client.Access
 		return other == agent.Address || slices.Contains(slices.Collect(maps.Values(owners)), other)
 	})
 	if len(unclaimed) > 0 && len(hosts) > 0 { // the output of an earlier release can be in any file
-		a.Warnf("you also use %s; if your SSH settings have the same names for it, use the long names, such as %s",
+		a.Warnf("you also use %s; if your SSH settings use the same names for that agent, use the long names, such as %s",
 			unclaimed[0], hosts[0].LongHost)
 	}
 	return hosts, err

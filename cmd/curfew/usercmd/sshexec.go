@@ -54,7 +54,7 @@ func (a *app) prepareSSHLogin(ctx context.Context, agentFlag, host string, login
 func (a *app) certifyRemoteUser(ctx context.Context, agentFlag, host, remote string) error {
 	uid, name, ok := strings.Cut(remote, ":")
 	if !ok {
-		return cli.Usage("with --match, --account needs UID:USER, such as 1000:deploy")
+		return cli.Usage("with --match, --account must be UID:USER, such as 1000:deploy")
 	}
 	accounts := a.accountsToCertify(agentFlag, host, uid, name)
 	if len(accounts) == 0 {
@@ -169,7 +169,7 @@ func (a *app) storedSSHAccounts(agentFlag, host string) []string {
 func (a *app) checkStoredCertificate(agentFlag, host, remote string) error {
 	uid, user, ok := strings.Cut(remote, ":")
 	if !ok {
-		return cli.Usage("--stored-for needs UID:USER, such as 1000:deploy")
+		return cli.Usage("--stored-for must be UID:USER, such as 1000:deploy")
 	}
 
 	if len(a.accountsToCertify(agentFlag, host, uid, user)) > 0 {

@@ -128,7 +128,7 @@ func (f sshFile) updated(agent *client.Agent, list []client.Access, withheld map
 	program := sshProgram(path)
 	if program == "" {
 		program = programOnPath
-		printer.Warnf("ssh cannot run %q by its full path, so it looks for curfew on your PATH", path)
+		printer.Warnf("ssh can't run %q by its full path, so it will look for curfew in your PATH", path)
 	}
 
 	fmt.Fprintf(&content, sshFileHeader, path)
@@ -176,7 +176,7 @@ func (a *app) refreshSSHFile(ctx context.Context, address client.Address) {
 	defer cancel()
 	now, err := a.rewriteSSHFile(ctx, address, old)
 	if err != nil {
-		a.Warnf("your SSH settings were not updated: %v; to try again: curfew ssh-config --install --agent %s", err,
+		a.Warnf("couldn't update your SSH settings: %v; to try again: curfew ssh-config --install --agent %s", err,
 			shell.Quote(address.String()))
 		return
 	}
@@ -231,7 +231,7 @@ func (a *app) warnOfIncluded(config *sshinclude.Config, file sshFile) {
 	for _, host := range file.hosts() {
 		isOwnHost := !strings.Contains(host, "*") && own.Mention(host) != ""
 		if place := own.Route(host); isOwnHost && place != "" && config.Overlaps([]string{host}, ownUserApplies) == nil {
-			a.Warnf("%s is also about %s; see docs/guides/clients.md#your-own-settings", place, host)
+			a.Warnf("%s also applies to %s; see docs/guides/clients.md#your-own-settings", place, host)
 		}
 	}
 }
@@ -258,13 +258,13 @@ func (a *app) warnOfOverlaps(config *sshinclude.Config, hosts []string) {
 		case o.Earlier:
 			earlier = append(earlier, strconv.Itoa(o.Number))
 		default:
-			a.Warnf("line %d of ~/.ssh/config is also about %s, but Curfew's settings come first; see "+
-				"docs/guides/clients.md#your-own-settings", o.Number, o.Host)
+			a.Warnf("line %d of ~/.ssh/config also applies to %s, but Curfew's settings take precedence; "+
+				"see docs/guides/clients.md#your-own-settings", o.Number, o.Host)
 		}
 		warned[o.Number] = true
 	}
 	if len(earlier) > 0 {
-		a.Warnf("~/.ssh/config still has earlier output of curfew ssh-config, around line %s; delete those blocks, "+
-			"because nothing keeps them current", listing.FirstFew(earlier, ", "))
+		a.Warnf("~/.ssh/config still contains old output from curfew ssh-config, around line %s; "+
+			"delete those blocks, because they aren't kept up to date", listing.FirstFew(earlier, ", "))
 	}
 }

@@ -74,14 +74,14 @@ func (a *app) installSSHFile(agent *client.Agent, list []client.Access, dryRun b
 	configPath := filepath.Join(dir, "config")
 	config, err := sshinclude.Read(configPath)
 	if err != nil {
-		return cli.Hint(err, "make it a file that you can read, and try again")
+		return cli.Hint(err, "make sure it's a file that you can read, then try again")
 	}
 	old, err := readSSHFile(sshFilePath(dir, agent.Address))
 	if err != nil {
-		return cli.Hint(err, "move it away, and try again")
+		return cli.Hint(err, "move it somewhere else, then try again")
 	}
 	if old.content != "" && !old.installed() {
-		return cli.Hint(fmt.Errorf("%s was not written by Curfew", old.path), "move it away, and try again")
+		return cli.Hint(fmt.Errorf("%s was not written by Curfew", old.path), "move it somewhere else, then try again")
 	}
 
 	if dryRun {
@@ -98,7 +98,7 @@ func (a *app) installSSHFile(agent *client.Agent, list []client.Access, dryRun b
 	var byHand error // the user's file stays as it is, but the other one is still of use
 	if !config.Includes() {
 		if err := config.CheckWritable(); err != nil {
-			byHand = cli.Hint(err, "add this as its first line, in the place where you manage that file: %s", sshinclude.Line)
+			byHand = cli.Hint(err, "wherever you manage that file, add this as its first line: %s", sshinclude.Line)
 		} else {
 			report.Changes = append(report.Changes, sshChange{sshAddInclude, configPath, config.Add})
 		}
@@ -123,7 +123,7 @@ func (a *app) warnIfUnread(config *sshinclude.Config, path string) {
 		return
 	}
 	if config.HasByteOrderMark() {
-		a.Warnf("%s begins with a byte order mark, which ssh refuses; save it as UTF-8 without one", path)
+		a.Warnf("%s starts with a byte order mark, which ssh rejects; save it as UTF-8 without one", path)
 	}
 
 	account, err := user.Current()
@@ -134,7 +134,7 @@ func (a *app) warnIfUnread(config *sshinclude.Config, path string) {
 	read, readErr := os.Stat(ofSSH)
 	written, writtenErr := os.Stat(path)
 	if ofSSH != path && (readErr != nil || writtenErr != nil || !os.SameFile(read, written)) {
-		a.Warnf("ssh ignores $HOME, and reads %s; give it the option -F %s", ofSSH, path)
+		a.Warnf("ssh ignores $HOME and reads %s; run it with -F %s", ofSSH, path)
 	}
 }
 
@@ -170,7 +170,7 @@ func (a *app) removeSSHConfig(host string, dryRun bool) error {
 		}
 	}
 	if len(report.Changes) == 0 && len(kept) > 0 {
-		return cli.Hint(fmt.Errorf("no SSH settings are installed for %s", host), "%s has: %s", own, strings.Join(kept, ", "))
+		return cli.Hint(fmt.Errorf("no SSH settings are installed for %s", host), "%s contains: %s", own, strings.Join(kept, ", "))
 	}
 
 	configPath := filepath.Join(dir, "config")
@@ -184,7 +184,7 @@ func (a *app) removeSSHConfig(host string, dryRun bool) error {
 	if err := a.applySSHChanges(report, "no SSH settings are installed"); err != nil || byHand == nil {
 		return err
 	}
-	return cli.Hint(byHand, "this line in it now has no effect, and you can delete it: %s", sshinclude.Line)
+	return cli.Hint(byHand, "this line no longer has any effect, so you can delete it: %s", sshinclude.Line)
 }
 
 // applySSHChanges makes the changes of a report, unless it is a dry run, and prints those that it has made. Nothing is
@@ -199,7 +199,7 @@ func (a *app) applySSHChanges(report sshSetupReport, nothing string) (failed err
 			failed = change.apply()
 		}
 		if failed != nil {
-			failed = cli.Hint(failed, "correct that, and try again")
+			failed = cli.Hint(failed, "fix that, then try again")
 			break
 		}
 		report.Changes = append(report.Changes, change)

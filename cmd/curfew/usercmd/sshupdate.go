@@ -54,9 +54,9 @@ func (u *sshUpdate) plan(ctx context.Context, list []client.Access) []client.Acc
 		switch {
 		case slices.Contains(u.before, long): // an earlier update has decided, perhaps in another network
 			u.withheld[name] = !u.has(name)
-		case !u.has(long) && u.withhold(long, u.namedAt(long), "the service "+name+" has no name for ssh"):
+		case !u.has(long) && u.withhold(long, u.namedAt(long), "the "+name+" service has no ssh name"):
 		case !u.has(name):
-			u.withhold(name, u.useOf(ctx, name), "for the service, use: ssh "+long)
+			u.withhold(name, u.useOf(ctx, name), "to reach the service, use: ssh "+long)
 		}
 	}
 	return slices.DeleteFunc(list, func(s client.Access) bool { return u.withheld[u.long(s.Name)] })
@@ -76,7 +76,7 @@ func (u *sshUpdate) withhold(name, use, advice string) bool {
 	}
 
 	u.withheld[name] = true
-	u.notes = append(u.notes, "ssh "+name+" stays as it is ("+use+"); "+advice)
+	u.notes = append(u.notes, "ssh "+name+" is unchanged ("+use+"); "+advice)
 	return true
 }
 
@@ -101,9 +101,9 @@ func (u *sshUpdate) useOf(ctx context.Context, name string) string {
 	_, err := lookUpHost(ctx, name)
 	switch {
 	case err == nil:
-		return "a host has that name"
+		return "a host already has that name"
 	case ctx.Err() != nil:
-		return "your name server has not said whether a host has that name"
+		return "your DNS server didn't say whether a host has that name"
 	}
 	return ""
 }

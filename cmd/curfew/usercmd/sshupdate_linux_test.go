@@ -91,7 +91,7 @@ func TestASignInChangesNoNameThatLeadsSomewhere(t *testing.T) {
 		t.Errorf("curfew status suggests: %s", way.Line)
 	}
 
-	if err := a.installSSHFile(agent, now, false); err != nil || !strings.Contains(notes.String(), "also about dev;") {
+	if err := a.installSSHFile(agent, now, false); err != nil || !strings.Contains(notes.String(), "also applies to dev;") {
 		t.Errorf("--install should warn (%v):\n%s", err, &notes)
 	}
 	expect(true, "dev")

@@ -26,19 +26,22 @@ func (a *app) newStatusCmd() *cobra.Command {
 	var host, search string
 	cmd := &cobra.Command{
 		Use:   "status [SERVICE]",
-		Short: "Show your session and how to use your services; on an agent's host, also the agent",
-		Long: `Show your session: the time until it ends, and the services that you may use, each with a
-command for it. While curfew up runs, the commands use its ports. With SERVICE, this
-shows all ways to that service, also the URL for Java programs (JDBC).
+		Short: "Show your session, how to use your services, and the local agent, if any",
+		Long: `Show how long your session has left and which services you can use, with a
+command for each one. While curfew up is running, the commands use its ports.
+Specify SERVICE to see every way to connect to that service, including the JDBC
+URL for Java programs.
 
-It also says what counts against the idle timeout here: your use of this computer, or the
-traffic of your programs. See docs/guides/timeouts.md.
+The output also tells you what resets the idle timeout on this computer: your
+keyboard and mouse input, or your applications' traffic. See
+docs/guides/timeouts.md.
 
-If your session has ended, this prints the reason, and the exit code is 4.
+If your session has ended, this command prints the reason and exits with code 4.
 
-On the host of an agent, root also sees the status of the agent, and its fingerprint,
-which users compare at their first sign-in. The exit code is 1 if the agent is not ready.
-There, an ended session counts only until curfew logout.`,
+On an agent's host, root also sees the agent's status and the fingerprint that
+users compare the first time they sign in. The exit code is 1 if the agent isn't
+ready. On that host, a session that has ended only affects the exit code until
+you run curfew logout.`,
 		Example: `  curfew status
   curfew status db
   curfew status --search "postgres berlin"
@@ -53,7 +56,7 @@ There, an ended session counts only until curfew logout.`,
 		},
 	}
 	agentFlag(cmd, &host)
-	cmd.Flags().StringVar(&search, "search", "", "list all services with these words in their name, protocol or nodes")
+	cmd.Flags().StringVar(&search, "search", "", "list all services with these words in their name, protocol, or nodes")
 	return cmd
 }
 
@@ -101,12 +104,12 @@ func (a *app) status(ctx context.Context, host, search string) error {
 		ended := client.Ended(*report.Session)
 		cause, _ := errors.AsType[*api.Error](ended)
 		return &cli.Hinted{Err: ended, Code: ended.ExitCode(),
-			Hint: cause.Hint + "; to see only the agent, forget the session with `curfew logout`"}
+			Hint: cause.Hint + "; to see only the agent, clear the session with `curfew logout`"}
 	case report.Local != nil && report.Local.Drain != nil:
-		return cli.Hint(errors.New("the agent of this host drains"), "see what is left: curfew connections --node %s",
+		return cli.Hint(errors.New("the agent on this host is draining"), "see what's left: curfew connections --node %s",
 			shell.Quote(report.Local.Node))
 	case report.Local != nil && !report.Local.Ready:
-		return cli.Hint(errors.New("the agent of this host is not ready"), "see its log: journalctl -u curfew")
+		return cli.Hint(errors.New("the agent on this host is not ready"), "see its log: journalctl -u curfew")
 	}
 	return nil
 }
@@ -158,8 +161,8 @@ func (a *app) ownSession(ctx context.Context, host string, report *statusReport)
 
 	report.NotReady = agent.NotReady(ctx)
 	if report.NotReady != "" {
-		fmt.Fprintf(a.Err, "warning: the node that answers for %s is not ready (%s); "+
-			"if your connections are refused, try again later, or tell the operator\n", agent.Named(), report.NotReady)
+		fmt.Fprintf(a.Err, "warning: the node serving %s isn't ready (%s); if your connections are refused, "+
+			"try again later or contact your administrator\n", agent.Named(), report.NotReady)
 	}
 
 	if report.Ends, err = client.AccessEnds(ctx, agent, ""); err != nil {
@@ -213,7 +216,7 @@ func (a *app) printStatus(r statusReport) error {
 	case len(r.Services) == 0 && len(r.Closed) > 0:
 		return nil
 	case len(r.Services) == 0:
-		_, err := fmt.Fprintln(a.Out, "none of your services matches")
+		_, err := fmt.Fprintln(a.Out, "none of your services match")
 		return err
 	}
 	return a.printServices(*r.Agent, r.Services, len(r.Services))
@@ -227,19 +230,19 @@ func (a *app) printAgent(st *api.Status) {
 		ready = "NOT READY"
 	}
 	fmt.Fprintf(a.Out, "agent %s is %s: %s, %s\n", display.Clean(st.Node), ready, listing.Count(st.Sessions, "session"), listing.Count(st.Connections, "connection"))
-	for _, l := range [][2]string{{"version", st.Version}, {"running", "since " + cli.When(st.Started)}, {"gateway", st.Gateway},
+	for _, l := range [][2]string{{"version", st.Version}, {"running", "since " + cli.When(st.Started)}, {"address", st.Gateway},
 		{"fingerprint", st.Fingerprint.String()}} {
 		fmt.Fprintf(a.Out, "%-12s %s\n", l[0]+":", display.Clean(l[1]))
 	}
 	if f := st.AuthorityFingerprint; f != nil {
-		fmt.Fprintf(a.Out, "%-12s %s (for login --fingerprint; outlasts renewals under this CA)\n", "CA:", f)
+		fmt.Fprintf(a.Out, "%-12s %s (for login --fingerprint; stays valid across renewals by this CA)\n", "CA:", f)
 	}
 	fmt.Fprintf(a.Out, "%-12s %s\n", "last drill:", cli.DescribeDrill(st.Drill))
 	if st.Grants > 0 {
-		fmt.Fprintf(a.Out, "%-12s %d %s\n", "grants:", st.Grants, a.Aim("in force; list them with: curfew grants"))
+		fmt.Fprintf(a.Out, "%-12s %d %s\n", "grants:", st.Grants, a.Aim("active; list them with: curfew grants"))
 	}
 	for _, p := range st.OldProcesses {
-		fmt.Fprintf(a.Out, "%-12s %d, version %s, relays %s until %s at the latest\n", "old process:", p.PID,
+		fmt.Fprintf(a.Out, "%-12s %d, version %s, relaying %s until %s at the latest\n", "old process:", p.PID,
 			display.Clean(p.Version), listing.Count(p.Connections, "connection"), cli.When(p.Until))
 	}
 	for _, p := range st.Problems {

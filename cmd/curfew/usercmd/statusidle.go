@@ -28,7 +28,7 @@ const (
 	countsTraffic = "traffic"
 )
 
-const restartUp = "start it again: curfew down, then curfew up"
+const restartUp = "restart it: curfew down, then curfew up"
 
 // idleRuleOf returns the rule for the user's services. Up is nil if none runs.
 func idleRuleOf(services []client.Access, here client.Presence, up *client.Up) *idleRule {
@@ -67,22 +67,22 @@ func (r *idleRule) hasLostDesktop() bool { return r.Counts == countsPerson && r.
 // String returns a clause for the user.
 func (r *idleRule) String() string {
 	if r.hasLostDesktop() { // only a process that runs for long can lose it
-		return "your keys and pointer are no longer seen, because " + r.Problem + "; " + restartUp
+		return "keyboard and mouse input is no longer detected because " + r.Problem + "; " + restartUp
 	}
 	if r.Counts == countsTraffic {
-		clause := "the traffic of your programs counts"
+		clause := "traffic from your applications resets the idle timeout"
 		if r.Problem != "" {
-			clause += ", because " + r.Problem
+			clause += " because " + r.Problem
 		}
 		return clause
 	}
 
-	clause := "your keys and pointer count (" + r.Source + ") while a program is connected"
+	clause := "keyboard and mouse input (" + r.Source + ") resets the idle timeout while an application is connected"
 	if len(r.Except) > 0 {
-		clause += ", but not for " + listing.FirstFew(r.Except, ", ")
+		clause += ", except for " + listing.FirstFew(r.Except, ", ")
 	}
 	if r.hasWeb {
-		clause += "; a browser has its own rule"
+		clause += "; browsers have their own rule"
 	}
 	return clause
 }
@@ -92,8 +92,8 @@ func (a *app) printIdleRule(rule *idleRule) {
 		return
 	}
 
-	fmt.Fprintf(a.Out, "against the idle timeout, %s\n", display.Clean(rule.String()))
+	fmt.Fprintln(a.Out, display.Clean(rule.String()))
 	if rule.Up != nil {
-		fmt.Fprintf(a.Out, "at the ports of curfew up, %s\n", display.Clean(rule.Up.String()))
+		fmt.Fprintf(a.Out, "on the ports of curfew up, %s\n", display.Clean(rule.Up.String()))
 	}
 }

@@ -23,11 +23,11 @@ func TestStatusSaysWhereTheRuleOfUpDiffers(t *testing.T) {
 		up       *client.Up
 		want     string // the end of the rule here, a semicolon, and the start of the rule at the ports
 	}{
-		"the same":          {person, desktop, &client.Up{Presence: &desktop}, "program is connected;"},
-		"she came over ssh": {person, remote, &client.Up{Presence: &desktop}, "remote shell;your keys"},
-		"started over ssh":  {person, desktop, &client.Up{Presence: &remote}, "connected;the traffic"},
-		"a desktop is lost": {person, desktop, &client.Up{Presence: &lost}, "connected;your keys and pointer are no longer"},
-		"no service asks":   {traffic, remote, &client.Up{Presence: &desktop}, "programs counts;"},
+		"the same":          {person, desktop, &client.Up{Presence: &desktop}, "application is connected;"},
+		"she came over ssh": {person, remote, &client.Up{Presence: &desktop}, "remote shell;keyboard and mouse"},
+		"started over ssh":  {person, desktop, &client.Up{Presence: &remote}, "connected;traffic"},
+		"a desktop is lost": {person, desktop, &client.Up{Presence: &lost}, "connected;keyboard and mouse input is no longer"},
+		"no service asks":   {traffic, remote, &client.Up{Presence: &desktop}, "applications resets the idle timeout;"},
 	} {
 		rule := idleRuleOf(c.services, c.here, c.up)
 		got := rule.String() + ";"

@@ -25,7 +25,7 @@ func (f *tokenFlags) add(cmd *cobra.Command) {
 	flags := cmd.Flags()
 	flags.StringVar(&f.file, "token-file", "", "sign in with the token (JWT) in this file")
 	flags.StringVar(&f.env, "token-env", "", "sign in with the token (JWT) in this environment variable")
-	flags.StringVar(&f.machine, "machine", "", "the agent's name for the token's issuer, if that is ambiguous")
+	flags.StringVar(&f.machine, "machine", "", "the agent's name for the token's issuer, if it's ambiguous")
 	cmd.MarkFlagsMutuallyExclusive("token-file", "token-env")
 }
 
@@ -34,7 +34,7 @@ func (f *tokenFlags) set() bool { return f.file != "" || f.env != "" }
 
 func (f *tokenFlags) check() error {
 	if f.machine != "" && !f.set() {
-		return cli.Usage("--machine needs --token-file or --token-env")
+		return cli.Usage("--machine requires --token-file or --token-env")
 	}
 	return nil
 }

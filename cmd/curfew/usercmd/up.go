@@ -38,22 +38,23 @@ func (a *app) newUpCmd() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "up",
 		Short: "Keep a local port open for each of your services",
-		Long: `Keep a local port open for each service that you may use, in the background. The port of
-a service stays the same, on 127.0.0.1 and ::1. With --port, you choose it yourself, also
-while curfew up runs. Curfew remembers that choice.
+		Long: `Keep a local port open in the background for each service you have access to.
+Each service always gets the same port, on 127.0.0.1 and ::1. Use --port to
+choose the port yourself, even while curfew up is running. Curfew remembers your
+choice.
 
-The ports stay open when you sign out. Without a session, database clients, ssh and curl
-show why they are refused, and you get one notification. After the next sign-in, the
-ports work again.
+The ports stay open when you sign out. While you have no session, database
+clients, ssh, and curl show why they were refused, and you get one notification.
+The ports start working again when you next sign in.
 
-The ports serve only your own programs, unless you give --allow-other-users.
+Only your own programs can use the ports, unless you pass --allow-other-users.
 See docs/guides/clients.md#who-can-use-a-local-port.
 
 The log is ` + client.UpLog + ` in curfew's configuration directory. To undo --at-login, run
 systemctl --user disable curfew-up.
 
-If curfew up runs already, this shows its ports. With several agents, run it once for
-each, with --agent.`,
+If curfew up is already running, this command shows its ports. If you use
+several agents, run it once for each, with --agent.`,
 		Example: `  curfew up
   curfew up --port db=15432
   curfew up -o json | jq -r .services.db`,
@@ -74,8 +75,8 @@ each, with --agent.`,
 	}
 	agentFlag(cmd, &host)
 	users.add(cmd)
-	cmd.Flags().StringSliceVar(&ports, "port", nil, "give a service this port from now on: `SERVICE=PORT`, or SERVICE=auto")
-	cmd.Flags().BoolVar(&foreground, "foreground", false, "stay in the terminal, and print the log there")
+	cmd.Flags().StringSliceVar(&ports, "port", nil, "permanently assign a port to a service: `SERVICE=PORT` or SERVICE=auto")
+	cmd.Flags().BoolVar(&foreground, "foreground", false, "run in the foreground and log to the terminal")
 	cmd.Flags().BoolVar(&atLogin, "at-login", false, "start now and at each login (Linux with systemd)")
 	cmd.MarkFlagsMutuallyExclusive("foreground", "at-login")
 	return cmd
@@ -85,12 +86,12 @@ func (a *app) newDownCmd() *cobra.Command {
 	var host string
 	cmd := &cobra.Command{
 		Use:   "down",
-		Short: "Close the ports of curfew up, and their connections",
-		Long: `End curfew up: close its ports and their connections. Your session goes on. If none runs,
-this does nothing.
+		Short: "Close the ports of curfew up and their connections",
+		Long: `Stop curfew up, closing its ports and their connections. Your session stays
+active. If curfew up isn't running, this command does nothing.
 
-The exit code is 1 if data that a program has sent may not have arrived. The ports are
-closed then, too.`,
+The exit code is 1 if data that a program sent may not have arrived. The ports
+are closed either way.`,
 		Example: `  curfew down`,
 		Args:    cobra.NoArgs,
 		RunE: func(c *cobra.Command, _ []string) error {
@@ -103,14 +104,14 @@ closed then, too.`,
 					Stopped bool `json:"stopped"`
 				}{stopped})
 			case !stopped:
-				_, err = fmt.Fprintln(a.Out, "curfew up does not run")
+				_, err = fmt.Fprintln(a.Out, "curfew up is not running")
 			default:
 				_, err = fmt.Fprintln(a.Out, "the ports are closed")
 			}
 			return cmp.Or(failed, err)
 		},
 	}
-	cmd.Flags().StringVar(&host, "agent", "", "close only the ports of this agent; default: those of all")
+	cmd.Flags().StringVar(&host, "agent", "", "close only this agent's ports (default: all agents)")
 	return cmd
 }
 
@@ -136,7 +137,7 @@ func (a *app) stopUp(ctx context.Context, host string) (stopped bool, err error)
 		return false, nil
 	}
 	if errors.Is(err, client.ErrUndelivered) {
-		return true, cli.Hint(err, "check at the service what has arrived, and send the rest again")
+		return true, cli.Hint(err, "check what the service received, and resend the rest")
 	}
 	return err == nil, err
 }
@@ -150,12 +151,12 @@ func (a *app) noteSlowStop(begun <-chan struct{}) (done func()) {
 	ended := make(chan struct{})
 	var noting sync.WaitGroup
 	noting.Go(func() {
-		note := "note: still delivering what programs have sent; this takes up to 10 seconds"
+		note := "note: still delivering data from your programs; this can take up to 10 seconds"
 		if begun != nil {
 			select {
 			case <-begun:
 				signal.Reset(os.Interrupt)
-				note += "; Ctrl-C gives up"
+				note += "; press Ctrl-C to give up"
 			case <-ended:
 			}
 		}
@@ -211,9 +212,10 @@ func (a *app) upBackground(ctx context.Context, host string, users upUsers) erro
 // showRunningUp prints the ports of a `curfew up` that runs already. It returns an error if that is for other users.
 func (a *app) showRunningUp(up client.Up, users upUsers) error {
 	if !users.metBy(up) {
-		return cli.Hint(errors.New("curfew up runs already, and cannot change its users"), "end it first: curfew down")
+		return cli.Hint(errors.New("curfew up is already running and can't change which "+
+			"users it allows"), "stop it first: curfew down")
 	}
-	fmt.Fprintln(a.Err, "curfew up runs already")
+	fmt.Fprintln(a.Err, "curfew up is already running")
 	return a.printUp(up)
 }
 
@@ -227,7 +229,7 @@ func (a *app) printUp(up client.Up) error {
 	if len(up.Services) == 0 {
 		message := "no ports are open yet"
 		if len(problemsOfUp(up)) == 0 {
-			message += ": you may use no services at the moment"
+			message += ": you don't have access to any services right now"
 		}
 		_, err := fmt.Fprintln(a.Out, message)
 		return err
@@ -253,7 +255,7 @@ func (a *app) upForeground(ctx context.Context, host string, users upUsers) erro
 	defer limitGarbage()()
 	err = client.RunUp(ctx, client.UpConfig{Home: home, Agent: agent, Output: output, AllowOtherUsers: users.others})
 	if errors.Is(err, client.ErrUp) {
-		return cli.Hint(err, "see its ports with: curfew up; end it with: curfew down")
+		return cli.Hint(err, "see its ports with: curfew up; stop it with: curfew down")
 	}
 	return err
 }

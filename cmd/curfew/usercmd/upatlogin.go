@@ -26,11 +26,11 @@ const upEnvironment = "curfew-up.env"
 // upAtLogin installs and starts the unit. It replaces a `curfew up` that runs.
 func (a *app) upAtLogin(ctx context.Context, host string, users upUsers) error {
 	if runtime.GOOS == "windows" {
-		return cli.Hint(errors.New("--at-login needs systemd"),
-			"press Win+R, open shell:startup, and add a shortcut there that runs: cmd /c curfew up")
+		return cli.Hint(errors.New("--at-login requires systemd"),
+			"press Win+R, open shell:startup, and add a shortcut that runs: cmd /c curfew up")
 	}
 	if runtime.GOOS != "linux" {
-		return cli.Hint(errors.New("--at-login needs systemd"), "add `curfew up` to the programs that your system starts at login")
+		return cli.Hint(errors.New("--at-login requires systemd"), "add `curfew up` to the programs that your system starts at login")
 	}
 	agent, err := a.upAgent(ctx, host)
 	if err != nil {
@@ -58,7 +58,8 @@ func (a *app) upAtLogin(ctx context.Context, host string, users upUsers) error {
 			Unit string `json:"unit"`
 		}{path})
 	}
-	_, err = fmt.Fprintf(a.Out, "wrote %s\ncurfew up runs now, and starts at each login; its log: journalctl --user -u %s\n", path, unit)
+	_, err = fmt.Fprintf(a.Out, "wrote %s\ncurfew up is running and will start at each login; to see its log: "+
+		"journalctl --user -u %s\n", path, unit)
 	return err
 }
 
@@ -86,7 +87,7 @@ func writeUpUnit(agent client.Address, args []string) (path string, err error) {
 	}
 	dir = filepath.Join(dir, "systemd", "user")
 	if err := os.MkdirAll(dir, 0o755); err != nil {
-		return "", fmt.Errorf("make directory: %w", err)
+		return "", fmt.Errorf("create directory: %w", err)
 	}
 	path = upUnitPath(dir, agent)
 	if err := writeUpEnvironment(filepath.Join(dir, upEnvironment)); err != nil {
@@ -119,7 +120,7 @@ func writeUpEnvironment(path string) error {
 		lines = fmt.Appendf(lines, "%s=\"%s\"\n", name, quote.Replace(os.Getenv(name)))
 	}
 	if err := os.WriteFile(path, lines, 0o600); err != nil {
-		return fmt.Errorf("write the environment of the unit: %w", err)
+		return fmt.Errorf("write the unit's environment: %w", err)
 	}
 	return nil
 }

@@ -27,10 +27,10 @@ func parsePortChoices(values []string) (portChoices, error) {
 		number, err := strconv.ParseUint(port, 10, 16)
 		isNumber := err == nil && number > 0
 		if service == "" || !isNumber && port != "auto" {
-			return nil, cli.Usage("--port %q: write SERVICE=PORT with a port from 1 to 65535, or SERVICE=auto", value)
+			return nil, cli.Usage("--port %q: expected SERVICE=PORT with a port from 1 to 65535, or SERVICE=auto", value)
 		}
 		if _, isRepeated := choices[service]; isRepeated {
-			return nil, cli.Usage("--port names %q twice; a service has one port", service)
+			return nil, cli.Usage("--port specifies %q twice; a service can only have one port", service)
 		}
 
 		choices[service] = client.AnyPort
@@ -73,8 +73,8 @@ func (a *app) choosePorts(ctx context.Context, host string, values []string) err
 			return err
 		}
 	}
-	return cli.Hint(errors.New("the choice is stored, but the running curfew up still has the old port"),
-		"run `curfew down`, and start it again: curfew up%s", cli.Option("agent", a.Given("agent")))
+	return cli.Hint(errors.New("your choice was saved, but the running curfew up is still using the old port"),
+		"run `curfew down`, then start it again: curfew up%s", cli.Option("agent", a.Given("agent")))
 }
 
 // moveQuestions is how often curfew up is asked for a moved port. While it waits for a far agent, it answers each
@@ -104,7 +104,7 @@ func (a *app) warnOfPorts(problems ...client.Problem) {
 	}
 
 	if more := len(problems) - maxProblems; more > 0 {
-		fmt.Fprintf(a.Err, "warning: %d more ports have problems; -o json lists all\n", more)
+		fmt.Fprintf(a.Err, "warning: %d more ports have problems; use -o json to list them all\n", more)
 	}
 }
 

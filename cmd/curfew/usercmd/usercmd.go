@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package usercmd has the commands that sign in and use services.
+// Package usercmd implements the commands for signing in and using services.
 package usercmd
 
 import (
@@ -24,5 +24,6 @@ func Commands(run *cli.App) []*cobra.Command {
 
 // agentFlag adds --agent to a command. Pass its value to UserAgent.
 func agentFlag(cmd *cobra.Command, host *string) {
-	cmd.Flags().StringVar(host, "agent", "", "the agent; default: $"+cli.AgentEnv+", or the one of the last login")
+	cmd.Flags().StringVar(host, "agent", "", "agent to use (default: $"+cli.AgentEnv+
+		", or the one you last signed in to)")
 }
