@@ -29,7 +29,7 @@ func CgroupRoot() (string, error) {
 	fd, err := detachedCgroup2()
 	if err != nil {
 		// The cause is not wrapped: that the unit forbids a mount is not what the operator must correct.
-		return "", &advisedError{fmt.Errorf("%w, and none can be made: %s", errNoCgroup2, err.Error()), hintCgroup2}
+		return "", &advisedError{fmt.Errorf("%w, and mounting one failed: %s", errNoCgroup2, err.Error()), hintCgroup2}
 	}
 	return fmt.Sprintf("/proc/self/fd/%d", fd), nil
 }
@@ -38,7 +38,7 @@ var errNoCgroup2 = errors.New("no cgroup2 mount found")
 
 // hintCgroup2 suggests no mount, because cgroup2 on top of /sys/fs/cgroup breaks a systemd that uses cgroup v1.
 const hintCgroup2 = "boot with the kernel parameter systemd.unified_cgroup_hierarchy=1; " +
-	"a container needs /sys/fs/cgroup of the host"
+	"a container needs the host's /sys/fs/cgroup"
 
 // mountedCgroup2 is CgroupRoot without a mount of its own.
 func mountedCgroup2() (string, error) {
@@ -51,7 +51,7 @@ func mountedCgroup2() (string, error) {
 	}
 
 	if err := unix.Statfs(usual, new(unix.Statfs_t)); errors.Is(err, os.ErrPermission) {
-		return "", hint("look at "+usual, err)
+		return "", hint("inspect "+usual, err)
 	}
 	return "", errNoCgroup2
 }
@@ -78,14 +78,14 @@ func CreateCgroup(instance string) (string, error) {
 		return "", err
 	}
 	if err := os.Mkdir(dir, 0o755); err != nil && !errors.Is(err, os.ErrExist) {
-		return "", hint("make cgroup", err)
+		return "", hint("create cgroup", err)
 	}
 	pids, err := cgroupPids(dir)
 	if err != nil {
 		return "", err
 	}
 	if len(pids) != 0 {
-		return "", fmt.Errorf("cgroup %s: it still has processes: %v", dir, pids)
+		return "", fmt.Errorf("cgroup %s still has processes: %v", dir, pids)
 	}
 	_ = setFrozen(dir, false) // "curfew kill --local" leaves it frozen if it is killed itself
 	return dir, nil
@@ -115,7 +115,7 @@ func ownCgroup() (string, error) {
 	}
 	dir, err := findCgroup(root, hasSelf)
 	if err == nil && dir == "" {
-		err = fmt.Errorf("the cgroup of this process is not below %s (hint: mount the host's /sys/fs/cgroup there)", root)
+		err = fmt.Errorf("this process's cgroup is not under %s (hint: mount the host's /sys/fs/cgroup at that path)", root)
 	}
 	return dir, err
 }
@@ -163,13 +163,13 @@ func CgroupID(dir string) (uint64, error) {
 func cgroupPids(dir string) ([]int, error) {
 	b, err := os.ReadFile(filepath.Join(dir, "cgroup.procs"))
 	if err != nil {
-		return nil, fmt.Errorf("processes of cgroup: %w", err)
+		return nil, fmt.Errorf("list cgroup processes: %w", err)
 	}
 	var pids []int
 	for _, f := range strings.Fields(string(b)) {
 		pid, err := strconv.Atoi(f)
 		if err != nil {
-			return nil, fmt.Errorf("processes of cgroup: %w", err)
+			return nil, fmt.Errorf("list cgroup processes: %w", err)
 		}
 		pids = append(pids, pid)
 	}

@@ -140,7 +140,7 @@ func (d *Destroyer) answersLocked(first uint32, out []Outcome, found func(foundS
 		}
 		answers, err := syscall.ParseNetlinkMessage(d.in[:n])
 		if err != nil {
-			return fmt.Errorf("netlink answer of %d bytes: %w", n, err)
+			return fmt.Errorf("netlink response of %d bytes: %w", n, err)
 		}
 		for _, a := range answers {
 			// Ignore answers to an earlier batch that failed.

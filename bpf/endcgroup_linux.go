@@ -107,7 +107,7 @@ func setFrozen(dir string, frozen bool) error {
 }
 
 // ErrStuck means that killed processes still exist, because they wait for a disk. They cannot run their own code any more.
-var ErrStuck = errors.New("processes outlive SIGKILL")
+var ErrStuck = errors.New("processes survived SIGKILL")
 
 // KillCgroup kills every process in a cgroup and waits until they are gone. After 5 seconds it returns ErrStuck. It
 // freezes the processes first, so that they cannot start others.

@@ -19,8 +19,8 @@ var (
 	ErrGone = errors.New("the session has ended")
 	// ErrNotGated means that the gate does not see a socket. It was created outside the gated cgroup or in another network
 	// namespace, or it is not plain TCP (MPTCP).
-	ErrNotGated = errors.New("the gate does not see this socket")
-	ErrRunning  = errors.New("an agent with this instance name is running")
+	ErrNotGated = errors.New("this socket is not visible to the gate")
+	ErrRunning  = errors.New("an agent with this instance name is already running")
 )
 
 // Capabilities are the capabilities with which root can load and attach the programs and destroy sockets. Starting the
@@ -50,7 +50,7 @@ func hint(op string, err error) error {
 	case errors.Is(err, os.ErrPermission):
 		return advise(op, err, verifier.HintDenied())
 	case errors.Is(err, unix.EROFS):
-		return advise(op, err, "a container needs /sys/fs/cgroup and /sys/fs/bpf of the host, writable")
+		return advise(op, err, "a container needs write access to the host's /sys/fs/cgroup and /sys/fs/bpf")
 	case !kernelHasBTF():
 		return advise(op, err, "/sys/kernel/btf/vmlinux is missing; use a kernel with CONFIG_DEBUG_INFO_BTF")
 	case errors.Is(err, ebpf.ErrNotSupported):
@@ -67,8 +67,9 @@ func hintAttach(op string, err error) error {
 	}
 
 	// The cause is not wrapped, because no privilege would help.
-	return advise(op, fmt.Errorf("another BPF program probably holds this hook of the cgroup alone (%s)", err.Error()),
-		"find it with `bpftool cgroup tree`, and let its owner attach it with BPF_F_ALLOW_MULTI, or remove it")
+	return advise(op, fmt.Errorf("another BPF program is probably attached exclusively to this "+
+		"cgroup hook (%s)", err.Error()),
+		"find it with `bpftool cgroup tree`, then remove it or have its owner attach it with BPF_F_ALLOW_MULTI")
 }
 
 // kernelHasBTF also returns true if this process may not look.

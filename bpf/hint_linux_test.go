@@ -21,9 +21,9 @@ func TestRefusedProgramIsExplained(t *testing.T) {
 	}
 
 	err = hint("load programs", err)
-	row := newProbeItem("gate", "", err, "needs Linux 5.19")
+	row := newProbeItem("gate", "", err, "requires Linux 5.19")
 	for _, text := range []string{err.Error(), row.Detail + row.Hint} {
-		for _, want := range []string{"refuses a BPF program", "r2 = 4711", "R0 !read_ok", "is new enough"} {
+		for _, want := range []string{"rejected a BPF program", "r2 = 4711", "R0 !read_ok", "is new enough"} {
 			if !strings.Contains(text, want) {
 				t.Errorf("%q is missing in: %s", want, text)
 			}

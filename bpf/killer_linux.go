@@ -72,7 +72,7 @@ func (k *Killer) check() error {
 	}
 	k.indexes, k.socks = k.indexes[:n], k.socks[:n]
 	if err != nil {
-		return fmt.Errorf("look sockets up: %w", err)
+		return fmt.Errorf("look up sockets: %w", err)
 	}
 	return nil
 }

@@ -32,7 +32,7 @@ var instanceName = lazy.Regexp(`^[a-z0-9_-]+$`)
 // Validate returns an error if c is invalid.
 func (c *Config) Validate() error {
 	if len(c.Instance) > 64 || !instanceName().MatchString(c.Instance) {
-		return fmt.Errorf("instance %q: want 1 to 64 characters of a-z, 0-9, '-', '_'", c.Instance)
+		return fmt.Errorf("instance %q: expected 1 to 64 characters from a-z, 0-9, '-', and '_'", c.Instance)
 	}
 	return nil
 }
@@ -69,7 +69,7 @@ func Load(cfg Config) (_ *Objects, err error) {
 			return nil, err
 		}
 		if err := o.pins.recoverStale(); err != nil {
-			return nil, fmt.Errorf("end the connections of a killed agent: %w", err)
+			return nil, fmt.Errorf("close the connections of a killed agent: %w", err)
 		}
 	}
 	if err := o.load(cfg, nil); err != nil {

@@ -28,7 +28,7 @@ func takePinDir(instance string) (*pinDir, error) {
 	path := filepath.Join(root, "curfew", instance)
 	for {
 		if err := os.MkdirAll(path, 0o700); err != nil {
-			return nil, hint("make pin directory", err)
+			return nil, hint("create pin directory", err)
 		}
 		d, err := lockPinDir(path)
 		if !errors.Is(err, os.ErrNotExist) { // else its last owner has just removed it
@@ -70,7 +70,8 @@ func (d *pinDir) verify() error {
 		return fmt.Errorf("pin directory: %w", err)
 	}
 	if st.Uid != 0 && st.Uid != uint32(os.Geteuid()) || st.Mode&0o077 != 0 {
-		return fmt.Errorf("pin directory %s: owner %d, mode %o; want root's, closed to others", d.path, st.Uid, st.Mode&0o777)
+		return fmt.Errorf("pin directory %s has owner %d and mode %o; it must be owned by root and "+
+			"inaccessible to others", d.path, st.Uid, st.Mode&0o777)
 	}
 	return nil
 }

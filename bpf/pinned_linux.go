@@ -239,7 +239,7 @@ func (p *Pinned) End(match func(PinnedSession) bool) (r PinnedReport, err error)
 			continue
 		}
 		if err := p.maps.Sessions.Delete(&s.Number); err != nil && !errors.Is(err, ebpf.ErrKeyNotExist) {
-			return r, fmt.Errorf("end session %d: %w", s.Number, err)
+			return r, fmt.Errorf("terminate session %d: %w", s.Number, err)
 		}
 		r.Sessions = append(r.Sessions, s)
 	}
@@ -265,7 +265,7 @@ func (p *Pinned) EndAll() (PinnedReport, error) {
 }
 
 // ErrLeft means that sockets of ended sessions survive. The gate is shut for them, and the agent tries again each second.
-var ErrLeft = errors.New("sockets of ended sessions are left")
+var ErrLeft = errors.New("some sockets of terminated sessions remain")
 
 func (p *Pinned) destroyEnded(spaces namespaces, r *PinnedReport) error {
 	if err := spaces.each(func() error { return p.destroyHere(r) }); err != nil {

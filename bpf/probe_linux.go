@@ -36,7 +36,7 @@ func (p ProbeItem) Slow() bool { return p.Hint == hintSlow }
 // needs Capabilities. Meanwhile it moves this process to another cgroup, so an agent must not call it. Not safe for
 // concurrent use.
 func Probe() (items []ProbeItem) {
-	const needs = "needs Linux 5.19 with BTF and cgroup2, and CAP_BPF, CAP_PERFMON, CAP_NET_ADMIN"
+	const needs = "requires Linux 5.19 with BTF and cgroup2, plus CAP_BPF, CAP_PERFMON, and CAP_NET_ADMIN"
 	for _, p := range []struct {
 		name  string
 		probe func() (detail string, err error)
@@ -44,11 +44,12 @@ func Probe() (items []ProbeItem) {
 	}{
 		{"kernel", probeKernel, ""},
 		{"bpffs", func() (string, error) { return bpffs.Find() },
-			"mount -t bpf bpf " + bpffs.Path + " (the agent does it itself if it may; a container needs that of the host)"},
-		{"destroy", probeDestroy, "needs CAP_NET_ADMIN, CONFIG_INET_DIAG_DESTROY and, as a module, tcp_diag"},
+			"mount -t bpf bpf " + bpffs.Path +
+				" (the agent does this automatically if it has permission; a container needs the host's mount)"},
+		{"destroy", probeDestroy, "requires CAP_NET_ADMIN, CONFIG_INET_DIAG_DESTROY, and tcp_diag if it's built as a module"},
 		{"sweep", withGate(probeSweep), needs},
 		{"gate", probeGate, needs},
-		{"stack", withGate(probeStack), needs + "; also timer_create, and room in RLIMIT_SIGPENDING"},
+		{"stack", withGate(probeStack), needs + "; it also needs timer_create and headroom in RLIMIT_SIGPENDING"},
 	} {
 		detail, err := p.probe()
 		items = append(items, newProbeItem(p.name, detail, err, p.hint))
@@ -69,7 +70,7 @@ func newProbeItem(name, detail string, err error, hintMissing string) ProbeItem 
 	case err == nil:
 		return ProbeItem{Name: name, OK: true, Detail: detail}
 	case isSlow(err):
-		return ProbeItem{Name: name, Detail: "not tested in time", Hint: hintSlow}
+		return ProbeItem{Name: name, Detail: "not tested: timed out", Hint: hintSlow}
 	case isRefused: // the verifier answers EACCES for most faults of a program
 		return ProbeItem{Name: name, Detail: refusal.Error(), Hint: refusal.Hint, Denied: refusal.Unprivileged}
 	case errors.Is(err, os.ErrPermission):
@@ -85,7 +86,7 @@ func probeGate() (string, error) {
 	_, mountErr := mountedCgroup2()
 	_, systemdErr := os.Stat("/run/systemd/system") // as sd_booted(3)
 	if errors.Is(mountErr, errNoCgroup2) && systemdErr == nil {
-		return "", advise("systemd uses only cgroup v1, so the service cannot start", mountErr, hintCgroup2)
+		return "", advise("systemd is using only cgroup v1, so the service can't start", mountErr, hintCgroup2)
 	}
 
 	return withGate(func(_ *Objects, t *Tagger) (string, error) { return "cgroup_skb", t.SelfTest(1) })()
@@ -182,7 +183,7 @@ func probeSweep(o *Objects, t *Tagger) (string, error) {
 		return "", fmt.Errorf("the sweep returned %v", done)
 	}
 	if err := o.SweepError(); err != nil {
-		return fmt.Sprintf("iterator lists, SOCK_DESTROY destroys (no bpf_sock_destroy: %v)", err), nil
+		return fmt.Sprintf("iterator to list sockets, SOCK_DESTROY to destroy them (no bpf_sock_destroy: %v)", err), nil
 	}
 	return "iterator with bpf_sock_destroy", nil
 }
@@ -216,7 +217,8 @@ func probeStack(_ *Objects, t *Tagger) (string, error) {
 	if err := receive(far, patience); !errors.Is(err, unix.ECONNRESET) {
 		return "", fmt.Errorf("socket closed, far end %w", err)
 	}
-	return fmt.Sprintf("a timer kills a proxy process that hangs for %v, which resets its connections", fuse.Timeout), nil
+	return fmt.Sprintf("the kernel watchdog kills a proxy process that hangs for %v, "+
+		"which resets its connections", fuse.Timeout), nil
 }
 
 // inCgroup runs fn while this process is in a new cgroup below its own.

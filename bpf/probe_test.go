@@ -113,7 +113,7 @@ func TestSelfTest(t *testing.T) {
 		}
 	}
 	r.objects.gate = r.objects.gate[2:]
-	if a := r.proxy.try(order{Do: "selftest", Number: 8}); !strings.Contains(a.Err, "payload passes") {
+	if a := r.proxy.try(order{Do: "selftest", Number: 8}); !strings.Contains(a.Err, "data still passed") {
 		t.Errorf("with the gate gone: %q", a.Err)
 	}
 }

@@ -72,7 +72,7 @@ func (o *Objects) loadWithPinnedMaps(cfg Config) (path string, err error) {
 	if err := o.load(cfg, &ebpf.CollectionOptions{MapReplacements: pinned}); errors.Is(err, ebpf.ErrMapIncompatible) {
 		return "", fmt.Errorf("%w: %w", ErrOtherMaps, err)
 	} else if err != nil {
-		return "", hint("load programs with the maps of the running agent", err)
+		return "", hint("load programs with the running agent's maps", err)
 	}
 	return path, hint("attach iterators", o.attachIterators())
 }

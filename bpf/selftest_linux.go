@@ -24,7 +24,7 @@ func (t *Tagger) SelfTest(number uint64) error { return t.repeatSelfTest(number,
 func (t *Tagger) QuickTest(number uint64) error { return t.repeatSelfTest(number, 0) }
 
 // ErrGateOpen means that a self-test has got payload through the gate.
-var ErrGateOpen = errors.New("payload passes after the end of its session")
+var ErrGateOpen = errors.New("data still passed after its session was terminated")
 
 func (t *Tagger) repeatSelfTest(number uint64, wait time.Duration) error {
 	var err error
@@ -36,10 +36,10 @@ func (t *Tagger) repeatSelfTest(number uint64, wait time.Duration) error {
 		}
 	}
 	if isSlow(err) {
-		return fmt.Errorf("self-test of the gate: %w (hint: %s)", err, hintSlow)
+		return fmt.Errorf("gate self-test: %w (hint: %s)", err, hintSlow)
 	}
 	if err != nil {
-		return fmt.Errorf("self-test of the gate: %w", err)
+		return fmt.Errorf("gate self-test: %w", err)
 	}
 	return nil
 }
@@ -47,12 +47,13 @@ func (t *Tagger) repeatSelfTest(number uint64, wait time.Duration) error {
 // selfTests is the number of attempts. One fails if the sweep, which runs every second, destroys its socket.
 const selfTests = 10
 
-var errSwept = errors.New("a sweep destroyed the socket before the test was over")
+var errSwept = errors.New("a sweep destroyed the socket before the test finished")
 
 // patience limits each wait for something that must happen. It takes microseconds, unless the host is starved.
 const patience = 20 * time.Second
 
-const hintSlow = "the host is too busy for this test, or a firewall drops loopback packets: check both, and try again"
+const hintSlow = "either the host is too busy for this test or a firewall is dropping loopback packets: " +
+	"check both, then try again"
 
 // isSlow reports whether a test has run out of time. That says nothing about the kernel's features.
 func isSlow(err error) bool {
@@ -144,7 +145,7 @@ func loopbackPair() (near, far *net.TCPConn, err error) {
 	near = a.(*net.TCPConn)
 	if near.RemoteAddr().String() != far.LocalAddr().String() {
 		abortAll(near, far)
-		return nil, nil, errors.New("another process connected to the port of the test")
+		return nil, nil, errors.New("another process connected to the test's port")
 	}
 	return near, far, nil
 }

@@ -63,7 +63,7 @@ func (t *Tagger) Open(number uint64, deadline session.Instant, label Label) erro
 // Move sets the deadline of a session. It returns ErrGone if the session has ended.
 func (t *Tagger) Move(number uint64, deadline session.Instant) error {
 	r := curfewRequest{Number: number, DeadlineBootNs: uint64(deadline)}
-	return t.ask("move deadline of session", curfewRequestKindREQUEST_MOVE, &r)
+	return t.ask("move session deadline", curfewRequestKindREQUEST_MOVE, &r)
 }
 
 // Relabel changes the label of a session. It returns ErrGone if the session has ended.
@@ -75,12 +75,12 @@ func (t *Tagger) Relabel(number uint64, label Label) error {
 // End shuts the gate for all sockets of a session. It destroys none of them. It returns ErrGone if the session was ended
 // before.
 func (t *Tagger) End(number uint64) error {
-	return t.ask("end session", curfewRequestKindREQUEST_END, &curfewRequest{Number: number})
+	return t.ask("terminate session", curfewRequestKindREQUEST_END, &curfewRequest{Number: number})
 }
 
 // EndAll shuts the gate for every socket that has been tagged so far. New sockets of the sessions pass until End is called.
 func (t *Tagger) EndAll() error {
-	return t.ask("end all connections", curfewRequestKindREQUEST_END_ALL, &curfewRequest{})
+	return t.ask("close all connections", curfewRequestKindREQUEST_END_ALL, &curfewRequest{})
 }
 
 // Tag assigns conn to a session. From now on packets pass only until the deadline of the session, or until the given
@@ -108,7 +108,7 @@ func (t *Tagger) Tag(conn syscall.Conn, number uint64, leg session.Leg, deadline
 func (t *Tagger) MoveSocket(fd int, deadline session.Instant) error {
 	r := curfewRequest{DeadlineBootNs: uint64(deadline)}
 	if err := request(fd, curfewRequestKindREQUEST_MOVE_SOCKET, &r); err != nil {
-		return fmt.Errorf("move deadline of connection: %w", err)
+		return fmt.Errorf("move connection deadline: %w", err)
 	}
 	return nil
 }
@@ -117,7 +117,7 @@ func (t *Tagger) MoveSocket(fd int, deadline session.Instant) error {
 // end of the stream. The caller must have stopped relaying, and the socket fd must have no unsent data. It works once for each socket.
 func (t *Tagger) Goodbye(fd int) error {
 	if err := request(fd, curfewRequestKindREQUEST_GOODBYE, &curfewRequest{}); err != nil {
-		return fmt.Errorf("goodbye: %w", err)
+		return fmt.Errorf("allow disconnect message: %w", err)
 	}
 	return nil
 }
@@ -138,7 +138,7 @@ func (t *Tagger) HoldUpstream(fd int) error {
 func (t *Tagger) RenewHold(fd int) error {
 	const listensAgain = 2 // see requests.h
 	if err := request(fd, curfewRequestKindREQUEST_HOLD, &curfewRequest{Listens: listensAgain}); err != nil {
-		return fmt.Errorf("renew the hold of an upstream socket: %w", err)
+		return fmt.Errorf("renew hold on upstream socket: %w", err)
 	}
 	return nil
 }
@@ -169,9 +169,9 @@ func request(fd int, kind curfewRequestKind, r *curfewRequest) error {
 	case errors.Is(err, unix.EEXIST):
 		return os.ErrExist
 	case errors.Is(err, unix.E2BIG):
-		return fmt.Errorf("no room in the kernel: %w", session.ErrTooMany)
+		return fmt.Errorf("kernel map is full: %w", session.ErrTooMany)
 	case errors.Is(err, unix.ENOPROTOOPT), errors.Is(err, unix.EOPNOTSUPP):
-		return fmt.Errorf("made outside the gated cgroup: %w", ErrNotGated)
+		return fmt.Errorf("created outside the gated cgroup: %w", ErrNotGated)
 	}
 	return err
 }

@@ -200,7 +200,7 @@ const recordSize = int(unsafe.Sizeof(curfewRecord{}))
 // decodeRecords calls fn with each record in b. A record is valid only during the call.
 func decodeRecords(b []byte, fn func(*curfewRecord)) error {
 	if len(b)%recordSize != 0 {
-		return fmt.Errorf("decode records: %d bytes are no multiple of %d", len(b), recordSize)
+		return fmt.Errorf("decode records: %d bytes is not a multiple of %d", len(b), recordSize)
 	}
 	var r curfewRecord // one for all, because it escapes, and each sweep decodes every live socket
 	for ; len(b) > 0; b = b[recordSize:] {

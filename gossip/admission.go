@@ -131,7 +131,7 @@ func (c *Cluster) admitLinked(ctx context.Context) bool {
 		}
 	}
 	if phantoms > 0 {
-		c.cfg.Log.Warn("nodes were announced that cannot be reached under their names", "nodes", phantoms, "example", example)
+		c.cfg.Log.Warn("some announced nodes can't be reached under their names", "nodes", phantoms, "example", example)
 	}
 	return len(list) > 0
 }

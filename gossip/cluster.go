@@ -245,7 +245,7 @@ func (c *Cluster) Close() error {
 }
 
 // ErrNoMember means that no member has the name.
-var ErrNoMember = errors.New("no such member")
+var ErrNoMember = errors.New("no such node")
 
 // Send sends a packet to a member. It does not block. The packet may get lost.
 func (c *Cluster) Send(to string, data []byte) error {

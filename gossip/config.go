@@ -1,9 +1,9 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package gossip knows the members of the cluster, and sends packets, requests and broadcasts between them. It uses
-// hashicorp/memberlist, and keeps looking for missing members.
+// Package gossip tracks the nodes in a cluster and sends packets, requests, and broadcasts between them. It uses
+// hashicorp/memberlist, and keeps looking for missing nodes.
 //
-// It does not know the content of messages. Package gossip/mesh moves them between nodes, and verifies the names of nodes.
+// It doesn't interpret messages. Package gossip/mesh carries them between nodes and verifies node names.
 package gossip
 
 import (
@@ -107,7 +107,7 @@ func (c *Config) validate() error {
 	case checkAddr(c.Advertise) != nil:
 		return fmt.Errorf("gossip: %w", checkAddr(c.Advertise))
 	case c.Carrier == nil || c.Handler == nil || c.Log == nil:
-		return errors.New("gossip: Carrier, Handler and Log are required")
+		return errors.New("gossip: Carrier, Handler, and Log are required")
 	}
 	if c.Resolver == nil {
 		c.Resolver = net.DefaultResolver

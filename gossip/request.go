@@ -42,7 +42,7 @@ func (c *Cluster) Request(ctx context.Context, to string, data []byte) ([]byte, 
 		return nil, err
 	}
 	if len(data) > maxRequest {
-		return nil, fmt.Errorf("request to %s: %d bytes are too many", to, len(data))
+		return nil, fmt.Errorf("request to %s is too large: %d bytes", to, len(data))
 	}
 	conn, err := c.cfg.Carrier.Dial(ctx, peer, mesh.KindApplication)
 	if err != nil {

@@ -31,17 +31,17 @@ type seed struct {
 func parseSeed(text string) (seed, error) {
 	if name, ok := strings.CutPrefix(text, srvPrefix); ok {
 		if labels := strings.Split(strings.TrimSuffix(name, "."), "."); len(labels) < 3 || labels[0] == "" || labels[0][0] != '_' || labels[1] == "" || labels[1][0] != '_' {
-			return seed{}, fmt.Errorf("seed %q: want srv:_service._proto.name", text)
+			return seed{}, fmt.Errorf("seed %q: expected srv:_service._proto.name", text)
 		}
 		return seed{host: name}, nil
 	}
 	host, port, err := net.SplitHostPort(text)
 	if err != nil {
-		return seed{}, fmt.Errorf("seed %q: want host:port: %w", text, err)
+		return seed{}, fmt.Errorf("seed %q: expected host:port: %w", text, err)
 	}
 	n, err := strconv.ParseUint(port, 10, 16)
 	if host == "" || err != nil || n == 0 {
-		return seed{}, fmt.Errorf("seed %q: want host:port, with a port from 1 to 65535", text)
+		return seed{}, fmt.Errorf("seed %q: expected host:port, with a port from 1 to 65535", text)
 	}
 	return seed{host, uint16(n)}, nil
 }

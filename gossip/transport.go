@@ -88,7 +88,7 @@ func cutHead(b []byte) (h head, rest []byte, err error) {
 // checkAddr returns an error if other nodes cannot reach an address.
 func checkAddr(a netip.AddrPort) error {
 	if !a.IsValid() || a.Addr().IsUnspecified() || a.Addr().Zone() != "" || a.Port() == 0 {
-		return fmt.Errorf("%v cannot be advertised: want an address and a port that other nodes can reach", a)
+		return fmt.Errorf("can't advertise %v: expected an address and port that other nodes can reach", a)
 	}
 	return nil
 }

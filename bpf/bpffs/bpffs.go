@@ -2,7 +2,7 @@
 
 //go:build linux
 
-// Package bpffs finds and mounts the file system in which BPF objects are pinned. It knows none of these objects.
+// Package bpffs finds and mounts the file system where BPF objects are pinned. It's unaware of the objects themselves.
 package bpffs
 
 import (
@@ -33,7 +33,7 @@ func Find(pids ...int) (string, error) {
 	}
 
 	if err := unix.Statfs(Path, new(unix.Statfs_t)); errors.Is(err, os.ErrPermission) {
-		return "", fmt.Errorf("look at %s: %w", Path, err)
+		return "", fmt.Errorf("inspect %s: %w", Path, err)
 	}
 	return "", fmt.Errorf("no bpffs at %s: %w", Path, os.ErrNotExist)
 }
@@ -53,7 +53,7 @@ func Need() (string, error) {
 		return dir, err
 	}
 	if err := unix.Mount("bpf", Path, "bpf", unix.MS_NOSUID|unix.MS_NODEV|unix.MS_NOEXEC, "mode=700"); err != nil {
-		return "", fmt.Errorf("mount bpffs: %w (hint: mount -t bpf bpf %s; a container needs that of the host)", err, Path)
+		return "", fmt.Errorf("mount bpffs: %w (hint: mount -t bpf bpf %s; a container needs the host's mount)", err, Path)
 	}
 	return Path, nil
 }

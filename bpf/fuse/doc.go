@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package fuse has a timer with which the kernel kills a process that hangs. It needs no other process, and also works
-// while its own is stopped or frozen. Linux only.
+// Package fuse implements the kernel watchdog, a timer that makes the kernel kill a hung process. It doesn't need a
+// second process, and it works even while its own process is stopped or frozen. Linux only.
 package fuse
 
 import "time"

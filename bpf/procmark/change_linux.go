@@ -51,7 +51,7 @@ func (m *Marks) UnmarkTree(root Process) (unmarked int, err error) {
 		}
 		unmarked += len(marked)
 	}
-	return unmarked, fmt.Errorf("process %d still has marked children, because it forks fast: try again", root.PID)
+	return unmarked, fmt.Errorf("process %d is forking too quickly and still has tagged children: try again", root.PID)
 }
 
 // change edits the marks of processes. User space reaches only the first thread of each, so an iterator does the others.
@@ -64,7 +64,7 @@ func (m *Marks) change(processes []Process, edit func(*marksMark)) error {
 	for _, p := range processes {
 		_, err := m.withMark(p, func(pidfd int, mark marksMark) error {
 			edit(&mark)
-			return unlessMissing("change a mark", m.maps.Marks.Update(new(int32(pidfd)), &mark, ebpf.UpdateExist))
+			return unlessMissing("change a process tag", m.maps.Marks.Update(new(int32(pidfd)), &mark, ebpf.UpdateExist))
 		})
 		errs = append(errs, err)
 	}
@@ -88,7 +88,7 @@ func Unmark() (logins []uint64, err error) {
 		for { // a thread that still had the mark can have started another
 			output, err := os.ReadFile(filepath.Join(root, pinRoot, instance, "unmark"))
 			if err != nil && !errors.Is(err, os.ErrNotExist) {
-				return logins, fmt.Errorf("take the mark from this process: %w", err)
+				return logins, fmt.Errorf("remove this process's tag: %w", err)
 			}
 			if len(output) < 8 {
 				break

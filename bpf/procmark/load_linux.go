@@ -42,7 +42,7 @@ func Load(instance string) (*Marks, error) {
 	}
 	dir := filepath.Join(root, pinRoot, instance)
 	if err := os.MkdirAll(dir, 0o700); err != nil {
-		return nil, fmt.Errorf("make pin directory: %w", err)
+		return nil, fmt.Errorf("create pin directory: %w", err)
 	}
 
 	m, err := attach(dir)
@@ -76,7 +76,7 @@ func attach(dir string) (_ *Marks, err error) {
 
 	var objects marksObjects
 	if err := spec.LoadAndAssign(&objects, &ebpf.CollectionOptions{Maps: ebpf.MapOptions{PinPath: dir}}); err != nil {
-		return nil, explain("load the programs that mark processes", err)
+		return nil, explain("load the programs that tag processes", err)
 	}
 	m := &Marks{maps: objects.marksMaps, trap: objects.Trap, links: map[string]link.Link{}}
 
@@ -133,7 +133,7 @@ func Open(instance string, pids ...int) (*Marks, error) {
 }
 
 // errSomePins must not be os.ErrNotExist, because there may be marked processes that a kill has to report.
-var errSomePins = errors.New("the kernel has the programs of an earlier release (hint: restart the agent)")
+var errSomePins = errors.New("the programs in the kernel are from an earlier release (hint: restart the agent)")
 
 func openPins(dir string) (_ *Marks, err error) {
 	m := &Marks{links: map[string]link.Link{}}
@@ -142,7 +142,7 @@ func openPins(dir string) (_ *Marks, err error) {
 			err = errSomePins
 		}
 		if err != nil {
-			err = errors.Join(fmt.Errorf("open the marks of processes: %w", err), m.Close())
+			err = errors.Join(fmt.Errorf("open process tags: %w", err), m.Close())
 		}
 	}()
 
@@ -219,7 +219,7 @@ func Remove(instance string) error {
 	}
 
 	if err := os.RemoveAll(filepath.Join(root, pinRoot, instance)); err != nil {
-		return fmt.Errorf("remove the marks of processes: %w", err)
+		return fmt.Errorf("remove process tags: %w", err)
 	}
 	_ = os.Remove(filepath.Join(root, pinRoot)) // fails while other instances are in it
 	return nil
@@ -231,28 +231,28 @@ const hostPIDNamespace = 0xeffffffc
 // checkHost finds what the programs would lack without a clear error of the kernel.
 func checkHost() error {
 	if _, err := os.Stat("/sys/kernel/btf/vmlinux"); err != nil {
-		return errors.New("the kernel does not describe its types: /sys/kernel/btf/vmlinux is missing " +
-			"(hint: use a kernel with CONFIG_DEBUG_INFO_BTF)")
+		return errors.New("the kernel has no type information: /sys/kernel/btf/vmlinux is missing (hint: " +
+			"use a kernel with CONFIG_DEBUG_INFO_BTF)")
 	}
 
 	var namespace unix.Stat_t
 	if err := unix.Stat("/proc/self/ns/pid", &namespace); err == nil && namespace.Ino != hostPIDNamespace {
-		return errors.New("the agent does not see the host's processes, because it has a PID namespace of its own " +
-			"(hint: start the container with --pid host, or the pod with hostPID: true)")
+		return errors.New("the agent can't see the host's processes because it has its own PID namespace (hint: " +
+			"start the container with --pid host, or the pod with hostPID: true)")
 	}
 	return nil
 }
 
 // explain adds the operation, and what the host may lack, to an error of the kernel.
 func explain(operation string, err error) error {
-	hint := "this needs Linux 5.19 or newer with CONFIG_BPF_EVENTS and CONFIG_FTRACE_SYSCALLS, " +
-		"and no lockdown=confidentiality"
+	hint := "this requires Linux 5.19 or newer with CONFIG_BPF_EVENTS and CONFIG_FTRACE_SYSCALLS, " +
+		"and without lockdown=confidentiality"
 	switch refusal := verifier.Explain(err); {
 	case refusal != nil:
 		err = refusal
 		hint = refusal.Hint
 	case errors.Is(err, ebpf.ErrMapIncompatible):
-		hint = "another release of Curfew has pinned them; to give up all marks, remove /sys/fs/bpf/" + pinRoot
+		hint = "another Curfew release pinned them; to discard all process tags, remove /sys/fs/bpf/" + pinRoot
 	case errors.Is(err, os.ErrPermission):
 		hint = denial.Hint("run as root, or with CAP_BPF and CAP_PERFMON", denial.BPF, denial.Perfmon)
 	}

@@ -160,7 +160,7 @@ func (m *Marks) withMark(p Process, act func(pidfd int, mark marksMark) error) (
 	if err := m.maps.Marks.Lookup(new(int32(fd)), &mark); errors.Is(err, ebpf.ErrKeyNotExist) {
 		return true, nil // a process that drops its mark keeps an empty one
 	} else if err != nil {
-		return false, fmt.Errorf("read the mark of process %d: %w", p.PID, err)
+		return false, fmt.Errorf("read the tag of process %d: %w", p.PID, err)
 	}
 	isSpared := marksKind(mark.Kind) == marksKindKIND_SPARED
 	if mark.Login != p.Login || isCommand(mark.Kind) != p.Command || isSpared != p.Spared {
@@ -179,7 +179,7 @@ func (m *Marks) Trap() (io.Closer, error) {
 
 	attached, err := link.AttachTracing(link.TracingOptions{Program: m.trap})
 	if err != nil {
-		return nil, explain("attach the trap for system calls", err)
+		return nil, explain("attach the system call trap", err)
 	}
 	return attached, nil
 }

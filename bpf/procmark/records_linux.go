@@ -38,11 +38,11 @@ func (m *Marks) Put(id uint64, service string, owner []byte) error {
 	record := marksOwner{Size: uint32(len(owner))}
 	copy(record.Service[:], service)
 	if copy(record.Data[:], owner) < len(owner) {
-		return fmt.Errorf("the owner of a login has %d bytes", len(owner))
+		return fmt.Errorf("login owner is %d bytes long", len(owner))
 	}
 
 	if err := m.maps.Owners.Put(&id, &record); errors.Is(err, unix.E2BIG) {
-		return fmt.Errorf("this host tracks the processes of %d sessions already", m.maps.Owners.MaxEntries())
+		return fmt.Errorf("this host is already tracking processes for %d sessions", m.maps.Owners.MaxEntries())
 	} else if err != nil {
 		return fmt.Errorf("store a login: %w", err)
 	}
@@ -65,9 +65,9 @@ func (m *Marks) Login(id uint64) (l Login, found bool, err error) {
 	var ended uint64
 	var accounts marksAccounts
 	err = errors.Join(
-		unlessMissing("read the counts of a login", m.maps.Counts.Lookup(&id, &counts)),
-		unlessMissing("read the end of a login", m.maps.Ended.Lookup(&id, &ended)),
-		unlessMissing("access the accounts of a login", m.maps.Accounts.Lookup(&id, &accounts)))
+		unlessMissing("read a login's counters", m.maps.Counts.Lookup(&id, &counts)),
+		unlessMissing("read a login's termination state", m.maps.Ended.Lookup(&id, &ended)),
+		unlessMissing("access a login's accounts", m.maps.Accounts.Lookup(&id, &accounts)))
 
 	data := owner.Data[:min(int(owner.Size), MaxOwner)]
 	return Login{
@@ -101,7 +101,7 @@ func (m *Marks) Logins() ([]Login, error) {
 func (m *Marks) End(id uint64, now session.Instant) error {
 	err := m.maps.Ended.Update(&id, new(uint64(now)), ebpf.UpdateNoExist)
 	if err != nil && !errors.Is(err, ebpf.ErrKeyExist) {
-		return fmt.Errorf("end a login: %w", err)
+		return fmt.Errorf("terminate a login: %w", err)
 	}
 	return nil
 }
@@ -113,7 +113,7 @@ func (m *Marks) Delete(id uint64) error {
 			return err
 		}
 	}
-	return unlessMissing("access the accounts of a login", m.maps.Accounts.Delete(&id))
+	return unlessMissing("access a login's accounts", m.maps.Accounts.Delete(&id))
 }
 
 // Claim makes the kernel mark what sshd starts for a socket. A socket can be claimed only once.

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package verifier explains why the kernel's verifier has refused a BPF program. It loads nothing.
+// Package verifier explains why the kernel's verifier rejected a BPF program. It doesn't load anything.
 package verifier
 
 import (
@@ -16,7 +16,7 @@ import (
 )
 
 const (
-	hintLockdown  = "the kernel's lockdown=confidentiality forbids these programs: boot with lockdown=integrity"
+	hintLockdown  = "kernel lockdown=confidentiality blocks these programs: boot with lockdown=integrity"
 	hintOldKernel = "use Linux 5.19 or newer"
 	hintNewKernel = "this kernel is new enough: upgrade Curfew, or report this message and boot a kernel " +
 		"from the list in docs/guides/production.md"
@@ -24,7 +24,7 @@ const (
 
 // HintDenied returns the advice for a process that may not use BPF.
 func HintDenied() string {
-	return denial.Hint("run as root, or with CAP_BPF, CAP_PERFMON and CAP_NET_ADMIN",
+	return denial.Hint("run as root, or with CAP_BPF, CAP_PERFMON, and CAP_NET_ADMIN",
 		denial.BPF, denial.Perfmon, denial.NetAdmin)
 }
 
@@ -57,8 +57,9 @@ func Explain(err error) *Refusal {
 	return &Refusal{
 		Hint:         h.hintFor(refused),
 		Unprivileged: !h.privileged,
-		text:         fmt.Sprintf("Linux %s refuses a BPF program: %s; the verifier's last lines: %s", h.release, summary, lines),
-		cause:        err,
+		text: fmt.Sprintf("Linux %s rejected a BPF program: %s; "+
+			"last lines from the verifier: %s", h.release, summary, lines),
+		cause: err,
 	}
 }
 

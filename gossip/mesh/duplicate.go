@@ -43,7 +43,7 @@ func (p *peer) meet(boot uint64) bool {
 	ok, duplicates := p.boots.meet(boot)
 	p.mu.Unlock()
 	if duplicates > 0 {
-		p.mesh.log.Error("two running nodes have the same key: the later one is refused", "peer", p.name)
+		p.mesh.log.Error("two running nodes have the same key: refusing the later one", "peer", p.name)
 	}
 	return ok
 }

@@ -58,7 +58,7 @@ func (m *Mesh) accept() {
 		conn, err := m.listener.Accept(m.ctx)
 		if err != nil {
 			if m.ctx.Err() == nil {
-				m.log.Error("links from other nodes are not accepted any more", "error", err)
+				m.log.Error("no longer accepting links from other nodes", "error", err)
 			}
 			return
 		}
@@ -145,7 +145,7 @@ func (m *Mesh) establish(ctx context.Context, l *link, want string) (err error) 
 	}
 	if want != "" && l.name != want {
 		m.counts.Inc(EventNameRefused)
-		return fmt.Errorf("%q answered where %q was expected", l.name, want)
+		return fmt.Errorf("%q responded, but %q was expected", l.name, want)
 	}
 	if l.boot, err = l.exchangeHellos(ctx); err != nil {
 		if errors.Is(err, errVersion) { // only a member of the cluster gets this far
@@ -218,7 +218,7 @@ func (m *Mesh) lost(l *link) {
 // that has dialled twice.
 const helloVersion = 1
 
-var errVersion = errors.New("one of the nodes runs a newer Curfew: upgrade the other one")
+var errVersion = errors.New("one of the nodes is running a newer Curfew: upgrade the other one")
 
 func (m *Mesh) hello() []byte { return binary.BigEndian.AppendUint64([]byte{helloVersion}, m.boot) }
 
@@ -234,7 +234,7 @@ func readHello(r io.Reader) (boot uint64, err error) {
 		return 0, fmt.Errorf("hello: %w", err)
 	}
 	if b[0] != helloVersion {
-		return 0, fmt.Errorf("hello of version %d, want %d: %w", b[0], helloVersion, errVersion)
+		return 0, fmt.Errorf("hello has version %d, expected %d: %w", b[0], helloVersion, errVersion)
 	}
 	return binary.BigEndian.Uint64(b[1:]), nil
 }

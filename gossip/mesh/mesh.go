@@ -38,7 +38,7 @@ var (
 	ErrClosed = errors.New("mesh is closed")
 	ErrSelf   = errors.New("the peer is this node itself")
 	ErrSize   = errors.New("packet is empty or larger than 64 KiB")
-	ErrName   = errors.New("no peer of that name")
+	ErrName   = errors.New("no peer with that name")
 	ErrPeers  = errors.New("too many peers")
 )
 

@@ -36,7 +36,7 @@ const (
 	udpPayload = 1200
 )
 
-var errEndedAtOnce = errors.New("ended at once")
+var errEndedAtOnce = errors.New("closed immediately")
 
 // PeerClosed reports whether an error of Dial or of a stream shows that the peer was closing its mesh.
 func PeerClosed(err error) bool {

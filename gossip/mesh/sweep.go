@@ -11,7 +11,7 @@ func (m *Mesh) sweep() {
 		if _, err := m.verify(l.chain); err != nil {
 			m.counts.Inc(EventLinkSwept)
 			l.refuseFor(err)
-			m.log.Warn("link ended: peer is not trusted", "addr", l.conn.RemoteAddr().String(), "err", err)
+			m.log.Warn("link closed: peer is not trusted", "addr", l.conn.RemoteAddr().String(), "err", err)
 		}
 	}
 	own, err := m.trust.Certificate()

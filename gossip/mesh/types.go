@@ -1,10 +1,10 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package mesh carries packets and streams between the nodes of a cluster. It uses QUIC with mutual TLS, and one link for each
-// pair of nodes. The name in its certificate identifies a node.
+// Package mesh carries packets and streams between the nodes of a cluster. It uses QUIC with mutual TLS, with one link
+// per pair of nodes. A node is identified by the name in its certificate.
 //
-// The package owns the UDP socket and the links. It does not know the content of packets, nor the members of the cluster
-// (package gossip). It asks a Trust which certificates are valid (package internal/trust/pki).
+// The package owns the UDP socket and the links. It doesn't interpret packets or track cluster membership (package
+// gossip does that), and it relies on a Trust to validate certificates (package internal/trust/pki).
 package mesh
 
 import (
