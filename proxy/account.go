@@ -104,14 +104,14 @@ func (c *conn) accountsInUse() []string {
 func (c *conn) chooseAccount(asked string) (*wire.Account, error) {
 	if c.sharedPort {
 		return nil, session.Refuse(session.ReasonDenied, &wire.AccountError{
-			Message: c.service.Name + " needs no password, and other users may reach this local port",
-			Hint:    "Stop curfew on this computer, upgrade it if it is older than the agent, and start it again."})
+			Message: c.service.Name + " requires no password, and other users may be able to reach this local port",
+			Hint:    "Stop curfew on this computer, upgrade it if it's older than the agent, and start it again."})
 	}
 	mine := c.granted()
 	i := slices.Index(mine, c.accountMeantBy(asked))
 	if i < 0 {
 		return nil, session.Refuse(session.ReasonDenied, &wire.AccountError{
-			Message: fmt.Sprintf("you may not use %s as %.64q", c.service.Name, asked),
+			Message: fmt.Sprintf("you aren't allowed to use %s as %.64q", c.service.Name, asked),
 			Hint:    "Your accounts: " + strings.Join(mine, ", ") + ". " + c.hintFor(asked)})
 	}
 	c.account, c.decision = mine[i], c.grants[i].Decision
@@ -138,7 +138,7 @@ func (p *Proxy) credentials(ctx context.Context, s *service, name string, user *
 	i := slices.Index(s.accountNames, name)
 	if i < 0 { // a reload has come between the service and its policy
 		return nil, session.Refuse(session.ReasonDenied, &wire.AccountError{
-			Message: "the accounts of " + s.Name + " have just changed", Hint: "Connect again."})
+			Message: "the accounts for " + s.Name + " just changed", Hint: "Connect again."})
 	}
 	a := &wire.Account{Name: name}
 	if user != nil {
@@ -153,15 +153,16 @@ func (p *Proxy) credentials(ctx context.Context, s *service, name string, user *
 		disabled := account.AwaitsPassword && !known && user != nil
 		if disabled || a.Password == "" {
 			return nil, session.Refuse(session.ReasonUpstreamLogin, &wire.AccountError{
-				Message: "the account " + name + " of " + s.Name + " is disabled, because its password_file cannot be used",
-				Hint:    "Tell the operator."})
+				Message: "the " + name + " account on " + s.Name + " is disabled because its password_file can't be used",
+				Hint:    "Contact your administrator."})
 		}
 		return a, nil
 	}
 	var err error
 	if a.Certificate, err = p.cfg.Signer.Certificate(ctx, s.Name, name, user); err != nil {
 		return nil, session.Refuse(session.ReasonUpstreamLogin, fmt.Errorf("%w: %w",
-			&wire.AccountError{Message: "the agent has no certificate for " + name, Hint: "Tell the operator."}, err))
+			&wire.AccountError{Message: "the agent has no certificate for " + name,
+				Hint: "Contact your administrator."}, err))
 	}
 	return a, nil
 }
@@ -217,7 +218,7 @@ func (c *conn) certificateForCancel() *tls.Certificate {
 	defer cancel()
 	a, err := c.proxy.credentials(ctx, c.service, name, nil)
 	if err != nil {
-		c.proxy.log.Warn("a cancel goes without a certificate", "service", c.service.Name, "error", err)
+		c.proxy.log.Warn("sending a cancel request without a certificate", "service", c.service.Name, "error", err)
 		return nil
 	}
 	return a.Certificate
@@ -229,7 +230,7 @@ func describeAccount(r Refused) (_ wire.Notice, ok bool) {
 		return newNotice(e.Message, e.Hint), true
 	}
 	if errors.Is(r.Err, wire.ErrDistrust) {
-		return newNotice("the server of "+r.Service+" does not trust Curfew's CA", "Tell the operator."), true
+		return newNotice("the server for "+r.Service+" doesn't trust Curfew's CA", "Contact your administrator."), true
 	}
 	return wire.Notice{}, false
 }

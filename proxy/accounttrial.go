@@ -22,7 +22,7 @@ import (
 func (p *Proxy) TryAccount(ctx context.Context, service, account string, user *session.Session) (remedy string, err error) {
 	s := p.routes.Load().services[service]
 	if s == nil || s.protocol.tryAccount == nil {
-		return "", fmt.Errorf("%s is no database", service)
+		return "", fmt.Errorf("%s is not a database", service)
 	}
 	a, err := p.credentials(ctx, s, account, user)
 	if err != nil {
@@ -72,7 +72,7 @@ func (s trialServer) Dial(context.Context) (wire.Conn, error) { return s.dial() 
 func (p *Proxy) DialUpstream(ctx context.Context, service string) (net.Conn, error) {
 	s := p.routes.Load().services[service]
 	if s == nil {
-		return nil, fmt.Errorf("there is no service %s", service)
+		return nil, fmt.Errorf("no service named %s", service)
 	}
 	conn, err := p.dialForTrial(ctx, s)
 	if err == nil && s.Upstream.TLS != nil {

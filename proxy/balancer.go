@@ -16,15 +16,15 @@ import (
 
 // Why connections are refused, beyond the reasons of package session.
 const (
-	reasonNoProxyHeader  session.Reason = "no-proxy-header" // a trusted balancer has named no client
-	reasonUntrustedProxy session.Reason = "untrusted-proxy" // a PROXY header from anybody else
+	reasonNoProxyHeader  session.Reason = "no-proxy-header" // a trusted load balancer didn't identify the client
+	reasonUntrustedProxy session.Reason = "untrusted-proxy" // a PROXY header came from an untrusted address
 )
 
 var (
 	// errUnnamed refuses a balancer's connection that names no client. If it got the balancer's address, then a
 	// balancer that sends no headers would take everybody past rules about the source, and into bound sessions.
-	errUnnamed = session.Refuse(reasonNoProxyHeader, errors.New("this address is in trusted_proxies, "+
-		"but no PROXY header names a client: let the balancer send one (HAProxy: send-proxy-v2)"))
+	errUnnamed = session.Refuse(reasonNoProxyHeader, errors.New("this address is in trusted_proxies but sent no "+
+		"PROXY header that identifies a client: configure the load balancer to send one (HAProxy: send-proxy-v2)"))
 	errUntrusted = session.Refuse(reasonUntrustedProxy, proxyheader.ErrUntrusted)
 )
 

@@ -140,7 +140,7 @@ func (b *browser) own(request *conn) error {
 	}
 	if !b.counted && !b.closed {
 		if b.counted = b.service.take(); !b.counted {
-			return session.Refuse(session.ReasonTooMany, errors.New("connections of this service"))
+			return session.Refuse(session.ReasonTooMany, errors.New("connections to this service"))
 		}
 	}
 	b.session, b.since, b.decision = request.session, request.since, request.decision

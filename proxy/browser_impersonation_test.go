@@ -27,7 +27,7 @@ func TestUserCannotAddToAnImpersonation(t *testing.T) {
 		"a header to remove": {headers{"Impersonate-User": "subject", "Impersonate-Uid": "remove"}, "Impersonate-Uid", refused},
 		"a header to keep": {headers{"Impersonate-User": "subject", "Impersonate-Group": "keep"}, "Impersonate-Group",
 			"200 [alice] [mine]"},
-		"no address": {headers{"Impersonate-User": "email"}, "Accept", "403 curfew: this service knows users by"},
+		"no address": {headers{"Impersonate-User": "email"}, "Accept", "403 curfew: this service identifies users by"},
 		"no groups": {headers{"Impersonate-User": "subject", "Impersonate-Group": "groups"}, "Accept",
 			"200 [alice] []"},
 		"another service":        {headers{"X-Login": "subject"}, "Impersonate-Group", "200 [] [mine]"},

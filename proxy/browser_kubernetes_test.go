@@ -61,13 +61,14 @@ func TestClusterRefusals(t *testing.T) {
 		protocols       []string
 		header, want    string
 	}{
-		"no tunnel":       {"t", "sso", []string{alpnHTTP, api.ALPNKubernetes}, atLocalPort, "needs a local port"},
-		"an older client": {"t", "sso", []string{alpnCurfew, alpnAccounts}, atLocalPort, "other users may reach"},
-		"a page":          {"t", "sso", privateTunnel, atLocalPort + "Origin: https://evil.test\r\n", "no browser"},
-		"DNS rebinding":   {"t", "sso", privateTunnel, "Host: evil.test:1\r\n", "no browser"},
-		"--as-group":      {"t", "sso", privateTunnel, atLocalPort + "Impersonate-Group: a\r\n", "leave out --as"},
-		"no token":        {"", "sso", privateTunnel, atLocalPort, "the agent has no token"},
-		"no provider":     {"t", "", privateTunnel, atLocalPort, "does not know the provider"},
+		"no tunnel":       {"t", "sso", []string{alpnHTTP, api.ALPNKubernetes}, atLocalPort, "requires a local port"},
+		"an older client": {"t", "sso", []string{alpnCurfew, alpnAccounts}, atLocalPort, "other users may be able to reach"},
+		"a page": {"t", "sso", privateTunnel, atLocalPort + "Origin: https://evil.test\r\n",
+			"doesn't serve browsers"},
+		"DNS rebinding": {"t", "sso", privateTunnel, "Host: evil.test:1\r\n", "doesn't serve browsers"},
+		"--as-group":    {"t", "sso", privateTunnel, atLocalPort + "Impersonate-Group: a\r\n", "omit --as"},
+		"no token":      {"", "sso", privateTunnel, atLocalPort, "the agent has no token"},
+		"no provider":   {"t", "", privateTunnel, atLocalPort, "doesn't recognize your session's identity provider"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			r := clusterRig(t, tc.token, tc.provider, func(http.ResponseWriter, *http.Request) {
@@ -100,7 +101,7 @@ func TestOnlyTheClusterItselfRejectsTheToken(t *testing.T) {
 		"/apis/metrics.k8s.io/v1beta1":          false,
 	} {
 		got := r.askCluster(t, privateTunnel, path, atLocalPort)
-		if strings.Contains(got, "rejects the agent's token") != rejected || (got == "401 Unauthorized") == rejected {
+		if strings.Contains(got, "rejected the agent's token") != rejected || (got == "401 Unauthorized") == rejected {
 			t.Errorf("%s: %s", path, got)
 		}
 	}

@@ -172,9 +172,11 @@ func TestPostgres(t *testing.T) {
 		for _, test := range []struct {
 			name, got, want string
 		}{
-			{"cleartext", known.run("pg", "select 1", "sslmode=disable"), "asks for TLS with a client certificate"},
-			{"cleartext, shared", known.run("gateway", "select 1", "sslmode=disable"), "asks for TLS with a client certificate"},
-			{"no certificate", psql{rig: r}.run("pg", "select 1", "sslmode=require"), "asks for TLS with a client certificate"},
+			{"cleartext", known.run("pg", "select 1", "sslmode=disable"), "requires TLS with a client certificate"},
+			{"cleartext, shared", known.run("gateway", "select 1", "sslmode=disable"),
+				"requires TLS with a client certificate"},
+			{"no certificate", psql{rig: r}.run("pg", "select 1", "sslmode=require"),
+				"requires TLS with a client certificate"},
 			{"stranger", stranger.run("pg", "select 1", "sslmode=require"), "no session for this client key"},
 			{"stranger, 1.2", stranger.run("pg12", "select 1", "sslmode=require", "ssl_max_protocol_version=TLSv1.2"), "no session for this client key"},
 			{"ended", newPsql(t, r, former).run("pg", "select 1", "sslmode=require"), `an operator ended it (killed): "laptop stolen"`},

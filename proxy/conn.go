@@ -189,7 +189,7 @@ func (c *conn) authorize() error {
 		return err
 	}
 	if c.counted = c.service.take(); !c.counted {
-		return session.Refuse(session.ReasonTooMany, errors.New("connections of this service"))
+		return session.Refuse(session.ReasonTooMany, errors.New("connections to this service"))
 	}
 	return nil
 }

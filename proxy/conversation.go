@@ -200,7 +200,7 @@ func (v *conversation) offerLocked(i int, p []byte, inPlace bool, use *wire.Use)
 		}
 		v.due[i].add(s.Send)
 		if len(s.Reply) > 0 && len(v.due[1-i].bytes()) > wire.MaxLookahead {
-			return 0, nil, errors.New("the client does not read the proxy's replies")
+			return 0, nil, errors.New("the client isn't reading the proxy's replies")
 		}
 		v.due[1-i].add(s.Reply)
 		inPlace = inPlace && s.Drop == 0 && len(s.Send) == 0

@@ -17,7 +17,7 @@ import (
 func (p *Proxy) ServeDrill(client *net.TCPConn, s session.Session, upstream netip.AddrPort) error {
 	if s.Method != session.MethodDrill {
 		client.Close()
-		return fmt.Errorf("session %s is not that of a drill", s.ID.Short())
+		return fmt.Errorf("session %s is not a drill session", s.ID.Short())
 	}
 
 	target := Service{Name: session.DrillService, Upstream: Upstream{Address: upstream.String()}}

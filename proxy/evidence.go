@@ -221,8 +221,8 @@ func (v *conversation) watchLocked() {
 
 	var err error
 	if v.slot, err = c.proxy.cfg.Statements.Watch(c.entry(b, false)); err != nil {
-		c.proxy.log.Error("a crash would hide the statements of this connection", "connection", c.id, "error", err,
-			"hint", "is the file system of the run directory full?")
+		c.proxy.log.Error("this connection's statements would go unreported after a crash", "connection", c.id, "error", err,
+			"hint", "is the run directory's file system full?")
 	}
 }
 

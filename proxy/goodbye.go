@@ -24,7 +24,7 @@ const (
 	goodbyeTimeout = time.Second
 )
 
-var errNoGoodbye = errors.New("the client cannot be told now")
+var errNoGoodbye = errors.New("the client can't be notified right now")
 
 // afterGoodbye has what the proxy does after it has sent a goodbye: wait until the client has received it.
 type afterGoodbye struct {

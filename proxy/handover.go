@@ -138,7 +138,7 @@ func (p *Proxy) ForwardCancel(name CancelName) error {
 	value, _ := p.names.Load(postgresKey(name.PostgresKey))
 	target, known := value.(*conn)
 	if !known {
-		return errors.New("the connection has ended")
+		return errors.New("the connection is closed")
 	}
 	return target.sendCancel(name.PostgresKey)
 }

@@ -40,7 +40,7 @@ func (l *plainLeg) write(c *chunk) error { return l.sock.send(c.gather()...) }
 
 func (l *plainLeg) closeWrite() error { return l.sock.tcp.CloseWrite() }
 
-var errNeedsReset = errors.New("plain TCP has only the reset to say that a stream is incomplete")
+var errNeedsReset = errors.New("plain TCP can only signal an incomplete stream with a reset")
 
 func (l *plainLeg) truncate() error { return errNeedsReset }
 

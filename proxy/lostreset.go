@@ -46,7 +46,7 @@ func (r *relay) repeatLostReset() (gone bool) {
 	_, old := r.record.Sockets()
 	again, err := dialFrom(old.Tuple.Local, r.server)
 	if err != nil {
-		r.proxy.log.Warn("the upstream may not have got its reset", "session", r.record.Session(),
+		r.proxy.log.Warn("the upstream may not have received its reset", "session", r.record.Session(),
 			"service", r.service.Name, "connection", r.id, "error", err)
 		return false
 	}

@@ -61,11 +61,11 @@ func (c *conn) serveCancelRequest(err error, admitted bool) error {
 	own := record != nil && c.session != nil && c.session.ID == record.Session()
 	source, now := c.source.Addr(), time.Now()
 	if !own && !c.proxy.wrongKeys.Allow(source, now) {
-		return session.Refuse(session.ReasonTooMany, errors.New("cancel requests with a wrong key"))
+		return session.Refuse(session.ReasonTooMany, errors.New("cancel requests with an invalid key"))
 	}
 	if record == nil {
 		if c.proxy.wrongKeys.Add(source, now); !admitted {
-			return session.Refuse(session.ReasonNoCertificate, errors.New("a cancel request for no live connection"))
+			return session.Refuse(session.ReasonNoCertificate, errors.New("the cancel request matches no live connection"))
 		}
 	}
 	if !forwarding.CompareAndSwap(false, true) {

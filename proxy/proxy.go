@@ -322,7 +322,7 @@ func (p *Proxy) planLocked(services []Service) (*routes, map[string]*binding, er
 	p.addConnectorsLocked(r, nil)
 	for _, addr := range p.cfg.Gateway {
 		if err := bind(addr, &binding{kind: shared}); err != nil {
-			return nil, nil, fmt.Errorf("gateway: %w", err)
+			return nil, nil, fmt.Errorf("main port: %w", err)
 		}
 	}
 	return r, bindings, nil

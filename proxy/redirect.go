@@ -32,7 +32,7 @@ func (c *conn) redirect(in *recordConn, b *binding) error {
 	if err != nil {
 		return in.refusal(errors.New("neither TLS nor HTTP")) // the error can quote a whole header
 	}
-	answer := "HTTP/1.1 400 Bad Request\r\nContent-Type: text/plain\r\nConnection: close\r\n\r\nthis port needs https://\n"
+	answer := "HTTP/1.1 400 Bad Request\r\nContent-Type: text/plain\r\nConnection: close\r\n\r\nthis port requires https://\n"
 	if check := c.proxy.checkAnswer(r); check != "" && b.kind == shared && !c.proxy.IsApplication(r.Host) {
 		answer = check
 	} else if host, known := c.proxy.publicHost(r.Host, b); known && strings.HasPrefix(r.RequestURI, "/") {

@@ -68,11 +68,11 @@ func (p *Proxy) StopStatement(ctx context.Context, e statements.Entry) (cancelle
 	switch {
 	case s == nil, s.protocol.stop == nil, !s.Upstream.is(t.Upstream),
 		(s.connector == "") != (t.Route == nil):
-		return 0, fmt.Errorf("%w: the service no longer leads to %s", statements.ErrNotTried, t.Upstream)
+		return 0, fmt.Errorf("%w: the service no longer points to %s", statements.ErrNotTried, t.Upstream)
 	case t.Route != nil && p.cfg.Connectors.Away(s.connector, *t.Route): // a dial would hold up other cancels
-		return 0, fmt.Errorf("%w: the connector %s is away", statements.ErrNotTried, s.connector)
+		return 0, fmt.Errorf("%w: connector %s is unreachable", statements.ErrNotTried, s.connector)
 	case refusedWith == routes:
-		return 0, fmt.Errorf("%w: it has refused the password, which is tried again after curfew reload",
+		return 0, fmt.Errorf("%w: the password was rejected, and won't be tried again until you run curfew reload",
 			statements.ErrNotTried)
 	}
 
@@ -133,7 +133,7 @@ func (u formerUpstream) TLS() wire.TLSPolicy { return u.conn.service.tlsForCance
 
 func (u formerUpstream) Account(ctx context.Context) (*wire.Account, error) {
 	if !slices.Contains(u.conn.service.accountNames, u.conn.account) {
-		return nil, fmt.Errorf("the service no longer has the account %s", u.conn.account)
+		return nil, fmt.Errorf("the service no longer has the %s account", u.conn.account)
 	}
 	return u.conn.proxy.credentials(ctx, u.conn.service, u.conn.account, nil)
 }
@@ -158,7 +158,7 @@ func (u formerUpstream) CancelAs(context.Context) (*wire.Account, error) {
 
 	user, password := u.conn.service.killAccount()
 	if password == "" {
-		return nil, errors.New("cancel_as is disabled, because its password_file cannot be used: see curfew status")
+		return nil, errors.New("cancel_as is disabled because its password_file can't be used: see curfew status")
 	}
 	return &wire.Account{Name: user, Password: password, AllowsMD5: true}, nil
 }

@@ -36,7 +36,7 @@ func (c *conn) lastPayload(leg session.Leg) session.Instant {
 	return c.proxy.cfg.Clock.Boot().Add(-s.SinceData)
 }
 
-var causePause = &cause{session.ReasonRelayError, errors.New("a peer was out of reach for longer than pause_timeout")}
+var causePause = &cause{session.ReasonRelayError, errors.New("a peer was unreachable for longer than pause_timeout")}
 
 // watchPause ends a registered connection if the peer at one of these ends stays out of reach.
 func (c *conn) watchPause(record *session.Connection, ends ...int) (stop func()) {

@@ -187,7 +187,7 @@ func (l *tls13Leg) messages() error {
 		switch {
 		case typ == messageKeyUpdate && n == 1 && body[0] <= 1:
 			if len(l.hand) != 4+n { // a KeyUpdate must be the last message in its record (section 5.1)
-				return l.fail(alertUnexpectedMessage, errors.New("bytes behind a KeyUpdate"))
+				return l.fail(alertUnexpectedMessage, errors.New("unexpected data after a KeyUpdate"))
 			}
 			if body[0] == 1 {
 				l.rekey.Store(true)

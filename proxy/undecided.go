@@ -73,7 +73,7 @@ func (s *startup) checkSettings() error {
 	}
 
 	return session.Refuse(session.ReasonDenied, &wire.AccountError{
-		Message: "the settings of " + s.service.Name + " have just changed", Hint: "Connect again."})
+		Message: "the settings for " + s.service.Name + " just changed", Hint: "Connect again."})
 }
 
 // logsInLike reports whether both services reach the same server in the same way, with the same accounts. Passwords do

@@ -40,13 +40,13 @@ func explainCertificate(err error) error {
 	if wrong, ok := errors.AsType[x509.HostnameError](err); ok {
 		const caOnly = "upstream_tls.ca_only: true, if the CA in upstream_tls.ca signs only for this server"
 		if len(wrong.Certificate.DNSNames) == 0 && len(wrong.Certificate.IPAddresses) == 0 {
-			return &refused{"the server's certificate names no host; set " + caOnly, err}
+			return &refused{"the server's certificate has no host name; set " + caOnly, err}
 		}
 		return fmt.Errorf("%w; set upstream_tls.server_name to a name in the certificate, or %s", err, caOnly)
 	}
 
 	if _, ok := errors.AsType[x509.UnknownAuthorityError](err); ok {
-		return fmt.Errorf("%w; set upstream_tls.ca to a file with the CA of the server's certificate", err)
+		return fmt.Errorf("%w; set upstream_tls.ca to a file containing the CA that issued the server's certificate", err)
 	}
 	return err
 }

@@ -15,7 +15,7 @@ const (
 	headPatience = 200 * time.Millisecond
 )
 
-var errHeldTooLong = errors.New("the beginning of the page takes too long")
+var errHeldTooLong = errors.New("timed out waiting for the start of the page")
 
 // recorder reads the beginning of a body, and after rewind the whole body. The errors of the body are final.
 type recorder struct {

@@ -87,7 +87,7 @@ func (s *Server) withinBudget(c *conn, w http.ResponseWriter, r *http.Request, r
 	}
 	size := memoryOf(r)
 	if !s.budgets.take(*owner, size) {
-		s.Log.Debug("request refused: the user has too many under way", "subject", owner.subject, "host", r.Host)
+		s.Log.Debug("request refused: the user has too many in progress", "subject", owner.subject, "host", r.Host)
 		panic(http.ErrAbortHandler) // resets the stream; an answer could wait for the client
 	}
 	defer func() {

@@ -51,7 +51,8 @@ func checkLogin(r *http.Response) error {
 		}{io.MultiReader(bytes.NewReader(start), r.Body), r.Body}
 
 		if found := unlistedName().FindSubmatch(start); found != nil {
-			kubeapi.Warn(r.Header, "curfew: the cluster does not let the agent act as "+string(found[1])+"; tell the operator")
+			kubeapi.Warn(r.Header, "curfew: the cluster doesn't let the agent impersonate "+string(found[1])+
+				"; contact your administrator")
 		}
 	}
 	return nil

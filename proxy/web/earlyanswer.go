@@ -103,7 +103,7 @@ func (c *conn) closeIfUploading(r *http.Response) {
 	}
 }
 
-var errAnswered = errors.New("the request has been answered")
+var errAnswered = errors.New("the request already received a response")
 
 // end makes the server close the connection if the body is incomplete after the response. The server would wait for a
 // small rest without any limit, and it removes deadlines. So all its reads fail from now on.

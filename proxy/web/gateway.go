@@ -53,7 +53,7 @@ var (
 	// ErrOtherSession means that the connection belongs to another session.
 	ErrOtherSession = errors.New("the connection belongs to another session")
 	// ErrBusy means that the request must wait for one of the upstream connections that its connection has.
-	ErrBusy = errors.New("connections of this service")
+	ErrBusy = errors.New("connections to this service")
 )
 
 // Receipt is a connection from Gateway.Dial that can tell whether a request has missed the application.

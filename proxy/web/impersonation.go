@@ -25,8 +25,8 @@ func (a *Application) checkImpersonation(h http.Header, s *session.Session) erro
 
 	for name := range h {
 		if content, _ := a.contentOf(name); isImpersonation(name) && content != "keep" {
-			return fmt.Errorf("curfew: this service gets your identity from Curfew, and refuses the header %s: "+
-				"leave it out, as well as kubectl's --as, --as-group and --as-uid", name)
+			return fmt.Errorf("curfew: this service gets your identity from Curfew and doesn't accept the %s "+
+				"header: omit it, along with kubectl's --as, --as-group, and --as-uid", name)
 		}
 	}
 	return a.checkImpersonatedUser(s)
@@ -40,8 +40,8 @@ func (a *Application) checkImpersonatedUser(s *session.Session) error {
 
 	for name, content := range a.Headers {
 		if sameHeader(name, impersonationPrefix+"user") && isFact(content) && sent.Get(name) == "" {
-			return fmt.Errorf("curfew: this service knows users by their %s, and your session has no usable one: "+
-				"have it set and verified at your identity provider", content)
+			return fmt.Errorf("curfew: this service identifies users by their %s, "+
+				"and your session doesn't have a usable one: have it set and verified at your identity provider", content)
 		}
 	}
 	return nil

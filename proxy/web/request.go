@@ -119,13 +119,14 @@ func (c *conn) authorize(user session.Session) error {
 func checkTarget(c *conn, app *Application, r *http.Request) http.HandlerFunc {
 	switch {
 	case c.http2() != (r.ProtoMajor == 2):
-		return closing(text(http.StatusHTTPVersionNotSupported, "this is not the protocol of the TLS handshake"))
+		return closing(text(http.StatusHTTPVersionNotSupported, "the request doesn't use the protocol negotiated "+
+			"in the TLS handshake"))
 	case strings.Contains(r.RequestURI, " "): // HTTP/2 can carry it, and the application would read another line
-		return text(http.StatusBadRequest, "the target has a space")
+		return text(http.StatusBadRequest, "the request target contains a space")
 	case isHost(r.Host, app.Host) && targetsPath(r):
 		return nil
 	}
-	answer := text(http.StatusMisdirectedRequest, "this connection is for paths of https://"+app.Host)
+	answer := text(http.StatusMisdirectedRequest, "this connection only serves paths on https://"+app.Host)
 	if c.http2() && app.Host != "" {
 		return answer // browsers try it for all hosts of the certificate, and it is still good for its own
 	}

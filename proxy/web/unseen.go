@@ -40,17 +40,17 @@ const (
 	byFrame obstacle = "frame" // the pointer is on a frame of another origin
 )
 
-const includeScript = `put <script src="` + barPath + `"></script> into the page's head`
+const includeScript = `add <script src="` + barPath + `"></script> to the page's head`
 
 // advice has the obstacles that an administrator can remove.
 var advice = map[obstacle]struct{ cause, remedy string }{
 	byPolicy: {"its Content-Security-Policy or Integrity-Policy blocks the script",
 		"allow 'self' in connect-src; in script-src, use a nonce, or allow 'self' without 'strict-dynamic'; " +
 			"send no Integrity-Policy"},
-	byOrigin: {"it belongs to another host, and calls this one through trusted_origins",
+	byOrigin: {"it belongs to another host and calls this one through trusted_origins",
 		"if that host has the warning bar, give this service idle_ignore: [/]"},
 	byNoTransform: {"it has Cache-Control: no-transform", "remove that directive, or " + includeScript},
-	byEncoding:    {"its Content-Encoding isn't gzip", "make the application obey Accept-Encoding"},
+	byEncoding:    {"its Content-Encoding isn't gzip", "make the application honor Accept-Encoding"},
 	byType:        {"it has no valid Content-Type", "make the application send one"},
 	byMarkup:      {"its first 32 KiB have no safe place for the script", includeScript},
 	byMeta:        {"a Content-Security-Policy in a meta element blocks the script's reports", "allow 'self' in connect-src"},

@@ -1,7 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package heartbeat tells the use of a connection from its heartbeats and receipts. It has only the sizes and times
-// of the data to go by. In doubt, data is use. Times are durations since any fixed moment.
+// Package heartbeat distinguishes real activity on a connection from heartbeats and acknowledgments, using only the
+// size and timing of the data. When in doubt, it counts data as activity. Times are durations since an arbitrary fixed
+// moment.
 package heartbeat
 
 import "time"

@@ -104,8 +104,8 @@ func (s *server) prove(a *wire.Account) (ok []byte, err error) {
 	}
 }
 
-var errNativeForbidden = errors.New(nativePassword + ", whose SHA-1 GODEBUG=fips140=only forbids; " +
-	"give the account " + cachingSHA2 + ", or a certificate")
+var errNativeForbidden = errors.New(nativePassword +
+	", which needs SHA-1, but GODEBUG=fips140=only forbids it; give the account " + cachingSHA2 + " or a certificate")
 
 // proofOf returns what a client with TLS answers to the server's question. The error names what the server asks
 // for.

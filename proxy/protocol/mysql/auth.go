@@ -90,7 +90,8 @@ func (a *auth) fromServer(body []byte) (toClient []byte, done bool, err error) {
 			a.salt = bytes.Clone(f.rest[:saltSize])
 		}
 		if (!a.serverTLS || a.unrequestedTLS) && slices.Contains(clearTextPlugins, a.plugin) {
-			return nil, false, deny(a.plugin + " would send your password in clear text. Ask for upstream_tls.")
+			return nil, false, deny(a.plugin +
+				" would send your password in cleartext. Ask your administrator to enable upstream_tls.")
 		}
 	case a.plugin == cachingSHA2 && bytes.Equal(body, fastAuthOK):
 		a.asked = false
@@ -113,7 +114,7 @@ func (a *auth) fromClient(body []byte) (toServer, toClient []byte, err error) {
 		toServer = body
 	case fips140.Enforced(): // all further cases use RSA-OAEP with SHA-1
 		err = deny("without TLS on both sides, your password needs SHA-1, which GODEBUG=fips140=only forbids. " +
-			"Use TLS, and ask for upstream_tls.")
+			"Use TLS, and ask your administrator to enable upstream_tls.")
 	case a.clientTLS && a.serverKey == nil:
 		toServer, a.fetching = keyRequests[a.plugin], true
 	case a.clientTLS:
@@ -155,14 +156,14 @@ func (a *auth) encrypt(password []byte) ([]byte, error) {
 			return rsa.EncryptOAEP(sha1.New(), rand.Reader, key, a.mix(password), nil)
 		}
 	}
-	return nil, deny("the database has no RSA key for passwords. Ask for upstream_tls.")
+	return nil, deny("the database has no RSA key for passwords. Ask your administrator to enable upstream_tls.")
 }
 
 func (a *auth) decrypt(encrypted []byte) ([]byte, error) {
 	key, _ := ownKey()
 	mixed, err := rsa.DecryptOAEP(sha1.New(), nil, key, encrypted, nil)
 	if err != nil {
-		return nil, deny("a stored public key of the database does not work here. Use TLS, or --get-server-public-key.")
+		return nil, deny("a saved copy of the database's public key doesn't work here. Use TLS or --get-server-public-key.")
 	}
 	return a.mix(mixed), nil
 }

@@ -38,7 +38,7 @@ func (t *tracker) beginChange(p []byte) wire.Step {
 		err = deny(wire.FixedAccount)
 	}
 	if err == nil && !t.service.beginChange() {
-		err = deny("too many changes of user are under way or were interrupted. Connect again.")
+		err = deny("too many user changes are in progress or were interrupted. Connect again.")
 	}
 	if refusal, ok := errors.AsType[*reported](err); ok {
 		s.Reply = new(sequence(1)).frame(refusal.body(refusal.text))

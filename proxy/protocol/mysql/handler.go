@@ -52,7 +52,7 @@ func (h *Handler) BeforeTLS(client wire.Stream) error {
 	case err != nil:
 		return err
 	case b[0] == 0x16 && b[1] == 3:
-		return errors.New("a TLS handshake before the greeting: use the gateway's port")
+		return errors.New("TLS handshake before the greeting: use the agent's main port")
 	case bodySize(b) != sslRequestSize || !capabilitiesOf(b[headerSize:]).has(clientSSL):
 		h.sequence, h.responded = 2, true
 		return wire.ErrNoTLS

@@ -157,7 +157,7 @@ func (c *credentials) parseEnd(f *fields) error {
 		utf8.RuneCountInString(c.user) > maxUser, len(c.attributes) > maxAttributes:
 		return errBadHandshake
 	case slices.ContainsFunc(wideCollations, func(r [2]uint16) bool { return r[0] <= c.collation && c.collation <= r[1] }):
-		return deny("ucs2, utf16 and utf32 cannot be the character set of a client: use utf8mb4")
+		return deny("ucs2, utf16, and utf32 can't be used as the client character set: use utf8mb4")
 	}
 	return nil
 }

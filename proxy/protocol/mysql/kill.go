@@ -33,8 +33,8 @@ const (
 
 var (
 	errNoAccount = fmt.Errorf("%w: add cancel_as to the service", wire.ErrNoLogin)
-	errUnknown   = errors.New("the server has not said which one it is")
-	errPooled    = errors.New("the upstream is a pooler with its own connection IDs, so KILL could hit another person")
+	errUnknown   = errors.New("the server didn't identify itself")
+	errPooled    = errors.New("the upstream is a pooler with its own connection IDs, so KILL could hit another user")
 )
 
 // Running implements wire.Tracker. KILL CONNECTION also stops the statements that wait behind the running one.
@@ -132,7 +132,7 @@ func (s *Service) killMethods(at wire.Server, hasAccount bool) (methods []killMe
 		methods = append(methods,
 			killMethod{account: at.Account, statement: plainKill},
 			killMethod{account: at.Canceller, statement: "CALL " + s.cfg.KillProcedure + "(%d)",
-				remedy: "as root at the server, apply the SQL for the service's CA again"})
+				remedy: "apply the SQL for the service's CA again, as root on the server"})
 	}
 	return methods
 }
@@ -199,14 +199,14 @@ func (s *Service) stopAs(ctx context.Context, a *wire.Account, statement string,
 	case err == nil:
 		return 0, wire.ErrStillListed
 	case errorNumber(err) == notOwner:
-		return 0, fmt.Errorf("%w, and %s may not end it: %w", wire.ErrStillListed, a.Name, err)
+		return 0, fmt.Errorf("%w, and %s isn't allowed to kill it: %w", wire.ErrStillListed, a.Name, err)
 	case a.Password != "" && slices.Contains(loginErrors, errorNumber(err)):
 		return 0, fmt.Errorf("%w: %w", wire.ErrPassword, err)
 	}
 	return 0, err
 }
 
-var errRestarted = errors.New("the server has restarted, and counts its IDs anew")
+var errRestarted = errors.New("the server restarted, so its connection IDs started over")
 
 // kill sends KILL to the thread's own server. On another one, its ID would name somebody else's connection.
 func (s *Service) kill(ctx context.Context, k *killer, a *wire.Account, statement string, at wire.Server,
@@ -322,7 +322,7 @@ func (k *killer) logIn(ctx context.Context, c *driver.Config, server string) err
 	for range maxKillAttempts {
 		k.conn, err = k.db.Conn(ctx)
 		if errors.Is(err, driver.ErrNativePassword) {
-			err = fmt.Errorf("the server asks for %w", errNativeForbidden)
+			err = fmt.Errorf("the server requires %w", errNativeForbidden)
 		}
 		if err != nil {
 			return fmt.Errorf("log in as %s: %w", c.User, err)

@@ -1,12 +1,13 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package mysql speaks the protocol of MySQL and MariaDB: start-up, the state of requests, the goodbye and the cancel.
-// It works on bytes, and knows nothing of sessions. Names are from "Client/Server Protocol" in MySQL's documentation.
+// Package mysql implements the MySQL and MariaDB protocol: startup, request state, the disconnect message, and
+// cancellation. It works on bytes and is unaware of sessions. Names follow "Client/Server Protocol" in the MySQL
+// documentation.
 //
 //	packet.go, handshake.go   packets, and the messages of a login
-//	service.go                what the connections of a service share; greetings for strangers
+//	service.go                state shared by a service's connections; greetings for unauthenticated clients
 //	handler.go, server.go     the login: the client's side, and the server's
-//	auth.go, changeuser.go    the exchange of proofs, for a login and for COM_CHANGE_USER
+//	auth.go, changeuser.go    the authentication exchange, for a login and for COM_CHANGE_USER
 //	account.go, trust.go      the proxy's own login to an account; trial.go tries it without a client
 //	tracker.go, response.go   commands, and their responses
 //	kill.go, alias.go         the proxy's cancel, and a client's
@@ -37,7 +38,7 @@ const (
 	errPacket   = 0xff
 )
 
-var errTooLong = fmt.Errorf("a packet of the login has more than %d bytes", maxLogin)
+var errTooLong = fmt.Errorf("a login packet is larger than %d bytes", maxLogin)
 
 func bodySize(header []byte) int { return int(header[0]) | int(header[1])<<8 | int(header[2])<<16 }
 

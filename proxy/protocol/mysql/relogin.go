@@ -66,7 +66,7 @@ func (t *tracker) continueRelogin(p []byte) wire.Step {
 	}
 	proof, err := t.auth.proofOf(password)
 	if err != nil {
-		return wire.Step{Err: fmt.Errorf("the server asks for %w", err)}
+		return wire.Step{Err: fmt.Errorf("the server requires %w", err)}
 	}
 
 	proof, _, err = t.auth.fromClient(proof)

@@ -48,7 +48,7 @@ func readGreeting(conn wire.Conn, timeout time.Duration) (*server, error) {
 // respond starts TLS if withTLS is set, and sends the credentials.
 func (s *server) respond(c credentials, withTLS bool) error {
 	if withTLS && !s.greeting.capabilities.has(clientSSL) {
-		return fmt.Errorf("%w: it does not speak TLS", wire.ErrServerTLS)
+		return fmt.Errorf("%w: it doesn't support TLS", wire.ErrServerTLS)
 	}
 	s.phase = over
 	s.auth.serverTLS, s.auth.multiFactor = withTLS, c.capabilities.has(clientMultiFactor)

@@ -71,7 +71,7 @@ func newTracker(s *Service, aliases Aliases, srv *server, c credentials) *tracke
 }
 
 // errLostAccount ends a connection with an account on which the tracker could miss a COM_CHANGE_USER.
-var errLostAccount = &wire.AccountError{Message: "the packets of this connection are out of order", Hint: "Connect again."}
+var errLostAccount = &wire.AccountError{Message: "this connection's packets are out of order", Hint: "Connect again."}
 
 // FromClient implements wire.Tracker.
 func (t *tracker) FromClient(p []byte) wire.Step {

@@ -14,8 +14,8 @@ import (
 func (s *Service) Try(t wire.Trial) error {
 	name := t.Account.Name
 	if _, err := s.inspect(&wire.Account{Name: name}, t); err == nil { // first, because a login clears its count
-		return &wire.WayAround{Finding: "the server lets " + name + " in without a certificate or a password",
-			Remedy: "give the user REQUIRE SUBJECT and ISSUER, or a password; remove anonymous users"}
+		return &wire.WayAround{Finding: "the server lets " + name + " log in without a certificate or password",
+			Remedy: "give the user REQUIRE SUBJECT and ISSUER or a password, and remove anonymous users"}
 	}
 	if t.First {
 		s.trust.tryAgain()
@@ -35,7 +35,8 @@ func (s *Service) Try(t wire.Trial) error {
 			Remedy: "give the user both REQUIRE SUBJECT and ISSUER"}
 	}
 	if user.openHosts != "" {
-		return &wire.WayAround{Finding: "another user " + name + " needs no certificate, at the host " + user.openHosts,
+		return &wire.WayAround{Finding: "another user named " + name + ", at host " + user.openHosts +
+			", doesn't require a certificate",
 			Remedy: "drop that user, or apply the SQL again"}
 	}
 
@@ -45,7 +46,7 @@ func (s *Service) Try(t wire.Trial) error {
 		}
 	}
 	if !user.sawNamesakes {
-		return wire.Advice("not checked whether " + name + " has a password at another host: apply the SQL again")
+		return wire.Advice("couldn't check whether " + name + " has a password at another host: apply the SQL again")
 	}
 	return nil
 }

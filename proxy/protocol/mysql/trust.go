@@ -35,7 +35,7 @@ func (t *trust) begin() (done func(accepted, refused bool), err error) {
 	t.underWay <- struct{}{} // each holder has a deadline
 	if wait := t.pause(); wait > 0 {
 		<-t.underWay
-		return nil, fmt.Errorf("%w: %w; the next attempt is in %v, or after: curfew reload",
+		return nil, fmt.Errorf("%w: %w; retrying in %v, or after you run: curfew reload",
 			wire.ErrServerTLS, wire.ErrDistrust, wait.Round(time.Second))
 	}
 	return func(accepted, refused bool) {

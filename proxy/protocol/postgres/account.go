@@ -99,7 +99,7 @@ func parseStartup(b []byte) (startupFields, error) {
 	for pair := range slices.Chunk(texts, 2) {
 		name := pair[0]
 		if _, twice := m.parameters[name]; twice && name == "user" { // the server would take the last
-			return m, &wire.AccountError{Message: "the client names two users", Hint: "Name one account."}
+			return m, &wire.AccountError{Message: "the client specified two users", Hint: "Specify one account."}
 		}
 		if name == "" {
 			return m, errProtocol
@@ -173,7 +173,7 @@ func (l *login) answerAs(a *wire.Account, request []byte) error {
 	case method < 0:
 		return fmt.Errorf("%w: %w", wire.ErrServer, errProtocol)
 	case a.Certificate != nil:
-		return a.RefusedMethod("a password, and not for a certificate")
+		return a.RefusedMethod("a password instead of a certificate")
 	case method == pgproto3.AuthTypeSASL:
 		var offer pgproto3.AuthenticationSASL
 		if err := receive(l.server, 'R', &offer); err != nil {
@@ -184,15 +184,15 @@ func (l *login) answerAs(a *wire.Account, request []byte) error {
 		l.server.Discard(len(request))
 		return send(l.server, &pgproto3.PasswordMessage{Password: a.Password})
 	case method == pgproto3.AuthTypeCleartextPassword:
-		return a.RefusedMethod("the password in clear text, which needs upstream_tls")
+		return a.RefusedMethod("a cleartext password, which requires upstream_tls")
 	case method == pgproto3.AuthTypeMD5Password && fips140.Enforced():
-		return a.RefusedMethod("MD5, which GODEBUG=fips140=only forbids, and needs a password that is stored for SCRAM")
+		return a.RefusedMethod("MD5, which GODEBUG=fips140=only forbids; the password must be stored for SCRAM")
 	case method == pgproto3.AuthTypeMD5Password && a.AllowsMD5:
 		salted := fmt.Appendf(nil, "%x%s", md5.Sum([]byte(a.Password+a.Name)), request[headerSize+4:])
 		l.server.Discard(len(request))
 		return send(l.server, &pgproto3.PasswordMessage{Password: fmt.Sprintf("md5%x", md5.Sum(salted))})
 	case method == pgproto3.AuthTypeMD5Password:
-		return a.RefusedMethod("MD5, and needs a password that is stored for SCRAM")
+		return a.RefusedMethod("MD5, but the password must be stored for SCRAM")
 	default:
 		return a.RefusedMethod(fmt.Sprint("the unknown method ", method))
 	}

@@ -67,7 +67,7 @@ func (r *CancelRequest) Send(ctx context.Context, dial func(context.Context) (wi
 	reply, err := server.Peek(1)
 	switch {
 	case err == nil:
-		return fmt.Errorf("the upstream refuses the CancelRequest: %.200q", reply)
+		return fmt.Errorf("the upstream refused the CancelRequest: %.200q", reply)
 	case err == io.EOF, withTLS && (errors.Is(err, io.ErrUnexpectedEOF) || errors.Is(err, syscall.ECONNRESET)):
 		return nil // the server never answers
 	}
@@ -86,8 +86,8 @@ const (
 )
 
 var (
-	errNoKey    = errors.New("the upstream has sent no cancel key")
-	errNotShown = errors.New("the server has got a cancel request, but has not shown the end of the statement")
+	errNoKey    = errors.New("the upstream sent no cancel key")
+	errNotShown = errors.New("the server received a cancel request but didn't show that the statement stopped")
 )
 
 func (t *tracker) statements() int {
@@ -142,7 +142,7 @@ func hasLogin(b wire.Backend) bool { return b.Login || b.User != "" }
 // withoutLogin completes the error after a delivered cancel request. PgBouncer ignores one for a closed connection.
 func withoutLogin(b wire.Backend, err error) error {
 	if b.Pooled {
-		return fmt.Errorf("%w, and behind a pooler only a login can show that: add cancel_as to the service", err)
+		return fmt.Errorf("%w, and behind a pooler, confirming that requires a login: add cancel_as to the service", err)
 	}
 	return fmt.Errorf("%w, and %w", err, wire.ErrNoLogin)
 }

@@ -82,7 +82,7 @@ func peekMessage(s wire.Stream) ([]byte, error) {
 }
 
 // errOtherMessage means that receive has found another message. That stays unread.
-var errOtherMessage = errors.New("unexpected message in the login")
+var errOtherMessage = errors.New("unexpected message during login")
 
 // receive reads the next message into m, if it has the type and the form of m.
 func receive(s wire.Stream, typ byte, m pgproto3.Message) error {

@@ -15,7 +15,7 @@ import (
 const maxAnswer = 4 << 20
 
 // errRefused wraps an ErrorResponse.
-var errRefused = errors.New("the server refuses")
+var errRefused = errors.New("the server refused")
 
 // reply is what a server sends until it is ready for a query.
 type reply struct {
@@ -43,7 +43,7 @@ func readReply(server wire.Stream, login bool) (a reply, err error) {
 			return a, err
 		}
 	}
-	return a, errors.New("the answer is too long")
+	return a, errors.New("the response is too long")
 }
 
 func (a *reply) decode(typ byte, body []byte) (err error) {

@@ -30,7 +30,7 @@ const (
 	maxBatch = 32
 )
 
-var errRestarted = errors.New("the server has restarted")
+var errRestarted = errors.New("the server restarted")
 
 // loginRefusal is the error of a login that the server's settings do not allow.
 type loginRefusal struct{ error }
@@ -269,7 +269,7 @@ func (l *sharedLogin) ask(ctx context.Context, sql string, columns int) (rows []
 				return nil, sent, l.err
 			}
 		case <-ctx.Done():
-			return nil, sent, fmt.Errorf("the server does not answer the agent's login: %w", ctx.Err())
+			return nil, sent, fmt.Errorf("the server didn't respond to the agent's login: %w", ctx.Err())
 		}
 	}
 }

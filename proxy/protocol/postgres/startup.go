@@ -1,17 +1,18 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package postgres speaks the protocol of PostgreSQL: start-up, the state of requests, the goodbye and the cancel. It
-// works on bytes, and knows nothing of sessions. Names are from "Frontend/Backend Protocol" in PostgreSQL's manual.
+// Package postgres implements the PostgreSQL protocol: startup, request state, the disconnect message, and
+// cancellation. It works on bytes and is unaware of sessions. Names follow "Frontend/Backend Protocol" in the
+// PostgreSQL manual.
 //
-// A statement is over when the server has answered it completely, or has shown one of these:
+// A statement is finished when the server has sent its complete response, or when one of these is true:
 //
-//   - With a login: the server no longer lists the backend, or has restarted. Behind PgBouncer, it lists no statement
-//     of that role from the same time. Such a statement can be a colleague's, so it is reported and never ended.
-//   - Without a login: the server sends a fatal error, and closes the connection.
+//   - With a login: the server no longer lists the backend, or it restarted. Behind PgBouncer, it lists no statement
+//     for that role from the same time. Such a statement could be a colleague's, so it's reported but never canceled.
+//   - Without a login: the server sends a fatal error and closes the connection.
 //
-// The login of cancel_as does not cover replication, or logins by GSS. The tracker loses track of a client that sends
-// data for a COPY, and then another request without ending the COPY. PgBouncer 1.18 can exit if a client vanishes in
-// the middle of a cancel request, as in a crash of the proxy process.
+// The cancel_as login doesn't cover replication or GSS logins. The tracker loses track of a client that sends COPY data
+// and then another request without finishing the COPY. PgBouncer 1.18 can exit if a client disappears in the middle of
+// a cancel request, which happens if the proxy process crashes.
 package postgres
 
 import (
@@ -179,7 +180,7 @@ func (h *Handler) Refuse(client wire.Conn, n wire.Notice) error {
 		}
 	}
 	if n.Kind == wire.NoCertificate {
-		n.Hint = `Sign in with "curfew login", then connect with sslmode=require, sslcert and sslkey.`
+		n.Hint = `Sign in with "curfew login", then connect with sslmode=require, sslcert, and sslkey.`
 	}
 	_, err := client.Write(fatal(refusalCodes[n.Kind], n))
 	return err
@@ -191,14 +192,14 @@ func (h *Handler) Close() {}
 // answer answers an SSLRequest or a GSSENCRequest.
 func answer(client wire.Stream, b byte) error {
 	if unread, _ := client.Peek(0); len(unread) > requestSize { // CVE-2021-23214: an attacker can have inserted them
-		return errors.New("bytes behind the request for encryption")
+		return errors.New("unexpected data after the encryption request")
 	}
 	client.Discard(requestSize)
 	_, err := client.Write([]byte{b})
 	return err
 }
 
-var errNoServerTLS = fmt.Errorf("%w: it does not speak TLS", wire.ErrServerTLS)
+var errNoServerTLS = fmt.Errorf("%w: it doesn't support TLS", wire.ErrServerTLS)
 
 // requestTLS starts TLS with a server. It returns nil if the server has none.
 func requestTLS(server wire.Conn) (*tls.ConnectionState, error) {
@@ -214,7 +215,7 @@ func requestTLS(server wire.Conn) (*tls.ConnectionState, error) {
 		return nil, nil
 	case reply[0] != 'S':
 		rest, _ := server.Peek(0)
-		return nil, fmt.Errorf("%w: it answers SSLRequest with %.200q", wire.ErrServer, append(reply, rest...))
+		return nil, fmt.Errorf("%w: it responded to SSLRequest with %.200q", wire.ErrServer, append(reply, rest...))
 	}
 	state, err := server.StartTLS()
 	return &state, err

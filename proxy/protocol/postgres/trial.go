@@ -26,7 +26,7 @@ const (
 	ownDatabaseTimeout = 500 * time.Millisecond
 )
 
-var errNoAnswer = errors.New("the server does not answer")
+var errNoAnswer = errors.New("no response from the server")
 
 func trialStartup(database string) startupFields {
 	return startupFields{pgproto3.ProtocolVersion30, map[string]string{"database": database}}
@@ -60,19 +60,20 @@ func findLoginWithoutProof(t wire.Trial, database string) error {
 		way := map[bool]string{false: "without TLS", true: "with TLS"}[withTLS]
 		switch method := methodWithoutProof(t, database, withTLS); {
 		case method == pgproto3.AuthTypeOk:
-			return &wire.WayAround{Finding: "the server lets " + t.Account.Name + " in " + way + ", and asks for no proof",
+			return &wire.WayAround{Finding: "the server lets " + t.Account.Name + " log in " + way +
+				" and doesn't ask for credentials",
 				Remedy: "remove trust from pg_hba.conf, or from PgBouncer's auth_type"}
 		case method > 0 && t.Account.Certificate != nil:
-			return &wire.WayAround{Finding: "the server takes a password for " + t.Account.Name + " " + way +
+			return &wire.WayAround{Finding: "the server accepts a password for " + t.Account.Name + " " + way +
 				", and users can set one",
-				Remedy: "put the lines with cert and reject first in pg_hba.conf, or in PgBouncer's auth_hba_file"}
+				Remedy: "put the cert and reject lines first in pg_hba.conf, or in PgBouncer's auth_hba_file"}
 		}
 	}
 	return nil
 }
 
-const adviseCheck wire.Advice = "set client_connection_check_interval for the account, so that the server stops " +
-	"statements whose connections are lost"
+const adviseCheck wire.Advice = "set client_connection_check_interval for the account, " +
+	"so the server stops a statement when its connection is lost"
 
 // closedDatabase is the server's reason why an account whose login has worked cannot use a database now.
 type closedDatabase string
@@ -114,7 +115,7 @@ func openEitherDatabase(t wire.Trial) (_ wire.Conn, database string, _ error) {
 	}
 
 	if refused && err.Error() != own.Error() { // a pooler with the printed rules can refuse usualDatabase in any case
-		err = fmt.Errorf("%w (in the database %s: %s)", err, ownDatabase, own.Error())
+		err = fmt.Errorf("%w (in database %s: %s)", err, ownDatabase, own.Error())
 	}
 	return server, usualDatabase, err
 }
@@ -157,7 +158,7 @@ func finishLogin(t wire.Trial, server wire.Conn, database string) error {
 			return closedDatabase(e.Message)
 		}
 		if poolerRejects(&e) {
-			return poolerRefusal{t.Account.Refused("the pooler's rules reject it in the database " + database)}
+			return poolerRefusal{t.Account.Refused("the pooler's rules reject it for database " + database)}
 		}
 		return fmt.Errorf("%w: %s", wire.ErrServer, e.Message)
 	}
@@ -222,9 +223,9 @@ func checkBackendsProof(t wire.Trial, server wire.Conn) error {
 		return cmp.Or(err, a.err, errProtocol)
 	case a.rows[0][0] == "t":
 		return &wire.WayAround{
-			Finding: "PostgreSQL lets the pooler in as " + t.Account.Name + " by a password or by trust, " +
-				"and users can set a password",
-			Remedy: "let PgBouncer log in at the Unix socket or with a certificate, as the steps of --pgbouncer do"}
+			Finding: "PostgreSQL lets the pooler log in as " + t.Account.Name +
+				" with a password or trust authentication, and users can set a password",
+			Remedy: "have PgBouncer log in over the Unix socket or with a certificate, as in the --pgbouncer instructions"}
 	}
 	return nil
 }
@@ -234,8 +235,9 @@ func cannotLook(t wire.Trial, why error) error {
 	if t.Account.Certificate == nil {
 		return nil
 	}
-	return wire.Advice("not checked whether a pooler logs in with a password, or which roles the account has (" +
-		why.Error() + "): let the account use the database " + usualDatabase + ", or " + ownDatabase + " at a pooler")
+	return wire.Advice("couldn't check whether a pooler logs in with a password, or which roles the account has (" +
+		why.Error() + "): give the account access to the " + usualDatabase + " database, or to " + ownDatabase +
+		" if you use a pooler")
 }
 
 // methodWithoutProof returns how the server would authenticate a client without a certificate, or -1 if it refuses.

@@ -36,8 +36,8 @@ func checkRoles(t wire.Trial, server wire.Conn) error {
 	account := t.Account.Name
 	if actual := a.rows[0][0]; actual != account {
 		return &wire.WayAround{
-			Finding: fmt.Sprintf("%s becomes the role %q, and users can set its password", account, actual),
-			Remedy:  "give the accounts only databases whose line in pgbouncer.ini has no user="}
+			Finding: fmt.Sprintf("%s is mapped to the %q role, and users can set that role's password", account, actual),
+			Remedy:  "only give the accounts access to databases that have no user= in pgbouncer.ini"}
 	}
 
 	var logins []string
@@ -53,12 +53,12 @@ func checkRoles(t wire.Trial, server wire.Conn) error {
 	switch {
 	case len(logins) > 0 && a.rows[0][2] != "t": // since version 16, CREATEROLE makes it a member of each role it creates
 		return &wire.WayAround{
-			Finding: account + " is a member of " + strings.Join(logins, ", ") +
+			Finding: account + " belongs to " + strings.Join(logins, ", ") +
 				", and users can set the password of such a role and log in with it",
 			Remedy: "revoke each role that can log in, and grant its privileges instead"}
 	case administers:
-		return wire.Advice(account + " can administer roles or the server, so its users can make a login " +
-			"that outlasts a kill: check the server's roles after you kill one of them")
+		return wire.Advice(account + " can administer roles or the server, so its users can create a login that " +
+			"survives a kill: check the server's roles after you kill one of those users")
 	}
 	return nil
 }

@@ -30,8 +30,9 @@ const (
 )
 
 var (
-	errUnsure     = errors.New("the server runs a statement of this account that could be this one, or another person's")
-	errNoStats    = errors.New("the role of cancel_as cannot see the backend: grant it pg_read_all_stats or pg_monitor")
+	errUnsure = errors.New("the server is running a statement for this account, " +
+		"which could be this one or another user's")
+	errNoStats    = errors.New("the cancel_as role can't see the backend: grant it pg_read_all_stats or pg_monitor")
 	errNoCancelAs = errors.New("the service no longer has cancel_as")
 )
 

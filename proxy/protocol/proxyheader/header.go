@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package proxyheader reads and writes the header with which a proxy names its client: the PROXY protocol, versions 1
-// and 2. It never reads past the header. It does not decide whose headers are believed.
+// Package proxyheader reads and writes the header that a proxy uses to identify its client: the PROXY protocol,
+// versions 1 and 2. It never reads past the header, and it doesn't decide whose headers to trust.
 package proxyheader
 
 import (
@@ -33,8 +33,8 @@ var (
 	// ErrInvalid is wrapped by the errors about a header's content.
 	ErrInvalid = errors.New("invalid PROXY header")
 	// ErrUntrusted is for callers that refuse a header because of its sender.
-	ErrUntrusted = errors.New("a PROXY header from an address that is not in trusted_proxies: " +
-		"if it is your load balancer, add it there")
+	ErrUntrusted = errors.New("received a PROXY header from an address that isn't in trusted_proxies: " +
+		"if it's your load balancer, add it to that list")
 
 	errIncomplete = errors.New("the header is incomplete")
 )
@@ -92,7 +92,7 @@ func sizeOf(b []byte) (int, error) {
 	case len(b) >= fixedSizeV2:
 		size := fixedSizeV2 + int(binary.BigEndian.Uint16(b[fixedSizeV2-2:]))
 		if size > MaxSize {
-			return 0, fmt.Errorf("%w: it has %d bytes, and the limit is %d: let the balancer send fewer TLVs",
+			return 0, fmt.Errorf("%w: it's %d bytes, and the limit is %d: configure the load balancer to send fewer TLVs",
 				ErrInvalid, size, MaxSize)
 		}
 		if len(b) >= size {

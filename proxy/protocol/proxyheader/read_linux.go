@@ -27,7 +27,7 @@ func Read(c *net.TCPConn) (h Header, err error) {
 			return false
 		}
 		if h, err = take(int(fd)); err == errIncomplete { // the rest may have come with the close
-			err = fmt.Errorf("%w: the connection ends in the middle of it", ErrInvalid)
+			err = fmt.Errorf("%w: the connection closed partway through it", ErrInvalid)
 		}
 		return true
 	})

@@ -94,7 +94,7 @@ func logInAs(a *wire.Account, server wire.Conn, withTLS bool) error {
 	case replies[0] == want:
 		return nil
 	case a.Certificate != nil && (replies[0] == defaultUser || strings.HasPrefix(replies[0], "-NOAUTH")):
-		return a.Refused("it does not take the certificate for that user")
+		return a.Refused("it doesn't accept the certificate for that user")
 	}
 	if quote := strings.IndexAny(replies[0], "'`"); quote >= 0 && a.Password != "" { // an error can repeat the arguments
 		replies[0] = replies[0][:quote]
@@ -168,13 +168,13 @@ func Try(t wire.Trial) error {
 			return fmt.Errorf("%w: %w", wire.ErrServer, err)
 		}
 		if replies[0] == "+OK" {
-			return &wire.WayAround{Finding: "the server's user " + user + " needs no password",
-				Remedy: "give that user a password, or turn it off if no application uses it"}
+			return &wire.WayAround{Finding: "the server's " + user + " user doesn't require a password",
+				Remedy: "give that user a password, or disable it if no application uses it"}
 		}
 	}
 	replies, err := ask(server, []string{"CONFIG", "GET", "requirepass"}) // the last command: its reply can be longer
 	if err == nil && strings.HasPrefix(replies[0], "*") {
-		return &wire.WayAround{Finding: "the account may use CONFIG, so its users can read and set the server's password",
+		return &wire.WayAround{Finding: "the account can run CONFIG, so its users can read and set the server's password",
 			Remedy: "use an ACL user with -@admin, or disable the command with: rename-command CONFIG \"\""}
 	}
 	return err

@@ -20,9 +20,9 @@ type guard struct {
 
 var (
 	errIncomplete = errors.New("the command is incomplete")
-	errUnreadable = &wire.AccountError{Message: "with an account, a command must be RESP, or begin with a plain word",
+	errUnreadable = &wire.AccountError{Message: "with an account, a command must use RESP or start with a plain word",
 		Hint: "Use a client that speaks RESP."}
-	errNoAnswer = errors.New("a login command came while its reply could not be put in order")
+	errNoAnswer = errors.New("a login command arrived when its reply couldn't be sent in order")
 )
 
 // guardCommand looks at the command that begins in p. It returns false if the tracker should go on with it.
@@ -81,7 +81,7 @@ func readLoginCommand(p []byte) (c loginCommand, err error) {
 	}
 	switch c.size = size; {
 	case replicates:
-		c.refusal = "a connection with an account cannot replicate the server."
+		c.refusal = "a connection that uses an account can't replicate the server."
 	case is("reset"):
 		c.refusal = wire.FixedAccount
 	case is("hello"):

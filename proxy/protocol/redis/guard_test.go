@@ -46,7 +46,7 @@ func TestNobodyLeavesTheAccount(t *testing.T) {
 			toClient: "-ERR curfew: syntax error in HELLO.\r\n"},
 		"replication": {
 			turns:    []string{">" + resp("SYNC")},
-			toClient: "-ERR curfew: a connection with an account cannot replicate the server.\r\n"},
+			toClient: "-ERR curfew: a connection that uses an account can't replicate the server.\r\n"},
 		"replies keep their order": {
 			turns:    []string{">" + get + resp("AUTH", "x") + get, "<$1\r\na\r\n", "<$1\r\nb\r\n"},
 			toServer: get + get, toClient: "$1\r\na\r\n+OK\r\n$1\r\nb\r\n"},

@@ -1,13 +1,13 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package redis speaks the protocol of Redis, Valkey and others with RESP 2 and 3: start-up, the state of requests, the
-// goodbye and the cancel. It works on bytes, and knows nothing of sessions.
+// Package redis implements RESP 2 and 3, the protocol of Redis, Valkey, and others: startup, request state, the
+// disconnect message, and cancellation. It works on bytes and is unaware of sessions.
 //
-// The cancel closes the connection. A command is then over when the server answers another client. The close alone is
-// enough, unless a script was running.
+// Canceling closes the connection. A command is then known to be finished once the server responds to another client.
+// Closing is enough on its own unless a script was running.
 //
-// The tracker loses track of a client that sends SUBSCRIBE inside MULTI, or with replies off. It also does if the first
-// reply after CLIENT REPLY OFF or SKIP is an error. The idle rules of plain TCP then apply.
+// The tracker loses track of a client that sends SUBSCRIBE inside MULTI or with replies off, or whose first reply after
+// CLIENT REPLY OFF or SKIP is an error. The idle rules for plain TCP then apply.
 package redis
 
 import (
@@ -65,11 +65,11 @@ func (t *tracker) Running() (int, wire.Cancel) {
 	last := max(t.sent, t.lastWork)
 	switch {
 	case t.opaque:
-		return 1, wire.AskToClose(errors.New("the commands of this connection cannot be read"))
+		return 1, wire.AskToClose(errors.New("this connection's commands can't be parsed"))
 	case t.lost:
 		return 1, wire.CannotCancel(wire.ErrLost)
 	case t.lastScript > t.answered:
-		return last - t.answered, wire.CannotCancel(errors.New("a Redis script cannot be cancelled"))
+		return last - t.answered, wire.CannotCancel(errors.New("a Redis script can't be canceled"))
 	case t.lastWork <= t.answered:
 		return 0, nil
 	}
@@ -115,7 +115,7 @@ func ping(ctx context.Context, s wire.Server, withTLS bool) error {
 	}
 	reply, err := server.Peek(len("-BUSY"))
 	if bytes.HasPrefix(reply, []byte("-BUSY")) {
-		return fmt.Errorf("%w: it answers %.200q", wire.ErrStillListed, reply)
+		return fmt.Errorf("%w: it responded with %.200q", wire.ErrStillListed, reply)
 	}
 	return err
 }

@@ -1,15 +1,15 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package ssh tells a person's use of an SSH connection from its keep-alives. SSH is encrypted, so it has only the
-// sizes and times of the data to go by. It changes no byte.
+// Package ssh distinguishes a user's activity on an SSH connection from keep-alives. SSH is encrypted, so the package
+// only has the size and timing of the data to go by. It never modifies the data.
 //
-// A keep-alive is a lone, small request of either side with a smaller reply. These are use:
+// A keep-alive is a single small request from either side, with a smaller reply. These count as activity:
 //
-//   - more data from the client than a keep-alive has: an upload, or pasted text;
+//   - more data from the client than a keep-alive contains: an upload, or pasted text;
 //   - several packets from the client within a second: typing;
-//   - a key with its echo, or with more output than keep-alives have;
+//   - a key with its echo, or with more output than a keep-alive contains;
 //   - requests that repeat within four seconds: a job, for example in a forwarded port;
-//   - the client's acknowledgement of a download.
+//   - the client's acknowledgment of a download.
 package ssh
 
 import (

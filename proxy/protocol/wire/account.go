@@ -21,10 +21,10 @@ type Account struct {
 }
 
 // ErrDistrust is wrapped by the errors of a Conn whose server has refused the certificate of an Account.
-var ErrDistrust = errors.New("it does not accept the certificate of the service's CA")
+var ErrDistrust = errors.New("it doesn't accept certificates from the service CA")
 
 // FixedAccount is what a client reads that tries to leave its account.
-const FixedAccount = "this connection cannot change its account. Connect again."
+const FixedAccount = "this connection can't switch accounts. Connect again."
 
 // AccountError is a refusal about an account, which the user reads as it is.
 type AccountError struct {
@@ -38,11 +38,12 @@ func (e *AccountError) Error() string { return e.Message }
 func (a *Account) Refused(why string) error { return a.refusal(why, false) }
 
 // RefusedMethod is Refused for a server that asks for the wrong kind of proof.
-func (a *Account) RefusedMethod(proof string) error { return a.refusal("it asks for "+proof, true) }
+func (a *Account) RefusedMethod(proof string) error { return a.refusal("it asked for "+proof, true) }
 
 func (a *Account) refusal(why string, badMethod bool) error {
 	why = strings.TrimSuffix(why, ".") // Notice.String adds one
-	return &AccountError{"the server refuses Curfew's login as " + a.Name + ": " + why, "Tell the operator.", badMethod}
+	return &AccountError{"the server refused Curfew's login as " + a.Name + ": " + why,
+		"Contact your administrator.", badMethod}
 }
 
 // Trial is what a protocol needs to log in without a client, and to look for ways around the proxy.

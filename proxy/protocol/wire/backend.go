@@ -80,9 +80,9 @@ var (
 	// connection, the outcome is statements.ErrNotVisible.
 	ErrNoLogin = errors.New("the agent has no login for this connection")
 	// ErrPassword says that the server has refused a password. Further attempts could lock the account.
-	ErrPassword = errors.New("the server refuses the password")
+	ErrPassword = errors.New("the server rejected the password")
 	// ErrOtherServer says that no connection has reached the server of a Backend.
-	ErrOtherServer = errors.New("the address of the upstream leads to another server")
+	ErrOtherServer = errors.New("the upstream address points to a different server")
 )
 
 // exitTimeout is how long a process or thread may take to go. It leaves time for a login within a kill's second.

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package wire has what package proxy and the packages of the protocols share: connections during start-up, and the
-// Tracker that follows a connection afterwards. It knows nothing of sessions or sockets.
+// Package wire contains what package proxy and the protocol packages share: connections during startup, and the Tracker
+// that follows a connection afterward. It's unaware of sessions and sockets.
 package wire
 
 import (
@@ -79,10 +79,10 @@ type Setup struct {
 
 // Errors of Handlers. Match them with errors.Is.
 var (
-	ErrNoTLS     = errors.New("a client without TLS")
-	ErrServer    = errors.New("the upstream does not accept the connection")
+	ErrNoTLS     = errors.New("the client didn't use TLS")
+	ErrServer    = errors.New("the upstream didn't accept the connection")
 	ErrServerTLS = errors.New("TLS with the upstream")
-	ErrLogin     = errors.New("the login has failed")
+	ErrLogin     = errors.New("the login failed")
 )
 
 // Notice tells a user why a connection is refused or ended, and what to do.

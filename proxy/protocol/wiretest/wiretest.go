@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package wiretest drives the trackers and handlers of protocols in tests.
+// Package wiretest drives protocol trackers and handlers in tests.
 package wiretest
 
 import (
@@ -101,7 +101,7 @@ func Fuzz(f *testing.F, newTracker func() wire.Tracker, seeds map[string]Case) {
 				t.Fatalf("%d statements run without a cancel", n)
 			}
 			if message := r.Goodbye(wire.Notice{Hint: "h"}); len(message) > 40 {
-				t.Fatalf("a goodbye of %d bytes", len(message))
+				t.Fatalf("a disconnect message of %d bytes", len(message))
 			}
 		}
 	})
