@@ -85,15 +85,15 @@ func (d *document) checkAccounts(key string, s *Service) {
 	for i, a := range s.Accounts {
 		key := fmt.Sprintf("%s.accounts[%d]", key, i)
 		if a.Name != "" && (!accountName().MatchString(a.Name) || len(a.Name) > MaxAccountName) {
-			d.wrong(key+".name", fmt.Sprintf("%q cannot be the name of an account", a.Name),
-				fmt.Sprintf("use up to %d letters, digits and _ . @ -", MaxAccountName))
+			d.wrong(key+".name", fmt.Sprintf("%q is not a valid account name", a.Name),
+				fmt.Sprintf("use up to %d letters, digits, and _ . @ -", MaxAccountName))
 		}
 		if a.Allow != "" {
 			d.checkPolicy(key+".allow", a.Allow, PlainRule)
 		}
 		if a.PasswordFile != "" && s.Protocol == ProtocolSSH {
-			d.wrongKey(key+".password_file", "SSH is encrypted end to end, so the agent cannot give a password",
-				"delete the key: the account then gets a certificate")
+			d.wrongKey(key+".password_file", "SSH is encrypted end to end, so the agent can't supply a password",
+				"delete this key, and the account will use a certificate")
 		}
 	}
 	d.checkUnique(key+".accounts", "account", len(s.Accounts), func(i int) string { return s.Accounts[i].Name })
@@ -109,18 +109,21 @@ func (d *document) checkWayToAccounts(key string, s *Service) {
 	switch {
 	case !database && s.Protocol != ProtocolSSH:
 		d.wrongKey(key+".accounts", "the agent cannot log in with protocol: "+s.Protocol,
-			"set protocol: postgres, mysql, redis or ssh, or delete the key")
+			"set protocol: postgres, mysql, redis, or ssh, or delete this key")
 	case len(s.Accounts) > MaxAccounts:
-		d.wrongKey(key+".accounts", fmt.Sprintf("there are more than %d", MaxAccounts), "let people share accounts")
+		d.wrongKey(key+".accounts", fmt.Sprintf("there are more than %d", MaxAccounts), "have users share accounts")
 	case s.Passthrough:
-		d.wrongKey(key+".passthrough", "the agent cannot log in to accounts through a client's own TLS", "delete the line")
+		d.wrongKey(key+".passthrough", "the agent can't log in to accounts through a client's own "+
+			"TLS connection", "delete the line")
 	case len(s.PlainListen) > 0:
-		d.wrongKey(key+".plain_listen", "with accounts, a source address alone would open the server", "delete the key")
+		d.wrongKey(key+".plain_listen", "with accounts, a source address alone would be enough to "+
+			"access the server", "delete the key")
 	case !database, s.UpstreamTLS != nil:
 	case len(s.CertificateAccounts()) > 0:
-		d.wrongKey(key+".accounts", "a certificate needs TLS to the server", "add upstream_tls: {ca: FILE}")
+		d.wrongKey(key+".accounts", "a certificate requires TLS to the server", "add upstream_tls: {ca: FILE}")
 	case !servicename.IsLoopback(s.Upstream) && dialout.Network(s.Upstream) == "tcp":
-		d.wrongKey(key+".accounts", "a password needs TLS, unless the server is on loopback", "add upstream_tls: {ca: FILE}")
+		d.wrongKey(key+".accounts", "a password requires TLS unless the server "+
+			"is on loopback", "add upstream_tls: {ca: FILE}")
 	}
 }
 
@@ -129,29 +132,29 @@ func (d *document) checkAuthorityKeys(key string, s *Service) {
 	signs := len(s.CertificateAccounts()) > 0
 	switch {
 	case signs && s.AuthorityFile == "":
-		d.wrongKey(key+".accounts", "an account without password_file needs the service's authority_file",
-			"make one with: curfew authority create FILE")
+		d.wrongKey(key+".accounts", "an account without password_file requires the service to have an authority_file",
+			"create one with: curfew authority create FILE")
 	case !signs && s.AuthorityFile != "":
 		d.wrongKey(key+".authority_file", "no account uses it", "add accounts without password_file, or delete the line")
 	}
 	switch forSSH := signs && s.Protocol == ProtocolSSH; {
 	case forSSH && len(s.GatewayAddresses) == 0:
-		d.wrongKey(key+".accounts", "SSH needs gateway_addresses, so that a certificate works from no other host",
-			"list the addresses from which sshd sees the nodes; for sshd on this host: gateway_addresses: [127.0.0.1]")
+		d.wrongKey(key+".accounts", "SSH requires gateway_addresses so that certificates don't work from other hosts",
+			"list the nodes' addresses as sshd sees them; for sshd on this host, use gateway_addresses: [127.0.0.1]")
 	case !forSSH && len(s.GatewayAddresses) > 0:
-		d.wrongKey(key+".gateway_addresses", "it is only for accounts with protocol: ssh", "delete the key")
+		d.wrongKey(key+".gateway_addresses", "it only applies to accounts with protocol: ssh", "delete the key")
 	}
 	for i, network := range s.GatewayAddresses {
 		if network.Bits() == 0 {
 			d.warnOf(fmt.Sprintf("%s.gateway_addresses[%d]", key, i),
-				fmt.Sprintf("with %s, users can take their certificates around Curfew", network), "list only the nodes")
+				fmt.Sprintf("with %s, users can use their certificates to bypass Curfew", network), "list only the nodes")
 		}
 	}
 }
 
 // checkAuthorities checks that each authority serves one service, and stays out of reach of the proxy process.
 func (d *document) checkAuthorities(c *Config, hooks Hooks) {
-	const create = "make one with: curfew authority create FILE"
+	const create = "create one with: curfew authority create FILE"
 	serviceOf := map[string]string{} // by fingerprint
 	for i := range c.Services {
 		s, key := &c.Services[i], fmt.Sprintf("services[%d].authority_file", i)
@@ -164,13 +167,13 @@ func (d *document) checkAuthorities(c *Config, hooks Hooks) {
 			continue
 		}
 		if other, shared := serviceOf[a.Fingerprint()]; shared {
-			d.wrong(key, "the service "+other+" has the same CA, so a certificate for one would open both", create)
+			d.wrong(key, "the "+other+" service has the same CA, so a certificate for one would work for both", create)
 		}
 		serviceOf[a.Fingerprint()] = s.Name
 		d.checkOutOfReach(key, s.AuthorityFile, c, hooks)
 	}
 	if len(serviceOf) > 0 && len(filepath.Join(c.Run, SignerSocket)) > maxSocketPath {
-		d.wrong("run", "the path is too long for the socket that accounts need", "choose a shorter one")
+		d.wrong("run", "the path is too long for the socket that accounts require", "choose a shorter one")
 	}
 }
 
@@ -186,8 +189,8 @@ func (d *document) checkOutOfReach(key, path string, c *Config, hooks Hooks) {
 	secret, _ := os.ReadFile(path) // ReadAuthority has read it
 	c.eachFile(func(other, content string, file reflect.Value) {
 		if content != contentAuthority && hasContent(file.String(), secret) {
-			d.wrong(other, file.String()+" has the key of a CA, which the proxy process must not get",
-				"name another file; the server's own CA belongs in upstream_tls")
+			d.wrong(other, file.String()+" contains a CA's private key, which the proxy process must not have",
+				"use another file; the server's own CA belongs in upstream_tls")
 		}
 	})
 }

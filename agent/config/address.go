@@ -11,7 +11,7 @@ import (
 	"strings"
 )
 
-const labelHint = "use up to 63 lower-case letters, digits and hyphens, a letter or digit at each end"
+const labelHint = "use up to 63 lowercase letters, digits, and hyphens, starting and ending with a letter or digit"
 
 // isLabel reports whether s is a DNS label in lower case.
 func isLabel(s string) bool {
@@ -46,18 +46,18 @@ func isHostName(s string) bool {
 func (d *document) checkHostPort(key, address, usualPort string) {
 	host, port, err := net.SplitHostPort(address)
 	if err != nil {
-		hint := "for example 10.0.0.5:" + usualPort
+		hint := "for example, 10.0.0.5:" + usualPort
 		if isHostName(address) {
-			hint = fmt.Sprintf("the port is missing: %q?", net.JoinHostPort(address, usualPort))
+			hint = fmt.Sprintf("the port is missing; did you mean %q?", net.JoinHostPort(address, usualPort))
 		}
-		d.wrong(key, fmt.Sprintf("want host:port, have %q", address), hint)
+		d.wrong(key, fmt.Sprintf("expected host:port, got %q", address), hint)
 		return
 	}
 	if n, err := strconv.ParseUint(port, 10, 16); err != nil || n == 0 {
-		d.wrong(key, fmt.Sprintf("%q is not a port", port), "a number from 1 to 65535")
+		d.wrong(key, fmt.Sprintf("%q is not a valid port", port), "use a number from 1 to 65535")
 	}
 	if !isHostName(host) {
-		d.wrong(key, fmt.Sprintf("%q is not a host", host), "a name or an IP address")
+		d.wrong(key, fmt.Sprintf("%q is not a valid host", host), "use a name or an IP address")
 	}
 }
 
@@ -69,24 +69,24 @@ func (d *document) checkURL(key, text string) {
 	u, err := url.Parse(text)
 	switch {
 	case err != nil:
-		d.wrong(key, fmt.Sprintf("%q is not a URL", text), "for example https://curfew.example.com:8443")
+		d.wrong(key, fmt.Sprintf("%q is not a valid URL", text), "for example, https://curfew.example.com:8443")
 	case u.Scheme != "https" || !isHostName(u.Hostname()):
-		d.wrong(key, fmt.Sprintf("want an https URL, have %q", text), "for example https://curfew.example.com:8443")
+		d.wrong(key, fmt.Sprintf("expected an https URL, got %q", text), "for example, https://curfew.example.com:8443")
 	case u.Path != "" || u.RawQuery != "" || u.Fragment != "" || u.User != nil:
-		d.wrong(key, "the URL must end with the host and the port", "https://"+u.Host)
+		d.wrong(key, "the URL can't have anything after the host and port", "https://"+u.Host)
 	}
 }
 
 // checkIssuer checks a provider's issuer: https, or http on this host (for trying things out).
 func (d *document) checkIssuer(key, text string) {
 	if u, err := url.Parse(text); err == nil && u.RawQuery != "" {
-		d.wrong(key, fmt.Sprintf("%q is not an issuer", text), issuerHint)
+		d.wrong(key, fmt.Sprintf("%q is not a valid issuer", text), issuerHint)
 		return
 	}
-	d.checkSource(key, text, "an issuer", issuerHint)
+	d.checkSource(key, text, "a valid issuer", issuerHint)
 }
 
-const issuerHint = "an https URL without query, exactly as in the discovery document of the provider"
+const issuerHint = "use an https URL with no query, exactly as it appears in the provider's discovery document"
 
 // checkSource checks the URL of something that decides who may sign in. What names it in the message.
 func (d *document) checkSource(key, text, what, hint string) {
@@ -103,7 +103,8 @@ func (d *document) checkSource(key, text, what, hint string) {
 		local = a.IsLoopback()
 	}
 	if u.Scheme != "https" && !(u.Scheme == "http" && local) {
-		d.wrong(key, fmt.Sprintf("%q is not encrypted: others on the network could read and change the answer", text), "use https")
+		d.wrong(key, fmt.Sprintf("%q is not encrypted, so others on the network could read and modify "+
+			"the response", text), "use https")
 	}
 }
 
@@ -121,7 +122,7 @@ func listeners(c *Config) []listener {
 			all = append(all, listener{key: fmt.Sprintf("%s[%d]", key, i), owner: owner, addr: a})
 		}
 	}
-	add("listen", "the gateway", c.Listen)
+	add("listen", "the main port", c.Listen)
 	for i, s := range c.Services {
 		key, owner := fmt.Sprintf("services[%d]", i), fmt.Sprintf("service %q", s.Name)
 		add(key+".listen", owner, s.Listen)
@@ -182,10 +183,10 @@ func (s listenerSet) overlapping(a netip.AddrPort) (listener, bool) {
 
 func (d *document) takenHint(l, other listener) string {
 	if l.addr.Addr() != other.addr.Addr() {
-		return fmt.Sprintf("%s covers it; choose another port", other.addr)
+		return fmt.Sprintf("it overlaps with %s; choose another port", other.addr)
 	}
 	if line, _ := d.whereValue(other.key); line > 0 {
-		return fmt.Sprintf("choose another port; the first is in line %d", line)
+		return fmt.Sprintf("choose another port; the first one is on line %d", line)
 	}
 	return "choose another port"
 }

@@ -73,8 +73,8 @@ func (e *expander) follow(n *ast.AliasNode) ast.Node {
 	name := n.Value.GetToken().Value
 	a, found := e.anchors[name]
 	if !found {
-		e.fail(n, fmt.Sprintf("no value with the anchor &%s ends before this alias", name),
-			"define it further up; text that begins with * needs quotes")
+		e.fail(n, fmt.Sprintf("the anchor &%s isn't fully defined before this alias", name),
+			"define it earlier in the file; text that starts with * must be quoted")
 		return n
 	}
 	e.values, e.bytes = e.values+a.values, e.bytes+a.bytes
@@ -94,7 +94,7 @@ func (e *expander) merge(m *ast.MappingNode) {
 		case !pair.Key.IsMergeKey():
 			pairs = append(pairs, pair)
 		case merge != nil:
-			e.fail(pair.Key, "<< appears twice", "write <<: [*first, *second]")
+			e.fail(pair.Key, "<< appears twice", "use <<: [*first, *second]")
 		default:
 			merge = pair
 		}
@@ -109,7 +109,7 @@ func (e *expander) merge(m *ast.MappingNode) {
 	for i, source := range itemsOf(merge.Value) {
 		section, ok := source.(*ast.MappingNode)
 		if !ok {
-			e.fail(merge.Key, "<< wants keys and values, have "+describe(source), "write <<: *NAME")
+			e.fail(merge.Key, "<< expects keys and values, got "+describe(source), "use <<: *NAME")
 			return
 		}
 		for _, pair := range section.Values {

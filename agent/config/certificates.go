@@ -56,14 +56,14 @@ func certificateKey(i int) string {
 
 func (d *document) checkCertificates(c *Config) {
 	if (c.TLS.Certificate == "") != (c.TLS.Key == "") {
-		d.wrongKey("tls", "a certificate needs its key, and a key its certificate", "give both or none")
+		d.wrongKey("tls", "a certificate and its key must be set together", "set both or neither")
 	} else if c.TLS.Certificate == "" && len(c.Certificates) > 0 {
-		d.wrongKey("certificates", "these come in addition to tls, which is missing",
-			"move the gateway's certificate to tls")
+		d.wrongKey("certificates", "these certificates supplement tls, which is missing",
+			"move the main port's certificate to tls")
 	}
 	for i, t := range c.Certificates {
 		if t.Certificate == "" || t.Key == "" {
-			d.wrongKey(certificateKey(i+1), "a certificate needs its key, and a key its certificate", "give both")
+			d.wrongKey(certificateKey(i+1), "a certificate and its key must be set together", "set both")
 		}
 	}
 }
@@ -82,7 +82,7 @@ func (d *document) checkCertificateFiles(c *Config) {
 		pairs = append(pairs, pair)
 		if err := pair.Check(time.Now()); err != nil {
 			d.warnOf(key+".certificate", fmt.Sprintf("%s: %v", t.Certificate, err),
-				"clients will refuse it; check this host's clock, or renew the certificate")
+				"clients will reject it; check this host's clock, or renew the certificate")
 		}
 	}
 	var source servercert.Source
@@ -95,8 +95,8 @@ func (d *document) checkCertificateFiles(c *Config) {
 func (d *document) warnOfUncoveredHosts(c *Config, source *servercert.Source) {
 	check := func(key, host string) {
 		if host != "" && !source.Covers(host) {
-			d.warnOf(key, "the certificate that clients get does not cover "+host,
-				"browsers will refuse it; put one with this name into tls or certificates")
+			d.warnOf(key, "the certificate that clients receive doesn't cover "+host,
+				"browsers will reject it; add a certificate for this name to tls or certificates")
 		}
 	}
 	if d.keys["url"] != nil {

@@ -23,7 +23,8 @@ func (d *document) checkCluster(c *Config) {
 	k := c.Cluster
 	if !k.Enabled() {
 		if k.Advertise != "" || len(k.Seeds) > 0 || k.TokenFile != "" || k.SecretFile != "" || k.Size != 0 {
-			d.wrongKey("cluster", "has no listen address, where the other nodes reach this one", "for example listen: 0.0.0.0:7946")
+			d.wrongKey("cluster", "has no listen address for other nodes to connect to", "for example, "+
+				"listen: 0.0.0.0:7946")
 		}
 		for i, s := range c.Services {
 			if s.Partition == PartitionStrict {
@@ -33,7 +34,8 @@ func (d *document) checkCluster(c *Config) {
 		return
 	}
 	if len(c.Name) > maxNodeName {
-		d.wrong("name", fmt.Sprintf("has %d characters", len(c.Name)), fmt.Sprintf("nodes of a cluster have at most %d", maxNodeName))
+		d.wrong("name", fmt.Sprintf("has %d characters", len(c.Name)), fmt.Sprintf("node names in a cluster can "+
+			"have at most %d", maxNodeName))
 	}
 	d.checkFormation(k)
 	d.checkHostPort("cluster.advertise", k.Advertise, "7946")
@@ -42,7 +44,8 @@ func (d *document) checkCluster(c *Config) {
 		if name, isSRV := strings.CutPrefix(seed, "srv:"); isSRV {
 			service, rest, _ := strings.Cut(name, ".")
 			if !strings.HasPrefix(service, "_") || !strings.HasPrefix(rest, "_") || !strings.Contains(rest, ".") || !isHostName(strings.ReplaceAll(name, "_", "x")) {
-				d.wrong(key, fmt.Sprintf("%q is not the name of an SRV record", name), "for example srv:_curfew._udp.example.com")
+				d.wrong(key, fmt.Sprintf("%q is not a valid SRV record name", name), "for example, "+
+					"srv:_curfew._udp.example.com")
 			}
 			continue
 		}
@@ -58,15 +61,15 @@ func (d *document) checkFormation(k Cluster) {
 		d.wrongKey("cluster.size", "has no effect without secret_file", "set secret_file, or delete the line")
 	case k.SecretFile == "":
 	case k.Size < 2:
-		d.wrongKey(key, "needs a size of at least 2", "set size to the number of nodes with this secret")
+		d.wrongKey(key, "requires a size of at least 2", "set size to the number of nodes that share this secret")
 	case len(k.Seeds) == 0:
-		d.wrongKey(key, "needs seeds, to find the other nodes", "for example seeds: [gateways.example.com:7946]")
+		d.wrongKey(key, "requires seeds to find the other nodes", "for example, seeds: [gateways.example.com:7946]")
 	}
 }
 
 func (d *document) checkClusterSecret(key, path string, content []byte) {
 	if words := strings.Fields(string(content)); len(words) != 1 || len(words[0]) < minClusterSecret {
-		d.wrong(key, fmt.Sprintf("%s must have one word of at least %d random characters", path, minClusterSecret),
-			"openssl rand -hex 32 makes one")
+		d.wrong(key, fmt.Sprintf("%s must contain a single word of at least %d random characters", path, minClusterSecret),
+			"generate one with: openssl rand -hex 32")
 	}
 }

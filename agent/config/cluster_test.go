@@ -14,7 +14,7 @@ func TestClusterSecretIsChecked(t *testing.T) {
 	for keys, want := range map[string]string{
 		"size: 3":                                 "has no effect without secret_file",
 		good + ", size: 1, seeds: ['a:1']":        "size of at least 2",
-		good + ", size: 2":                        "needs seeds",
+		good + ", size: 2":                        "requires seeds",
 		rest + write(t, "short", long[1:], 0o600): "at least 32",
 		rest + write(t, "open", long, 0o644):      "chmod",
 	} {

@@ -37,7 +37,7 @@ func LoadConnector(path string) (c Connector, err error) {
 	}
 	c.Name = strings.ToLower(c.Name)
 	if err := dialout.CheckName(c.Name); c.Name != "" && err != nil {
-		d.wrong("name", err.Error(), "for example web17")
+		d.wrong("name", err.Error(), "for example, web17")
 	}
 	for i, upstream := range c.Allow {
 		d.checkUpstream(fmt.Sprintf("allow[%d]", i), upstream, "22", true)

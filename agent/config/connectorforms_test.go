@@ -59,7 +59,7 @@ func TestConnectorFileNamesANoBreakSpace(t *testing.T) {
 		"name: web17\u00a0\n":                   ":1:12:",
 	} {
 		_, err := loadConnectorText(t, text)
-		if err == nil || !strings.Contains(err.Error(), "no-break space") || !strings.Contains(err.Error(), position) {
+		if err == nil || !strings.Contains(err.Error(), "non-breaking space") || !strings.Contains(err.Error(), position) {
 			t.Errorf("%.30q: %v, want a no-break space at %s", text, err, position)
 		}
 	}

@@ -69,12 +69,12 @@ func (d *document) checkServiceNames(services []Service) {
 			continue
 		}
 
-		hint := "give each a name of its own"
+		hint := "give each one a unique name"
 		if line, _ := d.whereValue(fmt.Sprintf("services[%d].name", j)); line > 0 {
-			hint = fmt.Sprintf("the first is in line %d", line)
+			hint = fmt.Sprintf("the first one is on line %d", line)
 		}
-		hint += "; two services can share a name only if exactly one has connectors"
-		d.wrong(fmt.Sprintf("services[%d].name", i), fmt.Sprintf("a second service is called %q", s.Name), hint)
+		hint += "; two services can only share a name if exactly one of them has connectors"
+		d.wrong(fmt.Sprintf("services[%d].name", i), fmt.Sprintf("duplicate service name %q", s.Name), hint)
 	}
 }
 
@@ -103,7 +103,7 @@ func (d *document) checkUpstream(key, address, usualPort string, byConnector boo
 		d.checkHostPort(key, address, usualPort)
 	case dialout.Network(address) == "tcp":
 		d.wrong(key, fmt.Sprintf("%q is neither a host:port nor an absolute path", address),
-			"for example 127.0.0.1:"+usualPort+", or /run/app.sock")
+			"for example, 127.0.0.1:"+usualPort+" or /run/app.sock")
 	case len(address) > maxSocketPath:
 		d.wrong(key, "the path is too long for a Unix socket", "move the socket")
 	}
@@ -119,11 +119,11 @@ func (d *document) checkConnectorServices(c *Config) {
 			d.wrong(key+".host", placeholder+" is only for services with connectors", "add connectors: {LABEL: VALUE}")
 		case s.Connectors == nil:
 		case !c.Cluster.Enabled():
-			d.wrongKey(key+".connectors", "connectors join a cluster, even one of a single node",
-				"add cluster: {listen: 0.0.0.0:7946}, and restart the agent")
+			d.wrongKey(key+".connectors", "connectors require a cluster, even if it has only one node",
+				"add cluster: {listen: 0.0.0.0:7946} and restart the agent")
 		case len(earlier) == MaxConnectorServices:
 			d.wrongKey(key+".connectors", fmt.Sprintf("more than %d services have connectors", MaxConnectorServices),
-				"let one service cover more connectors, and tell them apart in allow")
+				"have one service cover more connectors, and distinguish between them in allow")
 		default:
 			d.checkConnectorService(key, s)
 			d.checkConnectorHost(key+".host", s, earlier)
@@ -134,22 +134,23 @@ func (d *document) checkConnectorServices(c *Config) {
 
 func (d *document) checkConnectorService(key string, s *Service) {
 	if err := dialout.Labels(s.Connectors).Check(); err != nil {
-		d.wrongKey(key+".connectors", err.Error(), "for example connectors: {env: prod}")
+		d.wrongKey(key+".connectors", err.Error(), "for example, connectors: {env: prod}")
 	}
-	const ownPort = "one port cannot lead to many connectors"
+	const ownPort = "one port can't serve multiple connectors"
 	switch {
 	case len(s.Listen) > 0:
-		d.wrongKey(key+".listen", ownPort, "delete the key: clients use the gateway's port")
+		d.wrongKey(key+".listen", ownPort, "delete this key: clients use the main port")
 	case len(s.PlainListen) > 0:
-		d.wrongKey(key+".plain_listen", ownPort, "delete the key: clients use the gateway's port")
+		d.wrongKey(key+".plain_listen", ownPort, "delete this key: clients use the main port")
 	case s.Local:
 		d.wrongKey(key+".local", "the service belongs to each connector, not to this node", "delete the line")
 	case dialout.Network(s.Upstream) == "unix" && s.UpstreamTLS != nil && s.UpstreamTLS.ServerName == "" &&
 		!s.UpstreamTLS.CAOnly:
-		d.wrongKey(key+".upstream_tls", "a Unix socket has no name for the server's certificate", "add server_name")
+		d.wrongKey(key+".upstream_tls", "a Unix socket has no name to check the server's "+
+			"certificate against", "add server_name")
 	}
 	if s.CancelAs != nil || len(s.CertificateAccounts()) < len(s.Accounts) {
-		d.warnOf(key+".connectors", "each of these hosts can learn the service's passwords",
+		d.warnOf(key+".connectors", "each of these hosts can see the service's passwords",
 			"use accounts with certificates, or labels that only one host has")
 	}
 }
@@ -161,16 +162,16 @@ func (d *document) checkConnectorHost(key string, s *Service, earlier []*Service
 	}
 	before, after, found := strings.Cut(s.Host, placeholder)
 	if !found || strings.Contains(before, ".") || !strings.Contains(after, ".") || !isHostName(before+"x"+after) {
-		d.wrong(key, "each connector needs a host name of its own",
-			fmt.Sprintf("put %s into the first label, as in \"%s-%[1]s.example.com\"", placeholder, s.Name))
+		d.wrong(key, "each connector needs its own host name",
+			fmt.Sprintf(`put %s in the first label, as in "%s-%[1]s.example.com"`, placeholder, s.Name))
 		return
 	}
 	for _, other := range earlier {
 		b, a, _ := strings.Cut(other.Host, placeholder)
 		if other.CertificateHost() == s.CertificateHost() && (strings.HasPrefix(before, b) || strings.HasPrefix(b, before)) &&
 			(strings.HasSuffix(after, a) || strings.HasSuffix(a, after)) {
-			d.wrong(key, "a connector could get the same host name from the service "+other.Name,
-				"give both different prefixes, or different domains")
+			d.wrong(key, "a connector could get the same host name from the "+other.Name+" service",
+				"give the two services different prefixes or domains")
 		}
 	}
 }

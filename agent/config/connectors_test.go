@@ -18,15 +18,15 @@ func TestServicesWithConnectors(t *testing.T) {
 		web + "'a-{connector}.test';" + web + "'b-{connector}.test'": "",
 		web + "'{connector}.a.test';" + web + "'{connector}.test'":   "",
 		web + "'a-{connector}.test';" + web + "'{connector}-b.test'": "the same host name",
-		web + "a.test":                                              "a host name of its own",
-		web + "'a.{connector}.test'":                                "a host name of its own",
+		web + "a.test":                                              "its own host name",
+		web + "'a.{connector}.test'":                                "its own host name",
 		tcp + "listen: [':1']":                                      "one port",
 		tcp + "local: true":                                         "belongs to each connector",
-		tcp + "local: true, replica_group: main":                    "has no replicas",
-		tcp + "replica_group: Main_1":                               "cannot be the name of a group",
-		"upstream: /run/a.sock":                                     "want host:port",
+		tcp + "local: true, replica_group: main":                    "can't have replicas",
+		tcp + "replica_group: Main_1":                               "is not a valid group name",
+		"upstream: /run/a.sock":                                     "expected host:port",
 		"connectors: ~, upstream: 'a:1'":                            "all connectors or none",
-		"connectors: {env: ''}, upstream: 'a:1'":                    "cannot be a label",
+		"connectors: {env: ''}, upstream: 'a:1'":                    "is not a valid label",
 		"connectors: {}, upstream: 'unix:/a.sock'":                  "nor an absolute path",
 		"connectors: {}, upstream: /a.sock, upstream_tls: {}":       "server_name",
 		"upstream: 'a:1', protocol: http, host: '{connector}.test'": "only for services with connectors",
@@ -46,7 +46,7 @@ func TestConnectorExamplesLoad(t *testing.T) {
 	if _, err := parseText(inCluster + examples[0]); err != nil {
 		t.Error(err)
 	}
-	if _, err := parseText(examples[0]); !strings.Contains(fmt.Sprint(err), "connectors join a cluster") {
+	if _, err := parseText(examples[0]); !strings.Contains(fmt.Sprint(err), "connectors require a cluster") {
 		t.Errorf("without a cluster: %v", err)
 	}
 	c, err := LoadConnector(write(t, "connector.yaml", "\ufeff"+crlf(examples[1]), 0o600))
@@ -57,7 +57,7 @@ func TestConnectorExamplesLoad(t *testing.T) {
 	if text := fmt.Sprint(err); !strings.Contains(text, "chmod 0600") || strings.Contains(text, "s3cret") {
 		t.Errorf("a token that all can read: %s", text)
 	}
-	for text, want := range map[string]string{"alow: []": "allow", "allow: [db]": "port is missing", "name: A_": "lower-case"} {
+	for text, want := range map[string]string{"alow: []": "allow", "allow: [db]": "port is missing", "name: A_": "lowercase"} {
 		if _, err := LoadConnector(write(t, "connector.yaml", text, 0o600)); !strings.Contains(fmt.Sprint(err), want) {
 			t.Errorf("%s: got %v, want %q", text, err, want)
 		}
@@ -71,7 +71,7 @@ func TestOnlyAServiceWithConnectorsAndOneWithoutShareAName(t *testing.T) {
 	)
 	for _, services := range []string{own + own, far + far, own + far + own} {
 		_, err := parseText(inCluster + "services:\n" + services)
-		if !strings.Contains(fmt.Sprint(err), "only if exactly one has connectors") {
+		if !strings.Contains(fmt.Sprint(err), "can only share a name if exactly one of them has connectors") {
 			t.Errorf("%s: %v", services, err)
 		}
 	}

@@ -39,7 +39,7 @@ func (d *document) credential(key, name string, hooks Hooks) string {
 		if _, err := os.Stat(path); err != nil {
 			d.unchecked[key] = true
 			d.warnOf(key, "not checked: $"+credentialsVariable+" is not set, and "+path+" cannot be read",
-				"set the variable to a directory with this file")
+				"set the variable to a directory that contains this file")
 		}
 	}
 	return path
@@ -49,9 +49,9 @@ func (d *document) credential(key, name string, hooks Hooks) string {
 func missingFileHint(path string) string {
 	switch dir := os.Getenv(credentialsVariable); {
 	case dir != "" && within(dir, path):
-		return "the service needs a line LoadCredential= for it, and a restart"
+		return "add a LoadCredential= line for it to the service, then restart"
 	case strings.ContainsAny(path, "$~"):
-		return "only ${" + credentialsVariable + "} at the start of a name is replaced; other variables and ~ are not"
+		return "only ${" + credentialsVariable + "} at the start of a path is expanded; other variables and ~ are not"
 	}
-	return "relative names start at the directory of the configuration"
+	return "relative paths are resolved from the configuration file's directory"
 }

@@ -70,7 +70,8 @@ func (d *document) parse() ast.Node {
 		return nil
 	case len(docs) > 1:
 		line, column := position(scalarToken(docs[1].Body))
-		d.note(&Problem{Line: line, Column: column, Message: "a second YAML document begins here", Hint: "put everything into one, without ---"})
+		d.note(&Problem{Line: line, Column: column, Message: "a second YAML document starts here",
+			Hint: "put everything in one document, without ---"})
 		return nil
 	}
 	top, p := expandAliases(docs[0].Body)
@@ -94,7 +95,7 @@ func (d *document) note(p *Problem) {
 		return
 	}
 	if len(d.problems) == maxProblems {
-		p = &Problem{Message: fmt.Sprintf("there are more than %d problems", maxProblems), Hint: "correct these first"}
+		p = &Problem{Message: fmt.Sprintf("there are more than %d problems", maxProblems), Hint: "fix these first"}
 	}
 	d.blameNoBreakSpace(p)
 	p.File = d.file

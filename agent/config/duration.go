@@ -42,9 +42,9 @@ func ParseDuration(text string) (time.Duration, error) {
 		return d, nil
 	}
 	if _, err := strconv.ParseFloat(text, 64); err == nil {
-		return 0, fmt.Errorf("it needs a unit: %ss or %sm?", text, text)
+		return 0, fmt.Errorf("the unit is missing; did you mean %ss or %sm?", text, text)
 	}
-	errForm := errors.New("write numbers with the units ms, s, m, h, d or w")
+	errForm := errors.New("use numbers with the units ms, s, m, h, d, or w")
 	rest, negative := strings.CutPrefix(text, "-")
 	var sum float64
 	for more := true; more; more = rest != "" {

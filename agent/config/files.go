@@ -95,12 +95,13 @@ func (d *document) checkFile(key, content, path string) {
 	switch content {
 	case "ca":
 		if !x509.NewCertPool().AppendCertsFromPEM(b) {
-			d.wrong(key, path+" has no certificate", formatHint(b, "it must have one or more, in PEM"))
+			d.wrong(key, path+" contains no certificates", formatHint(b, "it must contain at least one, in PEM format"))
 		} else if bytes.Contains(b, []byte{0}) {
-			d.warnOf(key, "a part of "+path+" is binary or UTF-16, and any certificates in that part are ignored", encodingHint)
+			d.warnOf(key, "part of "+path+
+				" is binary or UTF-16, and any certificates in that part are ignored", encodingHint)
 		}
 	case "keys":
-		const hint = "it must have the issuer's keys as a JWK Set (RFC 7517)"
+		const hint = "it must contain the issuer's keys as a JWK Set (RFC 7517)"
 		if !json.Valid(b) {
 			d.wrong(key, path+" is not JSON", hint)
 		} else if _, err := jose.NewFixedKeySet(b); err != nil {
@@ -108,14 +109,14 @@ func (d *document) checkFile(key, content, path string) {
 		}
 	case "secret":
 		if len(bytes.TrimSpace(b)) == 0 {
-			d.wrong(key, path+" is empty", "put the client secret into it")
+			d.wrong(key, path+" is empty", "it must contain the client secret")
 		} else if bytes.Contains(b, []byte{0}) {
-			d.warnOf(key, path+" is binary or damaged UTF-16, and is used byte for byte", "if it is text, "+encodingHint)
+			d.warnOf(key, path+" is binary or malformed UTF-16, so it's used byte for byte", "if it is text, "+encodingHint)
 		}
 	case "client-key":
 		if _, err := jose.NewAssertionSigner(b, ""); err != nil {
 			d.wrong(key, fmt.Sprintf("%s: %v", path, err),
-				formatHint(b, "it must have a private key in PEM, and may have its certificate"))
+				formatHint(b, "it must contain a PEM private key, optionally with its certificate"))
 		}
 	case "cluster-secret":
 		d.checkClusterSecret(key, path, b)
@@ -124,7 +125,7 @@ func (d *document) checkFile(key, content, path string) {
 	case "token":
 		tokens := bytes.Fields(b)
 		if d.checkTokens(key, path, tokens, 1); len(tokens) > 1 {
-			d.wrong(key, path+" has more than one token", "keep one")
+			d.wrong(key, path+" contains more than one token", "keep only one")
 		}
 	}
 }
@@ -147,7 +148,7 @@ func (d *document) checkPair(key, certificate, private string) (_ servercert.Pai
 
 	pair := servercert.Pair{Certificate: cert, Key: priv}
 	if _, err := pair.Load(); err != nil {
-		d.wrong(key+".certificate", fmt.Sprintf("%s and %s do not work together", certificate, private), err.Error())
+		d.wrong(key+".certificate", fmt.Sprintf("%s and %s don't form a valid pair", certificate, private), err.Error())
 		return servercert.Pair{}, false
 	}
 	return pair, true
@@ -173,7 +174,8 @@ func (d *document) readFile(key, path string, secret bool) []byte {
 		d.wrong(key, path+" is not a regular file", "")
 		return nil
 	case secret && hasModes && fi.Mode().Perm()&tooOpen != 0:
-		d.wrong(key, fmt.Sprintf("%s is a secret, but its mode is %04o", path, fi.Mode().Perm()), "run chmod 0600 "+path)
+		d.wrong(key, fmt.Sprintf("%s contains a secret, "+
+			"but its mode is %04o", path, fi.Mode().Perm()), "run chmod 0600 "+path)
 		return nil
 	}
 	b, err := io.ReadAll(io.LimitReader(f, maxEncoded))

@@ -47,10 +47,11 @@ var brokenFiles = map[string]struct {
 	damage func(t *testing.T, dir string)
 	want   string
 }{
-	"all is well":     {func(*testing.T, string) {}, ""},
-	"group may read":  {func(t *testing.T, dir string) { chmod(t, dir, "key.pem", 0o640) }, ""},
-	"open key":        {func(t *testing.T, dir string) { chmod(t, dir, "key.pem", 0o644) }, "tls.key: D/key.pem is a secret, but its mode is 0644; run chmod 0600 D/key.pem"},
-	"open secret":     {func(t *testing.T, dir string) { chmod(t, dir, "secret", 0o604) }, "providers[0].client_secret_file: D/secret is a secret, but its mode is 0604"},
+	"all is well":    {func(*testing.T, string) {}, ""},
+	"group may read": {func(t *testing.T, dir string) { chmod(t, dir, "key.pem", 0o640) }, ""},
+	"open key": {func(t *testing.T, dir string) { chmod(t, dir, "key.pem", 0o644) },
+		"tls.key: D/key.pem contains a secret, but its mode is 0644; run chmod 0600 D/key.pem"},
+	"open secret":     {func(t *testing.T, dir string) { chmod(t, dir, "secret", 0o604) }, "providers[0].client_secret_file: D/secret contains a secret, but its mode is 0604"},
 	"writable secret": {func(t *testing.T, dir string) { chmod(t, dir, "secret", 0o620) }, "mode is 0620"},
 	"empty secret":    {func(t *testing.T, dir string) { put(t, dir, "secret", []byte(" \n")) }, "D/secret is empty"},
 	"wide secret":     {func(t *testing.T, dir string) { put(t, dir, "secret", []byte("s\x003\x00")) }, "D/secret could be UTF-16"},
@@ -59,13 +60,13 @@ var brokenFiles = map[string]struct {
 		_ = os.Remove(filepath.Join(dir, "secret"))
 		_ = os.Mkdir(filepath.Join(dir, "secret"), 0o700)
 	}, "not a regular file"},
-	"key of another": {func(t *testing.T, dir string) { other, _ := pair(t); put(t, dir, "cert.pem", other) }, "tls.certificate: D/cert.pem and D/key.pem do not work together"},
-	"ca without any": {func(t *testing.T, dir string) { _, key := pair(t); put(t, dir, "ca.pem", key) }, "providers[0].ca_file: D/ca.pem has no certificate"},
+	"key of another": {func(t *testing.T, dir string) { other, _ := pair(t); put(t, dir, "cert.pem", other) }, "tls.certificate: D/cert.pem and D/key.pem don't form a valid pair"},
+	"ca without any": {func(t *testing.T, dir string) { _, key := pair(t); put(t, dir, "ca.pem", key) }, "providers[0].ca_file: D/ca.pem contains no certificates"},
 	"joined CAs": {func(t *testing.T, dir string) {
 		cert, _ := pair(t)
 		put(t, dir, "ca.pem", slices.Concat(cert, []byte("\ufeff"), cert))
 	}, "D/ca.pem has a stray byte order mark"},
-	"open configuration": {func(t *testing.T, dir string) { chmod(t, dir, "curfew.yaml", 0o666) }, "all users of this host can write to it"},
+	"open configuration": {func(t *testing.T, dir string) { chmod(t, dir, "curfew.yaml", 0o666) }, "it's world-writable"},
 }
 
 func TestFiles(t *testing.T) {

@@ -100,31 +100,32 @@ func TestAmbiguousFormsNameTheCause(t *testing.T) {
 		{"services:\n\t- name: db\n", ":2:1: this line is indented with a tab"},
 		{minimal + "\tprotocol: ssh\n", ":6:1: this line is indented with a tab"},
 		{minimal + "sessions:\n  max: 1\n  \tconnections: 1\n", ":8:3: this line is indented with a tab"},
-		{minimal + "sessions:\n\u00a0\u00a0max: 1\n", "indented with a no-break space"},
-		{"name:\u00a0a" + minimal, "a no-break space follows"},
+		{minimal + "sessions:\n\u00a0\u00a0max: 1\n", "indented with a non-breaking space"},
+		{"name:\u00a0a" + minimal, "a non-breaking space follows"},
 		{minimal + "    upstream_tls:\n", "could mean TLS or no TLS"},
 		{withProvider("client_id: x, scopes: "), "could mean none or the default"},
-		{withProvider("client_id: x, scopes: profile email"), "may not be one value"},
-		{minimal + "    upstream_tls: true\n", "write {} for TLS"},
+		{withProvider("client_id: x, scopes: profile email"), "looks like more than one value"},
+		{minimal + "    upstream_tls: true\n", "use {} for TLS"},
 		{minimal + "machines:\n- allow: true\n  subjects:\n  # - ci\n", "could mean none or any"},
 		{minimal + "    require: {acr: }\n", "could mean none or any"},
-		{strings.Replace(minimal, "'true'", "identity.subject != 'j\xf6rg'", 1), "has lost a character"},
-		{minimal + "listen: 8443", "localhost:8443 for this host alone"},
+		{strings.Replace(minimal, "'true'", "identity.subject != 'j\xf6rg'", 1),
+			"a character in this expression can't be read"},
+		{minimal + "listen: 8443", "localhost:8443 for this host only"},
 		{minimal + "listen: gateway:8443", "not a name"},
-		{minimal + "audit: {keep: 6M}", "the units ms, s, m, h, d or w"},
+		{minimal + "audit: {keep: 6M}", "the units ms, s, m, h, d, or w"},
 		{minimal + "audit: {keep: 99999w}", "shorter than 292 years"},
-		{minimal + "name: *a", "no value with the anchor &a"},
-		{minimal + "x-a: &a [*a]", "no value with the anchor &a"},
-		{minimal + "<<: text", "<< wants keys and values"},
+		{minimal + "name: *a", "the anchor &a isn't fully defined"},
+		{minimal + "x-a: &a [*a]", "the anchor &a isn't fully defined"},
+		{minimal + "<<: text", "<< expects keys and values"},
 		{minimal + "<<: {}\n<<: {}", "<< appears twice"},
 		{minimal + "<<: {name: a, name: b}", "this key appears twice"},
-		{minimal + "defaults: &a {}", "must begin with x-"},
-		{withProvider("client_id: x, ca_file: ${CREDENTIALS_DIRECTORY}/ca"), "needs quotes"},
+		{minimal + "defaults: &a {}", "must start with x-"},
+		{withProvider("client_id: x, ca_file: ${CREDENTIALS_DIRECTORY}/ca"), "must be quoted"},
 		{withProvider("client_id: x, ca_file: '${CREDENTIALS_DIRECTORY}/ca'"), "is not set; add LoadCredential=ca:FILE"},
 		{withProvider("client_id: x, ca_file: '${HOME}/ca'"), "other variables and ~ are not"},
-		{savedAs["UTF-16 and CRLF"](minimal) + "name: ab\n", "only a part of it is UTF-16"},
+		{savedAs["UTF-16 and CRLF"](minimal) + "name: ab\n", "only partly UTF-16"},
 		{inUTF16(unicode.LittleEndian, minimal), "save it as UTF-8"},
-		{minimal + "\ufeffname: a\n", ":6:1: this line begins with a byte order mark"},
+		{minimal + "\ufeffname: a\n", ":6:1: this line starts with a byte order mark"},
 	} {
 		if _, err := load(t, tc.text); err == nil || !strings.Contains(err.Error(), tc.want) {
 			t.Errorf("%q:\nhave %v\nwant %s", tc.text, err, tc.want)
@@ -168,7 +169,7 @@ func TestWarnings(t *testing.T) {
 		"client_id: B\xfcro": "not UTF-8",
 		"client_id: x, client_secret_file: $CREDENTIALS_DIRECTORY/good": "",
 		"client_id: x, client_secret_file: $CREDENTIALS_DIRECTORY/new":  "not checked",
-		"client_id: x, client_secret_file: $CREDENTIALS_DIRECTORY/cut":  "damaged UTF-16",
+		"client_id: x, client_secret_file: $CREDENTIALS_DIRECTORY/cut":  "malformed UTF-16",
 	} {
 		got := ""
 		hooks.Warn = func(p *Problem) { got += p.Error() }
@@ -183,7 +184,7 @@ func TestWarnings(t *testing.T) {
 func TestWordForAPolicyGetsAHint(t *testing.T) {
 	hooks := Hooks{SkipFiles: true, Rules: fakeRules{"undeclared reference"}}
 	_, err := parse("f.yaml", "/", []byte("services: [{name: db, upstream: 10.0.0.5:5432, allow: Yes}]"), hooks)
-	if err == nil || !strings.Contains(err.Error(), "true allows everybody") {
+	if err == nil || !strings.Contains(err.Error(), "true allows everyone") {
 		t.Error(err)
 	}
 }

@@ -29,7 +29,7 @@ var grantName = lazy.Regexp(`^[a-z0-9][a-z0-9._-]{0,62}$`)
 
 func (d *document) checkGrants(c *Config) {
 	if len(c.Grants) > maxGrants {
-		d.wrongKey("grants", fmt.Sprintf("has %d entries", len(c.Grants)), fmt.Sprintf("at most %d", maxGrants))
+		d.wrongKey("grants", fmt.Sprintf("has %d entries", len(c.Grants)), fmt.Sprintf("the maximum is %d", maxGrants))
 		return
 	}
 	d.checkUnique("grants", "grant", len(c.Grants), func(i int) string { return c.Grants[i].Name })
@@ -38,10 +38,10 @@ func (d *document) checkGrants(c *Config) {
 		key := fmt.Sprintf("grants[%d]", i)
 		if g.Name != "" && !grantName().MatchString(g.Name) {
 			d.wrong(key+".name", fmt.Sprintf("%.80q is not a valid name", g.Name),
-				"use up to 63 lower-case letters, digits, dots, hyphens and underscores, such as prod-db")
+				"use up to 63 lowercase letters, digits, dots, hyphens, and underscores, such as prod-db")
 		}
 		if g.Max > 0 && (g.Max < time.Second || g.Max > longestGrant) {
-			d.wrong(key+".max", "is out of range", "a grant lasts between 1s and 30d")
+			d.wrong(key+".max", "is out of range", "a grant must last between 1s and 30d")
 		}
 		d.checkAdminRule(key+".give", g.Give)
 		d.checkAdminRule(key+".take", g.Take)
@@ -64,7 +64,7 @@ func (d *document) checkAdminRule(key, expr string) {
 		return
 	}
 	if names, all := d.rules.GrantsIn(expr); all || len(names) > 0 {
-		d.wrong(key, "only the rules of services and accounts can read grants", "use a group, or name the people")
+		d.wrong(key, "only service and account rules can refer to grants", "use a group, or list the users")
 	}
 }
 
@@ -92,11 +92,11 @@ func (d *document) warnOfUnmatchedGrants(c *Config) {
 			if slices.Contains(declared, name) {
 				continue
 			}
-			hint := "add it to the section grants"
+			hint := "add it to the grants section"
 			if meant := suggest(name, declared); meant != "" {
 				hint = fmt.Sprintf("did you mean %q?", meant)
 			}
-			d.warnOf(key, fmt.Sprintf("nobody can get the grant %.64q at this node", name), hint)
+			d.warnOf(key, fmt.Sprintf("no one can get the %.64q grant on this node", name), hint)
 		}
 	}
 	eachServiceRule(c, check)
@@ -106,8 +106,8 @@ func (d *document) warnOfUnmatchedGrants(c *Config) {
 
 	for i, name := range declared {
 		if grantName().MatchString(name) && !slices.Contains(read, name) {
-			d.warnOf(fmt.Sprintf("grants[%d].name", i), "no rule reads this grant, so it opens nothing",
-				fmt.Sprintf("put this into the rule of a service or an account: %q in grants", name))
+			d.warnOf(fmt.Sprintf("grants[%d].name", i), "no rule refers to this grant, so it gives no access",
+				fmt.Sprintf("add this to a service or account rule: %q in grants", name))
 		}
 	}
 }

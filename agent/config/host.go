@@ -20,15 +20,17 @@ func LookupUser(name string) (uid, gid uint32, err error) {
 			return uint32(n), uint32(n), nil
 		}
 		return 0, 0, &Problem{Key: "user", Message: fmt.Sprintf("this host has no user %q for the proxy process", name),
-			Hint: fmt.Sprintf("make it with: useradd --system --no-create-home --shell /usr/sbin/nologin %s; or name another", name)}
+			Hint: fmt.Sprintf("create it with: useradd --system --no-create-home --shell /usr/sbin/nologin %s; "+
+				"or choose another user", name)}
 	}
 	id, err1 := strconv.ParseUint(u.Uid, 10, 32)
 	group, err2 := strconv.ParseUint(u.Gid, 10, 32)
 	if err := errors.Join(err1, err2); err != nil {
-		return 0, 0, &Problem{Key: "user", Message: fmt.Sprintf("the user %q cannot run the proxy process: %v", name, err)}
+		return 0, 0, &Problem{Key: "user", Message: fmt.Sprintf("user %q can't run the proxy process: %v", name, err)}
 	}
 	if id == 0 {
-		return 0, 0, &Problem{Key: "user", Message: fmt.Sprintf("%q is root, and the proxy process must not be", name), Hint: "name another user"}
+		return 0, 0, &Problem{Key: "user", Message: fmt.Sprintf("%q is root, and the proxy process must "+
+			"not run as root", name), Hint: "choose another user"}
 	}
 	return uint32(id), uint32(group), nil
 }
@@ -74,11 +76,12 @@ func (d *document) checkFree(l listener, held func() (set listenerSet, known boo
 	err := l.try()
 	switch {
 	case errors.Is(err, syscall.EADDRNOTAVAIL):
-		d.wrong(l.key, fmt.Sprintf("this host does not have the address %s", l.addr.Addr()), "see: ip address")
+		d.wrong(l.key, fmt.Sprintf("%s is not an address of this host", l.addr.Addr()), "see: ip address")
 	case errors.Is(err, syscall.EADDRINUSE):
 		set, known := held()
 		if _, own := set.overlapping(l.addr); known && !own {
-			d.wrong(l.key, fmt.Sprintf("another program listens on %s", l.addr), fmt.Sprintf("choose another port, or stop that program: ss -lnp 'sport = :%d'", l.addr.Port()))
+			d.wrong(l.key, fmt.Sprintf("another program is "+
+				"listening on %s", l.addr), fmt.Sprintf("choose another port, or stop that program: ss -lnp 'sport = :%d'", l.addr.Port()))
 		}
 	}
 }

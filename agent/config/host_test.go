@@ -29,7 +29,8 @@ func TestTakenPortIsReported(t *testing.T) {
 		known bool
 		want  []string
 	}{
-		"no agent":              {nil, true, []string{"8:10: listen[0]: another program listens on " + taken.String(), "9:19: cluster.listen: another program"}},
+		"no agent": {nil, true, []string{"8:10: listen[0]: another program is listening on " +
+			taken.String(), "9:19: cluster.listen: another program"}},
 		"the agent itself":      {[]netip.AddrPort{taken, cluster}, true, nil},
 		"by a wildcard":         {[]netip.AddrPort{netip.AddrPortFrom(netip.IPv4Unspecified(), taken.Port()), cluster}, true, nil},
 		"an agent, but not it":  {[]netip.AddrPort{cluster}, true, []string{"listen[0]: another program"}},

@@ -24,11 +24,11 @@ func (d *document) checkKnownAs(services []Service) {
 			owner, taken := owners[address]
 			switch {
 			case err != nil:
-				d.wrong(entry, fmt.Sprintf("%q cannot be used: %v", text, err),
-					"write a name or an IPv4 address as clients have it, such as db1.internal:27017")
+				d.wrong(entry, fmt.Sprintf("can't use %q: %v", text, err),
+					"use the name or IPv4 address that clients connect to, such as db1.internal:27017")
 			case taken:
-				d.wrong(entry, fmt.Sprintf("the service %s is known as %s already", owner, address),
-					"list each address once, and make each server a service of its own")
+				d.wrong(entry, fmt.Sprintf("the %s service is already known as %s", owner, address),
+					"list each address once, and define a separate service for each server")
 			default:
 				owners[address] = s.Name
 			}
@@ -45,14 +45,14 @@ func (d *document) mayBeKnownAs(key string, s *Service) bool {
 	}
 	if len(s.KnownAs) > servicename.MaxKnownAs {
 		d.wrongKey(key, fmt.Sprintf("it has %d addresses", len(s.KnownAs)),
-			fmt.Sprintf("at most %d; make each server a service of its own", servicename.MaxKnownAs))
+			fmt.Sprintf("the maximum is %d; define a separate service for each server", servicename.MaxKnownAs))
 		return false
 	}
 
 	logsIntoDatabase := len(s.Accounts) > 0 && s.Protocol != ProtocolSSH
 	if s.UpstreamTLS != nil || logsIntoDatabase {
-		d.warnOf(key, "with upstream_tls or accounts, clients cannot check the server's certificate",
-			"let them connect without TLS, or see docs/guides/addresses.md#clients-that-check-certificates")
+		d.warnOf(key, "with upstream_tls or accounts, clients can't verify the server's certificate",
+			"have them connect without TLS, or see docs/guides/addresses.md#clients-that-check-certificates")
 	}
 	return true
 }

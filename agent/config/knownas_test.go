@@ -14,14 +14,14 @@ func TestKnownAs(t *testing.T) {
 		{keys: `known_as: []`},
 		{keys: `known_as: ["db:1"], local: true`},
 		{keys: `known_as: ["db:1"], connectors: {host: db1}`, top: inCluster},
-		{keys: `known_as: ["db:1"], upstream_tls: {}`, warning: "cannot check the server's certificate"},
-		{keys: `known_as: ["db:1", "DB:1"]`, want: "services[1].known_as[1]: the service b is known as db:1 already"},
-		{keys: `known_as: ["first:1"]`, want: "services[1].known_as[0]: the service a is known as first:1 already"},
+		{keys: `known_as: ["db:1"], upstream_tls: {}`, warning: "can't verify the server's certificate"},
+		{keys: `known_as: ["db:1", "DB:1"]`, want: "services[1].known_as[1]: the b service is already known as db:1"},
+		{keys: `known_as: ["first:1"]`, want: "services[1].known_as[0]: the a service is already known as first:1"},
 		{keys: `known_as: ["localhost:1"]`, want: "the user's own computer"},
-		{keys: `known_as: ["a\nb:1"]`, want: `"a\nb:1" cannot be used`},
-		{keys: `known_as: ["[fd00::1]:1"]`, want: "IPv6 addresses cannot be redirected; write a name"},
+		{keys: `known_as: ["a\nb:1"]`, want: `can't use "a\nb:1"`},
+		{keys: `known_as: ["[fd00::1]:1"]`, want: "IPv6 addresses cannot be redirected; use the name"},
 		{keys: `known_as: ["db:1"], protocol: http, host: w.example`, want: "a web application"},
-		{keys: "known_as: [" + strings.Repeat(`"db:1", `, 17) + "]", want: "at most 16"},
+		{keys: "known_as: [" + strings.Repeat(`"db:1", `, 17) + "]", want: "the maximum is 16"},
 	} {
 		var warnings string
 		hooks := Hooks{Rules: fakeRules{}, SkipFiles: true, Warn: func(p *Problem) {

@@ -17,7 +17,7 @@ type Kubernetes struct {
 // checkKubernetes checks a web application that has the key kubernetes.
 func (d *document) checkKubernetes(key string, s *Service) {
 	if s.UpstreamTLS == nil {
-		d.wrongKey(key+".kubernetes", "the token needs TLS", "add upstream_tls, with the Kubernetes cluster's CA as ca")
+		d.wrongKey(key+".kubernetes", "the token requires TLS", "add upstream_tls, with ca set to the Kubernetes cluster's CA")
 	}
 
 	for name, set := range map[string]bool{
@@ -25,7 +25,7 @@ func (d *document) checkKubernetes(key string, s *Service) {
 		"trusted_origins": len(s.TrustedOrigins) > 0,
 	} {
 		if set {
-			d.wrongKey(key+"."+name, "users reach Kubernetes only through a local port", "delete the line")
+			d.wrongKey(key+"."+name, "users can only reach Kubernetes through a local port", "delete the line")
 		}
 	}
 
@@ -34,7 +34,7 @@ func (d *document) checkKubernetes(key string, s *Service) {
 		"max_header_size": s.MaxHeaderSize != 0,
 	} {
 		if set {
-			d.wrongKey(key+"."+name, "Kubernetes learns of the user only by impersonation", "delete the line")
+			d.wrongKey(key+"."+name, "Kubernetes only identifies the user through impersonation", "delete the line")
 		}
 	}
 }

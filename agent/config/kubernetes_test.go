@@ -19,10 +19,10 @@ func TestKubernetesSettings(t *testing.T) {
 
 		key + "{}":                    "token_file",
 		key + "null":                  "kubernetes",
-		"kubernetes: {token_file: t}": "only web applications have this key",
-		"protocol: http, kubernetes: {token_file: t}":  "the token needs TLS",
-		usual + ", listen: ['127.0.0.1:9']":            "only through a local port",
-		usual + ", headers: {Impersonate-Group: keep}": "only by impersonation",
+		"kubernetes: {token_file: t}": "this key only applies to web applications",
+		"protocol: http, kubernetes: {token_file: t}":  "the token requires TLS",
+		usual + ", listen: ['127.0.0.1:9']":            "only reach Kubernetes through a local port",
+		usual + ", headers: {Impersonate-Group: keep}": "only identifies the user through impersonation",
 	} {
 		_, err := parseText(fmt.Sprintf(service, setting))
 		if (err == nil) != (want == "") || err != nil && !strings.Contains(err.Error(), want) {

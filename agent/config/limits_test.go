@@ -49,7 +49,7 @@ func TestLimits(t *testing.T) {
 		"problems":       {"services: [" + times("{},", 1000) + "]", "more than 100 problems"},
 		"aliases":        {"x-0: &a0 x\n" + numbered("x-%[2]d: &a%[2]d [*a%[1]d, *a%[1]d]\n", 99), "aliases expand"},
 		"merges":         {"x-0: &a0 {}\n" + numbered("x-%[2]d: &a%[2]d {<<: [*a%[1]d, *a%[1]d]}\n", 99), "aliases expand"},
-		"late alias":     {times("x-a: &a ["+times("a,", 16_000)+"]\n", 4) + "x-b: *a", "has aliases, and more"},
+		"late alias":     {times("x-a: &a ["+times("a,", 16_000)+"]\n", 4) + "x-b: *a", "has aliases and more"},
 		"long alias":     {"x-a: &a " + times("a", 100_000) + "\nx-b: [" + times("*a, ", 99) + "]", "aliases expand"},
 	} {
 		bytes, err := allocated(tc.text)

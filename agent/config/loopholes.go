@@ -158,8 +158,8 @@ func describeLoophole(kind loophole.Kind, rule string, c *Config) (message, hint
 	rule = strings.Join(strings.Fields(rule), " ")
 	switch kind {
 	case loophole.ExcludesGroup:
-		return "the rule excludes a group, but its members can sign in without their groups and then pass",
-			"also require a group that the allowed users have, as in: " +
+		return "the rule excludes a group, but users in that group can get past it by signing in without their groups",
+			"also require a group that the allowed users belong to, as in: " +
 				orOthers(ofUsers(first, `"staff" in identity.groups`)) + " && (" + rule + ")"
 
 	case loophole.EditableName:
@@ -186,10 +186,9 @@ func describeLoophole(kind loophole.Kind, rule string, c *Config) (message, hint
 			safe += " && (" + rule + ")"
 		}
 		public := c.Providers[slices.IndexFunc(c.Providers, isPublic)]
-		return "the rule lets in anybody who registers at " + public.Issuer, "require your own group, as in: " + safe
+		return "the rule allows anyone who registers at " + public.Issuer, "require your own group, as in: " + safe
 	}
 
-	return "the rule reads groups or subjects without the issuer, so each provider's users can have them",
-		"name the issuer that you mean, as in: " + orOthers(fmt.Sprintf("identity.issuer == %q", first.Issuer)) +
-			" && (" + rule + ")"
+	return "the rule checks groups or subjects but not the issuer, so users from any provider can match",
+		"specify the issuer, as in: " + orOthers(fmt.Sprintf("identity.issuer == %q", first.Issuer)) + " && (" + rule + ")"
 }

@@ -77,37 +77,39 @@ func (d *document) checkMachineIssuer(key string, m *Machine, providers map[[2]s
 	if m.JWKSURI == "" && m.JWKSFile == "" { // otherwise it is only compared
 		d.checkIssuer(key+".issuer", m.Issuer)
 	}
-	d.checkSource(key+".jwks_uri", m.JWKSURI, "the address of keys", "for example https://kubernetes.default.svc/openid/v1/jwks")
+	d.checkSource(key+".jwks_uri", m.JWKSURI, "a valid JWKS URL", "for example, "+
+		"https://kubernetes.default.svc/openid/v1/jwks")
 	if m.JWKSURI != "" && m.JWKSFile != "" {
-		d.wrongKey(key+".jwks_file", "the keys come from jwks_uri already", "give one of both")
+		d.wrongKey(key+".jwks_file", "the keys already come from jwks_uri", "set only one of the two")
 	}
 	if m.CAFile != "" && m.JWKSFile != "" {
-		d.wrongKey(key+".ca_file", "it is not used: the keys are in jwks_file", "delete the line")
+		d.wrongKey(key+".ca_file", "it's unused because the keys come from jwks_file", "delete the line")
 	}
 	if name, found := providers[[2]string{m.Issuer, m.Audience}]; found && m.Issuer != "" {
-		d.wrong(key+".audience", fmt.Sprintf("with this audience, ID tokens of users at provider %q could sign in as machines", name),
-			"make the issuer issue tokens for another audience")
+		d.wrong(key+".audience", fmt.Sprintf("with this audience, users of provider %q could use their ID tokens "+
+			"to sign in as machines", name),
+			"have the issuer use a different audience for these tokens")
 	}
 }
 
 // checkMachineRules checks which tokens may sign in.
 func (d *document) checkMachineRules(key string, m *Machine) {
 	if len(m.Subjects) == 0 && m.Allow == "" && !d.bad[key+".allow"] {
-		d.wrongKey(key, "has no rule that says which tokens may sign in", "add subjects, or allow, or both")
+		d.wrongKey(key, "has no rule that defines which tokens can sign in", "add subjects, allow, or both")
 	}
 	for i, pattern := range m.Subjects {
 		child := fmt.Sprintf("%s.subjects[%d]", key, i)
 		switch {
 		case pattern == "":
-			d.wrong(child, "no token has an empty subject", "delete it")
+			d.wrong(child, "a subject can't be empty", "delete it")
 		case !utf8.ValidString(pattern):
-			d.wrong(child, "it is not UTF-8", "")
+			d.wrong(child, "it's not valid UTF-8", "")
 		case strings.Contains(pattern, "**"):
-			d.wrong(child, "** means the same as *, which does not match : and /", "write one for each segment, or use allow")
+			d.wrong(child, "** means the same as *, which doesn't match : or /", "use one * per segment, or use allow")
 		}
 	}
 	if m.MaxAge > maxTokenAge {
-		d.wrong(key+".max_age", fmt.Sprintf("%s is too long", m.MaxAge), fmt.Sprintf("at most %s", maxTokenAge))
+		d.wrong(key+".max_age", fmt.Sprintf("%s is too long", m.MaxAge), fmt.Sprintf("the maximum is %s", maxTokenAge))
 	}
 	d.checkAlgorithms(key, m.Algorithms)
 }
@@ -115,7 +117,8 @@ func (d *document) checkMachineRules(key string, m *Machine) {
 func (d *document) checkAlgorithms(key string, algorithms []string) {
 	for i, alg := range algorithms {
 		if !signature().MatchString(alg) {
-			d.wrong(fmt.Sprintf("%s.algorithms[%d]", key, i), fmt.Sprintf("%q is not an algorithm for signatures with a private key", alg), "for example RS256, ES256 or EdDSA")
+			d.wrong(fmt.Sprintf("%s.algorithms[%d]", key, i), fmt.Sprintf("%q is not an asymmetric "+
+				"signature algorithm", alg), "for example, RS256, ES256, or EdDSA")
 		}
 	}
 }

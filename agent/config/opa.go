@@ -33,34 +33,38 @@ func (d *document) checkOPA(key string, o *OPA) {
 	if o == nil {
 		return
 	}
-	const hint = "for example https://opa.example.com/v1/data/curfew/allow"
-	d.checkSource(key+".url", o.URL, "the address of a decision", hint)
+	const hint = "for example, https://opa.example.com/v1/data/curfew/allow"
+	d.checkSource(key+".url", o.URL, "a valid decision URL", hint)
 	if u, err := url.Parse(o.URL); err == nil && o.URL != "" && !strings.Contains(u.Path, "/v1/data/") {
-		d.wrong(key+".url", fmt.Sprintf("%q is not a document of OPA's data API", o.URL), hint)
+		d.wrong(key+".url", fmt.Sprintf("%q is not a document in OPA's data API", o.URL), hint)
 	}
 	if o.Timeout > maxOPATimeout {
-		d.wrong(key+".timeout", fmt.Sprintf("%s is too long: connections wait for it", o.Timeout), fmt.Sprintf("at most %s", maxOPATimeout))
+		d.wrong(key+".timeout", fmt.Sprintf("%s is too long: connections have "+
+			"to wait for it", o.Timeout), fmt.Sprintf("the maximum is %s", maxOPATimeout))
 	}
 	d.checkOPARevalidate(key+".revalidate", o)
 	if o.Cache > maxOPACache {
-		d.wrong(key+".cache", fmt.Sprintf("%s is too long: until then, the engine cannot withdraw its permission", o.Cache), fmt.Sprintf("at most %s", maxOPACache))
+		d.wrong(key+".cache", fmt.Sprintf("%s is too long: the engine can't withdraw its permission in "+
+			"the meantime", o.Cache), fmt.Sprintf("the maximum is %s", maxOPACache))
 	}
 }
 
 func (d *document) checkOPARevalidate(key string, o *OPA) {
 	if every := o.Revalidate.Every; every != 0 && every < time.Second {
-		d.wrong(key+".every", fmt.Sprintf("%s is too short", every), "at least 1s, or 0s to ask only after a change")
+		d.wrong(key+".every", fmt.Sprintf("%s is too short", every), "use at least 1s, or 0s to query the engine "+
+			"only after a change")
 	}
 
 	hasGrace := d.keys[key+".grace"] != nil && o.Revalidate.Grace != 0
 	if hasGrace && o.Revalidate.Every == 0 {
 		d.warnOf(key+".grace", "has no effect with every: 0s, so connections can outlast an outage of any length",
-			"set a period such as every: 30s, or remove grace")
+			"set an interval such as every: 30s, or remove grace")
 	}
 
 	least := min(o.Timeout, maxOPATimeout) + time.Second
 	if grace := o.Revalidate.Grace; grace != 0 && grace < least {
-		d.wrong(key+".grace", fmt.Sprintf("%s is too short: connections would end while the engine answers", grace),
-			fmt.Sprintf("at least %s, which is a second more than the timeout, or 0s for no limit", least))
+		d.wrong(key+".grace", fmt.Sprintf("%s is too short: connections would close while the engine is "+
+			"still responding", grace),
+			fmt.Sprintf("use at least %s (one second more than the timeout), or 0s for no limit", least))
 	}
 }

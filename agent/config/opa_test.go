@@ -36,11 +36,12 @@ func TestOPAProblems(t *testing.T) {
 		"with prefix": {"{url: 'https://x.example/opa/v1/data/allow'}", ""},
 		"nowhere":     {"{}", ":6:5: services[0].opa.url: is missing"},
 		"plain text":  {"{url: 'http://opa.example/v1/data/allow'}", `services[0].opa.url: "http://opa.example/v1/data/allow" is not encrypted`},
-		"socket":      {"{url: 'unix:///run/opa.sock'}", "is not the address of a decision"},
-		"password":    {"{url: 'https://me:secret@opa.example/v1/data/allow'}", "is not the address of a decision"},
-		"other API":   {"{url: 'https://opa.example/v0/data/allow'}", "is not a document of OPA's data API"},
-		"all of it":   {"{url: 'https://opa.example/v1/data'}", "is not a document of OPA's data API"},
-		"no time":     {"{url: 'https://opa.example/v1/data/allow', timeout: 0s}", "services[0].opa.timeout: 0s is too short; at least 10ms"},
+		"socket":      {"{url: 'unix:///run/opa.sock'}", "is not a valid decision URL"},
+		"password":    {"{url: 'https://me:secret@opa.example/v1/data/allow'}", "is not a valid decision URL"},
+		"other API":   {"{url: 'https://opa.example/v0/data/allow'}", "is not a document in OPA's data API"},
+		"all of it":   {"{url: 'https://opa.example/v1/data'}", "is not a document in OPA's data API"},
+		"no time": {"{url: 'https://opa.example/v1/data/allow', timeout: 0s}",
+			"services[0].opa.timeout: 0s is too short; the minimum is 10ms"},
 		"long":        {"{url: 'https://opa.example/v1/data/allow', timeout: 11s}", "services[0].opa.timeout: 11s is too long"},
 		"for ever":    {"{url: 'https://opa.example/v1/data/allow', cache: 61m}", "services[0].opa.cache: 1h1m0s is too long"},
 		"never again": {"{url: 'https://opa.example/v1/data/allow', revalidate: {every: 0s}}", ""},
@@ -83,8 +84,8 @@ func TestOPAFiles(t *testing.T) {
 	}{
 		{"s3cret\n", 0o600, "", ""},
 		{"", 0o600, "", "opa.token is empty"},
-		{"s3cret\ns3cret2\n", 0o600, "", "has more than one token"},
-		{"s3cret", 0o644, "", "is a secret, but its mode is 0644"},
+		{"s3cret\ns3cret2\n", 0o600, "", "contains more than one token"},
+		{"s3cret", 0o644, "", "contains a secret, but its mode is 0644"},
 		{"s3cret", 0o600, "none", "services[0].opa.ca_file: "},
 	} {
 		dir := t.TempDir()

@@ -46,7 +46,7 @@ func checkOutline(tokens token.Tokens) (token.Tokens, *Problem) {
 	}
 	isAlias := func(t *token.Token) bool { return t.Type == token.AliasType }
 	if len(out) > maxAliased && slices.ContainsFunc(out, isAlias) {
-		message := fmt.Sprintf("the file has aliases, and more than %d keys, values and punctuation marks", maxAliased)
+		message := fmt.Sprintf("the file has aliases and more than %d keys, values, and punctuation marks", maxAliased)
 		return nil, problemAt(out[maxAliased], message, limitHint)
 	}
 	return out, nil
@@ -170,9 +170,9 @@ func (o *outline) exceeded() string {
 	case l.entries > maxItems:
 		return fmt.Sprintf("this list has more than %d items", maxItems)
 	case l.path > maxPath:
-		return fmt.Sprintf("this key and the keys above it have more than %d bytes", maxPath)
+		return fmt.Sprintf("this key and its parent keys add up to more than %d bytes", maxPath)
 	case o.unusual > maxUnusual:
-		return fmt.Sprintf("the file has more than %d tags, document markers or keys without a colon", maxUnusual)
+		return fmt.Sprintf("the file has more than %d tags, document markers, or keys without a colon", maxUnusual)
 	}
 	return ""
 }

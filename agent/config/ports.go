@@ -56,8 +56,9 @@ func (s *Service) Notes() (notes []string) {
 		notes = append(notes, fmt.Sprintf("using protocol: %s, the usual one for %s; to relay plain TCP instead, "+
 			"set protocol: tcp", usual, s.Upstream))
 	default:
-		notes = append(notes, fmt.Sprintf("using protocol: tcp because of known_as, so a kill doesn't stop work at "+
-			"the server; unless clients check the server's certificate, set protocol: %s", usual))
+		notes = append(notes, fmt.Sprintf("using protocol: tcp because of known_as, "+
+			"so a kill won't stop operations on the server; unless clients verify the server's certificate, "+
+			"set protocol: %s", usual))
 	}
 
 	if s.Protocol == ProtocolMySQL && s.CancelAs == nil && len(s.Accounts) == 0 && !s.Passthrough {

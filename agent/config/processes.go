@@ -46,7 +46,7 @@ func (d *document) checkProcesses(c *Config, hooks Hooks) {
 		key := fmt.Sprintf("services[%d]", i)
 		isOff := s.Processes == "" || s.Processes == ProcessesNever
 		if isOff && s.SpareShared {
-			d.wrongKey(key+".spare_shared", "no kill ends a process of this service, so there is nothing to spare",
+			d.wrongKey(key+".spare_shared", "kills don't affect this service's processes, so there's nothing to spare",
 				"set processes: end-on-kill, or delete this line")
 		}
 		if isOff {
@@ -56,22 +56,24 @@ func (d *document) checkProcesses(c *Config, hooks Hooks) {
 
 		switch {
 		case s.Protocol != ProtocolSSH:
-			d.wrongKey(key+".processes", "only what people start through SSH can be ended",
+			d.wrongKey(key+".processes", "only processes that users start over SSH can be killed",
 				"set protocol: ssh if the upstream is OpenSSH on this host, or delete this line")
 		case s.Connectors != nil:
-			d.wrongKey(key+".processes", "a connector cannot end processes",
+			d.wrongKey(key+".processes", "a connector can't kill processes",
 				"delete this line, or run an agent on that host: see docs/guides/ssh.md")
 		case c.Enforcement == EnforceUserspace:
-			d.wrongKey(key+".processes", "the kernel marks the processes, so this does not work with enforcement: userspace",
+			d.wrongKey(key+".processes", "processes are tagged in the kernel, so this doesn't work with "+
+				"enforcement: userspace",
 				"set enforcement: kernel, or delete this line")
 		case hooks.Warn != nil && !hooks.SkipFiles && isOtherHost(s.Upstream):
-			d.warnOf(key+".upstream", "this is not an address of this host, so processes makes the agent refuse every connection",
-				"name the sshd on this host, such as 127.0.0.1:22, or delete processes")
+			d.warnOf(key+".upstream", "this address doesn't belong to this host, "+
+				"so the processes setting makes the agent refuse every connection",
+				"use this host's sshd, such as 127.0.0.1:22, or delete processes")
 		}
 	}
 
 	if tracked && !hasRoomForSockets(c.Run) {
-		d.wrong("run", "the path is too long for the socket that the setting processes needs", "choose a shorter one")
+		d.wrong("run", "the path is too long for the socket that the processes setting requires", "choose a shorter one")
 	}
 }
 

@@ -14,8 +14,9 @@ func TestProcessesNeedSSHOnThisHost(t *testing.T) {
 		{keys: "protocol: ssh, processes: end-on-kill"},
 		{keys: "protocol: ssh, processes: end-with-session"},
 		{keys: "protocol: ssh, processes: end-on-kil", want: `did you mean "end-on-kill"`},
-		{keys: "protocol: tcp, processes: end-on-kill", want: "services[0].processes: only what people start through SSH"},
-		{top: inCluster, keys: "protocol: ssh, processes: end-on-kill, connectors: {}", want: "a connector cannot"},
+		{keys: "protocol: tcp, processes: end-on-kill",
+			want: "services[0].processes: only processes that users start over SSH"},
+		{top: inCluster, keys: "protocol: ssh, processes: end-on-kill, connectors: {}", want: "a connector can't kill"},
 		{top: "enforcement: userspace\n", keys: "protocol: ssh, processes: end-on-kill", want: "set enforcement: kernel"},
 		{top: longRun, keys: "protocol: ssh, processes: end-on-kill", want: "run: the path is too long"},
 		{top: longRun, keys: "protocol: ssh"},
@@ -68,7 +69,7 @@ func TestProcessesOnAnotherHostGetAWarning(t *testing.T) {
 	} {
 		warned := false
 		hooks := Hooks{Rules: fakeRules{}, SkipFiles: tc.elsewhere, Warn: func(p *Problem) {
-			warned = warned || strings.Contains(p.Error(), "services[0].upstream: this is not an address of this host")
+			warned = warned || strings.Contains(p.Error(), "services[0].upstream: this address doesn't belong to this host")
 		}}
 
 		text := "services: [{name: ssh, allow: true, protocol: ssh, processes: end-on-kill, upstream: '" + tc.upstream + "'}]"

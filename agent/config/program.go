@@ -60,17 +60,18 @@ func (d *document) checkSecretProgram(key string, m *Machine) {
 // one key, which would be pointless if a thief could still use that token on the API.
 func (d *document) checkBearer(key string, m *Machine, earlier []Machine) {
 	if m.Issuer == SecretIssuer && m.Bearer {
-		d.wrong(key+".issuer", "is reserved for programs with a token_file", "use the claim iss of the tokens")
+		d.wrong(key+".issuer", "is reserved for programs with a token_file", "use the iss claim from the tokens")
 	}
 	if m.Bearer && m.OutliveToken {
-		d.wrongKey(key+".outlive_token", "doesn't apply to bearer tokens, which create no session", "remove this key")
+		d.wrongKey(key+".outlive_token", "doesn't apply to bearer tokens, which don't create a session", "remove this key")
 	}
 
 	for _, other := range earlier {
 		if other.Bearer != m.Bearer && m.Audience != "" && other.Issuer == m.Issuer && m.accepts(other.Audience) &&
 			other.accepts(m.Audience) {
 			d.wrong(key+".audience", fmt.Sprintf("machine %q accepts the same issuer and audience, "+
-				"so a token for signing in would also be a bearer token", other.Name), "give bearer tokens their own audience")
+				"so a sign-in token would also work as a "+
+				"bearer token", other.Name), "give bearer tokens their own audience")
 		}
 	}
 }

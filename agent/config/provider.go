@@ -74,13 +74,13 @@ type Revalidate struct {
 func (d *document) checkOpenID(key string, p *Provider) {
 	p.Profile = strings.ToLower(p.Profile)
 	if profiles := profile.Names(); p.Profile != "" && !slices.Contains(profiles, p.Profile) {
-		hint := "use one of " + strings.Join(profiles, ", ") + "; or delete the line"
+		hint := "use one of " + strings.Join(profiles, ", ") + ", or delete the line"
 		if s := suggest(p.Profile, profiles); s != "" {
 			hint = fmt.Sprintf("did you mean %q?", s)
 		}
-		d.wrong(key+".profile", fmt.Sprintf("there is no profile %q", p.Profile), hint)
+		d.wrong(key+".profile", fmt.Sprintf("unknown profile %q", p.Profile), hint)
 	}
-	d.checkSource(key+".discovery_url", p.DiscoveryURL, "the URL of a discovery document",
+	d.checkSource(key+".discovery_url", p.DiscoveryURL, "a valid discovery document URL",
 		"it usually ends in /.well-known/openid-configuration")
 	for name, value := range p.Parameters {
 		if err := profile.CheckParameter(name, value); err != nil {
@@ -97,7 +97,7 @@ func (d *document) checkOpenID(key string, p *Provider) {
 		}
 	}
 	if p.ClientKeyID != "" && p.ClientKeyFile == "" {
-		d.wrongKey(key+".client_key_id", "there is no client_key_file", "add it, or delete this line")
+		d.wrongKey(key+".client_key_id", "client_key_file is not set", "add it, or delete this line")
 	}
 	p.DefaultScopes = d.keys[key+".scopes"] == nil || len(p.Scopes) == 0
 }

@@ -21,11 +21,11 @@ func decodeNetwork(text string, into *netip.Prefix) (hint string, ok bool) {
 	}
 	switch {
 	case err != nil:
-		return "for example 10.0.0.5 or 10.0.0.0/28, without a port; names are not looked up", false
+		return "for example, 10.0.0.5 or 10.0.0.0/28, without a port; host names aren't resolved", false
 	case p.Addr().Is4In6():
 		return fmt.Sprintf("write it as IPv4: %s", p.Addr().Unmap()), false
 	case p != p.Masked():
-		return fmt.Sprintf("write %s for one host, or %s for the whole network", p.Addr(), p.Masked()), false
+		return fmt.Sprintf("use %s for one host, or %s for the whole network", p.Addr(), p.Masked()), false
 	}
 	*into = p
 	return "", true
@@ -35,8 +35,8 @@ func (d *document) checkTrustedProxies(list []netip.Prefix) {
 	for i, p := range list {
 		if p.Bits() == 0 {
 			d.warnOf(fmt.Sprintf("trusted_proxies[%d]", i),
-				fmt.Sprintf("%s lets everybody who reaches this node claim any source address", p),
-				"list only the addresses of the load balancers")
+				fmt.Sprintf("%s lets anyone who can reach this node claim any source address", p),
+				"list only the load balancers' addresses")
 		}
 	}
 }

@@ -23,7 +23,7 @@ func TestTrustedProxies(t *testing.T) {
 
 func TestWrongTrustedProxies(t *testing.T) {
 	for entry, want := range map[string]string{
-		"lb.internal": "names are not looked up", "10.0.0.5:443": "without a port", "10.0.0.0/33": "or a network",
+		"lb.internal": "names aren't resolved", "10.0.0.5:443": "without a port", "10.0.0.0/33": "or a network",
 		"10.0.0.5/24": "or 10.0.0.0/24 for the whole network", "::ffff:10.0.0.5": "as IPv4: 10.0.0.5",
 	} {
 		_, err := parseText(minimal + "trusted_proxies: ['" + entry + "']")

@@ -15,7 +15,7 @@ func TestReauthenticate(t *testing.T) {
 		"reauthenticate: [Kill, sign-out]": "[kill sign-out]",
 		"reauthenticate: kill":             "[kill]",
 		"reauthenticate: []":               "[]",
-		"reauthenticate:":                  "write [] for none",
+		"reauthenticate:":                  "use [] for none",
 		"reauthenticate: [kill, logout]":   "sessions.reauthenticate[1]",
 	} {
 		c, err := load(t, "services: [{name: db, upstream: '127.0.0.1:1', allow: 'true'}]\nsessions:\n  "+text+"\n")

@@ -132,7 +132,7 @@ func ruleHint(key, correction string) string {
 	if isMachineKey(key) {
 		example = `claims.sub == "deploy"`
 	}
-	return "see docs/reference/policy.md; for example " + name + ": " + quote(example)
+	return "see docs/reference/policy.md; for example, " + name + ": " + quote(example)
 }
 
 // isMachineKey reports whether a key belongs to an issuer of machines' tokens, whose rule sees only claims.

@@ -34,11 +34,11 @@ var (
 func (d *document) checkProviderType(key string, p *Provider) {
 	foreign, hint := samlKeys, "delete the line, or set type: saml"
 	if p.Type == ProviderSAML {
-		foreign, hint = openIDKeys, "delete the line: SAML has nothing like it"
+		foreign, hint = openIDKeys, "delete the line: SAML has no equivalent"
 	}
 	for _, name := range foreign {
 		if d.keys[join(key, name)] != nil {
-			d.wrongKey(join(key, name), fmt.Sprintf("providers of type %s do not have this key", p.Type), hint)
+			d.wrongKey(join(key, name), fmt.Sprintf("this key doesn't apply to providers of type %s", p.Type), hint)
 		}
 	}
 	if p.Type != ProviderSAML {
@@ -49,9 +49,11 @@ func (d *document) checkProviderType(key string, p *Provider) {
 		return
 	}
 	if (p.Metadata == "") == (p.MetadataFile == "") {
-		d.wrongKey(key, "a SAML provider needs either metadata or metadata_file", "for example: metadata: https://login.example.com/metadata.xml")
+		d.wrongKey(key, "a SAML provider requires either metadata or "+
+			"metadata_file", "for example: metadata: https://login.example.com/metadata.xml")
 	}
-	d.checkSource(key+".metadata", p.Metadata, "the URL of metadata", "the provider shows it as federation metadata or metadata URL")
+	d.checkSource(key+".metadata", p.Metadata, "a valid metadata URL", "the provider lists it as the federation "+
+		"metadata or metadata URL")
 	d.checkPresent(key+".certificate", p.Certificate == "")
 	d.checkPresent(key+".key", p.Key == "")
 }
@@ -61,7 +63,8 @@ func (d *document) checkSAMLFiles(key string, p *Provider, hooks Hooks) {
 	if pair, ok := d.checkPair(key, p.Certificate, p.Key); ok {
 		loaded, _ := pair.Load() // checkPair has loaded it
 		if _, isRSA := loaded.PrivateKey.(*rsa.PrivateKey); !isRSA {
-			d.wrong(key+".key", p.Key+" is not an RSA key", "providers can only encrypt to RSA keys; create one, with its certificate")
+			d.wrong(key+".key", p.Key+" is not an RSA key", "providers can only encrypt to RSA keys; "+
+				"create an RSA key and certificate")
 		}
 	}
 
@@ -71,6 +74,6 @@ func (d *document) checkSAMLFiles(key string, p *Provider, hooks Hooks) {
 	}
 	if err := hooks.CheckMetadata(metadata, p.Issuer); err != nil {
 		d.wrong(key+".metadata_file", fmt.Sprintf("%s: %v", p.MetadataFile, err),
-			"it must be the provider's SAML metadata in XML, with the value of issuer as its entityID")
+			"it must contain the provider's SAML metadata XML, with an entityID that matches issuer")
 	}
 }

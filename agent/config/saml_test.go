@@ -11,12 +11,13 @@ import (
 func TestSAMLProvider(t *testing.T) {
 	const good = "{name: staff, type: saml, issuer: 'http://www.okta.com/exk1', metadata: 'https://idp.example/m', certificate: a.crt, key: a.key}"
 	for name, tc := range map[string]struct{ old, new, want string }{
-		"nothing":            {"", "", ""},
-		"an OpenID key":      {"key: a.key", "key: a.key, client_id: curfew", "providers of type saml do not have this key"},
-		"a SAML key":         {good, "{name: corp, issuer: 'https://idp.example', client_id: c, signed_assertions: true}", "providers of type openid do not have this key"},
+		"nothing": {"", "", ""},
+		"an OpenID key": {"key: a.key", "key: a.key, client_id: curfew",
+			"this key doesn't apply to providers of type saml"},
+		"a SAML key":         {good, "{name: corp, issuer: 'https://idp.example', client_id: c, signed_assertions: true}", "this key doesn't apply to providers of type openid"},
 		"no client ID":       {good, "{name: corp, issuer: 'https://idp.example'}", "client_id: is missing"},
-		"no metadata":        {"metadata: 'https://idp.example/m', ", "", "needs either metadata or metadata_file"},
-		"two metadata":       {"key: a.key", "key: a.key, metadata_file: m.xml", "needs either metadata or metadata_file"},
+		"no metadata":        {"metadata: 'https://idp.example/m', ", "", "requires either metadata or metadata_file"},
+		"two metadata":       {"key: a.key", "key: a.key, metadata_file: m.xml", "requires either metadata or metadata_file"},
 		"metadata over http": {"https://idp", "http://idp", "is not encrypted"},
 		"no certificate":     {"certificate: a.crt, ", "", "certificate: is missing"},
 		"no key":             {", key: a.key", "", "key: is missing"},

@@ -29,7 +29,7 @@ func (v *TLSVersion) UnmarshalText(b []byte) error {
 	case "1.3":
 		*v = tls.VersionTLS13
 	default:
-		return errors.New("no such version of TLS")
+		return errors.New("unknown TLS version")
 	}
 	return nil
 }
@@ -46,7 +46,7 @@ var wants = map[reflect.Type]string{
 	reflect.TypeFor[netip.AddrPort](): "an IP address and a port",
 	reflect.TypeFor[netip.Prefix]():   "an IP address or a network",
 	reflect.TypeFor[TLSVersion]():     `"1.3" or "1.2"`,
-	durationType:                      "a duration such as 30s, 15m or 12h",
+	durationType:                      "a duration such as 30s, 15m, or 12h",
 	reflect.TypeFor[string]():         "text",
 	reflect.TypeFor[bool]():           "true or false",
 	reflect.TypeFor[int]():            "a whole number",
@@ -55,7 +55,7 @@ var wants = map[reflect.Type]string{
 func (d *document) decodeScalar(key string, n ast.Node, v reflect.Value) {
 	text, ok := scalarText(n)
 	if !ok {
-		d.wrong(key, fmt.Sprintf("want %s, have %s", wants[v.Type()], describe(n)), collectionHint(key, n))
+		d.wrong(key, fmt.Sprintf("expected %s, got %s", wants[v.Type()], describe(n)), collectionHint(key, n))
 		return
 	}
 	var hint string
@@ -82,7 +82,7 @@ func (d *document) decodeScalar(key string, n ast.Node, v reflect.Value) {
 		ok = err == nil
 	}
 	if !ok {
-		d.wrong(key, fmt.Sprintf("want %s, have %q", wants[v.Type()], text), hint)
+		d.wrong(key, fmt.Sprintf("expected %s, got %q", wants[v.Type()], text), hint)
 	}
 }
 
@@ -141,23 +141,23 @@ func withAddress(text string) string {
 
 // addressHint returns a hint for an invalid address.
 func addressHint(text string) string {
-	const choice = "write localhost:%[1]s for this host alone, or 0.0.0.0:%[1]s for all networks"
+	const choice = "use localhost:%[1]s for this host only, or 0.0.0.0:%[1]s for all networks"
 	if _, err := strconv.ParseUint(text, 10, 16); err == nil {
 		return fmt.Sprintf(choice, text)
 	}
 	if strings.EqualFold(text, "localhost") {
-		return `the port is missing: "localhost:8443"?`
+		return `the port is missing; did you mean "localhost:8443"?`
 	}
 	if a, err := netip.ParseAddr(text); err == nil {
-		return fmt.Sprintf("the port is missing: %q?", netip.AddrPortFrom(a, 8443))
+		return fmt.Sprintf("the port is missing; did you mean %q?", netip.AddrPortFrom(a, 8443))
 	}
 	if i := strings.LastIndexByte(text, ':'); i > 0 {
 		if n, err := strconv.Atoi(text[i+1:]); err == nil && (n < 0 || n > 65535) {
 			return "the highest port is 65535"
 		}
 		if _, err := netip.ParseAddr(text[:i]); err != nil {
-			return "it must be an address of this host, not a name; or " + fmt.Sprintf(choice, text[i+1:])
+			return "it must be one of this host's addresses, not a name; or " + fmt.Sprintf(choice, text[i+1:])
 		}
 	}
-	return "for example 0.0.0.0:8443"
+	return "for example, 0.0.0.0:8443"
 }

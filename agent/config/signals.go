@@ -85,7 +85,8 @@ func (d *document) checkSignals(c *Config) {
 		d.checkProviderName(key+".name", s.Name)
 		d.checkKnownIssuer(key+".issuer", s.Issuer, known)
 		if s.UserName == "ignore" && s.ExternalID == "ignore" {
-			d.wrongKey(key, "with user_name and external_id ignored, no user can be found", "set one of them to email or subject")
+			d.wrongKey(key, "with both user_name and external_id ignored, "+
+				"users can't be matched", "set one of them to email or subject")
 		}
 	}
 	for i := range c.Webhooks {
@@ -111,48 +112,51 @@ func (d *document) checkSignalIssuers(key string, s *Signal, known map[string]bo
 // checkKnownIssuer reports an issuer of no provider and no machine. Events about its users would have no effect.
 func (d *document) checkKnownIssuer(key, issuer string, known map[string]bool) {
 	if issuer != "" && !known[issuer] {
-		d.wrong(key, fmt.Sprintf("no users sign in with %q", issuer), "want the issuer of a provider or machine")
+		d.wrong(key, fmt.Sprintf("no users sign in with %q", issuer), "use the issuer of a provider or machine")
 	}
 }
 
 func (d *document) checkSignal(key string, s *Signal) {
 	d.checkProviderName(key+".name", s.Name)
 	d.checkIssuer(key+".issuer", s.Issuer)
-	d.checkSource(key+".jwks_uri", s.JWKSURI, "the address of keys", "for example https://idp.example.com/keys")
-	d.checkSource(key+".poll", s.Poll, "the address of events", "it is endpoint_url in the stream's configuration")
+	d.checkSource(key+".jwks_uri", s.JWKSURI, "a valid JWKS URL", "for example, https://idp.example.com/keys")
+	d.checkSource(key+".poll", s.Poll, "a valid polling URL", "use the endpoint_url from the stream's configuration")
 	for i, iss := range s.Issuers {
 		if iss == "" {
-			d.wrong(fmt.Sprintf("%s.issuers[%d]", key, i), "no issuer has an empty name", "delete it")
+			d.wrong(fmt.Sprintf("%s.issuers[%d]", key, i), "an issuer can't be empty", "delete it")
 		}
 	}
 	if s.MaxAge > maxEventAge {
-		d.wrong(key+".max_age", fmt.Sprintf("%s is too long", s.MaxAge), fmt.Sprintf("at most %s", maxEventAge))
+		d.wrong(key+".max_age", fmt.Sprintf("%s is too long", s.MaxAge), fmt.Sprintf("the maximum is %s", maxEventAge))
 	}
 	d.checkAlgorithms(key, s.Algorithms)
 	if s.TokenFile == "" && s.Poll == "" {
-		d.wrongKey(key, "its events can neither be pushed nor fetched", "add token_file, or poll")
+		d.wrongKey(key, "its events can't be pushed or polled", "add token_file or poll")
 	}
 	if s.AccessTokenFile != "" && s.Client != nil {
-		d.wrongKey(key+".access_token_file", "access tokens come from client already", "give one of both")
+		d.wrongKey(key+".access_token_file", "access tokens already come from client", "set only one of the two")
 	}
 	if s.Poll != "" && s.AccessTokenFile == "" && s.Client == nil {
-		d.wrongKey(key+".poll", "the agent has no credentials there", "add access_token_file, or client")
+		d.wrongKey(key+".poll", "the agent has no credentials for this endpoint", "add access_token_file or client")
 	}
 	if s.Client != nil {
-		d.checkSource(key+".client.token_endpoint", s.Client.TokenEndpoint, "the address of an authorization server", "for example https://idp.example.com/token")
+		d.checkSource(key+".client.token_endpoint", s.Client.TokenEndpoint, "a valid "+
+			"authorization server URL", "for example, https://idp.example.com/token")
 	}
 }
 
 // checkTokens checks a file with bearer tokens, one in each line. Its messages do not quote the tokens.
 func (d *document) checkTokens(key, path string, tokens [][]byte, minLength int) {
 	if len(tokens) == 0 {
-		d.wrong(key, path+" is empty", "openssl rand -hex 32 makes a token")
+		d.wrong(key, path+" is empty", "generate a token with: openssl rand -hex 32")
 	}
 	for _, t := range tokens {
 		if len(t) < minLength {
-			d.wrong(key, fmt.Sprintf("a token in %s has %d characters", path, len(t)), fmt.Sprintf("at least %d, at random: openssl rand -hex 32", minLength))
+			d.wrong(key, fmt.Sprintf("a token in %s has %d characters", path, len(t)), fmt.Sprintf("use at least "+
+				"%d random characters: openssl rand -hex 32", minLength))
 		} else if !bearerToken().Match(t) {
-			d.wrong(key, fmt.Sprintf("%s has text that is not a bearer token", path), "one a line, of letters, digits and . _ ~ + / - =")
+			d.wrong(key, fmt.Sprintf("%s contains text that is not a bearer token", path), "put one token on each line, "+
+				"using only letters, digits, and . _ ~ + / - =")
 		}
 	}
 }

@@ -53,12 +53,12 @@ func (d *document) explain(p *Problem) *Problem {
 	line := d.lines[p.Line-1]
 	switch column, hint := d.unquoted(p.Line); {
 	case strings.Contains(line, " ${"):
-		p.Hint = `within { } a name with a variable needs quotes: "${` + credentialsVariable + `}/NAME"`
+		p.Hint = `inside { }, a path that contains a variable must be quoted: "${` + credentialsVariable + `}/NAME"`
 	case d.blameIndentation(p, p.Line+1): // the scanner takes such a line for the rest of the value before it
 	case hint != "":
 		p.Column, p.Message, p.Hint = column, "this expression is not valid YAML", hint
 	case strings.Contains(line, "[::"):
-		p.Hint = `an IPv6 address needs quotes: "[::]:8443"`
+		p.Hint = `an IPv6 address must be quoted: "[::]:8443"`
 	}
 	return p
 }
@@ -82,11 +82,11 @@ func (d *document) blameNoBreakSpace(p *Problem) {
 		p.Hint = "replace it with a space"
 		switch {
 		case followsColon:
-			p.Message = "a no-break space follows the colon"
+			p.Message = "a non-breaking space follows the colon"
 		case strings.TrimSpace(before) == "":
-			p.Message = "this line is indented with a no-break space"
+			p.Message = "this line is indented with a non-breaking space"
 		default:
-			p.Message = "there is a no-break space here"
+			p.Message = "there is a non-breaking space here"
 		}
 		return
 	}
@@ -99,12 +99,12 @@ func (d *document) blameIndentation(p *Problem, line int) bool {
 	}
 	rest := strings.TrimLeft(d.lines[line-1], " ")
 	first, _ := utf8.DecodeRuneInString(rest)
-	name := map[rune]string{'\t': "a tab", '\u00a0': "a no-break space"}[first]
+	name := map[rune]string{'\t': "a tab", '\u00a0': "a non-breaking space"}[first]
 	if name == "" {
 		return false
 	}
 	p.Line, p.Column = line, len(d.lines[line-1])-len(rest)+1
-	p.Message, p.Hint = "this line is indented with "+name, "YAML allows only spaces there"
+	p.Message, p.Hint = "this line is indented with "+name, "YAML only allows spaces for indentation"
 	return true
 }
 

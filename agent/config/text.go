@@ -16,13 +16,13 @@ const encodingHint = "save it as UTF-8"
 func checkEncoding(file, text []byte) *Problem {
 	isDamaged := bytes.Contains(file, []byte{0}) && bytes.ContainsRune(text, utf8.RuneError)
 	if isDamaged || bytes.Contains(text, []byte{0}) {
-		return &Problem{Message: "is not text, or only a part of it is UTF-16", Hint: encodingHint}
+		return &Problem{Message: "is not text, or is only partly UTF-16", Hint: encodingHint}
 	}
 
 	for i, line := range strings.Split(string(text), "\n") {
 		if strings.HasPrefix(line, textfile.Mark) {
-			return &Problem{Line: i + 1, Column: 1, Message: "this line begins with a byte order mark",
-				Hint: "delete it; if you joined files, save each part as UTF-8 without one"}
+			return &Problem{Line: i + 1, Column: 1, Message: "this line starts with a byte order mark",
+				Hint: "delete it; if you concatenated files, save each part as UTF-8 without one"}
 		}
 	}
 	return nil
@@ -34,7 +34,7 @@ func (d *document) warnOfEncoding() {
 		if !utf8.ValidString(line) && !strings.HasPrefix(strings.TrimSpace(line), "#") {
 			before, _, _ := strings.Cut(strings.ToValidUTF8(line, "\n"), "\n")
 			d.warn(&Problem{File: d.file, Line: i + 1, Column: utf8.RuneCountInString(before) + 1,
-				Message: "the file is not UTF-8, so this character is lost", Hint: encodingHint})
+				Message: "the file is not UTF-8, so this character can't be read", Hint: encodingHint})
 			return
 		}
 	}

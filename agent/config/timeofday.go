@@ -26,7 +26,7 @@ func (s *Sessions) NextEnd(now time.Time) time.Time {
 
 func (s *Sessions) timeOfDay() (clock time.Time, zone *time.Location, err error) {
 	if clock, err = time.Parse("15:04", s.EndsAt); err != nil {
-		return clock, nil, fmt.Errorf("%q is not a time such as 19:00", s.EndsAt)
+		return clock, nil, fmt.Errorf("%q is not a valid time, such as 19:00", s.EndsAt)
 	}
 	if zone, err = time.LoadLocation(s.TimeZone); err != nil || s.TimeZone == "" || s.TimeZone == "Local" {
 		return clock, nil, errTimeZone
@@ -34,22 +34,23 @@ func (s *Sessions) timeOfDay() (clock time.Time, zone *time.Location, err error)
 	return clock, zone, nil
 }
 
-var errTimeZone = errors.New("the time needs a zone")
+var errTimeZone = errors.New("the time requires a time zone")
 
 func (d *document) checkSessions(s *Sessions) {
 	if s.MaxAuthAge != 0 && s.MaxAuthAge < leastMaxAge {
 		d.wrong("sessions.max_auth_age", fmt.Sprintf("%s is too short", s.MaxAuthAge),
-			fmt.Sprintf("at least %s, or 0s for no limit", leastMaxAge))
+			fmt.Sprintf("use at least %s, or 0s for no limit", leastMaxAge))
 	}
 
-	const example = `write for example ends_at: "19:00" and time_zone: Europe/Berlin`
+	const example = `for example, use ends_at: "19:00" and time_zone: Europe/Berlin`
 	_, _, err := s.timeOfDay()
 	switch {
 	case s.EndsAt == "" && s.TimeZone != "":
 		d.wrongKey("sessions.time_zone", "the time zone has no effect without ends_at", example)
 	case s.EndsAt == "" || err == nil:
 	case errors.Is(err, errTimeZone) && s.TimeZone != "":
-		d.wrong("sessions.time_zone", fmt.Sprintf("%q is not a time zone", s.TimeZone), "write the name of a region and a city, for example Europe/Berlin, or UTC")
+		d.wrong("sessions.time_zone", fmt.Sprintf("%q is not a valid time zone", s.TimeZone), "use UTC or a region and "+
+			"city, such as Europe/Berlin")
 	default:
 		d.wrongKey("sessions.ends_at", err.Error(), example)
 	}

@@ -46,7 +46,7 @@ func upstreamURLHint(s *Service) string {
 	}
 
 	if len(more) == 0 {
-		return "write " + address
+		return "use " + address
 	}
-	return "write " + address + ", and give the service " + strings.Join(more, " and ") + " in the file"
+	return "use " + address + ", and add " + strings.Join(more, " and ") + " to the service in the configuration file"
 }

@@ -29,23 +29,23 @@ func (d *document) checkWebSettings(key string, s *Service) {
 		return
 	}
 	if s.PublicPort > math.MaxUint16 {
-		d.wrong(key+".public_port", fmt.Sprintf("%d is not a port", s.PublicPort), "a number from 1 to 65535")
+		d.wrong(key+".public_port", fmt.Sprintf("%d is not a valid port", s.PublicPort), "use a number from 1 to 65535")
 	}
 	if n := s.MaxHeaderSize; n > 0 && (n < leastHeaderSize || n > mostHeaderSize) {
-		d.wrong(key+".max_header_size", fmt.Sprintf("%d is not a useful size", n),
-			fmt.Sprintf("from %d to %d bytes", leastHeaderSize, mostHeaderSize))
+		d.wrong(key+".max_header_size", fmt.Sprintf("%d is not a valid size", n),
+			fmt.Sprintf("use %d to %d bytes", leastHeaderSize, mostHeaderSize))
 	}
 	for i, path := range s.IdleIgnore {
 		if !strings.HasPrefix(path, "/") || strings.ContainsAny(path, "?#*") {
-			d.wrong(fmt.Sprintf("%s.idle_ignore[%d]", key, i), fmt.Sprintf("%q is not a path", path),
-				"begin with /, without a query or *; a path that ends in / stands for all below it")
+			d.wrong(fmt.Sprintf("%s.idle_ignore[%d]", key, i), fmt.Sprintf("%q is not a valid path", path),
+				"start with /, and don't use a query or *; a path that ends in / matches everything below it")
 		}
 	}
 	if s.PassGroups != nil {
 		for i, name := range *s.PassGroups {
 			if name == "" || strings.Contains(strings.TrimSuffix(name, "*"), "*") {
-				d.wrong(fmt.Sprintf("%s.pass_groups[%d]", key, i), fmt.Sprintf("%q is not a group", name),
-					"write a name, or its beginning and a *")
+				d.wrong(fmt.Sprintf("%s.pass_groups[%d]", key, i), fmt.Sprintf("%q is not a valid group", name),
+					"use a name, or a prefix followed by *")
 			}
 		}
 	}
@@ -65,7 +65,7 @@ func (d *document) refuseWebSettings(key string, s *Service) {
 		"opa.per_request": s.OPA != nil && s.OPA.PerRequest, "kubernetes": s.Kubernetes != nil,
 	} {
 		if set {
-			d.wrongKey(key+"."+name, "only web applications have this key", "set protocol: http, or delete the line")
+			d.wrongKey(key+"."+name, "this key only applies to web applications", "set protocol: http, or delete the line")
 		}
 	}
 }
@@ -74,7 +74,7 @@ func (d *document) checkUpstreamHost(key, host string) {
 	if _, _, err := net.SplitHostPort(host); err == nil && !strings.Contains(host, "/") {
 		d.checkHostPort(key, host, "8080")
 	} else if host != "" && (!isHostName(host) || strings.Contains(host, ":")) {
-		d.wrong(key, fmt.Sprintf("%q is not a host", host), "write HOST or HOST:PORT, for example localhost:3000")
+		d.wrong(key, fmt.Sprintf("%q is not a valid host", host), "use HOST or HOST:PORT, such as localhost:3000")
 	}
 }
 
@@ -94,13 +94,14 @@ func (d *document) checkHeaders(key string, s *Service) {
 		child, plain := join(key, name), strings.ToLower(strings.ReplaceAll(name, "_", "-"))
 		switch {
 		case !headerName().MatchString(name):
-			d.wrongKey(child, fmt.Sprintf("%q is not the name of a header", name), "letters, digits, - and _")
+			d.wrongKey(child, fmt.Sprintf("%q is not a valid header name", name), "use letters, digits, -, and _")
 		case reservedHeader().MatchString(plain):
-			d.wrongKey(child, "HTTP or Curfew itself needs this header", "choose another; upstream_host sets Host")
+			d.wrongKey(child, "this header is reserved for HTTP or Curfew itself", "choose another header; to set Host, "+
+				"use upstream_host")
 		case first[plain] != "":
-			d.wrongKey(child, "applications take this for "+first[plain], "keep one of them")
+			d.wrongKey(child, "applications treat this as the same header as "+first[plain], "keep one of them")
 		case headers[name] == "token" && !s.IdentityToken:
-			d.wrong(child, "the application gets no tokens", "set identity_token: true")
+			d.wrong(child, "the application doesn't receive tokens", "set identity_token: true")
 		default:
 			d.checkChoice(child, headers[name], headerContents)
 		}

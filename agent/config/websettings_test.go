@@ -16,20 +16,20 @@ func TestWebSettings(t *testing.T) {
 		"upstream_host: wiki.internal, pass_groups: [], header_encoding: percent":         "",
 		"headers: {Remote-User: email, X_Role: remove, X-User: keep}, max_header_size: 0": "",
 
-		"public_port: 70000":               "public_port: 70000 is not a port",
+		"public_port: 70000":               "public_port: 70000 is not a valid port",
 		"public_port: -1":                  "public_port: -1 is too small",
-		"idle_ignore: [api]":               `idle_ignore[0]: "api" is not a path`,
-		"idle_ignore: ['/api/*']":          "ends in / stands for all below",
-		"upstream_host: 'http://wiki'":     "is not a host",
-		"upstream_host: 'wiki:0'":          "is not a port",
-		"pass_groups: ['*-admins']":        "is not a group",
+		"idle_ignore: [api]":               `idle_ignore[0]: "api" is not a valid path`,
+		"idle_ignore: ['/api/*']":          "ends in / matches everything below",
+		"upstream_host: 'http://wiki'":     "is not a valid host",
+		"upstream_host: 'wiki:0'":          "is not a valid port",
+		"pass_groups: ['*-admins']":        "is not a valid group",
 		"pass_groups: null":                "could mean none or the default",
 		"header_encoding: latin-1":         "is not a valid value",
-		"max_header_size: 8":               "from 2048",
-		"headers: {'A B': name}":           "is not the name of a header",
-		"headers: {Host: name}":            "upstream_host sets Host",
-		"headers: {X_Curfew_User: keep}":   "needs this header",
-		"headers: {A-B: name, a_b: email}": "applications take this for A-B",
+		"max_header_size: 8":               "use 2048 to",
+		"headers: {'A B': name}":           "is not a valid header name",
+		"headers: {Host: name}":            "to set Host, use upstream_host",
+		"headers: {X_Curfew_User: keep}":   "this header is reserved",
+		"headers: {A-B: name, a_b: email}": "applications treat this as the same header as A-B",
 		"headers: {A: mail}":               `did you mean "email"`,
 		"headers: {A: token}":              "set identity_token: true",
 	} {
@@ -45,7 +45,7 @@ func TestOtherServicesHaveNoWebSettings(t *testing.T) {
 		"headers: {A: name}", "pass_groups: []", "header_encoding: percent", "max_header_size: 9000",
 		"opa: {url: 'https://a.test/v1/data/a', per_request: true}"} {
 		_, err := parseText(minimal + "    " + setting + "\n")
-		if err == nil || !strings.Contains(err.Error(), "only web applications have this key") {
+		if err == nil || !strings.Contains(err.Error(), "this key only applies to web applications") {
 			t.Errorf("%s: %v", setting, err)
 		}
 	}

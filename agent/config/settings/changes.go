@@ -49,7 +49,8 @@ func NeedRestart(initial, now *Proxy) []string {
 		{"audit.syslog", initial.Audit.Syslog, now.Audit.Syslog}, {"audit.webhook", initial.Audit.Webhook.URL, now.Audit.Webhook.URL},
 		{"sessions.max", initial.Sessions.Max, now.Sessions.Max},
 		{"sessions.connections", initial.Sessions.Connections, now.Sessions.Connections},
-		{"tls (between self-made and own)", initial.TLS.Certificate != "" && now.TLS.Certificate == "", false},
+		{"tls (switching between a generated certificate " +
+			"and your own)", initial.TLS.Certificate != "" && now.TLS.Certificate == "", false},
 		// memory.Settings apply from the start of the process.
 		{"providers, machines (tokens that are no longer used stay in memory until then)", initial.HasTokens() || !now.HasTokens(), true},
 	} {

@@ -2,8 +2,8 @@
 
 //go:build linux
 
-// Package settings has the configuration of the proxy process, as the privileged process sends it. The two can be of
-// different versions, so fields may only be added. The parts of the proxy process read it through Live.
+// Package settings defines the configuration that the privileged process sends to the proxy process. The two processes
+// can be different versions, so fields may only be added. The proxy process's components read it through Live.
 package settings
 
 import (
@@ -118,7 +118,7 @@ func Read(f io.Reader) (*Proxy, error) {
 	r := &Proxy{}
 	err := json.NewDecoder(f).Decode(r)
 	if r.Version > version {
-		return nil, fmt.Errorf("read configuration: it has version %d, from a newer Curfew: restart the agent", r.Version)
+		return nil, fmt.Errorf("read configuration: version %d is from a newer Curfew: restart the agent", r.Version)
 	}
 	if err != nil {
 		return nil, fmt.Errorf("read configuration: %w", err)
