@@ -69,7 +69,7 @@ func setHeaders(w http.ResponseWriter) {
 func serveProtected(w http.ResponseWriter, r *http.Request, next http.Handler) {
 	setHeaders(w)
 	if r.TLS == nil { // without TLS there are no client keys
-		writeError(w, &api.Error{Code: api.CodeForbidden, Message: "this API is served over TLS only"})
+		writeError(w, &api.Error{Code: api.CodeForbidden, Message: "this API is only served over TLS"})
 		return
 	}
 	if err := crossOrigin.Check(r); err != nil {
@@ -95,7 +95,7 @@ func (h *Handler) serve(w http.ResponseWriter, r *http.Request, byMethod map[str
 		}
 		slices.Sort(allowed)
 		w.Header().Set("Allow", strings.Join(allowed, ", "))
-		writeError(w, &api.Error{Code: api.CodeMethod, Message: "the method is not one of " + strings.Join(allowed, ", ")})
+		writeError(w, &api.Error{Code: api.CodeMethod, Message: "the method must be one of " + strings.Join(allowed, ", ")})
 		return
 	}
 	keyOf := keyOfCertificate
@@ -104,9 +104,9 @@ func (h *Handler) serve(w http.ResponseWriter, r *http.Request, byMethod map[str
 	}
 	key, ok := keyOf(r)
 	if !ok {
-		writeError(w, &api.Error{Code: api.CodeNoCertificate, Message: "this request needs a client certificate",
-			Hint: "the curfew command sends one, so a balancer or proxy in between must pass TCP through, and not " +
-				"terminate TLS; other programs must present the certificate that curfew keeps"})
+		writeError(w, &api.Error{Code: api.CodeNoCertificate, Message: "this request requires a client certificate",
+			Hint: "the curfew command sends one, so any load balancer or proxy in between must pass TCP through " +
+				"instead of terminating TLS; other programs must present the certificate that curfew stores"})
 		return
 	}
 	r.Body = http.MaxBytesReader(w, r.Body, maxBody)
@@ -254,8 +254,8 @@ func (h *Handler) describe(s session.Session) api.Session {
 }
 
 func unconfirmedNotice(left time.Duration) string {
-	return "your provider has not confirmed this session lately, so it may end in " + left.Round(time.Second).String() +
-		"; `curfew extend` renews it"
+	return "your provider hasn't confirmed this session recently, so it may expire in " + left.Round(time.Second).String() +
+		"; run `curfew extend` to renew it"
 }
 
 // readJSON reads a body that must be one JSON object with no other fields than those of v.
@@ -270,10 +270,10 @@ func decodeBody(body io.Reader, v any) error {
 	decoder := json.NewDecoder(body)
 	decoder.DisallowUnknownFields()
 	if err := decoder.Decode(v); err != nil {
-		return &api.Error{Code: api.CodeBadRequest, Message: "the body is not what this path takes: " + err.Error()}
+		return &api.Error{Code: api.CodeBadRequest, Message: "invalid request body for this path: " + err.Error()}
 	}
 	if _, err := decoder.Token(); !errors.Is(err, io.EOF) {
-		return &api.Error{Code: api.CodeBadRequest, Message: "the body has more than one JSON value"}
+		return &api.Error{Code: api.CodeBadRequest, Message: "the body contains more than one JSON value"}
 	}
 	return nil
 }

@@ -68,7 +68,8 @@ func (a *Applications) SignIn(w http.ResponseWriter, r *http.Request, why error)
 		page.Navigate(w, link.URL)
 	default: // a service worker can show the answer to its own request
 		link.Text = "Sign in"
-		page.WriteStep(w, http.StatusUnauthorized, "Sign in", "this application needs a sign-in", "", page.StepLink, link)
+		page.WriteStep(w, http.StatusUnauthorized, "Sign in", "you need to sign in to use "+
+			"this application", "", page.StepLink, link)
 	}
 }
 
@@ -87,26 +88,27 @@ func isNavigation(r *http.Request) bool {
 
 // Refuse answers a request that is not forwarded.
 func (a *Applications) Refuse(w http.ResponseWriter, r *http.Request, why error) {
-	status, message, hint := http.StatusForbidden, "you may not use this application", "ask the operator if you need it"
+	status, message, hint := http.StatusForbidden, "you don't have access to this application", "ask your administrator if "+
+		"you need access"
 	switch session.ReasonOf(why) {
 	case session.ReasonStepUp:
 		if isNavigation(r) {
-			page.WriteStep(w, status, "Sign in again", "this application asks for a stronger or newer sign-in", "",
+			page.WriteStep(w, status, "Sign in again", "this application requires a stronger or more recent sign-in", "",
 				page.StepLink, page.Link{Text: "Sign in again", URL: EnterPath(returnPath(pageOf(r.URL)))})
 			return
 		}
-		message, hint = "this application asks for a stronger or newer sign-in", ""
+		message, hint = "this application requires a stronger or more recent sign-in", ""
 	case session.ReasonTooMany:
 		status, message, hint = http.StatusServiceUnavailable, "this application has too many connections", "try again later"
 	case session.ReasonDenied, session.ReasonPolicy:
 		if errors.Is(why, session.ErrRequestDenied) {
-			message = "policy does not allow you this request: this method, this path, or a path of this form"
+			message = "policy doesn't allow this request because of its method, its path, or the form of its path"
 		}
 		if errors.Is(why, session.ErrUnverifiedEmail) {
 			hint = session.ErrUnverifiedEmail.Error()
 		}
 		if errors.Is(why, session.ErrSignInTooOld) {
-			message = "your sign-in is too old for this application"
+			message = "this application requires a more recent sign-in"
 			hint = "extend your session"
 		}
 		if errors.As(why, new(*endtext.ClosedError)) || errors.Is(why, endtext.ErrNoDecision) {
@@ -126,7 +128,7 @@ func (a *Applications) Refuse(w http.ResponseWriter, r *http.Request, why error)
 	case session.ReasonUpstreamRefused, session.ReasonUpstreamTimeout, session.ReasonUpstreamTLS,
 		session.ReasonInternal: // an error of HTTP has no reason
 		a.handler.cfg.Log.Warn("request to a web application failed", "host", r.Host, "error", why)
-		status, message, hint = http.StatusBadGateway, "the application does not answer", "try again later"
+		status, message, hint = http.StatusBadGateway, "the application isn't responding", "try again later"
 	default:
 		status = http.StatusBadGateway
 		message = endtext.Of("this application", session.ReasonOf(why), why).Message
@@ -139,7 +141,7 @@ func (a *Applications) Refuse(w http.ResponseWriter, r *http.Request, why error)
 	}
 	next := page.Link{Text: "Try again", URL: returnPath(pageOf(r.URL))}
 	if home := a.handler.gatewayHost(); status == http.StatusForbidden && home != "" {
-		next = page.Link{Text: "See what you may use", URL: "https://" + home + "/"}
+		next = page.Link{Text: "See your services", URL: "https://" + home + "/"}
 	}
 	if errors.Is(why, session.ErrSignInTooOld) {
 		next = page.Link{Text: "Extend", URL: SignInPath(returnPath(pageOf(r.URL)))}
@@ -149,10 +151,10 @@ func (a *Applications) Refuse(w http.ResponseWriter, r *http.Request, why error)
 	var dialog page.Link
 	if closed, ok := errors.AsType[*endtext.ClosedError](why); ok {
 		title = "Closed"
-		dialog = page.Link{Text: "to ask for it, send this link to somebody who may give it", URL: closed.Grant.Link()}
+		dialog = page.Link{Text: "to request it, send this link to someone who can give it", URL: closed.Grant.Link()}
 	}
 	if _, command := shell.CutCommand(hint); dialog.URL != "" && command != "" {
-		hint = "if you may take the grant, open the link yourself. This command does the same: " + command
+		hint = "if you're allowed to take the grant, open the link yourself. This command does the same: " + command
 	}
 	page.WriteWithAddress(w, status, title, message, hint, dialog, next)
 }
@@ -162,7 +164,7 @@ func (a *Applications) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	// A form that another site posts comes without the session cookie, and the answer must not replace the cookie.
 	if r.Method != http.MethodGet && r.URL.Path != pathStatus {
 		w.Header().Set("Allow", http.MethodGet)
-		http.Error(w, "want GET", http.StatusMethodNotAllowed)
+		http.Error(w, "expected GET", http.StatusMethodNotAllowed)
 		return
 	}
 	switch r.URL.Path {

@@ -25,7 +25,7 @@ func (l *logins) usedUp(s *openid.SignIn, canAskAgain bool) string {
 
 	at := authenticatedAt(s)
 	if at.IsZero() { // the user may have removed the request for it
-		return "the provider did not say when it authenticated you (auth_time), and sessions.max_auth_age needs that"
+		return "the provider didn't report when it authenticated you (auth_time), which sessions.max_auth_age requires"
 	}
 	if l.now().Sub(at) >= limit {
 		return fmt.Sprintf("the provider authenticated you at %s, which is too long ago (sessions.max_auth_age)",

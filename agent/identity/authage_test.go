@@ -20,8 +20,8 @@ func TestSignInWithALimitOnTheAuthentication(t *testing.T) {
 		"recent cookie":                {visitor{cookie: 5 * time.Hour}, 0, ""},
 		"half of the time has passed":  {visitor{cookie: 7 * time.Hour}, 1, ""},
 		"removes the request":          {visitor{cookie: 13 * time.Hour, strips: true, always: true}, 0, "too long ago"},
-		"removes the time":             {visitor{cookie: 13 * time.Hour, strips: true}, 0, "did not say when"},
-		"provider without such a time": {visitor{cookie: time.Hour, untimed: true}, 1, "sessions.max_auth_age needs"},
+		"removes the time":             {visitor{cookie: 13 * time.Hour, strips: true}, 0, "didn't report when"},
+		"provider without such a time": {visitor{cookie: time.Hour, untimed: true}, 1, "sessions.max_auth_age requires"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			r := newEndedRig(t, pastEnd{reason: session.ReasonSuperseded, after: []string{}})

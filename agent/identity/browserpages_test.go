@@ -150,7 +150,7 @@ func TestSignOutNeedsTheUser(t *testing.T) {
 func TestRefusalOfARequestIsNotThatOfTheApplication(t *testing.T) {
 	w, why := httptest.NewRecorder(), errors.Join(session.ErrRequestDenied, session.Refuse(session.ReasonDenied, nil))
 	newWebRig(t, 0).pages.Refuse(w, httptest.NewRequest("PUT", wiki+"/", nil), why)
-	if text := w.Body.String(); w.Code != http.StatusForbidden || !strings.HasPrefix(text, "curfew: policy does not") {
+	if text := w.Body.String(); w.Code != http.StatusForbidden || !strings.HasPrefix(text, "curfew: policy doesn't") {
 		t.Errorf("%d %s", w.Code, text)
 	}
 }

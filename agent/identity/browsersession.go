@@ -30,9 +30,9 @@ func randomKey() session.Key { return sha256.Sum256([]byte(randomText())) }
 func (h *Handler) signedIn(w http.ResponseWriter, r *http.Request) (string, error) {
 	q := r.URL.Query()
 	if code := q.Get("error"); code != "" {
-		hint := "the agent's log says more"
+		hint := "see the agent's log for details"
 		if code == refusedLocked {
-			hint = "ask an operator to lift the lock"
+			hint = "ask an administrator to lift the lock"
 		}
 		return "", &api.Error{Code: api.CodeProviderFailed, Message: describeRefusal(code), Hint: hint}
 	}

@@ -112,7 +112,7 @@ func (h *Handler) TakeSignIns() ([]byte, error) {
 	l.signOuts.mu.Unlock()
 	var encoded bytes.Buffer
 	if err := gob.NewEncoder(&encoded).Encode(all); err != nil {
-		return nil, fmt.Errorf("sign-ins under way: %w", err)
+		return nil, fmt.Errorf("sign-ins in progress: %w", err)
 	}
 	return encoded.Bytes(), nil
 }
@@ -162,7 +162,7 @@ func (c *carriedLogin) login(p Provider) *login {
 func (h *Handler) ResumeSignIns(encoded []byte) error {
 	var all carried
 	if err := gob.NewDecoder(bytes.NewReader(encoded)).Decode(&all); err != nil {
-		return fmt.Errorf("sign-ins under way: %w", err)
+		return fmt.Errorf("sign-ins in progress: %w", err)
 	}
 	l, providers := h.logins, map[openid.Registration]Provider{}
 	for _, p := range h.cfg.Providers() {

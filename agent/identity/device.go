@@ -38,7 +38,7 @@ func (d *device) scheduleNext(now time.Time) {
 func (d *device) pending(now time.Time) *api.DevicePending {
 	p := &api.DevicePending{Interval: api.Seconds(max(time.Second, d.next.Sub(now)))}
 	if d.failures > 0 {
-		p.Problem = "the provider has given no usable answer; it will be asked again"
+		p.Problem = "no usable response from the provider; retrying"
 	}
 	return p
 }
@@ -70,9 +70,9 @@ func (l *logins) beginDevice(ctx context.Context, key session.Key, source netip.
 			return s, unavailable(p)
 		}
 		return s, &api.Error{Code: api.CodeProviderFailed,
-			Message: "the provider " + p.Name() + " has refused a sign-in with a code, or its answer is not valid",
-			Hint: "run `curfew login` where there is a browser; or ask the operator to read the agent's log, " +
-				"and to allow the device grant for the client"}
+			Message: "provider " + p.Name() + " refused the device code sign-in or sent an invalid response",
+			Hint: "run `curfew login` from a computer with a browser, or ask your administrator to check the agent's " +
+				"log and allow the device grant for the client"}
 	}
 	now := l.now()
 	lg.expires, lg.device = now.Add(a.Lifetime), &device{provider: devices, code: a.DeviceCode, interval: a.Interval, next: now.Add(a.Interval)}
@@ -163,7 +163,7 @@ func (l *logins) recordPoll(lg *login, s openid.SignIn, err error) (*api.DeviceP
 	case errors.Is(err, openid.ErrNoAnswer):
 		d.failures++
 		l.cfg.Counts.Inc(EventDeviceUnanswered)
-		log.Warn("no usable answer to a poll", "error", err)
+		log.Warn("no usable response to a poll", "error", err)
 	case errors.Is(err, openid.ErrSlowDown):
 		d.failures = 0
 		d.interval += slowDownStep
@@ -188,10 +188,11 @@ func (l *logins) pollFailed(lg *login, log *slog.Logger, err error) error {
 		l.refused(lg, session.Identity{}, EventProviderRefused, err.Error())
 		log.Info("provider refused a sign-in", "error", err)
 		return &api.Error{Code: api.CodeProviderFailed, Message: "the sign-in was declined at the provider",
-			Hint: "if that was not you, somebody has seen your code; else run `curfew login --device` again"}
+			Hint: "if that wasn't you, someone else saw your code; otherwise, run `curfew login --device` again"}
 	}
 	l.refused(lg, session.Identity{}, EventTokenRefused, err.Error())
-	log.Warn("provider's answer refused", "error", err)
-	return &api.Error{Code: api.CodeProviderFailed, Message: "the provider's answer was refused: " + jose.Printable(err.Error()),
-		Hint: "run `curfew login --device` again; if that does not help, ask the operator"}
+	log.Warn("provider's response refused", "error", err)
+	return &api.Error{Code: api.CodeProviderFailed, Message: "the provider's response was rejected: " +
+		jose.Printable(err.Error()),
+		Hint: "run `curfew login --device` again; if that doesn't help, ask your administrator"}
 }

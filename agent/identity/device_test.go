@@ -171,7 +171,7 @@ func TestDeviceRefusals(t *testing.T) {
 		{"unknown client", errorCode(401, "invalid_client"), api.CodeProviderFailed, "401: invalid_client", 0},
 		{"used code", errorCode(400, "invalid_grant"), api.CodeProviderFailed, "invalid_grant", 0},
 		{"no error code", answer(400, object{}), api.CodeProviderFailed, "no error code", 0},
-		{"escape in the error", errorCode(400, "a\x1b[31m"), api.CodeProviderFailed, "provider answered 400", 0},
+		{"escape in the error", errorCode(400, "a\x1b[31m"), api.CodeProviderFailed, "provider responded with 400", 0},
 		{"nothing", answer(200, object{}), api.CodeProviderFailed, "no ID token", 0},
 		{"no ID token", answer(200, object{"access_token": "a", "refresh_token": "r"}), api.CodeProviderFailed, "no ID token", 2},
 		{"ID token of somebody else", d.signedIn(t, func(c object) { c["aud"] = "them" }), api.CodeProviderFailed, "audience", 2},
@@ -312,18 +312,18 @@ func TestDeviceIsSwitchedOff(t *testing.T) {
 	s := d.begin(t)
 	d.advance(time.Minute)
 	fakeprovider.Reconfigure(t, d.openid, func(c *openid.Config) { c.Device = false })
-	if _, _, err := d.logins.pollDevice(t.Context(), alice, s.Login); codeOf(err) != api.CodeForbidden || !strings.Contains(err.Error(), "switched off") || d.polls.Load() != 0 {
+	if _, _, err := d.logins.pollDevice(t.Context(), alice, s.Login); codeOf(err) != api.CodeForbidden || !strings.Contains(err.Error(), "disabled") || d.polls.Load() != 0 {
 		t.Errorf("poll: %v", err)
 	}
 	d.provider.Device = nil
-	if _, err := d.beginDevice(t.Context(), alice, netip.Addr{}, api.DeviceRequest{}); codeOf(err) != api.CodeForbidden || !strings.Contains(err.Error(), "switched off") {
+	if _, err := d.beginDevice(t.Context(), alice, netip.Addr{}, api.DeviceRequest{}); codeOf(err) != api.CodeForbidden || !strings.Contains(err.Error(), "disabled") {
 		t.Errorf("begin: %v", err)
 	}
 	f := fakeprovider.Start(t)
 	f.Discovery = func(doc object) { delete(doc, "device_authorization_endpoint") }
 	c := f.Config()
 	c.Device = true
-	if _, err := newRig(t, fakeprovider.Connect(t, c)).beginDevice(t.Context(), alice, netip.Addr{}, api.DeviceRequest{}); codeOf(err) != api.CodeUnavailable || !strings.Contains(err.Error(), "does not let") {
+	if _, err := newRig(t, fakeprovider.Connect(t, c)).beginDevice(t.Context(), alice, netip.Addr{}, api.DeviceRequest{}); codeOf(err) != api.CodeUnavailable || !strings.Contains(err.Error(), "doesn't support") {
 		t.Errorf("a provider without a device flow: %v", err)
 	}
 }

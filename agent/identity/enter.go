@@ -84,7 +84,7 @@ func (h *Handler) admit(w http.ResponseWriter, r *http.Request, v *cookieSession
 	}
 	// A page between two hosts also keeps a long trip below the browser's limit of 20 redirects.
 	if isDocument(r) && (t.step != "" || t.origin != "") {
-		page.WriteStep(w, http.StatusOK, "One moment", "your page comes next", "", page.StepReturn,
+		page.WriteStep(w, http.StatusOK, "One moment", "taking you to your page", "", page.StepReturn,
 			page.Link{Text: "Continue", URL: next})
 	} else {
 		page.Navigate(w, next)
@@ -116,12 +116,12 @@ func (h *Handler) furtherHosts(r *http.Request, v *cookieSession, t trip) (hosts
 func (h *Handler) leave(w http.ResponseWriter, r *http.Request, v *cookieSession, t trip, required requirement) error {
 	providers := h.providersFor(v)
 	if t.step == "" && isDocument(r) && len(providers) > 0 {
-		step, hint := page.StepQueue, "if another tab is signing in, this one follows it"
+		step, hint := page.StepQueue, "if another tab is already signing in, this one will wait for it"
 		if v.live() {
 			step, hint = page.StepLeave, ""
 		}
 		t.step, t.renew = stepGo, t.renew && v.live()
-		page.WriteStep(w, http.StatusOK, "Sign in", "your identity provider comes next", hint, step,
+		page.WriteStep(w, http.StatusOK, "Sign in", "redirecting you to your identity provider", hint, step,
 			page.Link{Text: "Continue", URL: t.at("", pathEnter)})
 		return nil
 	}
@@ -180,5 +180,5 @@ func writeProviders(w http.ResponseWriter, providers []Provider, t trip) {
 		t.provider, t.step = p.Name(), stepGo
 		links = append(links, page.Link{Text: p.Name(), URL: t.at("", pathEnter)})
 	}
-	page.WriteLinks(w, http.StatusOK, "Sign in", "choose where you have an account", links)
+	page.WriteLinks(w, http.StatusOK, "Sign in", "choose your identity provider", links)
 }

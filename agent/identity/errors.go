@@ -15,55 +15,60 @@ import (
 // Errors for users of the sign-in API.
 var (
 	errLoginGone = &api.Error{Code: api.CodeLoginInvalid,
-		Message: "this sign-in is unknown, finished or too old", Hint: "run `curfew login` again"}
+		Message: "this sign-in is unknown, already finished, or expired", Hint: "run `curfew login` again"}
 	errNotBegunHere = &api.Error{Code: api.CodeLoginInvalid,
-		Message: "this sign-in was begun at the identity provider", Hint: "begin it here: open the application, or run `curfew login`"}
+		Message: "this sign-in was started at the identity provider",
+		Hint:    "start it here instead: open the application, or run `curfew login`"}
 	errOtherBrowser = &api.Error{Code: api.CodeLoginInvalid,
-		Message: "this sign-in was begun in another browser, or is used up", Hint: "run `curfew login` again"}
+		Message: "this sign-in was started in another browser or was already used", Hint: "run `curfew login` again"}
 	errCodeInvalid = &api.Error{Code: api.CodeLoginInvalid,
-		Message: "the one-time code is wrong, used or too old", Hint: "run `curfew login` again"}
+		Message: "the one-time code is invalid, already used, or expired", Hint: "run `curfew login` again"}
 	errCodeNotEntered = &api.Error{Code: api.CodeLoginInvalid,
-		Message: "nobody entered the code in time", Hint: "run `curfew login --device` again"}
+		Message: "the code wasn't entered in time", Hint: "run `curfew login --device` again"}
 	errTooManyLogins = &api.Error{Code: api.CodeTooMany,
-		Message: "too many sign-ins are under way", Hint: "wait a minute and try again"}
+		Message: "too many sign-ins are in progress", Hint: "wait a minute and try again"}
 	errSignOutGone = &api.Error{Code: api.CodeLoginInvalid,
-		Message: "this sign-out is unknown, finished or too old", Hint: "your session here has ended when `curfew logout` said so"}
+		Message: "this sign-out is unknown, already finished, or expired",
+		Hint:    "if `curfew logout` reported success, your session here has already ended"}
 	errSessionGone = &api.Error{Code: api.CodeLoginInvalid,
-		Message: "the session of this sign-in has ended, or this browser keeps no cookies"}
-	errNoProvider = &api.Error{Code: api.CodeUnavailable, Message: "no identity provider is configured at this agent"}
+		Message: "the session for this sign-in has ended, or this browser doesn't accept cookies"}
+	errNoProvider = &api.Error{Code: api.CodeUnavailable, Message: "no identity provider is configured on this agent"}
 	errInternal   = &api.Error{Code: api.CodeInternal,
-		Message: "the agent could not do this", Hint: "the agent's log says why"}
+		Message: "the agent couldn't complete this request", Hint: "see the agent's log for details"}
 )
 
 func unavailable(p Provider) error {
 	if !p.Ready() && outage.Refusal(p) != nil { // its text is not for strangers
-		return &api.Error{Code: api.CodeUnavailable, Hint: "tell the operator: `curfew status`" + phrase.On +
-			"the agent's host says why",
-			Message: "the agent cannot use the answer or the certificate of the provider " + p.Name()}
+		return &api.Error{Code: api.CodeUnavailable,
+			Hint:    "contact your administrator, who can see the cause with `curfew status`" + phrase.On + "the agent's host",
+			Message: "the agent can't use the response or certificate from provider " + p.Name()}
 	}
 	return &api.Error{Code: api.CodeUnavailable, Message: fmt.Sprintf("the provider %s cannot be reached", p.Name()),
-		Hint: "try again in a few seconds; the agent's log says why it cannot"}
+		Hint: "try again in a few seconds; see the agent's log for details"}
 }
 
 func errNoDevice(p Provider) error {
 	if _, possible := p.(deviceProvider); !possible {
 		return errNoDeviceFlow(p)
 	}
-	return &api.Error{Code: api.CodeForbidden, Message: fmt.Sprintf("signing in with a code is switched off for the provider %s", p.Name()),
-		Hint: "run `curfew login` where there is a browser; operators switch it on with device: true, and should know what that means"}
+	return &api.Error{Code: api.CodeForbidden, Message: fmt.Sprintf("device code sign-in is disabled "+
+		"for provider %s", p.Name()),
+		Hint: "run `curfew login` from a computer with a browser; administrators can enable it with device: true, " +
+			"but should understand the risks first"}
 }
 
 func errNoDeviceFlow(p Provider) error {
-	return &api.Error{Code: api.CodeUnavailable, Message: "the provider " + p.Name() + " does not let users sign in with a code",
-		Hint: "run `curfew login` where there is a browser"}
+	return &api.Error{Code: api.CodeUnavailable, Message: "provider " + p.Name() + " doesn't support device code sign-in",
+		Hint: "run `curfew login` from a computer with a browser"}
 }
 
 // checkProvider returns an error if a sign-in cannot go on, because a reload has changed the configuration of its provider.
 func (lg *login) checkProvider() error {
 	switch {
 	case lg.provider.Removed():
-		return &api.Error{Code: api.CodeForbidden, Message: fmt.Sprintf("the provider %s was removed from this agent's configuration", lg.provider.Name()),
-			Hint: "run `curfew login` again, with another provider if there is one; or ask the operator"}
+		return &api.Error{Code: api.CodeForbidden, Message: fmt.Sprintf("provider %s was removed from this agent's "+
+			"configuration", lg.provider.Name()),
+			Hint: "run `curfew login` again with another provider if there is one, or ask your administrator"}
 	case lg.device != nil && !lg.device.provider.AllowsDevice():
 		return errNoDevice(lg.provider)
 	}
@@ -74,9 +79,10 @@ func (lg *login) checkProvider() error {
 func notCreated(method string, err error) error {
 	switch {
 	case errors.Is(err, session.ErrCutoff):
-		return &api.Error{Code: api.CodeForbidden, Message: "all your sessions were ended while you signed in", Cause: err, Hint: "run `curfew login` again"}
+		return &api.Error{Code: api.CodeForbidden, Message: "all your sessions were terminated while you " +
+			"were signing in", Cause: err, Hint: "run `curfew login` again"}
 	case errors.Is(err, session.ErrNotFresh): // the credential changed a moment ago
-		return errNotFresh(method, "your credential has changed", err)
+		return errNotFresh(method, "your credentials changed", err)
 	}
 	return fmt.Errorf("create session: %w", err)
 }
@@ -84,9 +90,10 @@ func notCreated(method string, err error) error {
 const mustAuthenticateAgain = "the provider must authenticate you again: "
 
 func errNotFresh(method, reason string, cause error) error {
-	e := &api.Error{Code: api.CodeForbidden, Message: mustAuthenticateAgain + reason, Cause: cause, Hint: "run `curfew login` again, and enter your credentials at the provider"}
+	e := &api.Error{Code: api.CodeForbidden, Message: mustAuthenticateAgain + reason, Cause: cause, Hint: "run `curfew login` again and enter your credentials at the provider"}
 	if method == session.MethodDevice {
-		e.Hint = "run `curfew login` where there is a browser: with a code, the agent cannot ask the provider for that"
+		e.Hint = "run `curfew login` from a computer with a browser: with a device code, " +
+			"the agent can't ask the provider to reauthenticate you"
 	}
 	return e
 }
@@ -106,13 +113,13 @@ func describeRefusal(code string) string {
 	case refusedByProvider:
 		return "the provider did not sign you in"
 	case refusedLocked:
-		return "an operator has locked you out"
+		return "an administrator locked you out"
 	case refusedNotFresh:
-		return "the provider must authenticate you again, and did not"
+		return "the provider was required to authenticate you again, but didn't"
 	case refusedStepUp:
-		return "the provider did not authenticate you as strongly as this needs"
+		return "the provider didn't authenticate you strongly enough for this service"
 	}
-	return "the answer of the provider is not valid"
+	return "the provider's response is invalid"
 }
 
 // describeErrorCode returns what an error code in a callback means (RFC 6749, section 4.1.2.1).
@@ -121,9 +128,9 @@ func describeErrorCode(code string) string {
 	case "access_denied":
 		return "the sign-in was declined at the provider (access_denied)"
 	case "answer_refused":
-		return "the provider's answer is not valid; the agent's log says why"
+		return "the provider's response is invalid; see the agent's log for details"
 	case "":
-		return "the provider answered without a code"
+		return "the provider responded without a code"
 	}
-	return "the provider answered " + code
+	return "the provider responded with " + code
 }

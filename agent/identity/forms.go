@@ -31,7 +31,7 @@ func limitForms(next http.Handler, limits quota.Limits) http.Handler {
 			if slot == nil {
 				w.Header().Set("Connection", "close")
 				w.Header().Set("Retry-After", "1")
-				http.Error(w, "too many sign-ins at the same time: go back and try again", http.StatusServiceUnavailable)
+				http.Error(w, "too many simultaneous sign-ins: go back and try again", http.StatusServiceUnavailable)
 				return
 			}
 			defer slot.Release()

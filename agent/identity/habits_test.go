@@ -93,7 +93,7 @@ func TestDeviceFlowWithPKCE(t *testing.T) {
 }
 
 func TestRefusedDeviceFlowIsNoOutage(t *testing.T) {
-	for status, want := range map[int]string{400: "has refused", 403: "has refused", 503: "cannot be reached"} {
+	for status, want := range map[int]string{400: "refused the device code sign-in", 403: "refused the device code sign-in", 503: "cannot be reached"} {
 		r, f := fakeRig(t)
 		f.Device = func(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(status) }
 

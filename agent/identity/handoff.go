@@ -110,7 +110,7 @@ func (h *Handler) redeem(w http.ResponseWriter, r *http.Request) {
 			event, e = EventBrowserRefused, errOtherBrowser
 		}
 		h.cfg.Counts.Inc(event)
-		page.WriteStep(w, statusOf(e.Code), "Not signed in", e.Message, "this site needs cookies", page.StepLink,
+		page.WriteStep(w, statusOf(e.Code), "Not signed in", e.Message, "this site requires cookies", page.StepLink,
 			page.Link{Text: "Try again", URL: t.at("", pathSignIn) + "&keep=1"})
 		return
 	}

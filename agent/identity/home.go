@@ -36,7 +36,7 @@ func (h *Handler) describeHome(content *page.Home, r *http.Request, v *cookieSes
 		content.Idle = display.Countdown(v.IdleTimeout)
 	}
 	if content.Extend = SignInPath("/"); !status.Extendable {
-		content.Extend, content.Notice = "", "all sessions end at that time of day, so yours cannot be extended"
+		content.Extend, content.Notice = "", "all sessions expire at that time of day, so yours can't be extended"
 	}
 	if h.cfg.Access.UsesDashboard(v.Session, sourceOf(r)) {
 		content.Admin = api.PathAdmin
@@ -70,7 +70,7 @@ func (h *Handler) listServices(content *page.Home, r *http.Request, v *cookieSes
 			listed.Nodes = listing.FirstFew(s.Nodes, ", ")
 		}
 		if s.Away {
-			listed.Nodes = "a host that is away"
+			listed.Nodes = "an unreachable host"
 		}
 		switch {
 		case s.Closed:

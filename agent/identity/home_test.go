@@ -27,9 +27,9 @@ func TestFrontPageLeadsWithServicesInPlainWords(t *testing.T) {
 		require api.Require
 		want    string
 	}{
-		{api.Require{ACR: []string{"gold"}}, "needs a second factor"},
-		{api.Require{AMR: []string{"otp"}}, "needs a second factor"},
-		{api.Require{MaxAge: api.Seconds(time.Minute)}, "needs a recent sign-in"},
+		{api.Require{ACR: []string{"gold"}}, "requires a second factor"},
+		{api.Require{AMR: []string{"otp"}}, "requires a second factor"},
+		{api.Require{MaxAge: api.Seconds(time.Minute)}, "requires a recent sign-in"},
 	} {
 		b.shopRequires = &tc.require
 		text := b.open(frontPage).is(t, frontPage)

@@ -47,7 +47,7 @@ func TestCheckKeptRefusesAWeakerExtensionByDevice(t *testing.T) {
 		lg.signIn.Identity.ACR = acr
 		return b.logins.checkKept(lg, method)
 	}
-	if err := check(key, "", session.MethodDevice); err == nil || !strings.Contains(err.Error(), "not as shop asks") {
+	if err := check(key, "", session.MethodDevice); err == nil || !strings.Contains(err.Error(), "not the way shop requires") {
 		t.Errorf("without the second factor: %v", err)
 	}
 	for name, err := range map[string]error{

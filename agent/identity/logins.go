@@ -129,9 +129,10 @@ func (l *logins) provider(name string) (Provider, error) {
 	if len(names) == 0 {
 		return nil, errNoProvider
 	}
-	e := &api.Error{Code: api.CodeChooseProvider, Message: fmt.Sprintf("there is no provider %q here", name), Hint: "choose one with --provider: " + strings.Join(names, ", ")}
+	e := &api.Error{Code: api.CodeChooseProvider, Message: fmt.Sprintf("this agent has no "+
+		"provider named %q", name), Hint: "choose one with --provider: " + strings.Join(names, ", ")}
 	if name == "" {
-		e.Message = "there are several providers here"
+		e.Message = "this agent has multiple providers"
 	}
 	return nil, e
 }

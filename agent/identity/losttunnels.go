@@ -17,8 +17,8 @@ func (h *Handler) lostTunnels(r *http.Request, key session.Key) (int, any, error
 	}
 	if len(lost.Tunnels) > api.MaxLostTunnels {
 		return 0, nil, &api.Error{Code: api.CodeBadRequest,
-			Message: fmt.Sprintf("a request can name at most %d tunnels", api.MaxLostTunnels),
-			Hint:    "send several requests"}
+			Message: fmt.Sprintf("a request can list at most %d tunnels", api.MaxLostTunnels),
+			Hint:    "split it into multiple requests"}
 	}
 
 	s, err := h.liveSessionOf(key)

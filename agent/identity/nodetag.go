@@ -84,7 +84,8 @@ func peek(r *http.Request, limit int64) []byte {
 
 // WriteNodeUnreachable answers a request for another node that does not answer.
 func WriteNodeUnreachable(w http.ResponseWriter, r *http.Request) {
-	e := &api.Error{Code: api.CodeUnavailable, Message: "the node where this sign-in began does not answer", Hint: "run `curfew login` again"}
+	e := &api.Error{Code: api.CodeUnavailable,
+		Message: "no response from the node where this sign-in started", Hint: "run `curfew login` again"}
 	if strings.HasPrefix(r.URL.Path, "/v1/") {
 		writeError(w, e)
 		return

@@ -41,7 +41,7 @@ func (h *Handler) addPages() {
 
 func notFound(w http.ResponseWriter, _ *http.Request) {
 	page.WriteLinks(w, http.StatusNotFound, "Page not found", "there is nothing at this address",
-		[]page.Link{{Text: "Go to the front page", URL: "/"}})
+		[]page.Link{{Text: "Go to the home page", URL: "/"}})
 }
 
 // redirects returns a handler that sends the browser to the target that next returns, or shows its error.
@@ -65,10 +65,10 @@ func (h *Handler) writeErrorPage(w http.ResponseWriter, r *http.Request, err err
 func writeErrorPage(w http.ResponseWriter, r *http.Request, e *api.Error) {
 	hint, path := e.Hint, r.URL.Path
 	if strings.Contains(hint, phrase.Login) || e.Code == api.CodeChooseProvider {
-		hint = "begin the sign-in again, in the application or the terminal where you began it"
+		hint = "start the sign-in again from the application or terminal where you first started it"
 	}
 	if e == errOtherBrowser {
-		hint += "; the browser must accept cookies"
+		hint += "; your browser must accept cookies"
 	}
 	if strings.HasPrefix(path, pathWeb) || strings.HasPrefix(path, pathCallback) {
 		page.WriteStep(w, statusOf(e.Code), "Not signed in", e.Message, hint, page.StepRetry,
@@ -76,7 +76,7 @@ func writeErrorPage(w http.ResponseWriter, r *http.Request, e *api.Error) {
 		return
 	}
 	page.WriteWithLink(w, statusOf(e.Code), "Not signed in", e.Message, hint,
-		page.Link{Text: "Go to the front page", URL: "/"})
+		page.Link{Text: "Go to the home page", URL: "/"})
 }
 
 // start is the page that `curfew login` opens. It binds the sign-in to this browser, and sends the browser to the provider.
@@ -110,7 +110,7 @@ const maxForm = 512 << 10
 func (h *Handler) receive(w http.ResponseWriter, r *http.Request) (string, error) {
 	r.Body = http.MaxBytesReader(w, r.Body, maxForm)
 	if err := r.ParseForm(); err != nil {
-		return "", &api.Error{Code: api.CodeBadRequest, Message: "the provider's answer is not a form, or too long"}
+		return "", &api.Error{Code: api.CodeBadRequest, Message: "the provider's response is not a form or is too long"}
 	}
 	state := r.PostForm.Get("RelayState")
 	if state == "" {
@@ -151,5 +151,5 @@ func (h *Handler) signedOut(w http.ResponseWriter, r *http.Request) {
 		h.writeErrorPage(w, r, err)
 		return
 	}
-	page.Write(w, http.StatusOK, "Signed out", "you are signed out here and at the identity provider", "")
+	page.Write(w, http.StatusOK, "Signed out", "you're signed out of Curfew and your identity provider", "")
 }

@@ -434,7 +434,7 @@ func testStepUp(t *testing.T, s *server, _ *oidc.Provider) {
 		t.Errorf("%+v, %v; the password was entered %d times", last, err, b.Passwords)
 	}
 	var e *api.Error
-	if _, _, err := s.signIn(t, b, "safe"); !errors.As(err, &e) || !strings.Contains(e.Message, "not as safe asks: acr is") || s.counts.Of(EventStepUpRefused) != 1 {
+	if _, _, err := s.signIn(t, b, "safe"); !errors.As(err, &e) || !strings.Contains(e.Message, "not the way safe requires: acr is") || s.counts.Of(EventStepUpRefused) != 1 {
 		t.Errorf("a provider without this acr: %v", err)
 	}
 	if _, _, err := s.signIn(t, b, "cache"); !errors.As(err, &e) || e.Code != api.CodeNotFound {

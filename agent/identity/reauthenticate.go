@@ -71,10 +71,10 @@ func (l *logins) tooOld(lg *login, s *openid.SignIn, method string) (reason stri
 	switch at := authenticatedAt(s); {
 	case since.IsZero():
 	case at.IsZero() && (need.Timed || asked.IsZero() && method == session.MethodBrowser):
-		reason = "the provider did not say when it authenticated you (auth_time)"
+		reason = "the provider didn't report when it authenticated you (auth_time)"
 	case at.IsZero(): // it never does: there is nothing to check
 	case at.After(l.now().Add(session.AuthLeeway + rounding)):
-		reason = "the provider authenticated you in the future (auth_time): are the clocks right?"
+		reason = "the provider reported an authentication time in the future (auth_time): check the clocks"
 	case at.Before(since):
 		reason = fmt.Sprintf("the provider authenticated you at %s, before %s", at.UTC().Format(time.DateTime+" MST"), event)
 	}
@@ -100,7 +100,7 @@ func (l *logins) whenToRetry(lg *login, s *openid.SignIn) string {
 	}
 
 	wait := max(over.Sub(l.now()).Round(time.Second), time.Second)
-	return "the provider does not ask twice so soon; try again in " + wait.String()
+	return "the provider won't prompt you again this soon; try again in " + wait.String()
 }
 
 // waitUntil waits for the second from which an authentication is good. A provider that needs no password, for example

@@ -18,8 +18,9 @@ type redirect struct {
 }
 
 var (
-	errRedirect    = errors.New("redirect: want http://127.0.0.1:PORT/PATH or http://[::1]:PORT/PATH (RFC 8252, section 7.3)")
-	errClientState = errors.New("state: want 8 to 128 characters of A-Z, a-z, 0-9, - and _")
+	errRedirect = errors.New("redirect: expected http://127.0.0.1:PORT/PATH or http://[::1]:PORT/PATH (RFC " +
+		"8252, section 7.3)")
+	errClientState = errors.New("state: expected 8 to 128 characters from A-Z, a-z, 0-9, -, and _")
 
 	redirectPath = lazy.Regexp(`^/[A-Za-z0-9_-]{0,64}$`)
 	clientState  = lazy.Regexp(`^[A-Za-z0-9_-]{8,128}$`)

@@ -35,7 +35,7 @@ func (h *Handler) certificateRefused(s session.Session, service string, source n
 		return
 	}
 
-	why := errors.New("no certificate for SSH")
+	why := errors.New("no SSH certificate")
 	switch e.Code {
 	case api.CodeForbidden:
 		h.cfg.Access.RecordRefusal(s, service, source, session.Refuse(session.ReasonDenied, why))

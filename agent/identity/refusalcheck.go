@@ -31,7 +31,7 @@ func (c RefusalCheck) Confirm(requested string, known error) (service string, wh
 	requested = strings.ToLower(requested)
 	i := slices.IndexFunc(c.Services, func(x api.ServiceInfo) bool { return canMean(requested, x.Name, x.Nodes) })
 	if i < 0 {
-		return "", session.Refuse(session.ReasonUnknownService, fmt.Errorf("the client has asked for %.64q", requested))
+		return "", session.Refuse(session.ReasonUnknownService, fmt.Errorf("the client requested %.64q", requested))
 	}
 
 	service, _ = api.SplitService(requested)

@@ -23,7 +23,7 @@ func TestReportedRefusalIsChecked(t *testing.T) {
 		"vault":     "vault; step-up-required: a second factor",
 		"ssh.web17": "ssh.web17; denied: the service's policy does not allow it",
 		"ssh.web18": "ssh.web18; <nil>",
-		"ssh.web19": `; unknown-service: the client has asked for "ssh.web19"`,
+		"ssh.web19": `; unknown-service: the client requested "ssh.web19"`,
 	} {
 		service, why := check.Confirm(requested, nil)
 		if got := fmt.Sprintf("%s; %v", service, why); got != want {

@@ -37,9 +37,10 @@ func requirementOf(service string, services []api.Service, user session.Identity
 		}
 		names = append(names, s.Name)
 	}
-	e := &api.Error{Code: api.CodeNotFound, Message: fmt.Sprintf("there is no service %q, or you may not use it", service)}
+	e := &api.Error{Code: api.CodeNotFound, Message: fmt.Sprintf("service %q doesn't exist, "+
+		"or you don't have access to it", service)}
 	if len(names) > 0 {
-		e.Hint = "you may use: " + strings.Join(names, ", ")
+		e.Hint = "available services: " + strings.Join(names, ", ")
 	}
 	return requirement{}, e
 }
@@ -91,7 +92,7 @@ func (r requirement) wanted() openid.Wanted {
 // check returns an error if a user was not authenticated as required. Providers may ignore acr_values, and some handle max_age wrongly.
 func (r requirement) check(user session.Identity, now time.Time) error {
 	if missing := r.Missing(user, now); missing != "" {
-		return fmt.Errorf("the provider signed you in, but not as %s asks: %s", r.service, missing)
+		return fmt.Errorf("the provider signed you in, but not the way %s requires: %s", r.service, missing)
 	}
 	return nil
 }
@@ -115,11 +116,12 @@ func (l *logins) notFresh(s *openid.SignIn, requested bool, method string) strin
 	case at.IsZero() && (requested || method == session.MethodDevice) && l.neverReportsTime(s):
 		// Nothing can be checked, and a refusal would shut out everybody who ever changes a password.
 	case at.IsZero():
-		return "the provider does not say when it authenticated you (auth_time)"
+		return "the provider didn't report when it authenticated you (auth_time)"
 	case at.After(l.now().Add(session.AuthLeeway)):
-		return "the provider authenticated you in the future (auth_time): are the clocks right?"
+		return "the provider reported an authentication time in the future (auth_time): check the clocks"
 	case at.Before(earliest):
-		return fmt.Sprintf("the provider authenticated you at %s, and your credential has changed at %s", at.UTC().Format(time.TimeOnly), changed.UTC().Format(time.TimeOnly))
+		return fmt.Sprintf("the provider authenticated you at %s, "+
+			"but your credentials changed at %s", at.UTC().Format(time.TimeOnly), changed.UTC().Format(time.TimeOnly))
 	}
 	return ""
 }
@@ -143,7 +145,7 @@ func (l *logins) checkKept(lg *login, method string) error {
 	had := requirement{}.keeping(l.cfg.allServices(old, netip.AddrPortFrom(lg.source, 0)), old.Identity)
 	if err := had.check(lg.signIn.Identity, l.now()); err != nil {
 		return &api.Error{Code: api.CodeProviderFailed, Message: err.Error(),
-			Hint: "your present session goes on; extend it in a browser: curfew extend"}
+			Hint: "your current session is still active; extend it in a browser: curfew extend"}
 	}
 	return nil
 }

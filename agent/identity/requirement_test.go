@@ -155,7 +155,7 @@ func TestAuthTimeAfterAChange(t *testing.T) {
 		first, second string
 		at, then      time.Duration // auth_time after the change; zero: missing
 	}{
-		"long before, and again":          {again, "has changed at", -time.Hour, -time.Second},
+		"long before, and again":          {again, "credentials changed at", -time.Hour, -time.Second},
 		"missing":                         {again, "auth_time", 0, 0},
 		"a minute after":                  {signedIn, signedIn, time.Minute, 0},
 		"less, which may be before":       {again, signedIn, 59 * time.Second, time.Second},
@@ -239,7 +239,7 @@ func TestRequirementOfAService(t *testing.T) {
 		t.Errorf("%+v, %v", r, err)
 	}
 	var e *api.Error
-	if _, err := requirementOf("other", services, session.Identity{}, time.Now()); !errors.As(err, &e) || e.Code != api.CodeNotFound || e.Hint != "you may use: db, safe" {
+	if _, err := requirementOf("other", services, session.Identity{}, time.Now()); !errors.As(err, &e) || e.Code != api.CodeNotFound || e.Hint != "available services: db, safe" {
 		t.Errorf("another service: %v", err)
 	}
 }

@@ -68,7 +68,7 @@ func TestRealSAMLProvider(t *testing.T) {
 		t.Errorf("after a change of the provider's key: %v; the browser shows %s %s", err, page.URL, page.Body)
 	}
 	begun := p.URL + "/saml2/idp/SSOService.php?" + url.Values{"spentityid": {s.url("/saml/corp")}}.Encode()
-	if page, err := s.browser("alice").Walk(t.Context(), begun, nil); err != nil || page.Status != http.StatusForbidden || !strings.Contains(page.Body, "begun at the identity provider") {
+	if page, err := s.browser("alice").Walk(t.Context(), begun, nil); err != nil || page.Status != http.StatusForbidden || !strings.Contains(page.Body, "started at the identity provider") {
 		t.Errorf("a sign-in that begins at the provider: %v, %+v", err, page)
 	}
 }
@@ -126,7 +126,7 @@ func (s *samlSignIn) get(t *testing.T, path, browser string) *httptest.ResponseR
 // An answer counts once, and only in the browser where the sign-in began.
 func TestPostedAnswer(t *testing.T) {
 	s := beginSAML(t)
-	if w := s.post(t, ""); w.Code != 403 || !strings.Contains(w.Body.String(), "begun at the identity provider") {
+	if w := s.post(t, ""); w.Code != 403 || !strings.Contains(w.Body.String(), "started at the identity provider") {
 		t.Errorf("without a state: %d %s", w.Code, w.Body)
 	}
 	if w := s.post(t, "node.secret"); w.Code != 403 {

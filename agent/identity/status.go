@@ -73,6 +73,6 @@ func (h *Handler) done(w http.ResponseWriter, _ *http.Request, v *cookieSession)
 		return
 	}
 	page.Write(w, http.StatusOK, "You are signed in as "+v.Identity.Label(),
-		"your session ends in "+display.Countdown(v.until.Sub(h.cfg.Clock.Boot())),
-		"pages that are still open now act under this name; close this tab to return to them")
+		"your session expires in "+display.Countdown(v.until.Sub(h.cfg.Clock.Boot())),
+		"any pages that are still open now act as this user; close this tab to return to them")
 }

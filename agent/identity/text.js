@@ -80,8 +80,8 @@ function barContent(status, received, first) {
   function grantContent({ grant }, whole) {
     if (!grant) return;
     const stage = grant.left_seconds > 60 ? "grant ends soon" : "last minute of grant";
-    const text = `Your grant ${grant.grant} ends in ${span(grant.left_seconds)}. ` +
-      `Parts of this application may close then.`;
+    const text = `Your ${grant.grant} grant expires in ${span(grant.left_seconds)}. ` +
+      `You may lose access to parts of this application.`;
     return { stage, text: whole.stage ? text : `${text} Save your work.`, action: "" };
   }
 
@@ -99,11 +99,11 @@ function barContent(status, received, first) {
 
     const left = span(s.left_seconds);
     if (s.warning === "idle") {
-      return { stage: "idle", text: `Your session ends in ${left} unless you use it. Press any key.`, action: "" };
+      return { stage: "idle", text: `Your session expires in ${left} due to inactivity. Press any key.`, action: "" };
     }
     const stage = s.warning ? (s.left_seconds > 60 ? "soon" : "last minute") : "";
-    if (!s.extendable) return { stage, text: `Your session ends in ${left}. Save your work.`, action: "" };
-    return { stage, text: `Your session ends in ${left}.`, action: "Extend" };
+    if (!s.extendable) return { stage, text: `Your session expires in ${left}. Save your work.`, action: "" };
+    return { stage, text: `Your session expires in ${left}.`, action: "Extend" };
   }
 
   /**
@@ -113,14 +113,15 @@ function barContent(status, received, first) {
    */
   function accessContent(access) {
     if (access.left_seconds <= 0 && access.extendable) {
-      return { stage: "ended", text: "Your sign-in is too old for this application.", action: "Extend", severe: true };
+      const text = "This application requires a more recent sign-in.";
+      return { stage: "ended", text, action: "Extend", severe: true };
     }
     if (access.left_seconds <= 0) {
       return { stage: "ended", text: "Policy no longer allows you to use this application.", action: "", severe: true };
     }
 
     const stage = access.left_seconds > 60 ? "access ends soon" : "last minute of access";
-    const text = `Your access to this application ends in ${span(access.left_seconds)}.`;
+    const text = `Your access to this application expires in ${span(access.left_seconds)}.`;
     if (access.extendable) return { stage, text, action: "Extend" };
     return { stage, text: `${text} Save your work.`, action: "" };
   }

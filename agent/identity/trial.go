@@ -147,12 +147,12 @@ func (h *Handler) BeginTrial(provider string) (id string, err error) {
 func (h *Handler) Trial(id string) (found Trial, err error) {
 	t := h.logins.trials.find(id)
 	if t == nil {
-		return found, &api.Error{Code: api.CodeNotFound, Message: "this trial sign-in is unknown or too old",
+		return found, &api.Error{Code: api.CodeNotFound, Message: "this trial sign-in is unknown or expired",
 			Hint: "run `curfew doctor --sign-in` again"}
 	}
 	t.update(func(now *Trial) { found = *now })
 	if !found.Done && h.logins.now().After(t.expires) {
-		found.Done, found.Failure = true, "the browser did not come back from the provider in time"
+		found.Done, found.Failure = true, "the browser didn't return from the provider in time"
 	}
 	return found, nil
 }
@@ -202,9 +202,10 @@ func (l *logins) tryRefresh(ctx context.Context, lg *login, s openid.SignIn) ope
 
 // trialDone is the last page of a trial.
 func trialDone(w http.ResponseWriter, r *http.Request) {
-	text := "the trial is over, and has made no session"
+	text := "the trial is finished, and no session was created"
 	if code := r.URL.Query().Get("error"); code != "" {
 		text = describeRefusal(code)
 	}
-	page.Write(w, http.StatusOK, "Trial sign-in", text, "the terminal with `curfew doctor --sign-in` has the result")
+	page.Write(w, http.StatusOK, "Trial sign-in", text, "the result is in the terminal where you ran `curfew "+
+		"doctor --sign-in`")
 }

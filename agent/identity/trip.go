@@ -93,7 +93,7 @@ type trip struct {
 
 var errUnknownSite = &api.Error{Code: api.CodeForbidden,
 	Message: "no web application is configured for this host name and port",
-	Hint:    "check the address; if a port is forwarded, the operator must set `public_port` for the service"}
+	Hint:    "check the address; if a port is forwarded, your administrator must set `public_port` for the service"}
 
 // tripOf returns the trip in the query of a request.
 func (h *Handler) tripOf(r *http.Request) (trip, error) {

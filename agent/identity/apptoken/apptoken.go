@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package apptoken tells web applications who a user is, in a signed token (RFC 7519), and publishes the keys with which they check it. An
-// application that can also be reached without Curfew should trust only the token.
+// Package apptoken identifies users to web applications with a signed token (RFC 7519), and publishes the keys for
+// verifying it. An application that's also reachable without Curfew should trust only the token.
 package apptoken
 
 import (
@@ -55,18 +55,18 @@ type otherKey struct {
 func New(url string, now func() time.Time) (*Issuer, error) {
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
 	if err != nil {
-		return nil, fmt.Errorf("make the key for applications: %w", err)
+		return nil, fmt.Errorf("generate application key: %w", err)
 	}
 	point, err := key.PublicKey.Bytes()
 	if err != nil {
-		return nil, fmt.Errorf("make the key for applications: %w", err)
+		return nil, fmt.Errorf("generate application key: %w", err)
 	}
 	hash := sha256.Sum256(point)
 	i := &Issuer{url: url, now: now, others: map[string]otherKey{}}
 	i.public = jose.JSONWebKey{Key: &key.PublicKey, KeyID: base64.RawURLEncoding.EncodeToString(hash[:12]), Algorithm: string(jose.ES256), Use: "sig"}
 	i.signer, err = jose.NewSigner(jose.SigningKey{Algorithm: jose.ES256, Key: jose.JSONWebKey{Key: key, KeyID: i.public.KeyID}}, (&jose.SignerOptions{}).WithType("JWT"))
 	if err != nil {
-		return nil, fmt.Errorf("make the signer for applications: %w", err)
+		return nil, fmt.Errorf("create application signer: %w", err)
 	}
 	return i, nil
 }

@@ -1,9 +1,9 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package groups turns the group names that a provider reports into those of a session. It knows no protocol.
+// Package groups converts the group names that a provider reports into a session's groups. It's protocol-independent.
 //
-// A policy can refuse the members of a group. So no group is left out, and none gets the name of another. Names keep
-// all their characters: code that writes one to a terminal or a header must escape it.
+// A policy can deny access to a group, so no group is ever dropped or given another group's name. Names keep all their
+// characters, so code that writes one to a terminal or a header must escape it.
 package groups
 
 import (

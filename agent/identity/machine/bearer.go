@@ -25,8 +25,8 @@ const (
 	reuseTime = time.Second
 )
 
-var errUnknownBearer = &api.Error{Code: api.CodeUnauthenticated, Message: "no program has this bearer token",
-	Hint: "this node's configuration needs an entry under machines with token_file, or with bearer: true"}
+var errUnknownBearer = &api.Error{Code: api.CodeUnauthenticated, Message: "this bearer token doesn't belong to any program",
+	Hint: "this node's configuration needs an entry under machines with token_file or bearer: true"}
 
 // Identify returns the program that owns a bearer token, if no lock or kill refuses it. The error is an *api.Error.
 func (a *Authenticator) Identify(ctx context.Context, source netip.Addr, token string) (session.Identity, error) {

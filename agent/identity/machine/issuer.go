@@ -69,9 +69,9 @@ func newIssuer(cfg Issuer) (*issuer, error) {
 	case len(cfg.Secrets) > 0:
 		return &issuer{cfg: cfg, secrets: bearer.NewSecrets(cfg.Secrets)}, nil
 	case cfg.Issuer == "" || cfg.Audience == "" || cfg.MaxAge <= 0:
-		return nil, errors.New("issuer, audience or max_age: missing")
+		return nil, errors.New("issuer, audience, or max_age: missing")
 	case len(cfg.Subjects) == 0 && cfg.Allow == nil:
-		return nil, errors.New("neither subjects nor allow: nothing says which tokens may sign in")
+		return nil, errors.New("subjects or allow is required to define which tokens can sign in")
 	}
 	algorithms, err := jose.Algorithms(cfg.Algorithms)
 	if err != nil {
@@ -147,7 +147,7 @@ type verifiedToken struct {
 }
 
 // errDenied means that a token is valid, but that its subject or its claims may not sign in.
-var errDenied = errors.New("the token is valid, but may not sign in here")
+var errDenied = errors.New("the token is valid but isn't allowed to sign in here")
 
 // verify checks a token. The error wraps jose.ErrNoKeys if the issuer's keys are not available, and errDenied if the token is valid.
 func (i *issuer) verify(ctx context.Context, token string) (verifiedToken, error) {
@@ -161,7 +161,7 @@ func (i *issuer) verify(ctx context.Context, token string) (verifiedToken, error
 		return verifiedToken{}, err
 	}
 	if age := now.Sub(issued); age > i.cfg.MaxAge {
-		return verifiedToken{}, fmt.Errorf("was issued %s ago, more than %s", age.Round(time.Second), i.cfg.MaxAge)
+		return verifiedToken{}, fmt.Errorf("was issued %s ago, and the limit is %s", age.Round(time.Second), i.cfg.MaxAge)
 	}
 	id, err := openid.IdentityOf(claims, i.cfg.Issuer, i.cfg.GroupsClaim)
 	if err != nil {
@@ -184,7 +184,7 @@ func (i *issuer) verify(ctx context.Context, token string) (verifiedToken, error
 func (i *issuer) authorize(c jose.Claims, subject string) error {
 	matches := func(pattern *regexp.Regexp) bool { return pattern.MatchString(subject) }
 	if len(i.subjects) > 0 && !slices.ContainsFunc(i.subjects, matches) {
-		return fmt.Errorf("%w: no pattern of subjects matches %q", errDenied, subject)
+		return fmt.Errorf("%w: no pattern in subjects matches %q", errDenied, subject)
 	}
 	if i.cfg.Allow == nil {
 		return nil

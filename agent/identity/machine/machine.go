@@ -1,7 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package machine decides which tokens of programs are accepted. A token from a platform such as Kubernetes either signs
-// in, and package registry creates the session, or it is a bearer token for the administration API. No token is both.
+// Package machine decides which tokens from programs are accepted. A token from a platform such as Kubernetes is either
+// used to sign in, in which case package registry creates the session, or used as a bearer token for the admin API. No
+// token can be both.
 package machine
 
 import (
@@ -95,7 +96,7 @@ func (a *Authenticator) Prepare(configs []Issuer) (use func(), err error) {
 
 var (
 	errNoSession  = errors.New("create session")
-	errEndedSince = errors.New("the session was ended after the token was issued")
+	errEndedSince = errors.New("the session was terminated after the token was issued")
 )
 
 // SignIn creates a session for the client key of a connection on which a token was presented. The error is an *api.Error for the machine, or
@@ -122,7 +123,7 @@ func (a *Authenticator) refuse(err error, subject string, source netip.Addr, log
 	if !a.failures.Allow(source, time.Now()) {
 		a.cfg.Counts.Inc(EventLimited)
 		return &api.Error{Code: api.CodeTooMany, Message: "too many tokens from this address were refused",
-			Hint: "wait a minute; the agent's log says what was wrong with them"}
+			Hint: "wait a minute; the agent's log shows why they were refused"}
 	}
 
 	event, answer := explain(err)
@@ -195,11 +196,14 @@ func (a *Authenticator) find(req api.LoginToken) (*issuer, error) {
 	case len(found) == 1:
 		return found[0], nil
 	case len(found) > 1:
-		e.Message, e.Hint = "several machines are configured for this issuer", "choose one with --machine: "+strings.Join(names, ", ")
+		e.Message, e.Hint = "multiple machines are configured "+
+			"for this issuer", "choose one with --machine: "+strings.Join(names, ", ")
 	case req.Machine != "":
-		e.Message, e.Hint = fmt.Sprintf("there is no machine %q here", jose.Printable(req.Machine)), "the operator knows their names: they are in the agent's configuration"
+		e.Message, e.Hint = fmt.Sprintf("this agent has no machine named %q", jose.Printable(req.Machine)), "ask your "+
+			"administrator for the name, which is in the agent's configuration"
 	default:
-		e.Message, e.Hint = fmt.Sprintf("tokens of the issuer %q are not accepted here", jose.Printable(iss)), "ask the operator to add it to machines in the agent's configuration"
+		e.Message, e.Hint = fmt.Sprintf("this agent doesn't accept tokens "+
+			"from issuer %q", jose.Printable(iss)), "ask your administrator to add it to machines in the agent's configuration"
 	}
 	return nil, e
 }
@@ -213,27 +217,29 @@ func explain(err error) (event string, answer error) {
 	var locked *session.LockedError
 	switch {
 	case errors.As(err, &locked):
-		return refuse(EventDenied, api.CodeForbidden, locked.Error(), "ask an operator to lift the lock")
+		return refuse(EventDenied, api.CodeForbidden, locked.Error(), "ask an administrator to lift the lock")
 	case errors.Is(err, jose.ErrNoKeys): // the details are about the agent's network
-		return refuse(EventNoKeys, api.CodeUnavailable, "the keys of the token's issuer are not available", "try again in a few seconds; the agent's log says why")
+		return refuse(EventNoKeys, api.CodeUnavailable, "the token issuer's keys "+
+			"are unavailable", "try again in a few seconds; see the agent's log for details")
 	case errors.Is(err, errDenied): // only the operator may know the rules
-		return refuse(EventDenied, api.CodeForbidden, errDenied.Error(), "the agent's log says which rule refuses it")
+		return refuse(EventDenied, api.CodeForbidden, errDenied.Error(), "the agent's log shows which rule refused it")
 	case errors.Is(err, session.ErrCredentialUsed):
-		return refuse(EventReplayed, api.CodeTokenUsed, "this token was used with another client key", "use the key of that sign-in, or get a new token")
+		return refuse(EventReplayed, api.CodeTokenUsed, "this token was used with another client key", "use the "+
+			"key from that sign-in, or get a new token")
 	case errors.Is(err, errEndedSince):
 		return refuse(EventReplayed, api.CodeTokenUsed, err.Error(), "get a new token")
 	case errors.Is(err, session.ErrCutoff):
-		return refuse(EventReplayed, api.CodeTokenUsed, "sessions of its subject were ended after the token was issued",
+		return refuse(EventReplayed, api.CodeTokenUsed, "its subject's sessions were terminated after the token was issued",
 			"get a new token")
 	case errors.Is(err, session.ErrNotFresh):
 		return refuse(EventReplayed, api.CodeTokenUsed,
-			"the user must authenticate again, and the token does not say that the user has signed in since",
-			"sign in again at the issuer, and get a new token that has auth_time")
+			"the user must reauthenticate, and the token doesn't show that they have",
+			"sign in to the issuer again, and get a new token that includes auth_time")
 	case errors.Is(err, errNoSession):
 		return EventFailed, err
 	case errors.As(err, &unknown):
 		return EventUnknownIssuer, err
 	}
 	return refuse(EventRefused, api.CodeTokenRefused, "the token was refused: "+jose.Printable(err.Error()),
-		"it must be a new one, by an issuer and for an audience that the agent's configuration names")
+		"use a new token whose issuer and audience are listed in the agent's configuration")
 }

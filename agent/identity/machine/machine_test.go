@@ -44,24 +44,24 @@ func TestTokens(t *testing.T) {
 		{"logout token", head("typ", "logout+jwt"), api.CodeTokenRefused, "type"},
 		{"security event", head("typ", "secevent+jwt"), api.CodeTokenRefused, "type"},
 		{"unknown kid", head("kid", "x"), api.CodeTokenRefused, "signature"},
-		{"other issuer", set("iss", clusterIssuer+"/"), api.CodeChooseMachine, "not accepted here"},
-		{"no issuer", del("iss"), api.CodeChooseMachine, "not accepted here"},
+		{"other issuer", set("iss", clusterIssuer+"/"), api.CodeChooseMachine, "doesn't accept tokens from issuer"},
+		{"no issuer", del("iss"), api.CodeChooseMachine, "doesn't accept tokens from issuer"},
 		{"issuer is a list", set("iss", []string{clusterIssuer}), api.CodeTokenRefused, "iss"},
 		{"other audience", set("aud", "vault"), api.CodeTokenRefused, "aud"},
 		{"no audience", del("aud"), api.CodeTokenRefused, "aud"},
 		{"another audience, too", set("aud", []string{"curfew", "vault"}), api.CodeTokenRefused, "not a trusted audience"},
-		{"other namespace", set("sub", "system:serviceaccount:test:backup"), api.CodeForbidden, "may not sign in"},
-		{"one part more", set("sub", "system:serviceaccount:prod:a:b"), api.CodeForbidden, "may not sign in"},
-		{"one part before", set("sub", "x:system:serviceaccount:prod:a"), api.CodeForbidden, "may not sign in"},
+		{"other namespace", set("sub", "system:serviceaccount:test:backup"), api.CodeForbidden, "isn't allowed to sign in"},
+		{"one part more", set("sub", "system:serviceaccount:prod:a:b"), api.CodeForbidden, "isn't allowed to sign in"},
+		{"one part before", set("sub", "x:system:serviceaccount:prod:a"), api.CodeForbidden, "isn't allowed to sign in"},
 		{"no sub", del("sub"), api.CodeTokenRefused, "sub is missing"},
-		{"line break in sub", set("sub", "system:serviceaccount:prod:a\n"), api.CodeTokenRefused, "not printable"},
+		{"line break in sub", set("sub", "system:serviceaccount:prod:a\n"), api.CodeTokenRefused, "unprintable"},
 		{"expired", set("exp", now-1), api.CodeTokenRefused, "expired"},
 		{"no exp", del("exp"), api.CodeTokenRefused, "exp is missing"},
 		{"no iat", del("iat"), api.CodeTokenRefused, "iat is missing"},
 		{"iat in the future", set("iat", now+3600), api.CodeTokenRefused, "in the future"},
-		{"too old", set("iat", now-3700), api.CodeTokenRefused, "more than 1h"},
-		{"not yet", set("nbf", now+3600), api.CodeTokenRefused, "not good before"},
-		{"SUB beside sub", set("SUB", "root"), api.CodeTokenRefused, "same but for case"},
+		{"too old", set("iat", now-3700), api.CodeTokenRefused, "and the limit is 1h"},
+		{"not yet", set("nbf", now+3600), api.CodeTokenRefused, "not valid for another"},
+		{"SUB beside sub", set("SUB", "root"), api.CodeTokenRefused, "differ only in case"},
 		{"jti is a number", set("jti", 7), api.CodeTokenRefused, "jti"},
 		{"groups is an object", set("groups", object{"a": 1}), api.CodeTokenRefused, "groups"},
 		{"too long", set("x", strings.Repeat("a", jose.MaxToken)), api.CodeTokenRefused, "compact form"},
@@ -231,7 +231,7 @@ func TestRules(t *testing.T) {
 			}
 			continue
 		}
-		wantCode(t, tc.name, err, api.CodeForbidden, "may not sign in")
+		wantCode(t, tc.name, err, api.CodeForbidden, "isn't allowed to sign in")
 		if r.counts.Of(EventDenied) != 1 || strings.Contains(fmt.Sprintf("%+v", err), "SECRET") {
 			t.Errorf("%s: counted %v, answered %v", tc.name, r.counts, err)
 		}
@@ -259,8 +259,8 @@ func TestChoiceOfIssuer(t *testing.T) {
 		_, err := r.SignIn(t.Context(), session.Key{1}, pod, api.LoginToken{Token: c.token(t, nil), Machine: name})
 		return err
 	}
-	wantCode(t, "no name", ask(""), api.CodeChooseMachine, "several machines")
-	wantCode(t, "wrong name", ask("x\x1b"), api.CodeChooseMachine, "no machine \"x\"")
+	wantCode(t, "no name", ask(""), api.CodeChooseMachine, "multiple machines")
+	wantCode(t, "wrong name", ask("x\x1b"), api.CodeChooseMachine, "no machine named \"x\"")
 	wantCode(t, "the other", ask("other"), api.CodeTokenRefused, "aud")
 	if err := ask("prod"); err != nil {
 		t.Errorf("by name: %v", err)
@@ -269,7 +269,7 @@ func TestChoiceOfIssuer(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	wantCode(t, "before the new list is used", ask(""), api.CodeChooseMachine, "several machines")
+	wantCode(t, "before the new list is used", ask(""), api.CodeChooseMachine, "multiple machines")
 	if use(); ask("") != nil {
 		t.Errorf("after a reload: %v", ask(""))
 	}
@@ -306,8 +306,9 @@ func TestSessionNotCreated(t *testing.T) {
 		event, code, want string
 	}{
 		{&api.Error{Code: api.CodeTooMany, Message: "too many sessions", Hint: "wait"}, EventFailed, api.CodeTooMany, "too many"},
-		{fmt.Errorf("create session: %w: killed", session.ErrCutoff), EventReplayed, api.CodeTokenUsed, "were ended after"},
-		{fmt.Errorf("create session: %w: provider-revoked", session.ErrNotFresh), EventReplayed, api.CodeTokenUsed, "does not say that the user has signed in since"},
+		{fmt.Errorf("create session: %w: killed", session.ErrCutoff), EventReplayed, api.CodeTokenUsed,
+			"were terminated after"},
+		{fmt.Errorf("create session: %w: provider-revoked", session.ErrNotFresh), EventReplayed, api.CodeTokenUsed, "doesn't show that they have"},
 	} {
 		r := newRig(t, c.config())
 		r.table.fail = tc.err

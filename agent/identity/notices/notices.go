@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package notices tells the pages of a web application why an administrator has taken something from them while their
-// session goes on: a connection, or a grant. A browser shows neither by itself.
+// Package notices tells a web application's pages why an administrator closed a connection or revoked a grant while the
+// session is still active. A browser wouldn't otherwise show either event.
 package notices
 
 import (

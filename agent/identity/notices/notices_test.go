@@ -26,7 +26,7 @@ func TestEachNodeKnowsWhyAConnectionHasEnded(t *testing.T) {
 
 		for _, b := range []*Board{&here, &there} {
 			got := b.Latest(c.Session(), "wiki", nil, time.Now())
-			if got == nil || got.Text != "an operator has ended this connection: too much load" ||
+			if got == nil || got.Text != "an administrator closed this connection: too much load" ||
 				got.Age.Duration() != time.Minute {
 				t.Errorf("got %+v", got)
 			}

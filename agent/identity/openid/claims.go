@@ -105,7 +105,7 @@ func userName(c jose.Claims, claim string) string {
 	return name
 }
 
-var errGroupsElsewhere = fmt.Errorf("is not in the token but elsewhere (_claim_names): %w", groups.ErrTooMany)
+var errGroupsElsewhere = fmt.Errorf("is stored outside the token (_claim_names): %w", groups.ErrTooMany)
 
 // groupsOf returns the user's groups, and whether the claim is there. It returns all groups or an error: a policy can
 // refuse the members of a group, so no group may be missing.

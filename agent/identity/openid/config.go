@@ -89,7 +89,7 @@ var validName = lazy.Regexp(`^[a-z0-9][a-z0-9-]{0,31}$`)
 // CheckName returns an error if name cannot be the name of a provider or of an issuer of machine tokens.
 func CheckName(name string) error {
 	if !validName().MatchString(name) {
-		return fmt.Errorf("name %q: want a-z, 0-9 and -, at most 32 characters", name)
+		return fmt.Errorf("name %q: expected up to 32 characters from a-z, 0-9, and -", name)
 	}
 	return nil
 }
@@ -106,10 +106,10 @@ func (c *Config) Validate() error {
 		return fmt.Errorf("issuer: %w", err)
 	}
 	if u, err := url.Parse(c.RedirectURL); err != nil || u.Scheme != "https" || u.Host == "" || u.RawQuery != "" || u.Fragment != "" {
-		return fmt.Errorf("redirect_url %q: want https://HOST/callback/%s", c.RedirectURL, c.Name)
+		return fmt.Errorf("redirect_url %q: expected https://HOST/callback/%s", c.RedirectURL, c.Name)
 	}
 	if c.Profile != "" && profile.Named(c.Profile) == nil {
-		return fmt.Errorf("profile %q: want one of %s", c.Profile, strings.Join(profile.Names(), ", "))
+		return fmt.Errorf("profile %q: expected one of %s", c.Profile, strings.Join(profile.Names(), ", "))
 	}
 	if err := jose.CheckEndpoint(cmp.Or(c.DiscoveryURL, c.Issuer)); err != nil {
 		return fmt.Errorf("discovery_url: %w", err)

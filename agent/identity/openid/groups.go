@@ -86,7 +86,7 @@ func (s *state) mergeGroups(before []string, r report, g *GroupSources) ([]strin
 func union(a, b []string) ([]string, error) {
 	all := slices.Compact(slices.Sorted(slices.Values(slices.Concat(a, b))))
 	if len(all) > groups.MaxCount || len(strings.Join(all, "")) > groups.MaxTotal {
-		return nil, fmt.Errorf("with the ID token and userinfo together, %w", groups.ErrTooMany)
+		return nil, fmt.Errorf("with the ID token and userinfo combined, %w", groups.ErrTooMany)
 	}
 	return all, nil
 }

@@ -16,12 +16,12 @@ import (
 // Errors of Refresh. Any other error says nothing about the user or the client.
 var (
 	// ErrGrantRevoked means that the provider refuses the user, or no longer accepts the refresh token.
-	ErrGrantRevoked = errors.New("the provider has revoked the grant")
+	ErrGrantRevoked = errors.New("the provider revoked the grant")
 	// ErrClientRefused means that the provider refuses the agent's client, for example because its secret has expired.
-	ErrClientRefused = errors.New("the provider refuses the agent's client")
+	ErrClientRefused = errors.New("the provider rejected the agent's client")
 	// ErrRequestRefused means that the provider refuses a request without saying whether the user or the request is
 	// the reason. It is the user if the same request works for others.
-	ErrRequestRefused = errors.New("the provider refuses the agent's request")
+	ErrRequestRefused = errors.New("the provider rejected the agent's request")
 )
 
 const (
@@ -158,7 +158,7 @@ func (p *pause) check() error {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if wait := time.Until(p.until); wait > 0 {
-		return fmt.Errorf("the provider is busy: no requests for another %s", wait.Round(time.Second))
+		return fmt.Errorf("the provider is busy: pausing requests for another %s", wait.Round(time.Second))
 	}
 	return nil
 }

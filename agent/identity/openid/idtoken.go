@@ -54,7 +54,7 @@ func (s *state) checkParties(c jose.Claims) error {
 		return err
 	}
 	if iss != s.cfg.Issuer && "https://"+iss != s.cfg.Issuer { // go-oidc allows that for one issuer
-		return fmt.Errorf("claim iss is %q, want %q", iss, s.cfg.Issuer)
+		return fmt.Errorf("claim iss is %q, expected %q", iss, s.cfg.Issuer)
 	}
 	audiences, err := c.Texts("aud")
 	if err != nil {
@@ -68,7 +68,7 @@ func (s *state) checkParties(c jose.Claims) error {
 		return err
 	}
 	if _, present := c["azp"]; (present || len(audiences) > 1) && azp != s.cfg.ClientID {
-		return fmt.Errorf("claim azp is %q, want this client", azp)
+		return fmt.Errorf("claim azp is %q, expected this client", azp)
 	}
 	return nil
 }
@@ -81,7 +81,7 @@ func checkNonce(c jose.Claims, want string) error {
 		return err
 	}
 	if subtle.ConstantTimeCompare([]byte(have), []byte(want)) != 1 {
-		return errors.New("claim nonce is not the one of this sign-in")
+		return errors.New("claim nonce doesn't match this sign-in")
 	}
 	return nil
 }
@@ -96,11 +96,11 @@ func (s *state) verifyRenewedIDToken(ctx context.Context, raw, accessToken strin
 	}
 	before, err := jose.Unverified(string(first))
 	if err != nil {
-		return nil, fmt.Errorf("ID token of the sign-in: %w", err)
+		return nil, fmt.Errorf("ID token from the sign-in: %w", err)
 	}
 	now, err := claims.Instant("auth_time")
 	if then, _ := before.Instant("auth_time"); err != nil || !knownTime(now).IsZero() && now.Before(then) {
-		return nil, errors.New("renewed ID token: claim auth_time is not that of the sign-in, nor later")
+		return nil, errors.New("renewed ID token: claim auth_time must be the time of the sign-in or later")
 	}
 
 	// A session must not gain the second factor of another sign-in, nor lose its own.

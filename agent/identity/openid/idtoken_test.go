@@ -41,9 +41,9 @@ func TestIDTokens(t *testing.T) {
 		{"empty sub", set("sub", ""), "sub is missing"},
 		{"null sub", set("sub", nil), "sub is missing"},
 		{"number as sub", set("sub", 7), "sub"},
-		{"control character in sub", set("sub", "ali\x00ce"), "not printable"},
-		{"line break in sub", set("sub", "alice\nadmin"), "not printable"},
-		{"bidi override in sub", set("sub", "alice\u202enimda"), "not printable"},
+		{"control character in sub", set("sub", "ali\x00ce"), "unprintable"},
+		{"line break in sub", set("sub", "alice\nadmin"), "unprintable"},
+		{"bidi override in sub", set("sub", "alice\u202enimda"), "unprintable"},
 		{"long sub", set("sub", strings.Repeat("a", 256)), "longer"},
 		{"no iat", del("iat"), "iat is missing"},
 		{"iat in the future", set("iat", now+3600), "in the future"},
@@ -52,7 +52,7 @@ func TestIDTokens(t *testing.T) {
 		{"no exp", del("exp"), "expired"},
 		{"expired", set("exp", now-1), "expired"},
 		{"nbf a little ahead", set("nbf", now+30), ""},
-		{"nbf is ahead", set("nbf", now+120), "not good before"},
+		{"nbf is ahead", set("nbf", now+120), "not valid for another"},
 		{"nbf is text", set("nbf", "now"), "Number"},
 		{"no nonce", del("nonce"), "nonce"},
 		{"other nonce", set("nonce", "another"), "nonce"},
@@ -68,9 +68,9 @@ func TestIDTokens(t *testing.T) {
 		{"logout token", typ("logout+jwt"), "type"},
 		{"security event", typ("secevent+jwt"), "type"},
 		{"number as typ", typ(1), "typ"},
-		{"ISS beside iss", set("ISS", "https://evil.example"), "same but for case"},
-		{"Sub beside sub", set("Sub", "root"), "same but for case"},
-		{"long s", set("i\u017fs", f.URL), "same but for case"},
+		{"ISS beside iss", set("ISS", "https://evil.example"), "differ only in case"},
+		{"Sub beside sub", set("Sub", "root"), "differ only in case"},
+		{"long s", set("i\u017fs", f.URL), "differ only in case"},
 		{"SUB only", func(c, _ object) { delete(c, "sub"); c["SUB"] = "root" }, "sub is missing"},
 		{"alg none", func(_, header object) { header["alg"] = "none" }, "algorithm"},
 		{"alg HS256", func(_, header object) { header["alg"] = "HS256" }, "algorithm"},
@@ -104,7 +104,7 @@ func TestIDTokenWithDuplicateClaims(t *testing.T) {
 			claims["nonce"] = nonce
 			return f.Key.Sign(t, f.Key.Header(), strings.TrimSuffix(fakeprovider.JSON(t, claims), "}")+","+extra+"}")
 		})
-		mustSignIn(t, s, err, "same but for case")
+		mustSignIn(t, s, err, "differ only in case")
 	}
 }
 

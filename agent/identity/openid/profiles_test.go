@@ -300,7 +300,7 @@ func TestDiscoveryURL(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if err := p.Discover(t.Context()); err == nil || !strings.Contains(err.Error(), "calls itself") {
+	if err := p.Discover(t.Context()); err == nil || !strings.Contains(err.Error(), "provider reports") {
 		t.Errorf("the document of another issuer: %v", err)
 	}
 }

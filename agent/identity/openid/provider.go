@@ -1,10 +1,10 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package openid is the agent's side of an OpenID provider, for which the agent is a relying party. It finds the provider's endpoints,
-// signs users in with the authorization code flow or the device flow, verifies ID tokens and turns their claims into a session.Identity,
-// and refreshes and revokes tokens.
+// Package openid implements the agent's role as an OpenID relying party. It discovers the provider's endpoints, signs
+// users in with the authorization code flow or the device flow, verifies ID tokens and converts their claims to a
+// session.Identity, and refreshes and revokes tokens.
 //
-// It knows no sessions and stores no tokens: callers own the Tokens that it returns.
+// It's unaware of sessions and doesn't store tokens: callers own the Tokens that it returns.
 package openid
 
 import (

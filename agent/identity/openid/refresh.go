@@ -104,7 +104,7 @@ func withAuthentication(user session.Identity, c jose.Claims) (session.Identity,
 }
 
 func errOtherSubject(have, want string) error {
-	return fmt.Errorf("claim sub is %q, the session is of %q", jose.Printable(have), want)
+	return fmt.Errorf("claim sub is %q, but the session belongs to %q", jose.Printable(have), want)
 }
 
 // OneToken reports whether the provider keeps only the newest refresh token of each user.

@@ -23,7 +23,7 @@ import (
 // maxRetryAfter limits how long a provider can ask the agent to wait.
 const maxRetryAfter = time.Hour
 
-var errNoAccessToken = errors.New("the provider's answer is missing access_token")
+var errNoAccessToken = errors.New("the provider's response is missing access_token")
 
 // errorCode is the error code in a provider's answer (RFC 6749, section 5.2).
 type errorCode string
@@ -41,7 +41,7 @@ type answerError struct {
 }
 
 func (e *answerError) Error() string {
-	return fmt.Sprintf("the provider answered %d: %s", e.status, cmp.Or(e.code, "no error code"))
+	return fmt.Sprintf("the provider responded with %d: %s", e.status, cmp.Or(e.code, "no error code"))
 }
 
 func (e *answerError) Unwrap() []error { return []error{e.code, outage.Status(e.status)} }
@@ -122,7 +122,7 @@ func (s *state) post(ctx context.Context, endpoint string, form url.Values, resu
 	resp, body, err := s.do(req)
 	defer clear(body)
 	if err == nil && result != nil && json.Unmarshal(body, result) != nil {
-		return fmt.Errorf("the provider answered %d, and not in JSON", resp.StatusCode)
+		return fmt.Errorf("the provider responded with %d and a body that isn't JSON", resp.StatusCode)
 	}
 	return err
 }

@@ -36,7 +36,7 @@ func (p *Provider) Exchange(ctx context.Context, r AuthRequest, code, iss string
 		return SignIn{}, err
 	}
 	if (s.document.SendsIssuer || iss != "") && iss != s.cfg.Issuer {
-		return SignIn{}, fmt.Errorf("parameter iss is %q, want %q", iss, s.cfg.Issuer)
+		return SignIn{}, fmt.Errorf("parameter iss is %q, expected %q", iss, s.cfg.Issuer)
 	}
 	requested := time.Now()
 	tokens, err := s.requestTokens(ctx, url.Values{"grant_type": {"authorization_code"}, "code": {code},
@@ -65,7 +65,7 @@ func (p *Provider) signIn(ctx context.Context, s *state, t Tokens, requested tim
 		return SignIn{Tokens: t}, fmt.Errorf("ID token: %w", err)
 	}
 	if s.cfg.RequireRefreshToken && len(t.Refresh) == 0 {
-		return SignIn{Tokens: t}, errors.New("the provider sent no refresh token, which require_refresh_token demands")
+		return SignIn{Tokens: t}, errors.New("the provider sent no refresh token, but require_refresh_token is set")
 	}
 	r := report{token: claims, first: claims}
 	r.userInfo, in.UserInfoError = s.userInfo(ctx, t.Access, user.Subject)

@@ -63,7 +63,7 @@ func (s *state) readUserInfo(ctx context.Context, accessToken []byte) (jose.Clai
 		}
 		return claims, nil
 	default:
-		return nil, fmt.Errorf("the provider answered %s, %q", resp.Status, jose.Printable(kind))
+		return nil, fmt.Errorf("the provider responded with %s, %q", resp.Status, jose.Printable(kind))
 	}
 }
 

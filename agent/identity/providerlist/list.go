@@ -1,7 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package providerlist keeps the list of configured identity providers of one protocol. A reload of the configuration replaces the list. The
-// providers that stay in it stay in use, also for existing sessions and sign-ins.
+// Package providerlist maintains the list of configured identity providers for one protocol. Reloading the
+// configuration replaces the list. Providers that remain in it stay in use, including for existing sessions and
+// sign-ins.
 package providerlist
 
 import (

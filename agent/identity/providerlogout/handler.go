@@ -1,10 +1,10 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package providerlogout ends sessions when a provider reports that a user has signed out there. An OpenID provider tells the agent itself with
-// a logout token (Back-Channel Logout 1.0), or through the user's browser (Front-Channel Logout 1.0). A SAML provider sends the browser with a
-// signed request (Single Logout).
+// Package providerlogout terminates sessions when a provider reports that a user signed out. An OpenID provider
+// notifies the agent either directly with a logout token (Back-Channel Logout 1.0) or through the user's browser
+// (Front-Channel Logout 1.0). A SAML provider redirects the browser with a signed request (Single Logout).
 //
-// It does not know the session table: a Revoker ends the sessions.
+// The package doesn't access the session table; a Revoker terminates the sessions.
 package providerlogout
 
 import (
@@ -121,7 +121,7 @@ func sourceOf(r *http.Request) netip.Addr {
 func (h *Handler) backChannel(w http.ResponseWriter, r *http.Request) {
 	p := h.cfg.Providers.ByName(r.PathValue("provider"))
 	if p == nil {
-		writeError(w, "there is no such provider here")
+		writeError(w, "unknown provider")
 		return
 	}
 	token, err := readToken(w, r)
@@ -135,7 +135,7 @@ func (h *Handler) backChannel(w http.ResponseWriter, r *http.Request) {
 		http.Error(w, "too many logout tokens from this address were refused", http.StatusTooManyRequests)
 	case isUnavailable(err): // section 2.5 allows the provider to try again
 		w.Header().Set("Retry-After", retryAfter)
-		http.Error(w, "logout token: it cannot be checked now", http.StatusServiceUnavailable)
+		http.Error(w, "logout token: it can't be verified right now", http.StatusServiceUnavailable)
 	default:
 		writeError(w, "logout token: "+err.Error())
 	}
@@ -144,7 +144,7 @@ func (h *Handler) backChannel(w http.ResponseWriter, r *http.Request) {
 func readToken(w http.ResponseWriter, r *http.Request) (string, error) {
 	r.Body = http.MaxBytesReader(w, r.Body, jose.MaxToken+1024)
 	if err := r.ParseForm(); err != nil || len(r.PostForm["logout_token"]) != 1 {
-		return "", errors.New("want one in a form")
+		return "", errors.New("expected exactly one in the form")
 	}
 	return r.PostForm.Get("logout_token"), nil
 }
@@ -192,8 +192,8 @@ func (h *Handler) frontChannel(w http.ResponseWriter, r *http.Request) {
 	}
 	sid, ok := sessionIn(r.URL.Query(), p.Issuer())
 	if !ok {
-		h.refuse(r, p, errors.New("the parameters iss and sid are not those of a session"))
-		http.Error(w, "want sid, and either the provider's iss or none", http.StatusBadRequest)
+		h.refuse(r, p, errors.New("the iss and sid parameters don't match a session"))
+		http.Error(w, "expected sid, and either the provider's iss or no iss", http.StatusBadRequest)
 		return
 	}
 	who, end := session.Match{Issuer: p.Issuer(), SID: sid}, h.cfg.Revoker.End
@@ -201,7 +201,7 @@ func (h *Handler) frontChannel(w http.ResponseWriter, r *http.Request) {
 		// The logout can arrive before the sign-in that it belongs to is complete.
 		slot := h.unknown.AcquireFree(source, struct{}{})
 		if slot == nil {
-			h.refuse(r, p, errors.New("too many logouts of unknown sessions"))
+			h.refuse(r, p, errors.New("too many logouts for unknown sessions"))
 			w.WriteHeader(http.StatusOK) // the sender must not learn which sessions exist
 			return
 		}
@@ -228,7 +228,7 @@ func sessionIn(q url.Values, issuer string) (sid string, ok bool) {
 	return sid, sid != "" && len(sid) <= jose.MaxSubject && utf8.ValidString(sid) && jose.IsPrintable(sid)
 }
 
-var errNotEnded = errors.New("sessions could not all be ended: try again")
+var errNotEnded = errors.New("some sessions couldn't be terminated: try again")
 
 // end ends sessions with a method of the Revoker, and drops sign-ins. It returns how many.
 func (h *Handler) end(ctx context.Context, end func(context.Context, session.Match, session.End) (int, error), p provider, who session.Match, how string) (int, error) {

@@ -152,7 +152,7 @@ func TestLogoutTokens(t *testing.T) {
 		{"no exp", del("exp"), "", both},
 		{"no exp, old iat", func(c, _ object) { c["iat"] = now - 601; delete(c, "exp") }, "was issued", session.Match{}},
 		{"no exp, future iat", func(c, _ object) { c["iat"] = now + 3600; delete(c, "exp") }, "future", session.Match{}},
-		{"no exp, future nbf", func(c, _ object) { c["nbf"] = now + 3600; delete(c, "exp") }, "before", session.Match{}},
+		{"no exp, future nbf", func(c, _ object) { c["nbf"] = now + 3600; delete(c, "exp") }, "not valid for another", session.Match{}},
 		{"neither exp nor iat", del("exp", "iat"), "iat", session.Match{}},
 		{"neither exp nor jti", del("exp", "jti"), "jti", session.Match{}},
 		{"exp is text", set("exp", "soon"), "exp", session.Match{}},
@@ -160,7 +160,7 @@ func TestLogoutTokens(t *testing.T) {
 		{"far exp", set("exp", now+7*86400), "expires", session.Match{}},
 		{"an access token", head("typ", "at+jwt"), "type", session.Match{}},
 		{"a security event", head("typ", "secevent+jwt"), "type", session.Match{}},
-		{"ISS beside iss", set("ISS", "https://else.example"), "same but for case", session.Match{}},
+		{"ISS beside iss", set("ISS", "https://else.example"), "differ only in case", session.Match{}},
 		{"unknown kid", head("kid", "unknown"), "key", session.Match{}},
 	} {
 		claims, header := logoutClaims(f, tc.name), f.Key.Header()
@@ -256,7 +256,7 @@ func TestBackChannelRequests(t *testing.T) {
 	if w := post(t.Context(), h, "192.0.2.1", token); w.Code != http.StatusOK || len(revoker.take()) != 1 {
 		t.Errorf("another attempt: %d %s", w.Code, w.Body)
 	}
-	if w := post(t.Context(), h, "192.0.2.1", token); w.Code != http.StatusBadRequest || !strings.Contains(w.Body.String(), "used before") || len(revoker.take()) != 0 {
+	if w := post(t.Context(), h, "192.0.2.1", token); w.Code != http.StatusBadRequest || !strings.Contains(w.Body.String(), "already used") || len(revoker.take()) != 0 {
 		t.Errorf("a replay: %d %s", w.Code, w.Body)
 	}
 	form := "application/x-www-form-urlencoded"

@@ -14,7 +14,7 @@ const (
 	maxReplays   = 200_000 // logouts in a replayCache: hundreds a second for longer than maxAge
 )
 
-var errReplayed = errors.New("has been used before")
+var errReplayed = errors.New("was already used")
 
 // noteUsed notes a logout whose sessions have ended. One that has failed is not noted, so the provider can repeat it.
 func (h *Handler) noteUsed(p provider, id string) {

@@ -26,7 +26,7 @@ func (h *Handler) samlMessage(w http.ResponseWriter, r *http.Request) {
 	}
 	r.Body = http.MaxBytesReader(w, r.Body, maxMessage)
 	if err := r.ParseForm(); err != nil {
-		http.Error(w, "want a form", http.StatusBadRequest)
+		http.Error(w, "expected a form", http.StatusBadRequest)
 		return
 	}
 	p.WaitReady()
@@ -46,7 +46,8 @@ func (h *Handler) samlMessage(w http.ResponseWriter, r *http.Request) {
 			http.Error(w, "too many logouts from this address were refused", http.StatusTooManyRequests)
 			return
 		}
-		page.Write(w, http.StatusBadRequest, "Not signed out", "the message of the identity provider is not valid", "the agent's log says why; to sign out here, run `curfew logout`")
+		page.Write(w, http.StatusBadRequest, "Not signed out", "the identity provider's "+
+			"message is invalid", "see the agent's log for details; to sign out of Curfew, run `curfew logout`")
 		return
 	}
 	page.Navigate(w, to)

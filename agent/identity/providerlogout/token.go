@@ -97,9 +97,10 @@ func verify(ctx context.Context, p *openid.Provider, raw string, wait bool) (log
 	case err != nil:
 		return logoutToken{}, err
 	case now.Sub(issued) > maxAge:
-		return logoutToken{}, fmt.Errorf("was issued %s ago, more than %s", now.Sub(issued).Round(time.Second), maxAge)
+		return logoutToken{}, fmt.Errorf("was issued %s ago, and the limit is %s", now.Sub(issued).Round(time.Second), maxAge)
 	case expires.Sub(issued) > maxLifetime:
-		return logoutToken{}, fmt.Errorf("expires %s after it was issued, more than %s", expires.Sub(issued), maxLifetime)
+		return logoutToken{}, fmt.Errorf("expires %s after it was issued, "+
+			"and the limit is %s", expires.Sub(issued), maxLifetime)
 	}
 	return read(claims, p.Issuer())
 }
@@ -107,7 +108,7 @@ func verify(ctx context.Context, p *openid.Provider, raw string, wait bool) (log
 // read reads the claims that only logout tokens have.
 func read(c jose.Claims, issuer string) (t logoutToken, err error) {
 	if _, has := c["nonce"]; has {
-		return t, errors.New("has a claim nonce: it is an ID token")
+		return t, errors.New("has a nonce claim, so it's an ID token")
 	}
 	events, err := jose.ParseClaims(c["events"])
 	if err != nil {
@@ -117,7 +118,7 @@ func read(c jose.Claims, issuer string) (t logoutToken, err error) {
 		return t, fmt.Errorf("claim events has no object %s", logoutEvent)
 	}
 	if t.jti, err = c.Text("jti"); err != nil || t.jti == "" || len(t.jti) > jose.MaxText {
-		return t, errors.New("claim jti is missing, too long or not a string")
+		return t, errors.New("claim jti is missing, too long, or not a string")
 	}
 	t.who.Issuer = issuer
 	if t.who.SID, err = c.SessionID(); err != nil {

@@ -33,7 +33,7 @@ func explainLock(err error) (*api.Error, bool) {
 		return nil, false
 	}
 	return &api.Error{Code: api.CodeForbidden, Message: locked.Error(), Cause: locked,
-		Hint: "ask an operator to lift the lock"}, true
+		Hint: "ask an administrator to lift the lock"}, true
 }
 
 // Reauthentication returns what a sign-in of a user needs, by a value of session.Facts.Method. Only a browser can ask

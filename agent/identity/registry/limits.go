@@ -45,11 +45,11 @@ func (r *Registry) takePlace(s *session.Session, limits Settings) (release func(
 	case !old.ID.IsZero() && r.Clock.Wall().Sub(old.Created) >= time.Minute: // one job must not stop the others
 		return func() {}, nil
 	case perUser && kept >= max(keptPerSession*limits.MaxPerUser, minKept):
-		return nil, fmt.Errorf("%w sign-ins: this user has had %d sessions lately", session.ErrTooMany, kept)
+		return nil, fmt.Errorf("%w sign-ins: this user recently had %d sessions", session.ErrTooMany, kept)
 	case !s.Supersedes.IsZero():
 		return func() {}, nil
 	case perUser && live+p.byUser[user] >= limits.MaxPerUser:
-		return nil, fmt.Errorf("%w sessions: the limit for one user is %d", session.ErrTooMany, limits.MaxPerUser)
+		return nil, fmt.Errorf("%w sessions: the limit per user is %d", session.ErrTooMany, limits.MaxPerUser)
 	case limits.Max > 0 && r.Table.Count()+p.all >= limits.Max:
 		return nil, fmt.Errorf("%w sessions: the limit is %d", session.ErrTooMany, limits.Max)
 	}
@@ -75,7 +75,8 @@ func (p *places) addLocked(user [2]string, n int) {
 // createWithinLimits is Table.Create. An administrator passes the limits, and then loses the least used of many sessions.
 func (r *Registry) createWithinLimits(s session.Session, lifetime time.Duration, from netip.Addr) (session.Session, error) {
 	if r.renewsTooOften(s.Supersedes) {
-		return session.Session{}, &api.Error{Code: api.CodeTooMany, Hint: "it goes on; renew it when its end is near",
+		return session.Session{}, &api.Error{Code: api.CodeTooMany,
+			Hint:    "it's still active; renew it when it's about to expire",
 			Message: fmt.Sprintf("this session was renewed %d times within a minute", maxRenewals)}
 	}
 	if err := r.refuseTooLarge(&s); err != nil {

@@ -156,7 +156,7 @@ func TestMachineRenewsWithoutACut(t *testing.T) {
 		t.Errorf("the connection was ended: %+v", ended)
 	}
 	other := aMachine(1, time.Time{})
-	other.Identity.Subject = "somebody else"
+	other.Identity.Subject = "another user"
 	var e *api.Error
 	if _, err := r.Create(t.Context(), other); !errors.As(err, &e) || e.Code != api.CodeForbidden || e.Hint == "" {
 		t.Errorf("somebody else with the key of a live session: %v", err)
@@ -246,7 +246,8 @@ func TestBothPeopleLearnThatTheyShareAnAddress(t *testing.T) {
 		t.Errorf("alice alone is told %q", notice)
 	}
 	for _, who := range []session.Session{alice, signIn(2, "bob")} {
-		if notice := r.NoticeFor(who); !strings.Contains(notice, "10.0.0.7 is not admitted to plain listeners: several people") {
+		if notice := r.NoticeFor(who); !strings.Contains(notice, "10.0.0.7 is not allowed on plain listeners: "+
+			"several people") {
 			t.Errorf("%s is told %q", who.Identity.Subject, notice)
 		}
 	}

@@ -14,7 +14,7 @@ import (
 func (r *Registry) refuseTooLarge(s *session.Session) error {
 	if err := r.Cluster.CheckSize(s); err != nil {
 		return &api.Error{Code: api.CodeForbidden, Message: err.Error(), Cause: err,
-			Hint: "tell the operator: the provider should send only the groups that rules use"}
+			Hint: "tell your administrator that the provider should only send the groups that rules use"}
 	}
 	return nil
 }

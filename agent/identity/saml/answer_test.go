@@ -122,12 +122,12 @@ func TestRefusedAnswers(t *testing.T) {
 		"confirmation expired": {reason: "ConfirmationData is expired", change: func(a *fakesaml.Answer) { a.ConfirmationExpires = past }},
 		"issued long ago":      {reason: "IssueInstant expired", change: func(a *fakesaml.Answer) { a.Issued = past }},
 		"from the future":      {reason: "in the future", change: func(a *fakesaml.Answer) { a.Issued = time.Now().Add(time.Hour).UTC() }},
-		"answer to another's request": {reason: "another sign-in",
+		"answer to another's request": {reason: "a different sign-in",
 			change: func(a *fakesaml.Answer) { a.InResponseTo, a.AssertionInResponseTo = "id-other", "id-other" }},
 		"assertion for another's request":    {reason: "possible request IDs", change: func(a *fakesaml.Answer) { a.AssertionInResponseTo = "id-other" }},
-		"nobody asked":                       {reason: "nobody asked", change: func(a *fakesaml.Answer) { a.InResponseTo, a.AssertionInResponseTo = "", "" }},
+		"unsolicited response":               {reason: "unsolicited response", change: func(a *fakesaml.Answer) { a.InResponseTo, a.AssertionInResponseTo = "", "" }},
 		"no authentication":                  {reason: "no AuthnStatement", change: func(a *fakesaml.Answer) { a.Authentications = nil }},
-		"two authentications":                {reason: "2 authentications", change: func(a *fakesaml.Answer) { a.Authentications = []string{"a", "b"} }},
+		"two authentications":                {reason: "2 authentication statements", change: func(a *fakesaml.Answer) { a.Authentications = []string{"a", "b"} }},
 		"no subject":                         {reason: "has no Subject", sign: without("//Subject")},
 		"no name":                            {reason: "no BaseID, NameID", sign: without("//NameID")},
 		"no conditions":                      {reason: "no Conditions", sign: without("//Conditions")},
@@ -238,7 +238,7 @@ func TestHostileDocuments(t *testing.T) {
 		"two roots":           {root + "</samlp:Response><x/>", "second root"},
 		"not well-formed":     {root, "unexpected EOF"},
 		"nothing":             {"", "EOF"},
-		"megabytes of spaces": {root + strings.Repeat(" ", 1<<20) + "</samlp:Response>", "more than"},
+		"megabytes of spaces": {root + strings.Repeat(" ", 1<<20) + "</samlp:Response>", "larger than"},
 	} {
 		if _, err := p.SignIn(t.Context(), asked, fakesaml.FormOf([]byte(tc.document))); !refusedFor(err, tc.reason) {
 			t.Errorf("%s: %v, want %q", name, err, tc.reason)

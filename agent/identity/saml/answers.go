@@ -44,7 +44,7 @@ func (a *answers) put(request string, s openid.SignIn) (code string, err error) 
 		}
 	}
 	if len(a.byRequest) >= maxAnswers || ofUser >= maxUserAnswers {
-		return "", errors.New("too many answers wait for their browser")
+		return "", errors.New("too many responses are waiting for their browsers")
 	}
 	if a.byRequest == nil {
 		a.byRequest = map[string]answer{}
@@ -61,10 +61,10 @@ func (a *answers) take(request, code string) (openid.SignIn, error) {
 	found, ok := a.byRequest[request]
 	delete(a.byRequest, request)
 	if !ok || time.Now().After(found.expires) {
-		return openid.SignIn{}, errors.New("there is no answer to this request")
+		return openid.SignIn{}, errors.New("there is no response to this request")
 	}
 	if subtle.ConstantTimeCompare([]byte(code), []byte(found.code)) != 1 {
-		return openid.SignIn{}, errors.New("another browser posted the answer")
+		return openid.SignIn{}, errors.New("another browser posted the response")
 	}
 	return found.SignIn, nil
 }

@@ -27,8 +27,8 @@ const (
 	keysPerPeriod = 1 << 16 // a key is forgotten after this many others at the earliest
 )
 
-var errTooManyAttempts = errors.New("too many invalid answers had the same encrypted key: somebody may have a copy " +
-	"of an answer, and may be trying to decrypt it")
+var errTooManyAttempts = errors.New("too many invalid responses had the same encrypted key: " +
+	"someone may have a copy of a response and be trying to decrypt it")
 
 // keyID is the hash of an encrypted key. With RSA-OAEP, nobody can make another one for the same unknown key.
 type keyID [16]byte
@@ -91,7 +91,7 @@ func encryptedKeys(document []byte) ([]keyID, error) {
 	}
 	values := d.FindElements("//EncryptedKey/CipherData/CipherValue")
 	if len(values) == 0 || len(values) > maxKeys {
-		return nil, fmt.Errorf("the answer has %d encrypted keys, want 1 to %d", len(values), maxKeys)
+		return nil, fmt.Errorf("the response has %d encrypted keys, expected 1 to %d", len(values), maxKeys)
 	}
 	var keys []keyID
 	for _, v := range values {

@@ -51,10 +51,10 @@ func (c *Config) Validate() error {
 		return err
 	}
 	if c.Issuer == "" || len(c.Issuer) > jose.MaxText || !jose.IsPrintable(c.Issuer) {
-		return errors.New("issuer: want the entity ID of the provider")
+		return errors.New("issuer: expected the provider's entity ID")
 	}
 	if (c.MetadataURL == "") == (len(c.Metadata) == 0) {
-		return errors.New("metadata: want the URL or the file, and not both")
+		return errors.New("metadata: expected either the URL or the file, but not both")
 	}
 	if c.MetadataURL != "" {
 		if err := jose.CheckEndpoint(c.MetadataURL); err != nil {
@@ -63,7 +63,7 @@ func (c *Config) Validate() error {
 	}
 	for _, own := range []string{c.EntityID, c.RedirectURL, c.LogoutURL} {
 		if u, err := url.Parse(own); err != nil || u.Scheme != "https" || u.Host == "" || u.RawQuery != "" {
-			return fmt.Errorf("%q is not an https URL of the agent", own)
+			return fmt.Errorf("%q is not an https URL for the agent", own)
 		}
 	}
 	_, err := c.keyPair()
@@ -76,7 +76,7 @@ func (c *Config) keyPair() (tls.Certificate, error) {
 		return pair, fmt.Errorf("certificate: %w", err)
 	}
 	if _, ok := pair.PrivateKey.(*rsa.PrivateKey); !ok {
-		return pair, errors.New("certificate: want one for an RSA key, because providers encrypt to no other")
+		return pair, errors.New("certificate: expected one for an RSA key, because providers can only encrypt to RSA keys")
 	}
 	return pair, nil
 }

@@ -53,7 +53,7 @@ func sessionID(nameID, index string) string {
 func (s *state) identify(a *saml.Assertion) (session.Identity, error) {
 	have, names, nameID := attributesOf(a), s.cfg.Attributes, a.Subject.NameID
 	if _, omitted := have[omittedGroups]; omitted {
-		return session.Identity{}, errors.New("the groups are not in the assertion: the user is in too many")
+		return session.Identity{}, errors.New("the assertion omits the groups because the user is in too many")
 	}
 	subject, email := nameID.Value, one(have.first(names.Email, usualEmails))
 	if email == "" && nameID.Format == string(saml.EmailAddressNameIDFormat) {

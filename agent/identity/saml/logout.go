@@ -35,12 +35,12 @@ func (p *Provider) LogoutURL(hint []byte, _, state string) string {
 	request, err := s.sp.MakeLogoutRequest(service.Location, who.NameID.Value, saml.WithSessionIndex(who.SessionIndex),
 		func(r *saml.LogoutRequest) { r.ID, r.NameID = logoutID(state), &who.NameID })
 	if err != nil {
-		p.log.Error("logout request not made", "error", err)
+		p.log.Error("logout request not created", "error", err)
 		return ""
 	}
 	to, err := s.sendLogoutRequest(service, request, state)
 	if err != nil {
-		p.log.Error("logout request not made", "error", err)
+		p.log.Error("logout request not created", "error", err)
 	}
 	return to
 }
@@ -74,7 +74,7 @@ func (p *Provider) ReadLogout(r *http.Request) (Logout, error) {
 		return Logout{}, reasonOf(err)
 	}
 	if request.NameID == nil || request.NameID.Value == "" {
-		return Logout{}, errors.New("the request names nobody")
+		return Logout{}, errors.New("the request doesn't identify a user")
 	}
 	l, user := Logout{ID: request.ID}, session.Match{Issuer: s.cfg.Issuer, Subject: request.NameID.Value}
 	if s.cfg.Attributes.Subject != "" {
@@ -112,7 +112,7 @@ func (p *Provider) AnswerLogout(id, relayState string, ended bool) (string, erro
 	}
 	to, err := s.sendLogoutResponse(service, id, relayState, status)
 	if err != nil {
-		return "", fmt.Errorf("answer logout request: %w", err)
+		return "", fmt.Errorf("respond to logout request: %w", err)
 	}
 	return to, nil
 }
@@ -143,7 +143,7 @@ func scanMessage(r *http.Request, want string) error {
 		name = "SAMLResponse"
 	}
 	if len(r.Form[name]) != 1 {
-		return fmt.Errorf("want one %s", name)
+		return fmt.Errorf("expected one %s", name)
 	}
 	document, err := base64.StdEncoding.DecodeString(r.Form.Get(name))
 	if err != nil {
@@ -155,7 +155,7 @@ func scanMessage(r *http.Request, want string) error {
 		}
 	}
 	if len(document) > maxLogout {
-		return fmt.Errorf("the document has more than %d bytes", maxLogout)
+		return fmt.Errorf("the document is larger than %d bytes", maxLogout)
 	}
 	_, err = scan(document, want)
 	return err

@@ -54,13 +54,13 @@ func TestReadLogout(t *testing.T) {
 		"not signed":          {unsigned, "signature element not present"},
 		"signed by another":   {other.Redirect(t, "SAMLRequest", valid, "state"), "verification error"},
 		"another relay state": {strings.Replace(query, "RelayState=state", "RelayState=other", 1), "verification error"},
-		"two messages":        {query + "&SAMLRequest=x", "want one"},
+		"two messages":        {query + "&SAMLRequest=x", "expected one"},
 		"wrong destination":   {idp.Redirect(t, "SAMLRequest", strings.Replace(valid, "agent.example", "other.example", 1), ""), "Destination"},
 		"wrong issuer":        {idp.Redirect(t, "SAMLRequest", strings.Replace(valid, fakesaml.Issuer, "https://other.example", 1), ""), "issuer does not match"},
 		"old":                 {idp.Redirect(t, "SAMLRequest", strings.Replace(valid, `IssueInstant="20`, `IssueInstant="19`, 1), ""), "expired"},
 		"nobody":              {idp.Redirect(t, "SAMLRequest", fakesaml.LogoutRequest("_3", "", "_7"), ""), "NameID"},
-		"bomb":                {idp.Redirect(t, "SAMLRequest", strings.Replace(valid, "alice", strings.Repeat(" ", 20<<20), 1), ""), "more than"},
-		"nothing":             {"", "want one"},
+		"bomb":                {idp.Redirect(t, "SAMLRequest", strings.Replace(valid, "alice", strings.Repeat(" ", 20<<20), 1), ""), "larger than"},
+		"nothing":             {"", "expected one"},
 	} {
 		if l, err := p.ReadLogout(parsed(tc.query)); !refusedFor(err, tc.reason) {
 			t.Errorf("%s: %v, %+v; want %q", name, err, l, tc.reason)

@@ -42,7 +42,7 @@ func parseMetadata(document []byte, issuer string) (*saml.EntityDescriptor, erro
 		return nil, errEncoding
 	}
 	if bytes.Contains(document, []byte("<!DOCTYPE")) {
-		return nil, errors.New("there is a document type")
+		return nil, errors.New("unexpected document type declaration")
 	}
 	var list saml.EntitiesDescriptor
 	var entity saml.EntityDescriptor
@@ -53,7 +53,7 @@ func parseMetadata(document []byte, issuer string) (*saml.EntityDescriptor, erro
 	}
 	i := slices.IndexFunc(list.EntityDescriptors, func(e saml.EntityDescriptor) bool { return e.EntityID == issuer })
 	if i < 0 {
-		return nil, fmt.Errorf("there is no entity %q, as issuer in the configuration says", issuer)
+		return nil, fmt.Errorf("no entity matches the configured issuer %q", issuer)
 	}
 	found := &saml.EntityDescriptor{EntityID: issuer, ValidUntil: list.EntityDescriptors[i].ValidUntil, IDPSSODescriptors: list.EntityDescriptors[i].IDPSSODescriptors}
 	return found, checkMetadata(found)
@@ -81,11 +81,11 @@ func unmarshalMetadata(document []byte, into any) error {
 
 func checkMetadata(e *saml.EntityDescriptor) error {
 	if len(e.IDPSSODescriptors) != 1 {
-		return fmt.Errorf("the entity has %d descriptions of an identity provider, want one", len(e.IDPSSODescriptors))
+		return fmt.Errorf("the entity has %d identity provider descriptors, expected one", len(e.IDPSSODescriptors))
 	}
 	idp := &e.IDPSSODescriptors[0]
 	if err := jose.CheckEndpoint(endpoint(idp.SingleSignOnServices).Location); err != nil {
-		return fmt.Errorf("SingleSignOnService with the binding HTTP-Redirect or HTTP-POST: %w", err)
+		return fmt.Errorf("SingleSignOnService with the HTTP-Redirect or HTTP-POST binding: %w", err)
 	}
 	// An unusable endpoint with HTTP-POST counts as none, so that users can still sign in.
 	if logout := endpoint(idp.SingleLogoutServices); logout.Binding == saml.HTTPRedirectBinding && logout.Location != "" {
@@ -96,7 +96,7 @@ func checkMetadata(e *saml.EntityDescriptor) error {
 	if !slices.ContainsFunc(idp.KeyDescriptors, func(k saml.KeyDescriptor) bool {
 		return k.Use != "encryption" && len(k.KeyInfo.X509Data.X509Certificates) > 0
 	}) {
-		return errors.New("there is no certificate for signatures")
+		return errors.New("there is no signing certificate")
 	}
 	return nil
 }
@@ -111,7 +111,7 @@ func checkRedirect(next *http.Request, via []*http.Request) error {
 		return fmt.Errorf("more than %d redirects: set metadata to the final URL", maxRedirects)
 	}
 	if via[len(via)-1].URL.Scheme == "https" && next.URL.Scheme != "https" {
-		return errors.New("a redirect leads away from https: set metadata to another URL, or use metadata_file")
+		return errors.New("redirected to a non-https URL: set metadata to another URL, or use metadata_file")
 	}
 	next.Header.Del("Referer") // the configured URL can have a secret
 	if err := jose.CheckEndpoint(next.URL.String()); err != nil {

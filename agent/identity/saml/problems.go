@@ -26,7 +26,7 @@ func (p *Provider) Problems() []api.Problem {
 	if s.cfg.MetadataURL != "" {
 		// Many providers publish metadata that lasts a few days, and renew it all the time.
 		warning = min(warning, max(expiry.Sub(s.renewed)/2, refreshInterval))
-		hint = "have the provider renew its metadata; the agent's log says if it cannot read " + s.cfg.MetadataURL
+		hint = "have the provider renew its metadata; if the agent can't read " + s.cfg.MetadataURL + ", it logs the reason"
 	}
 	at := expiry.UTC().Format(time.RFC3339)
 	switch left := time.Until(expiry); {
@@ -35,7 +35,7 @@ func (p *Provider) Problems() []api.Problem {
 			Text: fmt.Sprintf("its metadata expired at %s, so its sign-ins and logouts are refused", at)}}
 	case left < warning:
 		return []api.Problem{{Hint: hint,
-			Text: fmt.Sprintf("its metadata expires at %s; then its sign-ins and logouts are refused", at)}}
+			Text: fmt.Sprintf("its metadata expires at %s, after which its sign-ins and logouts will be refused", at)}}
 	}
 	return nil
 }

@@ -1,9 +1,10 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package saml is the agent's side of a SAML 2.0 identity provider, for which the agent is a service provider. It follows the provider's
-// metadata, sends browsers there to sign in and out, and verifies what comes back.
+// Package saml implements the agent's role as a SAML 2.0 service provider. It tracks the identity provider's metadata,
+// redirects browsers to the provider to sign in and out, and verifies the responses.
 //
-// Its Provider does for package identity what an openid.Provider does, with the same types. It knows no sessions.
+// Its Provider plays the same role for package identity as an openid.Provider, and uses the same types. The package is
+// unaware of sessions.
 package saml
 
 import (
@@ -193,7 +194,7 @@ func (p *Provider) Revalidation() openid.Revalidation { return openid.Revalidati
 
 // Refresh is never called, because there are no refresh tokens.
 func (p *Provider) Refresh(_ context.Context, _ openid.Tokens, user session.Identity) (openid.Tokens, session.Identity, error) {
-	return openid.Tokens{}, user, errors.New("a SAML provider issues no tokens")
+	return openid.Tokens{}, user, errors.New("a SAML provider doesn't issue tokens")
 }
 
 // Revoke wipes the data of a sign-in. There is nothing to revoke at the provider.

@@ -60,7 +60,7 @@ func (ps *Providers) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	document, err := p.current.Load().metadata()
 	if err != nil {
 		ps.log.Error("metadata not written", "provider", p.Name(), "error", err)
-		http.Error(w, "the agent's log says why there is no metadata", http.StatusInternalServerError)
+		http.Error(w, "the metadata is unavailable; see the agent's log for details", http.StatusInternalServerError)
 		return
 	}
 	w.Header().Set("Content-Type", "application/samlmetadata+xml")

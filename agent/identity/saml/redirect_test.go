@@ -51,9 +51,9 @@ func TestMetadataBehindRedirects(t *testing.T) {
 	}{
 		"https":                {true, secure.URL, ""},
 		"http on loopback":     {false, plain.URL, ""},
-		"from https to http":   {true, plain.URL, "away from https"},
+		"from https to http":   {true, plain.URL, "non-https URL"},
 		"a loop":               {true, "/", "more than 5 redirects"},
-		"with a user":          {true, "https://user@" + secure.Listener.Addr().String(), "without user"},
+		"with a user":          {true, "https://user@" + secure.Listener.Addr().String(), "no user"},
 		"an unknown authority": {false, secure.URL, "certificate"},
 	} {
 		p, err := fetch(t, idp, serve(t, tc.withTLS, http.RedirectHandler(tc.to, http.StatusFound)))

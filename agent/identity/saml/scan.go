@@ -46,17 +46,17 @@ func scan(document []byte, want string) (o outline, err error) {
 		switch {
 		case depth == 1:
 			if e.Name != (xml.Name{Space: protocolSpace, Local: want}) {
-				return fmt.Errorf("the root is %s, want %s", name, want)
+				return fmt.Errorf("the root is %s, expected %s", name, want)
 			}
 			o.destination, o.inResponseTo = attribute(e, "Destination"), attribute(e, "InResponseTo")
 		case name == "Assertion" || name == "EncryptedAssertion":
 			if assertions++; depth != 2 || assertions > 1 || want != "Response" {
-				return errors.New("an assertion is not the only one, or at the wrong place")
+				return errors.New("an assertion is duplicated or in the wrong place")
 			}
 		case name == want:
 			return fmt.Errorf("there is a %s within the %s", name, want)
 		case name == "Signature" && depth != 2 && (depth != 3 || path[1].Local != "Assertion"):
-			return errors.New("a signature is at the wrong place")
+			return errors.New("a signature is in the wrong place")
 		case name == "StatusCode" && !strings.HasSuffix(attribute(e, "Value"), ":Success"):
 			o.status = attribute(e, "Value")
 		}
@@ -86,7 +86,7 @@ func attribute(e xml.StartElement, name string) string {
 // processing instructions, or that exceed a limit.
 func walk(document []byte, visit func(path []xml.Name, e xml.StartElement) error) error {
 	if len(document) > maxDocument {
-		return fmt.Errorf("the document has more than %d bytes", maxDocument)
+		return fmt.Errorf("the document is larger than %d bytes", maxDocument)
 	}
 	var path []xml.Name
 	elements := 0
@@ -106,7 +106,7 @@ func walk(document []byte, visit func(path []xml.Name, e xml.StartElement) error
 			elements++
 			path = append(path, t.Name)
 			if elements > maxElements || len(t.Attr) > maxAttributes || len(path) > maxDepth {
-				return errors.New("the document has too many elements, attributes or levels")
+				return errors.New("the document has too many elements, attributes, or levels")
 			}
 			if err := visit(path, t); err != nil {
 				return err
@@ -116,7 +116,7 @@ func walk(document []byte, visit func(path []xml.Name, e xml.StartElement) error
 		case xml.Comment:
 			return errors.New("the document has a comment")
 		case xml.Directive:
-			return errors.New("the document has a document type")
+			return errors.New("the document has a document type declaration")
 		case xml.ProcInst:
 			if t.Target != "xml" || elements > 0 {
 				return errors.New("the document has a processing instruction")

@@ -85,7 +85,7 @@ func (s *Store) DropLocked() {
 	s.mu.Unlock()
 
 	for id := range locked {
-		s.cfg.Log.Warn("tokens dropped: no other node has returned their key", "session", id)
+		s.cfg.Log.Warn("tokens dropped: no other node returned their key", "session", id)
 		s.cfg.Counts.Inc(EventTokensLost)
 		s.deleteStored(id)
 	}

@@ -15,7 +15,7 @@ import (
 	"github.com/curfew-proxy/curfew/internal/trust/jose"
 )
 
-const grantRevoked = "the grant is revoked"
+const grantRevoked = "the grant was revoked"
 
 // refresh asks the provider about a claimed session, and acts on the answer.
 func (s *Store) refresh(ctx context.Context, e *entry) {
@@ -61,7 +61,7 @@ func (s *Store) refresh(ctx context.Context, e *entry) {
 func (s *Store) confirm(log *slog.Logger, id session.ID, user session.Identity) {
 	err := s.cfg.Sessions.Validate(id, user)
 	if err != nil && session.ReasonOf(err) == session.ReasonInternal && !errors.Is(err, session.ErrNotFound) {
-		log.Error("the provider has confirmed a session, but that could not be recorded", "error", err)
+		log.Error("the provider confirmed a session, but the confirmation couldn't be recorded", "error", err)
 	}
 }
 
@@ -109,12 +109,12 @@ func (s *Store) userRefused(e *entry, began time.Time, err error) bool {
 func (s *Store) failed(ctx context.Context, log *slog.Logger, e *entry, err error) {
 	s.cfg.Counts.Inc(EventRevalidateFailed)
 	silent := time.Since(e.confirmed).Round(time.Second)
-	message := "no refresh has worked for " + silent.String() + "; the agent's log says why"
+	message := "no refresh has succeeded for " + silent.String() + "; see the agent's log for details"
 	if errors.Is(err, openid.ErrClientRefused) || errors.Is(err, openid.ErrRequestRefused) {
 		s.cfg.Counts.Inc(EventClientRefused)
-		message = "the provider refuses the agent's requests, and has not confirmed the session for " + silent.String()
+		message = "the provider is rejecting the agent's requests and hasn't confirmed the session for " + silent.String()
 	} else if outage.Is(err) {
-		message = "the provider has not answered for " + silent.String()
+		message = "no response from the provider for " + silent.String()
 	}
 	log.Warn("session not revalidated", "error", err, "last_confirmed", silent)
 	if hasOneToken(e.Provider) && !s.cfg.People.Informed() {
@@ -171,9 +171,9 @@ func withStopTimeout(ctx context.Context) (context.Context, context.CancelFunc) 
 
 func (s *Store) endSession(ctx context.Context, log *slog.Logger, p Provider, id session.ID, reason session.Reason,
 	message string) {
-	log.Warn("session ends", "reason", reason, "message", message)
+	log.Warn("terminating session", "reason", reason, "message", message)
 	end := session.End{Reason: reason, By: p.Registration().Issuer, Message: message, At: time.Now()}
 	if err := s.cfg.Sessions.End(context.WithoutCancel(ctx), id, end); err != nil {
-		log.Error("session not ended", "error", err)
+		log.Error("session not terminated", "error", err)
 	}
 }

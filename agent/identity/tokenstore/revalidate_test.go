@@ -112,7 +112,7 @@ func TestAnswersToRevalidation(t *testing.T) {
 					t.Fatalf("after the grace time: ended %v", s.ended)
 				}
 				isDown := name == "server error" || name == "unavailable"
-				if told := s.ended[0].Message; strings.Contains(told, "has not answered") != isDown {
+				if told := s.ended[0].Message; strings.Contains(told, "no response from the provider") != isDown {
 					t.Errorf("the user reads %q", told)
 				}
 			}

@@ -19,7 +19,7 @@ import (
 
 // ErrShared means that tokens were wiped and not revoked, because that might end another session of their user. It
 // wraps openid.ErrCannotRevoke.
-var ErrShared = fmt.Errorf("%w without ending other sessions of the user", openid.ErrCannotRevoke)
+var ErrShared = fmt.Errorf("%w without terminating the user's other sessions", openid.ErrCannotRevoke)
 
 // clockError is how far the time of a confirmation in the session table can be from that in an entry.
 const clockError = 100 * time.Millisecond

@@ -1,9 +1,11 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package tokenstore keeps the tokens that providers issued for live sessions, in memory and encrypted on the disk. While a session lives,
-// it asks the provider with them whether the user may go on (revalidation). When the session has ended, it revokes them.
+// Package tokenstore stores the tokens that providers issued for live sessions, in memory and encrypted on disk. While
+// a session is live, it uses the tokens to ask the provider whether the user is still allowed (revalidation). When the
+// session ends, it revokes them.
 //
-// Tokens must only go to the provider that issued them. The package does not create sessions, and ends them only through Sessions.
+// Tokens must only be sent to the provider that issued them. The package doesn't create sessions, and only terminates
+// them through Sessions.
 package tokenstore
 
 import (
