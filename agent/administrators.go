@@ -108,8 +108,8 @@ func (a *administrators) noteAction(s session.Session, r *http.Request) {
 func (a *administrators) sessionOfRequest(r *http.Request) (session.Session, error) {
 	key, ok := a.signIn.KeyOf(r)
 	if !ok {
-		return session.Session{}, &api.Error{Code: api.CodeUnauthenticated, Message: "nobody is signed in",
-			Hint: "sign in first, or send the header Authorization: Bearer TOKEN"}
+		return session.Session{}, &api.Error{Code: api.CodeUnauthenticated, Message: "not signed in",
+			Hint: "sign in first, or send an Authorization: Bearer TOKEN header"}
 	}
 	s, err := a.registry.ByKey(key)
 	var ended *session.EndedError
@@ -119,7 +119,7 @@ func (a *administrators) sessionOfRequest(r *http.Request) (session.Session, err
 	case errors.Is(err, session.ErrSuspended):
 		return s, registry.Suspended(err)
 	case errors.Is(err, session.ErrUnknownKey):
-		return s, &api.Error{Code: api.CodeUnauthenticated, Message: "this session is not known here", Hint: "sign in again"}
+		return s, &api.Error{Code: api.CodeUnauthenticated, Message: "unknown session", Hint: "sign in again"}
 	case err != nil:
 		return s, fmt.Errorf("look up session: %w", err)
 	}

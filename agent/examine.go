@@ -34,7 +34,7 @@ func Examine() (findings []Finding, canStart bool) {
 	var err error
 	if confined.Detail, err = sandbox.Examine(); err != nil {
 		confined.OK, confined.Detail = false, err.Error()
-		confined.Hint = "boot with landlock in the list of the kernel's parameter lsm="
+		confined.Hint = "add landlock to the lsm= kernel parameter and reboot"
 	}
 	return append(findings, confined), canStart
 }

@@ -103,8 +103,8 @@ func (p access) serviceInUse(s session.Session, asked string,
 	service, name := p.config.Load().FindService(asked)
 	if service == nil || p.authorizer.CheckOpen(s, name, source) != nil {
 		return nil, "", &api.Error{Code: api.CodeForbidden,
-			Message: fmt.Sprintf("this node has no service %.128q that you may use", asked),
-			Hint:    "see your services with: curfew status"}
+			Message: fmt.Sprintf("this node has no service named %.128q that you have access to", asked),
+			Hint:    "list your services with: curfew status"}
 	}
 	if err := p.cluster.Admit(name); err != nil {
 		return nil, "", &api.Error{Code: api.CodeUnavailable, Message: err.Error(), Hint: "try again later"}
@@ -118,14 +118,15 @@ func (p access) checkKeepActive(s *session.Session, service *config.Service) err
 	var message string
 	switch {
 	case p.config.Load().Sessions.ForbidKeepActive, p.fleet.Get().ForbidsKeepActive(s.Origin.Node):
-		message = "the operator forbids --keep-active (sessions.forbid_keep_active)"
+		message = "your administrator disabled --keep-active (sessions.forbid_keep_active)"
 	case service.IgnoreActivity:
-		message = "the operator lets no use of " + service.Name + " keep a session active (ignore_activity)"
+		message = "your administrator doesn't allow activity on " + service.Name +
+			" to keep a session active (ignore_activity)"
 	default:
 		return nil
 	}
 	return &api.Error{Code: api.CodeForbidden, Message: message,
-		Hint: "run the command without --keep-active, or ask the operator"}
+		Hint: "run the command without --keep-active, or ask your administrator"}
 }
 
 func (p access) RecordRefusal(s session.Session, requested string, source netip.AddrPort, why error) {

@@ -100,7 +100,7 @@ func (a explainAgent) Near(name string) []string       { return a.p.orders.Near(
 
 func (explainAgent) WayAround(ctx context.Context, s *config.Service) api.WayAround {
 	if s.Connectors != nil {
-		return api.WayAround{State: api.AroundNotChecked, Text: "not checked: its server is behind a connector"}
+		return api.WayAround{State: api.AroundNotChecked, Text: "not checked: the upstream is behind a connector"}
 	}
 
 	ctx, cancel := context.WithTimeout(ctx, time.Second) // for the host name
@@ -111,11 +111,11 @@ func (explainAgent) WayAround(ctx context.Context, s *config.Service) api.WayAro
 	}
 
 	if outside := server.Outside(); len(outside) > 0 {
-		return api.WayAround{State: api.AroundOutside, Text: "its server listens at " + listing.FirstFew(outside, ", ") +
-			", so other hosts reach it unless a firewall stops them"}
+		return api.WayAround{State: api.AroundOutside, Text: "the upstream listens on " + listing.FirstFew(outside, ", ") +
+			", so other hosts can reach it unless a firewall blocks them"}
 	}
 	return api.WayAround{State: api.AroundLoopback,
-		Text: "its server listens on loopback only, where the host's own users reach it unless a firewall stops them"}
+		Text: "the upstream only listens on loopback, where the host's own users can reach it unless a firewall blocks them"}
 }
 
 // applicationName returns the name that the catalog has for a web application, and "" for other services.

@@ -108,8 +108,8 @@ func (p *proxyProcess) dropPassedOver(stored []session.Session) (kept []session.
 	if !p.cluster.BreaksPromise() {
 		return stored
 	}
-	const what = "start_alone is set, but kills may have passed this node over: " +
-		"its stored sessions are dropped, and it may lack locks"
+	const what = "start_alone is set, but kills may have skipped this node: its stored sessions were dropped, " +
+		"and it may be missing locks"
 	p.log.Warn(what, "hint", "start the other nodes")
 	p.audit.ClusterChanged(api.Caller{Name: "start_alone"}, what)
 	for _, s := range stored {

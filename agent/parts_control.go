@@ -95,13 +95,13 @@ func (p operator) Explain(ctx context.Context, q api.ExplainQuery) (api.Explanat
 func (p operator) LastCuts() *api.ReloadCuts { return p.lastReload.Load().Cuts() }
 
 func (p operator) Drain(req api.DrainRequest, by api.Caller) (api.DrainResult, error) {
-	order, change := &api.Drain{Since: time.Now(), By: by.Name}, "drains"
+	order, change := &api.Drain{Since: time.Now(), By: by.Name}, "started draining"
 	if req.Undo {
 		if p.fleet.Drain.IsStopping() {
 			return api.DrainResult{}, &api.Error{Code: api.CodeUnavailable, Message: "the agent is stopping",
-				Hint: "it is ready again after its next start"}
+				Hint: "it will be ready again after its next start"}
 		}
-		order, change = nil, "no longer drains"
+		order, change = nil, "stopped draining"
 	}
 	if p.fleet.Drain.Set(order) {
 		p.fleet.Publish()

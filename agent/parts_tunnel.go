@@ -64,7 +64,7 @@ func (p hubAgent) Borrow(ctx context.Context, name, instance string) (hub.Spare,
 	}
 	conn, leaf, err := p.proxy.ResumeConnector(ctx, tcp)
 	if err == nil && (leaf == nil || hub.InstanceOf(leaf) != instance) {
-		err = errors.New("it has shown another key")
+		err = errors.New("it presented a different key")
 	}
 	if err != nil {
 		tcp.Close()

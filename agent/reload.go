@@ -84,7 +84,7 @@ func (p *proxyProcess) reload(ctx context.Context, r *enforcer.Reload, reviews *
 	reviews.Go(reload.Wait)
 	p.recordConfig(configaudit.Reload) // after the cuts, which must not wait for a disk
 
-	const seeLog = "the agent's log says in full whom the new limits apply to"
+	const seeLog = "see the agent's log for details on who the new limits apply to"
 	for _, shorter := range []string{briefAdvice + "\n" + seeLog, seeLog} {
 		if len(note.String()) > maxReloadNote {
 			note.Advice = shorter
@@ -125,10 +125,10 @@ func (p *proxyProcess) recordFirstConfig() {
 // recordConfig only logs an error, because the agent must also start and reload on a full disk.
 func (p *proxyProcess) recordConfig(occasion configaudit.Occasion) {
 	if err := p.configHistory.Record(settings.InEffect(p.initial, p.config.Load()), occasion); err != nil {
-		p.log.Warn("changes of the configuration may be missing in the audit trail", "error", err)
+		p.log.Warn("configuration changes may be missing from the audit log", "error", err)
 	}
 	if err := p.fleet.SaveHistory(); err != nil {
-		p.log.Warn("the list of SSH and Kubernetes services is not saved", "error", err)
+		p.log.Warn("couldn't save the list of SSH and Kubernetes services", "error", err)
 	}
 }
 
@@ -201,7 +201,7 @@ func (p *proxyProcess) prepareProviders(c *settings.Proxy) (use func(), err erro
 			all = append(all, removed)
 		}
 		for _, removed := range all {
-			p.log.Warn("provider removed from the configuration: its sessions from this node end",
+			p.log.Warn("provider removed from the configuration: terminating its sessions from this node",
 				"provider", removed.Name(), "issuer", removed.Issuer())
 			p.revoker.EndOfProvider(removed.Issuer(), p.tokens.SessionsOf(removed), identity.ProviderRemovedEnd())
 		}
@@ -270,7 +270,7 @@ func (p operator) TryReload(ctx context.Context, content io.Reader) (api.ReloadT
 	unused := p.unusedKeysOf(next, p.cluster.NeedRestart(ctx))
 	note, _ := p.compare(p.config.Load(), next, unused)
 	if p.wouldSuspend(next) {
-		const risk = "this node has no majority, so connections to strict services may end, too"
+		const risk = "this node has no majority, so connections to strict services may also close"
 		note.Advice = strings.TrimSpace(note.Advice + "\n" + risk)
 	}
 
@@ -280,8 +280,8 @@ func (p operator) TryReload(ctx context.Context, content io.Reader) (api.ReloadT
 		trial.Warnings = append(trial.Warnings, warning.String()+"; "+warning.Hint)
 	}
 	if slices.Contains(note.Changed, "providers") {
-		trial.Warnings = append(trial.Warnings, "what the changed providers do to sign-ins and groups is not checked; "+
-			"after the reload, try it with: curfew doctor --sign-in")
+		trial.Warnings = append(trial.Warnings, "this doesn't check how the provider changes affect sign-ins and "+
+			"groups; after the reload, test that with: curfew doctor --sign-in")
 	}
 
 	change := p.cutsConfig(next)

@@ -56,7 +56,7 @@ func (t *tasks) start(list ...task) taskGroup {
 			defer done.Done()
 			err := run(ctx)
 			if err != nil && ctx.Err() != nil && t.ctx.Err() == nil { // such as the last write on a full disk
-				t.log.Error("a part has not shut down cleanly", "error", err)
+				t.log.Error("a component didn't shut down cleanly", "error", err)
 				return nil
 			}
 			return err
@@ -152,7 +152,7 @@ func (p *proxyProcess) drain(ctx context.Context) error {
 
 	p.handover.AwaitOldProcesses(ctx)
 	if err := p.proxy.WindDown(ctx); err != nil {
-		p.log.Warn("connections cut at the end of draining", "error", err)
+		p.log.Warn("connections closed after draining", "error", err)
 	}
 	p.awaitOrders(lastOrders)
 	p.terminator.Statements.Close()
@@ -166,10 +166,10 @@ const lastOrdersTime = 4 * time.Second
 // awaitOrders waits for the records of the orders and ends that are under way. They may have cut the last connection.
 func (p *proxyProcess) awaitOrders(ctx context.Context) {
 	if err := p.terminator.ApplyLocalKills(); err != nil {
-		p.log.Warn("local kills are left to the next start", "error", err)
+		p.log.Warn("local kills are deferred until the next start", "error", err)
 	}
 	if p.orders.Settle(ctx) != nil {
-		p.log.Warn("orders are unfinished at the end of draining: the audit trail may lack them")
+		p.log.Warn("termination requests were unfinished after draining and may be missing from the audit log")
 	}
 	p.awaitEnds(ctx)
 }

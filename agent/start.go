@@ -36,22 +36,22 @@ func RunProxy(ctx context.Context, version string, log *slog.Logger) error {
 	err := p.take([]step{
 		{"harden process", sandbox.Harden},
 		{"take over from the privileged process", p.inherit},
-		{"open the mark", p.openMark},
+		{"open the state marker", p.openMark},
 		{"watch the state directory", p.watchState},
 		{"enter the sandbox", p.enterSandbox},
-		{"meet the old process", p.meetPredecessor},
+		{"connect to the old process", p.meetPredecessor},
 		{"open the state directory", func() error { return stateFormat.Claim(p.initial.State) }},
 		{"set up certificates", func() error { return p.openCertificates(ctx) }},
 		{"open sessions", p.openSessions},
 		{"report a restore", p.reportRestore},
-		{"note a join", p.noteJoin},
+		{"record a join", p.noteJoin},
 		{"set up policy", p.setUpPolicy},
 		{"set up sign-in", p.setUpSignIn},
 		{"set up revocation", p.setUpRevocation},
 		{"set up handovers", p.setUpHandover},
 		{"set up health", p.setUpHealth},
 		{"set up control", p.setUpControl},
-		{"connect the parts", p.connect},
+		{"connect the components", p.connect},
 	})
 	if err == nil {
 		err = p.take(p.lastSteps(ctx))

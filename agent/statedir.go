@@ -67,8 +67,8 @@ func (p *proxyProcess) reportRestore() error {
 	if !p.store.Restored() {
 		return nil
 	}
-	const what = "the state directory is from a backup, or its session file or its mark was removed: " +
-		"its sessions are deleted, and later locks are missing"
+	const what = "the state directory was restored from a backup, or its session file or marker was removed: " +
+		"its sessions were deleted, and later locks are missing"
 	p.log.Warn(what, "state", p.initial.State, "hint", "see docs/guides/backup.md")
 	p.audit.ConfigurationChanged(api.Caller{Name: "restore"}, what)
 	var err error
@@ -96,7 +96,7 @@ func (p *proxyProcess) explainOwner(err error) error {
 		return err
 	}
 	return &api.Error{Code: api.CodeForbidden, Cause: err,
-		Message: fmt.Sprintf("%v: the files in the state directory must belong to the user %s", denied, p.initial.User),
+		Message: fmt.Sprintf("%v: the files in the state directory must belong to user %s", denied, p.initial.User),
 		Hint:    fmt.Sprintf("run: chown -R %d:%d %s/", os.Geteuid(), os.Getegid(), shellQuote(state))}
 }
 

@@ -77,7 +77,7 @@ func (p *proxyProcess) unusedKeyProblems() []api.Problem {
 		return nil
 	}
 
-	text := "changed, but not in use: " + strings.Join(unused.names, ", ")
+	text := "changed but not yet in use: " + strings.Join(unused.names, ", ")
 	return []api.Problem{{About: api.AboutConfiguration, Text: text, Hint: p.hintFor(unused)}}
 }
 

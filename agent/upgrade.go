@@ -87,8 +87,8 @@ func (p *proxyProcess) handovers(ctx context.Context) error {
 		if err == nil {
 			return p.retire(ctx, commitment)
 		}
-		p.log.Warn("no handover: this process goes on", "error", err)
-		p.audit.ConfigurationChanged(root, "upgrade given up: the new proxy process has not taken over")
+		p.log.Warn("no handover: this process keeps running", "error", err)
+		p.audit.ConfigurationChanged(root, "upgrade abandoned: the new proxy process didn't take over")
 	}
 }
 
@@ -140,7 +140,7 @@ func (p *proxyProcess) release(ctx context.Context) (state releasedState) {
 	}
 	var err error
 	if state.SignIns, err = p.signIn.TakeSignIns(); err != nil {
-		p.log.Error("sign-ins under way are lost", "error", err)
+		p.log.Error("sign-ins in progress were lost", "error", err)
 	}
 	state.Answers, state.AppKeys, state.Drain = p.saml.TakeAnswers(), p.appTokens.Retire(), p.fleet.Drain.Ordered()
 	p.tasks.deciding.stop()
@@ -231,7 +231,7 @@ func (p *proxyProcess) reachProviders() error {
 	}
 	for until := time.Now().Add(providerPatience); slices.ContainsFunc(p.providers(), missing); {
 		if time.Now().After(until) {
-			p.log.Warn("a provider is not ready: nobody can sign in there until it is")
+			p.log.Warn("a provider is not ready: no one can sign in with it yet")
 			break
 		}
 		time.Sleep(10 * time.Millisecond)
@@ -258,7 +258,7 @@ func (p *proxyProcess) resumeState() error {
 	}
 	state := &p.old.released
 	if err := p.signIn.ResumeSignIns(state.SignIns); err != nil {
-		p.log.Error("sign-ins under way are lost", "error", err)
+		p.log.Error("sign-ins in progress were lost", "error", err)
 	}
 	clear(state.SignIns)
 	p.saml.ResumeAnswers(state.Answers)
@@ -286,7 +286,7 @@ func (p *proxyProcess) takeOver() error {
 	p.events.Resume(state.Events)
 	p.sshAccounts.Records.Resume(state.Certificates)
 	if err := p.terminator.ApplyEarlierLocalKills(); err != nil { // the notes stay for the next start
-		p.log.Error("local kills not applied: their sessions may go on", "error", err)
+		p.log.Error("local kills not applied: their sessions may still be active", "error", err)
 	}
 	detail := "upgraded from version " + p.old.offered.Version + " to " + p.version
 	p.audit.Publish(api.Event{Type: api.EventReload, Detail: detail})

@@ -17,7 +17,7 @@ import (
 // accountsAtOnce limits the requests to a policy engine about the accounts of one connection.
 const accountsAtOnce = 8
 
-var errNoAccount = errors.New("the rule of no account allows it")
+var errNoAccount = errors.New("no account's rule allows it")
 
 // AccountRule says who may use an account of a service's server.
 type AccountRule struct {

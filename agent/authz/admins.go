@@ -38,7 +38,7 @@ func compileAdmins(rules []AdminRule) ([]adminRule, error) {
 	for i, r := range rules {
 		p, err := compiled.compile(r.Allow, Compile)
 		if err != nil {
-			errs = append(errs, fmt.Errorf("policy of administrators %d: %w", i+1, err))
+			errs = append(errs, fmt.Errorf("administrator policy %d: %w", i+1, err))
 		}
 		list[i] = adminRule{p, r.Roles}
 	}

@@ -77,7 +77,7 @@ func (b *budget) spendOnTypes(nodes ...ast.Expr) (all shape) {
 		s := b.shapeOf(e)
 		// The checker formats a type again at each of its levels, and each unknown part can become as large as the rest.
 		steps := (s.parts + 1) * (s.depth + 1) * (s.unknown + 1)
-		if !b.spend(e.ID(), steps, "lists and maps are too many or nested too deep; use flat lists") {
+		if !b.spend(e.ID(), steps, "too many lists and maps, or they're nested too deeply; use flat lists") {
 			return shape{}
 		}
 		if e.Kind() != ast.CallKind || generic[e.AsCall().FunctionName()] {
@@ -102,7 +102,7 @@ func (b *budget) spendOnItems(items []ast.Expr) (all shape) {
 
 // spendOnUnknown spends the steps for a name that is not declared. CEL searches all names for similar ones.
 func (b *budget) spendOnUnknown(e ast.Expr, name string) {
-	b.spend(e.ID(), int64(400+20*len(name)), "too many names are unknown; put texts in quotes")
+	b.spend(e.ID(), int64(400+20*len(name)), "too many unknown names; put strings in quotes")
 }
 
 // generic has the functions whose result type depends on the types of their arguments.

@@ -46,9 +46,9 @@ func (t *Trial) Conditions(s session.Session, source netip.Addr, d Decision) (li
 
 func (t *Trial) connectorCondition(wanted map[string]string, holds bool) api.Condition {
 	name := servicename.Host(t.service)
-	c := api.Condition{Kind: "connector", Result: resultOf(holds), Text: "this node knows the connector " + name}
+	c := api.Condition{Kind: "connector", Result: resultOf(holds), Text: "this node has a record of connector " + name}
 	if len(wanted) > 0 {
-		c.Text += ", with the labels " + dialout.Labels(wanted).String()
+		c.Text += " with labels " + dialout.Labels(wanted).String()
 	}
 
 	if labels, known := t.live.Agent.Labels(name); known {
@@ -72,7 +72,8 @@ func requireConditions(r session.Requirement, in Input) (list []api.Condition) {
 	}
 	add(session.Requirement{ACR: r.ACR}, "acr is one of "+strings.Join(r.ACR, ", "), "identity.acr",
 		fmt.Sprintf("%q", user.ACR))
-	add(session.Requirement{AMR: r.AMR}, "amr has "+strings.Join(r.AMR, ", "), "identity.amr", fmt.Sprintf("%q", user.AMR))
+	add(session.Requirement{AMR: r.AMR}, "amr includes "+
+		strings.Join(r.AMR, ", "), "identity.amr", fmt.Sprintf("%q", user.AMR))
 	add(session.Requirement{MaxAge: r.MaxAge}, "the sign-in is at most "+r.MaxAge.String()+" old", "identity.auth_time",
 		authenticated)
 	return list
@@ -118,10 +119,10 @@ func engineCondition(answer opa.Result) api.Condition {
 	switch answer.Outcome {
 	case "":
 		c.Result = api.ConditionUnknown
-		c.Detail = "it was not asked"
+		c.Detail = "it wasn't queried"
 	case outcomeInterrupted:
 		c.Result = api.ConditionUnknown
-		c.Detail = "it has not answered yet"
+		c.Detail = "it hasn't responded yet"
 	case outcomeAssumed:
 		c.Result = api.ConditionUnknown
 		c.Detail = "for an assumed address: " + Why(answer.Err)

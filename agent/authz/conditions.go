@@ -170,7 +170,7 @@ func (p *Program) value(in Input) string {
 	case err != nil:
 		return "(" + err.Error() + ")"
 	case types.IsUnknown(out):
-		return "(not known)"
+		return "(unknown)"
 	}
 	return types.Format(out)
 }

@@ -1,37 +1,38 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package authz decides which identity may reach a service, by CEL expressions that the operator writes (the language:
-// https://cel.dev, the variables: docs/reference/policy.md) and by outside policy engines (package opa).
+// Package authz decides which identities may reach a service, using CEL expressions written by the administrator and
+// external policy engines (package opa). See https://cel.dev for the language and docs/reference/policy.md for the
+// variables.
 //
-// Access is denied in case of doubt: a service without a policy, an expression that fails or costs too much, an engine that does not
-// answer. The expressions do no I/O and keep no state. Authorizer puts them to use.
+// It fails closed: access is denied if a service has no policy, an expression fails or is too expensive, or an engine
+// doesn't respond. Expressions do no I/O and keep no state. Authorizer evaluates them.
 //
-// A decision also holds while a connection is open:
+// A decision is also enforced while a connection is open:
 //
 //	watch.go      what is remembered about one session at one service
 //	review.go     when reviews happen
-//	deadline.go   gives each connection and request its end
+//	deadline.go   sets the deadline of each connection and request
 //	lookahead.go  finds the time at which a rule turns false
-//	forecast.go   keeps that result for a while
+//	forecast.go   caches that result
 //	permit.go     what policy engines have allowed, and until when
-//	askagain.go   asks them again
+//	askagain.go   queries the engines again
 //	adopt.go      carries their permissions through an upgrade
 //
-// certificates.go decides which accounts an SSH connection can be using, from the records in issued.go.
+// certificates.go decides which accounts an SSH connection can be using, based on the records in issued.go.
 //
-// hours.go finds out when a service that is closed now opens again.
+// hours.go determines when a closed service will reopen.
 //
-// People can have grants for a time:
+// Users can hold temporary grants:
 //
 //	grants.go        the variable that rules read
 //	neededgrants.go  which grant a user lacks, and which one a connection uses
-//	grantreview.go   applies a new grant or a revocation to all that is open
+//	grantreview.go   applies a new grant or a revocation to everything that's open
 //
-// Operators can ask what would happen. A second Authorizer then decides, with the same code and without any effect:
+// Administrators can ask what would happen. A second Authorizer then runs the same code without side effects:
 //
-//	shadow.go      makes that Authorizer
+//	shadow.go      creates that Authorizer
 //	explain.go     what a new connection would get
-//	checklist.go   lists the conditions behind that
+//	checklist.go   lists the conditions behind that result
 //	conditions.go  splits a rule into its conditions
-//	sweep.go       what a new policy ends, or would end
+//	sweep.go       what a new policy terminates or would terminate
 package authz

@@ -142,7 +142,7 @@ func compileAs(env func() (*cel.Env, error), expr string, cost uint64, anyType b
 		return nil, nil, fromIssues(issues)
 	}
 	if t := ast.OutputType(); !anyType && !t.IsExactType(cel.BoolType) {
-		message := fmt.Sprintf("the expression is a %s; want a bool: true allows", t)
+		message := fmt.Sprintf("the expression has type %s; expected a bool, where true allows access", t)
 		return nil, nil, Errors{{Line: 1, Column: 1, Message: message}}
 	}
 	prg, err := e.Program(ast, cel.CostLimit(cost), cel.EvalOptions(cel.OptOptimize), b.spendOnRegexes(),
@@ -196,7 +196,7 @@ func eval(prg cel.Program, vars variables) (bool, error) {
 	}
 	yes, ok := out.Value().(bool)
 	if !ok {
-		return false, fmt.Errorf("evaluate: the expression is a %T, not a bool", out.Value())
+		return false, fmt.Errorf("evaluate: the expression has type %T, not bool", out.Value())
 	}
 	return yes, nil
 }

@@ -247,7 +247,7 @@ func Why(err error) string {
 		text = strings.Replace(text, string(code)+": ", "", 1)
 	}
 	if closed, ok := errors.AsType[*endtext.ClosedError](err); ok {
-		text = strings.Replace(text, closed.Error(), closed.Until("the person has"), 1)
+		text = strings.Replace(text, closed.Error(), closed.Until("the user has"), 1)
 	}
 	return shorten(text)
 }

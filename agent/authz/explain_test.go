@@ -49,8 +49,7 @@ func TestRuleIsSplitIntoConditions(t *testing.T) {
 		`has(connector.labels.team) || connector.labels.team == "a"`: `error: any(` +
 			`false: has(connector.labels.team) {connector.labels = {}}; ` +
 			`error: connector.labels.team == "a" {connector.labels.team = (no such key: team)})`,
-		`true && request.path == "/"`: `unknown: all(true: true; unknown: request.path == "/" ` +
-			`{request.path = (not known)})`,
+		`true && request.path == "/"`:       `unknown: all(true: true; unknown: request.path == "/" {request.path = (unknown)})`,
 		`identity.email == "bob@corp.test"`: `false: identity.email == "bob@corp.test" {identity.email = ""}`,
 	} {
 		p, err := CompileWeb(rule)

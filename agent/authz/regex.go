@@ -52,7 +52,8 @@ func (b *budget) spendOnRegexes() cel.ProgramOption {
 }
 
 func (b *budget) compileRegex(call interpreter.InterpretableCall, text string) (interpreter.InterpretableCall, error) {
-	const advice = "regular expressions are too large; use fewer counts such as {100}, and fewer Unicode classes"
+	const advice = "the regular expressions are too large; use fewer repetition counts such as {100}, " +
+		"and fewer Unicode classes"
 	node := call.Args()[1].ID()
 	steps := stepsOfUnicodeClass * strings.Count(strings.ToLower(text), `\p`)
 	if ignoresCase().MatchString(text) {

@@ -24,8 +24,8 @@ const (
 )
 
 var (
-	errUndecided  = errors.New("the answer depends on the request")
-	errOverridden = errors.New("the method is ambiguous: the request names a second one")
+	errUndecided  = errors.New("the result depends on the request")
+	errOverridden = errors.New("the method is ambiguous: the request specifies a second one")
 )
 
 // Request is an HTTP request, as far as policy sees it.
@@ -89,9 +89,9 @@ func (r *Request) path() (string, error) {
 	var has string
 	switch {
 	case err != nil || !utf8.ValidString(path) || !strings.HasPrefix(path, "/"):
-		has = "a wrong encoding"
+		has = "invalid encoding"
 	case escaped && structuralEscape().MatchString(r.Path):
-		has = "an encoded slash, dot, letter or digit"
+		has = "an encoded slash, dot, letter, or digit"
 	case escaped && secondEscape().MatchString(path):
 		has = "two layers of encoding"
 	case strings.ContainsAny(path, separators) || strings.ContainsFunc(path, unicode.IsControl):
@@ -99,7 +99,7 @@ func (r *Request) path() (string, error) {
 	case strings.Contains(path, "//"):
 		has = "two slashes in a row"
 	case hasLooseSegment(path):
-		has = "a segment of dots, or one with a space at its edge"
+		has = "a segment that consists of dots, or one with a leading or trailing space"
 	default:
 		return path, nil
 	}

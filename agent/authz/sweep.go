@@ -17,8 +17,8 @@ import (
 
 var (
 	// ErrNoAnswerYet is in the result of Sweep.EngineFailures for an engine that is only slow.
-	ErrNoAnswerYet = errors.New("it has not answered yet")
-	errNotKnownYet = errors.New("not known yet: the policy engine has not answered")
+	ErrNoAnswerYet = errors.New("it hasn't responded yet")
+	errNotKnownYet = errors.New("not known yet: the policy engine hasn't responded")
 )
 
 // Ending is a connection or a request that a Sweep has ended, or about which a policy engine has not decided.
@@ -239,9 +239,9 @@ func (s *Sweep) failureOf(of subject, keys []permitKey) (err error) {
 
 	revalidate, _ := s.engines.Timing(of.service)
 	if revalidate.Every == 0 || revalidate.Grace == 0 {
-		return fmt.Errorf("goes on, because the grace time has no limit: %s", Why(err))
+		return fmt.Errorf("stays open because the grace period is unlimited: %s", Why(err))
 	}
-	return fmt.Errorf("ends after the grace time of %s, unless the engine answers: %s", revalidate.Grace, Why(err))
+	return fmt.Errorf("closes after the %s grace period unless the engine responds: %s", revalidate.Grace, Why(err))
 }
 
 // Open returns the connections that were open before the review, with their sessions. Do not change the map.

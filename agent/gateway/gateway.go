@@ -2,9 +2,9 @@
 
 //go:build linux
 
-// Package gateway serves HTTP to strangers: the sign-in API, logouts and events of providers, on connections that the proxy hands
-// over. It limits their number and time, and reserves slots for requests that end sessions. It does not know what the requests
-// mean.
+// Package gateway serves HTTP to untrusted clients on connections that the proxy hands over: the sign-in API, and
+// logouts and events from providers. It limits the number and duration of requests, and reserves slots for requests
+// that terminate sessions. It doesn't interpret the requests.
 package gateway
 
 import (
@@ -101,7 +101,7 @@ func (s *Server) checkVersion(w http.ResponseWriter, r *http.Request) {
 	if r.TLS != nil && r.TLS.Version < tls.VersionTLS13 && !s.Revokes(r) && !isFromProgram(r) {
 		w.Header().Set("Connection", "close")
 		refuse(w, http.StatusForbidden, api.Error{Code: api.CodeForbidden,
-			Message: "this page needs TLS 1.3: TLS 1.2 is only for bearer tokens, SCIM, signals and logouts"})
+			Message: "this page requires TLS 1.3: TLS 1.2 is only allowed for bearer tokens, SCIM, signals, and logouts"})
 		return
 	}
 	s.Handler.ServeHTTP(w, r)

@@ -140,7 +140,8 @@ func (l *listener) assignSlots(next http.Handler, revokes func(*http.Request) bo
 		case end == nil:
 			w.Header().Set("Connection", "close")
 			w.Header().Set("Retry-After", "1")
-			refuse(w, http.StatusServiceUnavailable, api.Error{Code: api.CodeUnavailable, Message: "too many requests are under way"})
+			refuse(w, http.StatusServiceUnavailable, api.Error{Code: api.CodeUnavailable,
+				Message: "too many requests are in progress"})
 			return
 		}
 		defer end()

@@ -133,7 +133,7 @@ func (c *Client) ask(message []byte, urgent bool) ([]byte, error) {
 		case c.logins <- struct{}{}:
 			defer func() { <-c.logins }()
 		case <-ctx.Done():
-			return nil, errors.New("too many requests wait")
+			return nil, errors.New("too many requests are waiting")
 		}
 	}
 	for {

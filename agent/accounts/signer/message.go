@@ -2,11 +2,12 @@
 
 //go:build linux
 
-// Package signer gets certificates for accounts from the privileged process, which alone has the authorities' keys.
-// Server runs there, and Client in the proxy process. The package does not know who may use an account.
+// Package signer requests account certificates from the privileged process, the only one that holds the service CAs'
+// keys. Server runs in that process, and Client runs in the proxy process. The package doesn't decide who may use an
+// account.
 //
-// Each request has a connection of its own to a socket in the run directory. So nothing has to be handed over in an
-// upgrade, and the old proxy processes reach the new program.
+// Each request opens its own connection to a socket in the run directory, so an upgrade has nothing to hand over and
+// old proxy processes can reach the new program.
 package signer
 
 import (
@@ -73,7 +74,7 @@ const (
 	answerRefused = 1
 )
 
-var errKeyType = errors.New("the key is not on the curve P-256")
+var errKeyType = errors.New("the key is not on the P-256 curve")
 
 func (r *Request) encode() ([]byte, error) {
 	h := header{Version: version, Cancel: r.Cancel, Accounts: uint16(len(r.Accounts)), Session: r.Session}

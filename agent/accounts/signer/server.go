@@ -109,7 +109,7 @@ func (s *Server) Use(all Services) error {
 	}
 	l, err := rundir.ListenForChild("unixpacket", SocketPath(s.cfg.RunDir), s.cfg.UID, s.cfg.GID)
 	if err != nil { // so nobody can ask for these services
-		return fmt.Errorf("the socket for certificates: %w", err)
+		return fmt.Errorf("certificate socket: %w", err)
 	}
 	ctx, cancel := context.WithCancel(context.Background())
 	var serving sync.WaitGroup
@@ -222,7 +222,7 @@ func (all Services) find(r *Request) (service, error) {
 		ok = dialout.CheckName(servicename.Host(r.Service)) == nil
 	}
 	if !ok {
-		return s, fmt.Errorf("the service %q has no CA", r.Service)
+		return s, fmt.Errorf("service %q has no CA", r.Service)
 	}
 	configured := s.CertificateAccounts()
 	if r.Cancel && s.Protocol == config.ProtocolMySQL {

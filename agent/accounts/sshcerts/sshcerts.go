@@ -1,10 +1,10 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package sshcerts finds out for which accounts a person holds SSH certificates. A certificate works through each
-// replica of its service, and outlives the process that has issued it. So replicas share their records, and an upgrade
-// hands them over. If some may be missing, a new connection counts as using all accounts of its session.
+// Package sshcerts determines which accounts a user holds SSH certificates for. A certificate works through every
+// replica of its service and outlives the process that issued it, so replicas share their records and an upgrade hands
+// them over. If some records may be missing, a new connection counts as using all of its session's accounts.
 //
-// The package signs nothing, and ends no connection. Package authz keeps the records, and applies policy to them.
+// The package doesn't sign anything or close connections. Package authz stores the records and applies policy to them.
 package sshcerts
 
 import (

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package sshledger describes the records of SSH certificates. Package authz keeps them, and package sshcerts carries
-// them to other nodes and processes. It has only types, so that policy does not depend on the cluster.
+// Package sshledger defines the records of issued SSH certificates. Package authz stores them, and package sshcerts
+// carries them to other nodes and processes. It contains only types, so that policy doesn't depend on the cluster.
 package sshledger
 
 import (

@@ -19,13 +19,13 @@ import (
 
 // Whom a new limit applies to.
 const (
-	newSessions    = "for new sessions; live sessions keep their old time limits"
-	newSignIns     = "for new sign-ins; live sessions stay"
-	liveSessions   = "also for live sessions"
-	newConnections = "for new connections; open connections keep the old setting"
+	newSessions    = "applies to new sessions; live sessions keep their old time limits"
+	newSignIns     = "applies to new sign-ins; live sessions aren't affected"
+	liveSessions   = "also applies to live sessions"
+	newConnections = "applies to new connections; open connections keep the old setting"
 	untilUpgrade   = newConnections + " until the next upgrade"
-	admission      = "for new connections; open connections stay"
-	atOnce         = "at once, also for open connections"
+	admission      = "applies to new connections; open connections aren't affected"
+	atOnce         = "applies immediately, including to open connections"
 )
 
 // ExplainLimits returns a line for each limit that differs, or "". It leaves out the limits that need a restart. Brief has
@@ -34,7 +34,7 @@ func ExplainLimits(old, now *config.Config) (full, brief string) {
 	var r limitReport
 	r.compareSessions(old.Sessions, now.Sessions)
 	r.note("limits.old_process_age", "", old.Limits.OldProcessAge != now.Limits.OldProcessAge, atOnce)
-	r.note("limits.drain_timeout", "", old.Limits.DrainTimeout != now.Limits.DrainTimeout, "for the next stop")
+	r.note("limits.drain_timeout", "", old.Limits.DrainTimeout != now.Limits.DrainTimeout, "applies to the next shutdown")
 	r.note("cluster.strict_after", "", old.Cluster.StrictAfter != now.Cluster.StrictAfter, atOnce)
 
 	for was, is := range pairs(old.Providers, now.Providers, func(p *config.Provider) string { return p.Name }) {
@@ -52,18 +52,18 @@ func ExplainLimits(old, now *config.Config) (full, brief string) {
 func (r *limitReport) compareSessions(was, is config.Sessions) {
 	timeLimit := func(key string, changed, tighter bool, remedy string) {
 		if !tighter {
-			remedy = "users get the new ones with: curfew extend"
+			remedy = "users can get the new limits with: curfew extend"
 		}
 		r.note("sessions."+key, "", changed, newSessions+"; "+remedy)
 	}
-	const killAll = "to end all sessions: curfew kill --all --spare-processes"
+	const killAll = "to terminate all sessions: curfew kill --all --spare-processes"
 
 	timeLimit("absolute_timeout", was.AbsoluteTimeout != is.AbsoluteTimeout, is.AbsoluteTimeout < was.AbsoluteTimeout,
-		fmt.Sprintf(`to end older sessions: curfew kill --where 'now - session.created > duration("%s")' `+
+		fmt.Sprintf(`to terminate older sessions: curfew kill --where 'now - session.created > duration("%s")' `+
 			"--spare-processes", is.AbsoluteTimeout))
 	timeLimit("max_auth_age", was.MaxAuthAge != is.MaxAuthAge, shorter(was.MaxAuthAge, is.MaxAuthAge),
-		fmt.Sprintf(`to end older sessions: curfew kill --where 'session.method in ["browser", "device"] && `+
-			`now - identity.auth_time > duration("%s")' --spare-processes`, is.MaxAuthAge))
+		fmt.Sprintf(`to terminate older sessions: curfew kill --where 'session.method in ["browser", `+
+			`"device"] && now - identity.auth_time > duration("%s")' --spare-processes`, is.MaxAuthAge))
 	timeLimit("idle_timeout", was.IdleTimeout != is.IdleTimeout, shorter(was.IdleTimeout, is.IdleTimeout), killAll)
 	timeLimit("ends_at", was.EndsAt != is.EndsAt || was.TimeZone != is.TimeZone, is.EndsAt != "", killAll)
 
@@ -136,7 +136,7 @@ func (r limitReport) full() string {
 	for _, c := range r {
 		name := c.key
 		if len(c.owners) > 0 {
-			name += " of " + listing.FirstFew(c.owners, ", ")
+			name += " for " + listing.FirstFew(c.owners, ", ")
 		}
 		lines = append(lines, name+": "+c.effect)
 	}

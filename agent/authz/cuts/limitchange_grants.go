@@ -32,7 +32,7 @@ func ExplainGrants(old, now *config.Config, inForce []api.Grant) (full, brief st
 		if is[g.Name] == 0 {
 			change = "removed"
 		}
-		lines = append(lines, fmt.Sprintf("grants: %s is %s, but its holder %.80q keeps it until %s; to end it: %s",
+		lines = append(lines, fmt.Sprintf("grants: %s was %s, but its holder %.80q keeps it until %s; to revoke it: %s",
 			g.Name, change, cmp.Or(g.User.Verified().Email, g.User.Subject), g.Until.Format(time.RFC3339),
 			api.RevokeRequest{ID: g.ID}.Command()))
 	}
@@ -40,8 +40,8 @@ func ExplainGrants(old, now *config.Config, inForce []api.Grant) (full, brief st
 		return "", ""
 	}
 
-	brief = fmt.Sprintf("grants: holders keep those that are removed or shortened, %d in all; "+
-		"list them with: curfew grants; end each with: curfew revoke ID", len(lines))
+	brief = fmt.Sprintf("grants: holders keep grants that were removed or shortened (%d in total); list them with: "+
+		"curfew grants; revoke each one with: curfew revoke ID", len(lines))
 	if len(lines) > maxKept {
 		lines = append(lines[:maxKept], brief)
 	}

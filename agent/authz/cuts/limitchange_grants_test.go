@@ -28,8 +28,8 @@ func TestHoldersKeepTheirGrants(t *testing.T) {
 		next *config.Config
 		want string
 	}{
-		{"removed", &config.Config{}, "prod is removed"},
-		{"shorter than the grant", declare(time.Hour), "prod is shortened"},
+		{"removed", &config.Config{}, "prod was removed"},
+		{"shorter than the grant", declare(time.Hour), "prod was shortened"},
 		{"as long as the grant", declare(2 * time.Hour), ""},
 		{"unchanged", declare(4 * time.Hour), ""},
 	} {
@@ -42,7 +42,7 @@ func TestHoldersKeepTheirGrants(t *testing.T) {
 	}
 
 	full, brief := ExplainGrants(declare(4*time.Hour), &config.Config{}, slices.Repeat(held, 50))
-	if strings.Count(full, "\n") != maxKept || !strings.HasSuffix(full, brief) || !strings.Contains(brief, "50 in all") {
+	if strings.Count(full, "\n") != maxKept || !strings.HasSuffix(full, brief) || !strings.Contains(brief, "50 in total") {
 		t.Errorf("with many holders: %q", full)
 	}
 }

@@ -25,7 +25,7 @@ func TestEachLimitIsExplained(t *testing.T) {
 		t.Errorf("without a change: %s", full)
 	}
 
-	for format, section := range map[string]any{"sessions.%s: ": &now.Sessions, "%s of db: ": &now.Services[1]} {
+	for format, section := range map[string]any{"sessions.%s: ": &now.Sessions, "%s for db: ": &now.Services[1]} {
 		for field, value := range reflect.ValueOf(section).Elem().Fields() {
 			key := field.Tag.Get("yaml")
 			if !value.CanInt() || slices.Contains(silent, key) {

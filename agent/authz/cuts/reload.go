@@ -1,10 +1,10 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package cuts finds out what a reload ends, or would end, and who would gain or lose access. Other packages
-// carry that out.
+// Package cuts determines what a reload terminates or would terminate, and who would gain or lose access. Other
+// packages carry out the changes.
 //
-// A list covers this node and this moment. It leaves out connections that a new rule about the time ends later, and the
-// connections of a removed provider's sessions on other nodes.
+// A list covers only this node at this moment. It omits connections that a new time-based rule will close later, and
+// connections on other nodes whose sessions came from a removed provider.
 package cuts
 
 import (
@@ -112,7 +112,7 @@ func (r *Reload) Review(ctx context.Context) api.ReloadCuts {
 
 	cuts := r.update()
 	if cuts.Total() > 0 || !cuts.Certain() {
-		r.cfg.Record("the reload has cut " + summary(cuts))
+		r.cfg.Record("the reload terminated " + summary(cuts))
 	}
 	return *cuts
 }
@@ -132,7 +132,7 @@ func (r *Reload) Finish() {
 
 	r.finished.Do(func() {
 		if r.late && !r.Cuts().Certain() {
-			r.cfg.Record("in the end, the reload has cut " + summary(r.update()))
+			r.cfg.Record("in total, the reload terminated " + summary(r.update()))
 		}
 		r.cancel()
 

@@ -25,8 +25,8 @@ const (
 )
 
 var (
-	errOrphan = session.Refuse(session.ReasonKilled, errors.New("its provider is removed from the configuration"))
-	errTooOld = session.Refuse(session.ReasonDrain, errors.New("its old proxy process has reached limits.old_process_age"))
+	errOrphan = session.Refuse(session.ReasonKilled, errors.New("its provider was removed from the configuration"))
+	errTooOld = session.Refuse(session.ReasonDrain, errors.New("its old proxy process reached limits.old_process_age"))
 )
 
 // report lists each connection once, with the cause that comes first in a reload.
@@ -144,10 +144,10 @@ func summary(c *api.ReloadCuts) string {
 		text += " (" + names + ")"
 	}
 	if c.Undecided > 0 {
-		text += fmt.Sprintf("; a policy engine has not decided about %d more", c.Undecided)
+		text += fmt.Sprintf("; a policy engine hasn't decided on %d more", c.Undecided)
 	}
 	if len(c.FailingEngines) > 0 {
-		text += "; missing answers from the policy engine of " + c.FailingEngines[0].Service
+		text += "; missing responses from the policy engine for " + c.FailingEngines[0].Service
 	}
 	if more := len(c.FailingEngines) - 1; more > 0 {
 		text += fmt.Sprintf(" and %d more", more)

@@ -17,7 +17,7 @@ import (
 )
 
 const (
-	sessionText = "the person has a live session"
+	sessionText = "the user has a live session"
 	timeFormat  = "2006-01-02 15:04:05 MST"
 )
 
@@ -46,18 +46,18 @@ func (in *inquiry) judge(id session.ID) (_ api.SessionAccess, found bool) {
 		refuse(&a, refusal)
 	case d.Interrupted:
 		a.Answer = api.AccessUnknown
-		a.Why = fmt.Sprintf("the policy engine has not answered within the %s that an explanation may take", workTimeout)
+		a.Why = fmt.Sprintf("the policy engine didn't respond within the %s allowed for an explanation", workTimeout)
 	case !in.at.Before(s.Deadline):
 		a.Answer = api.AccessUnknown
-		a.Why = "the session ends before that time; a new one with the same claims may be allowed"
+		a.Why = "the session expires before that time; a new one with the same claims may be allowed"
 		gates[0].Result = api.ConditionUnknown
-		gates[0].Detail = "it ends at " + s.Deadline.UTC().Format(timeFormat)
+		gates[0].Detail = "it expires at " + s.Deadline.UTC().Format(timeFormat)
 	case d.AssumedRefusal != nil:
 		a.Answer = api.AccessUnknown
-		a.Why = "no address is known; for an assumed one, " + authz.Why(d.AssumedRefusal)
+		a.Why = "the address is unknown; for an assumed address, " + authz.Why(d.AssumedRefusal)
 	case d.NeedsSource:
 		a.Answer = api.AccessUnknown
-		a.Why = "it depends on the address, and the session has no connection that shows one"
+		a.Why = "it depends on the source address, and the session has no connection to take one from"
 	default:
 		a.Answer = api.AccessAllowed
 		a.Limits = in.limits(&s, &d)
@@ -67,11 +67,11 @@ func (in *inquiry) judge(id session.ID) (_ api.SessionAccess, found bool) {
 		a.Grants = d.Grants
 	}
 	if d.AssumedSource && (a.Answer == api.AccessAllowed || in.query.Subject != "") {
-		a.Notes = append(a.Notes, fmt.Sprintf("assumed for the policy engine: the address %s or %s",
+		a.Notes = append(a.Notes, fmt.Sprintf("the policy engine was queried with an assumed address of %s or %s",
 			authz.AssumedSources[0], authz.AssumedSources[1]))
 	}
 	if refusal == nil && d.NeedsRequest {
-		a.Notes = append(a.Notes, "each request gets its own answer")
+		a.Notes = append(a.Notes, "each request is evaluated separately")
 	}
 
 	if in.query.Subject != "" {
@@ -87,7 +87,7 @@ func (in *inquiry) withoutSession(user session.Identity, last session.Session) a
 	a := accessOf(user)
 	a.Source, a.SourceFrom = in.sourceOf(&last, nil)
 
-	why := errors.New("the person has no live session")
+	why := errors.New("the user has no live session")
 	if end := last.Ended; end != nil {
 		why = fmt.Errorf("%w; the last one ended at %s (%s)", why, end.At.UTC().Format(timeFormat), end.Reason)
 		user.Groups = last.Identity.Groups
@@ -98,17 +98,18 @@ func (in *inquiry) withoutSession(user session.Identity, last session.Session) a
 
 	if last.Ended == nil && lock.err == nil {
 		lock.Result = api.ConditionUnknown
-		lock.Detail = "a lock on a group may apply; none has the person's names"
+		lock.Detail = "no lock matches the user's names, but a group lock may apply"
 	}
 	a.Conditions = conditionsOf(append([]gate{signedOut, lock}, in.gates...))
 
 	if last.Ended == nil {
 		a.Conditions = append(a.Conditions,
 			api.Condition{Kind: "allow", Text: in.service.Allow, Result: api.ConditionUnknown})
-		a.Notes = []string{"the agent does not know the person's groups and other claims until they sign in"}
+		a.Notes = []string{"the user's groups and other claims are unknown until they sign in"}
 	} else {
 		a.Conditions = append(a.Conditions, in.trial.Conditions(last, a.Source, authz.Decision{})...)
-		a.Notes = []string{"locks and rules were tried with the claims of the last session; the next one can have others"}
+		a.Notes = []string{"locks and rules were evaluated with the claims from the last session; " +
+			"the next session's claims may differ"}
 	}
 	markRefusing(a.Conditions)
 	return a
@@ -145,7 +146,7 @@ func newestSource(conns []*session.Connection) netip.Addr {
 
 // lockGate looks for a lock that is in force now, and still at the time of the question.
 func (in *inquiry) lockGate(user session.Identity) gate {
-	const text = "the person is free of locks"
+	const text = "the user isn't locked"
 
 	l, locked := in.Table.LockOf(user, in.at)
 	if !locked {
@@ -154,7 +155,7 @@ func (in *inquiry) lockGate(user session.Identity) gate {
 
 	why := "lock " + l.ID
 	if l.Group != "" {
-		why += fmt.Sprintf(" on the group %q", l.Group)
+		why += fmt.Sprintf(" on group %q", l.Group)
 	}
 	why += " by " + l.End.By
 	if l.For != 0 {
@@ -200,17 +201,17 @@ func (in *inquiry) notes(s *session.Session, a *api.SessionAccess) (list []strin
 
 	idle := func(what string, timeout time.Duration) {
 		if timeout > 0 {
-			list = append(list, fmt.Sprintf("%s also ends after %s without activity", what, timeout))
+			list = append(list, fmt.Sprintf("%s also times out after %s of inactivity", what, timeout))
 		}
 	}
 	idle("the session", s.IdleTimeout)
 	idle("a connection", in.service.IdleTimeout)
 
 	if _, connector := api.SplitService(in.name); connector != "" && !in.Agent.ConnectorReady(connector) {
-		list = append(list, "the connector is away from this node, so a connection would fail now")
+		list = append(list, "the connector is unreachable from this node, so a connection would fail right now")
 	}
 	if len(in.service.PlainListen) > 0 {
-		list = append(list, "the listeners without TLS "+in.plainAccess(s, a.Source))
+		list = append(list, "the plain (non-TLS) listeners "+in.plainAccess(s, a.Source))
 	}
 	return list
 }
@@ -224,13 +225,13 @@ func (in *inquiry) plainAccess(s *session.Session, source netip.Addr) string {
 	bound, err := in.Table.ByAddr(source)
 	switch {
 	case errors.Is(err, session.ErrAddressShared):
-		return "refuse " + source.String() + ": sessions of several people are bound to it"
+		return "refuse " + source.String() + ": sessions of multiple users are bound to it"
 	case err != nil:
 		return "refuse " + source.String() + ": no live session is bound to it"
 	case bound.ID != s.ID:
-		return "take " + source.String() + " for another session, " + bound.ID.Short()
+		return "map " + source.String() + " to another session, " + bound.ID.Short()
 	}
-	return "take " + source.String() + " for this session"
+	return "map " + source.String() + " to this session"
 }
 
 func firstError(gates []gate) error {

@@ -1,12 +1,12 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package explain tells operators who may connect to a service, and why a person may not. Each node that serves the
-// service answers for itself. Package authz decides about the rules; this package adds sessions, locks and the state of
-// the node. It must change nothing: no session, no lock, no record, no connection.
+// Package explain tells administrators who may connect to a service and why a user may not. Each node that serves the
+// service responds for itself. Package authz evaluates the rules, and this package adds sessions, locks, and the node's
+// state. It must not modify any session, lock, record, or connection.
 //
-// Its questions bypass the cache of policy engines, so a real connection can still get an earlier yes. Without a given
-// source, it takes the address of the session's newest connection on this node, then the bound address, then that of a
-// connection on another node. For a person without a live session, it uses the claims of the last one.
+// Its queries bypass the policy engine cache, so a real connection may still be allowed by an earlier decision. If no
+// source address is given, it tries the session's newest connection on this node, then the bound address, then a
+// connection on another node. For a user with no live session, it uses the claims from the last one.
 package explain
 
 import (
@@ -87,13 +87,13 @@ func (x *Explainer) Explain(ctx context.Context, q api.ExplainQuery) (api.Explan
 		return api.Explanation{}, err
 	}
 	if q.Path != "" && service.Protocol != config.ProtocolHTTP && service.Protocol != api.ProtocolKubernetes {
-		return api.Explanation{}, &api.Error{Code: api.CodeBadRequest, Hint: "leave out the request",
-			Message: service.Name + " is no web application, so its rule sees no requests"}
+		return api.Explanation{}, &api.Error{Code: api.CodeBadRequest, Hint: "omit the request",
+			Message: service.Name + " is not a web application, so its rule doesn't see requests"}
 	}
 	if !q.At.IsZero() && x.Clock.Wall().Sub(q.At) > stillNow {
 		return api.Explanation{}, &api.Error{Code: api.CodeBadRequest,
-			Message: "that time is in the past, and today's rules and sessions say nothing about it",
-			Hint: "see who was connected, and give the period with --since and --until: curfew audit accesses --service " +
+			Message: "that time is in the past, and the current rules and sessions don't apply to it",
+			Hint: "to see who was connected, add --since and --until to: curfew audit accesses --service " +
 				shell.Quote(service.Name)}
 	}
 
@@ -141,23 +141,24 @@ func (x *Explainer) find(wanted string) (api.ServiceInfo, error) {
 	if own, _ := x.Settings.Load().FindService(name); len(ofConnectors) > 0 || own != nil && own.Connectors != nil {
 		return api.ServiceInfo{}, needsConnector(name, ofConnectors)
 	}
-	return api.ServiceInfo{}, notFound(fmt.Sprintf("there is no service %q", wanted), near, "list them with: curfew services")
+	return api.ServiceInfo{}, notFound(fmt.Sprintf("no service named %q", wanted), near, "list them with: curfew services")
 }
 
 // needsConnector is the error for a service of connectors without the name of one that has it.
 func needsConnector(service string, names []string) error {
-	message := service + " exists once for each connector"
+	message := service + " has one instance per connector"
 	if len(names) == 0 {
-		return notFound(message+", and no connector with its labels has joined", nil, "list them with: curfew connectors")
+		return notFound(message+
+			", and no connector with matching labels has joined", nil, "list them with: curfew connectors")
 	}
 	return notFound(message+": "+listing.FirstFew(names, ", "), nil,
-		"ask about one of these: curfew explain "+shell.Quote(names[0]))
+		"specify one of them: curfew explain "+shell.Quote(names[0]))
 }
 
 // unknownPerson is the error for a name that no node knows.
 func (x *Explainer) unknownPerson(name string) error {
-	err := notFound(fmt.Sprintf("nobody with the name %q has signed in lately, and no lock has that name", name),
-		x.Agent.Near(name), "rules need the claims of a sign-in: let the person run curfew login, and ask again")
+	err := notFound(fmt.Sprintf("no one named %q signed in recently, and no lock has that name", name),
+		x.Agent.Near(name), "rules need the claims from a sign-in: have the user run curfew login, then try again")
 	err.Hint += "; if a sign-in was refused, see why: curfew audit --action refusal --subject " + shell.Quote(name)
 	return err
 }

@@ -129,7 +129,7 @@ func TestPlainListenersGoByTheAddress(t *testing.T) {
 	signIn(t, x, "corp", "bob", "dba", netip.MustParseAddr("10.0.0.1"))
 
 	for source, want := range map[netip.Addr]string{
-		{}:                              "take 10.0.0.1 for this session",
+		{}:                              "map 10.0.0.1 to this session",
 		netip.MustParseAddr("10.0.0.2"): "refuse 10.0.0.2",
 	} {
 		notes := ask(t, x, api.ExplainQuery{Subject: "bob", Source: source}).Nodes[0].Access[0].Notes

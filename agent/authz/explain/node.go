@@ -69,7 +69,7 @@ func (x *Explainer) explainHere(ctx context.Context, q question) (api.NodeExplan
 	in := &inquiry{Explainer: x, query: q, at: cmp.Or(q.At, x.Clock.Wall())}
 	in.service, in.name = x.Settings.Load().FindService(q.Service)
 	if in.service == nil {
-		return api.NodeExplanation{}, notFound(fmt.Sprintf("%s has no service %q", x.node, q.Service), nil,
+		return api.NodeExplanation{}, notFound(fmt.Sprintf("%s has no service named %q", x.node, q.Service), nil,
 			"list them with: curfew services")
 	}
 
@@ -94,16 +94,16 @@ func (x *Explainer) explainHere(ctx context.Context, q question) (api.NodeExplan
 // nodeGates returns the conditions about this node that are worth showing.
 func (in *inquiry) nodeGates() (list []gate) {
 	if err := in.Agent.Admit(in.name); err != nil || in.service.Partition == config.PartitionStrict {
-		list = append(list, newGate("node", in.node+" takes connections to the service", err))
+		list = append(list, newGate("node", in.node+" accepts connections to the service", err))
 	}
 
 	if limit := in.service.MaxConnections; limit > 0 {
 		var err error
 		open := in.Table.ByService()[in.name]
 		if open >= limit {
-			err = session.Refuse(session.ReasonTooMany, fmt.Errorf("the service has reached its limit: %d", open))
+			err = session.Refuse(session.ReasonTooMany, fmt.Errorf("the service reached its limit of %d", open))
 		}
-		text := fmt.Sprintf("the service has room for a connection (max_connections: %d)", limit)
+		text := fmt.Sprintf("the service is below its connection limit (max_connections: %d)", limit)
 		list = append(list, newGate("max_connections", text, err))
 	}
 	return list

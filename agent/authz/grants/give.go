@@ -83,9 +83,9 @@ func (k *Keeper) giveOnce(ctx context.Context, g session.TimedGrant, by api.Call
 	res := k.describe(g, now)
 	if err := k.cfg.Recorder.Granted(res, by); err != nil {
 		return api.GrantResult{}, &api.Error{Code: api.CodeUnavailable, Cause: err,
-			Message: "nothing was given, because the audit trail cannot be written: " + err.Error(),
-			Hint: "try again, or at another node; an operator sees the cause with `curfew status`" + phrase.On +
-				"this one"}
+			Message: "nothing was granted because the audit log can't be written: " + err.Error(),
+			Hint: "try again, or use another node; to see the cause, an administrator can run `curfew status`" + phrase.On +
+				"this node"}
 	}
 
 	res.Unconfirmed = k.cfg.Orders.SpreadGrant(ctx, g.Cutoff(k.cfg.Table.Origin(), began, by.User))
@@ -116,17 +116,17 @@ func (k *Keeper) find(name string, by api.Caller) (config.Grant, error) {
 		isDeclared = isDeclared || g.Name == name
 	}
 
-	hint := "you may give or take: " + strings.Join(choices, ", ")
+	hint := "you can give or take: " + strings.Join(choices, ", ")
 	if len(choices) == 0 {
-		hint = "the section grants of the configuration says who may give and take which"
+		hint = "the grants section of the configuration defines who can give and take each grant"
 	}
 	if isDeclared {
-		return config.Grant{}, k.forbid(by, rightGive, name, "you may neither give nor take "+name,
-			"send the command to somebody who may give it; "+hint)
+		return config.Grant{}, k.forbid(by, rightGive, name, "you aren't allowed to give or take "+name,
+			"send the command to someone who can give it; "+hint)
 	}
 
 	return config.Grant{}, &api.Error{Code: api.CodeNotFound, Hint: cmp.Or(k.otherNode(name), hint),
-		Message: fmt.Sprintf("this node has no grant called %.64q", name)}
+		Message: fmt.Sprintf("this node has no grant named %.64q", name)}
 }
 
 // forbid records that a caller lacks a right, and returns the error.
@@ -143,6 +143,6 @@ func lengthOf(req api.GrantRequest, declared config.Grant) (time.Duration, error
 
 	longest := strings.NewReplacer("h0m0s", "h", "m0s", "m").Replace(declared.Max.String())
 	return 0, &api.Error{Code: api.CodeBadRequest,
-		Message: fmt.Sprintf("%s lasts between 1s and %s", declared.Name, longest),
-		Hint:    "choose such a time; to extend a grant, give it again before it ends"}
+		Message: fmt.Sprintf("%s must last between 1s and %s", declared.Name, longest),
+		Hint:    "choose a duration in that range; to extend a grant, give it again before it expires"}
 }

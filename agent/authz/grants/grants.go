@@ -1,9 +1,9 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package grants decides who may give, see and revoke access for a time. The node that takes a command checks it
+// Package grants decides who may give, view, and revoke temporary access. The node that receives a command checks it
 // against its own configuration.
 //
-// Package session stores grants, package authz lets rules read them, and package kill spreads and proves the changes.
+// Package session stores grants, package authz exposes them to rules, and package kill propagates and verifies changes.
 package grants
 
 import (
@@ -97,7 +97,7 @@ func (k *Keeper) otherNode(name string) string {
 		if need.Agent != "" {
 			need.Node += " (--agent " + need.Agent + ")"
 		}
-		return "repeat this at the node " + need.Node + ", or add " + name + " to the section grants of this one"
+		return "run this again on node " + need.Node + ", or add " + name + " to this node's grants section"
 	}
 	return ""
 }

@@ -20,8 +20,8 @@ func (k *Keeper) holderOf(req api.GrantRequest, by api.Caller) (session.Identity
 		if isNamed(by.User, req) {
 			return *by.User, nil
 		}
-		return session.Identity{}, k.forbid(by, rightGive, req.Name, "you may take "+req.Name+" only for yourself",
-			"your name for that is "+shell.Quote(safeName(by.User)))
+		return session.Identity{}, k.forbid(by, rightGive, req.Name, "you can only take "+req.Name+" for yourself",
+			"to do that, use the name "+shell.Quote(safeName(by.User)))
 	}
 
 	sessions := slices.DeleteFunc(k.sessionsOf(req.Who), func(s session.Session) bool {
@@ -38,8 +38,8 @@ func (k *Keeper) holderOf(req api.GrantRequest, by api.Caller) (session.Identity
 
 	isOwn := func(s session.Session) bool { return belongsTo(&s, by.User) }
 	if !isRoot(by) && slices.ContainsFunc(sessions, isOwn) && !slices.Contains(by.MayTake, req.Name) {
-		return session.Identity{}, k.forbid(by, rightTake, req.Name, "you may give "+req.Name+" only to others",
-			"send the command to somebody else who may give it")
+		return session.Identity{}, k.forbid(by, rightTake, req.Name, "you can only give "+req.Name+" to others",
+			"send the command to someone else who can give it")
 	}
 	return holder, nil
 }
@@ -75,8 +75,8 @@ func (k *Keeper) sessionsOf(name string) (list []session.Session) {
 
 // nobody explains why a request names no person, and suggests names that would work.
 func (k *Keeper) nobody(req api.GrantRequest) error {
-	e := &api.Error{Code: api.CodeNotFound, Message: fmt.Sprintf("nobody with the name %q is signed in", req.Who),
-		Hint: "let the person sign in first, and name them by their subject or verified address"}
+	e := &api.Error{Code: api.CodeNotFound, Message: fmt.Sprintf("no one named %q is signed in", req.Who),
+		Hint: "have the user sign in first, and identify them by subject or verified email address"}
 
 	similar := k.sessionsOf(req.Who)
 	switch {
@@ -85,7 +85,8 @@ func (k *Keeper) nobody(req api.GrantRequest) error {
 		e.Hint = "did you mean: " + exactNames(similar)
 		return e
 	case len(similar) > 0:
-		e.Message = fmt.Sprintf("%q is no subject or verified address, so anybody could have chosen that name", req.Who)
+		e.Message = fmt.Sprintf("%q is not a subject or verified email address, "+
+			"so anyone could have chosen that name", req.Who)
 	}
 	for _, name := range k.cfg.Orders.Near(req.Who) {
 		similar = append(similar, k.sessionsOf(name)...)
@@ -93,14 +94,15 @@ func (k *Keeper) nobody(req api.GrantRequest) error {
 
 	if len(similar) > 0 {
 		names := distinct(similar, func(user *session.Identity) string { return shell.Quote(safeName(user)) })
-		e.Hint = "signed in with such a name: " + names + "; to be sure, ask the person for the command in their refusal"
+		e.Hint = "signed-in users with a similar name: " + names +
+			"; to be sure, ask the user for the command shown when they were refused"
 	}
 	return e
 }
 
 func ambiguous(name string, sessions []session.Session) error {
-	return &api.Error{Code: api.CodeBadRequest, Message: fmt.Sprintf("several people have the name %q", name),
-		Hint: "name one of them: " + exactNames(sessions)}
+	return &api.Error{Code: api.CodeBadRequest, Message: fmt.Sprintf("multiple users are named %q", name),
+		Hint: "specify one of them: " + exactNames(sessions)}
 }
 
 func exactNames(sessions []session.Session) string {

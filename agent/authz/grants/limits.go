@@ -37,11 +37,11 @@ func (k *Keeper) reserve(holder *session.Identity, by api.Caller) (release func(
 	held := len(api.GrantsInForce(k.cfg.Table.GrantsOf(holder), k.cfg.Clock.Wall()))
 	switch {
 	case held+underWay > maxHeld:
-		err = &api.Error{Code: api.CodeTooMany, Message: fmt.Sprintf("one person can hold at most %d grants", maxHeld),
-			Hint: "revoke one that is not needed; list them with: curfew grants"}
+		err = &api.Error{Code: api.CodeTooMany, Message: fmt.Sprintf("a user can hold at most %d grants", maxHeld),
+			Hint: "revoke one that isn't needed; list them with: curfew grants"}
 	case k.cfg.Table.GrantRecords(holder) >= maxRecords:
-		err = &api.Error{Code: api.CodeTooMany, Message: "too many grants of this person were revoked lately",
-			Hint: "each counts until 30 days after its end; meanwhile, name the person in the rule"}
+		err = &api.Error{Code: api.CodeTooMany, Message: "too many of this user's grants were revoked recently",
+			Hint: "each one counts until 30 days after it ends; in the meantime, name the user in the rule"}
 	default:
 		err = k.limits.countCommand(by, k.cfg.Clock.Boot())
 	}
@@ -84,7 +84,7 @@ func (l *limits) countCommand(by api.Caller, now session.Instant) error {
 	who := person{by.User.Issuer, by.User.Subject}
 	if l.commands[who] >= commandsPerHour {
 		return &api.Error{Code: api.CodeTooMany, Hint: "try again in " + l.resetTime.Sub(now).Round(time.Second).String(),
-			Message: fmt.Sprintf("one person can change at most %d grants in an hour", commandsPerHour)}
+			Message: fmt.Sprintf("a user can change at most %d grants per hour", commandsPerHour)}
 	}
 	l.commands[who]++
 	return nil

@@ -59,8 +59,8 @@ func mayRevokeForOthers(by api.Caller, name string) bool {
 // forbidRevoking records that a caller may not revoke a grant, and returns the error. Which describes the grant.
 func (k *Keeper) forbidRevoking(by api.Caller, name, which string) error {
 	k.cfg.Recorder.RoleMissing(by, api.AdminKill, "revoking the grant "+which)
-	return &api.Error{Code: api.CodeForbidden, Message: "you may not revoke the grant " + which,
-		Hint: cmp.Or(k.otherNode(name), "ask its holder, somebody who may give it, or somebody with the role kill")}
+	return &api.Error{Code: api.CodeForbidden, Message: "you aren't allowed to revoke the grant " + which,
+		Hint: cmp.Or(k.otherNode(name), "ask its holder, someone who can give it, or someone with the kill role")}
 }
 
 // byID returns the one grant with the ID of a request, if the caller may revoke it.
@@ -82,7 +82,7 @@ func (k *Keeper) byHolder(req api.RevokeRequest, by api.Caller) ([]session.Timed
 	meant, former := k.peopleCalled(req.Who, req.Issuer)
 	if !mayRevokeForOthers(by, req.Name) { // such a caller learns nothing about the grants of others
 		if !includes(meant, by.User) {
-			return nil, k.forbidRevoking(by, req.Name, fmt.Sprintf("%.64q of %.128q", req.Name, req.Who))
+			return nil, k.forbidRevoking(by, req.Name, fmt.Sprintf("%.64q for %.128q", req.Name, req.Who))
 		}
 		meant = []session.Identity{*by.User}
 		former = nil
@@ -103,16 +103,17 @@ func (k *Keeper) byHolder(req api.RevokeRequest, by api.Caller) ([]session.Timed
 	switch {
 	case len(found) == 0 && req.Issuer != "":
 		return nil, &api.Error{Code: api.CodeNotFound,
-			Message: fmt.Sprintf("this node knows no grant %.64q of %.128q at %.128q", req.Name, req.Who, req.Issuer),
-			Hint:    "the issuer is the provider's URL; find it and both names with: curfew grants -o json"}
+			Message: fmt.Sprintf("this node has no record of grant %.64q for "+
+				"%.128q at %.128q", req.Name, req.Who, req.Issuer),
+			Hint: "the issuer is the provider's URL; find it and both names with: curfew grants -o json"}
 	case len(found) == 0:
 		return nil, &api.Error{Code: api.CodeNotFound,
-			Message: fmt.Sprintf("this node knows no grant %.64q of %.128q", req.Name, req.Who),
-			Hint:    "check both names; its time may also be over; list those in force with: curfew grants"}
+			Message: fmt.Sprintf("this node has no record of grant %.64q for %.128q", req.Name, req.Who),
+			Hint:    "check both names, or the grant may have expired; list active grants with: curfew grants"}
 	case len(commands) > 1 || !includes(meant, &found[0].User):
 		return nil, &api.Error{Code: api.CodeBadRequest,
-			Message: fmt.Sprintf("nothing was revoked, because several people have or had the name %.128q", req.Who),
-			Hint:    "name the holder exactly, with " + listing.FirstFew(commands, " or ")}
+			Message: fmt.Sprintf("nothing was revoked because multiple users have or had the name %.128q", req.Who),
+			Hint:    "specify the exact holder with " + listing.FirstFew(commands, " or ")}
 	}
 	return found, nil
 }
@@ -164,8 +165,8 @@ func unknownID(typed string, visible []api.Grant) error {
 		}
 	}
 
-	e := &api.Error{Code: api.CodeNotFound, Message: fmt.Sprintf("this node knows no grant with the ID %.64q", typed),
-		Hint: "its time may be over; list those in force with: curfew grants"}
+	e := &api.Error{Code: api.CodeNotFound, Message: fmt.Sprintf("this node has no record of a grant with ID %.64q", typed),
+		Hint: "it may have expired; list active grants with: curfew grants"}
 	if len(meant) > 0 {
 		e.Hint = "did you mean: " + listing.FirstFew(meant, ", ")
 	}

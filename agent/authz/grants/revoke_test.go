@@ -88,7 +88,7 @@ func TestRevokeTellsProvidersApart(t *testing.T) {
 	printed := r.mustGive(api.GrantRequest{Who: "id-alice", Issuer: "other", Name: "prod"}).Revoke
 
 	both := api.RevokeRequest{Who: "id-alice", Name: "prod"}
-	r.revokes("bob", both, "several people", 0)
+	r.revokes("bob", both, "multiple users", 0)
 	r.revokes("alice", printed, api.CodeForbidden, 0)
 	r.revokes("alice", both, noError, 1)
 	r.revokes("bob", printed, noError, 1)

@@ -30,9 +30,9 @@ type answer struct {
 }
 
 var (
-	errUndefined = errors.New("the decision is undefined: the engine has no policy at this URL, or none of its rules applies")
-	errShape     = errors.New(`want the result to be true or false, or an object with "allow" and perhaps "reason"`)
-	errUntil     = errors.New(`want "valid_until" to be a time in RFC 3339, such as "2030-01-31T18:00:00Z"`)
+	errUndefined = errors.New("the decision is undefined: the engine has no policy at this URL, or none of its rules apply")
+	errShape     = errors.New(`expected the result to be true, false, or an object with "allow" and an optional "reason"`)
+	errUntil     = errors.New(`expected "valid_until" to be an RFC 3339 time, such as "2030-01-31T18:00:00Z"`)
 )
 
 // parse reads the body of an answer. With an error, the answer can still have the ID of the decision.

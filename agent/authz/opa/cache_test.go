@@ -176,7 +176,7 @@ func TestTooManyRequests(t *testing.T) {
 	}
 	r.waitAsked(t, maxAsking)
 	_, err := r.Ask(other(200))
-	mustDeny(t, err, "64 requests are waiting for it already")
+	mustDeny(t, err, "64 requests are already waiting for it")
 	if r.outcomes.Of(OutcomeBusy) != 1 {
 		t.Errorf("outcomes %v", r.outcomes)
 	}

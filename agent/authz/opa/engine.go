@@ -119,7 +119,7 @@ func (e *engine) ask(in input, queue bool) (answer, error) {
 	case errors.Is(err, jose.ErrTooBig):
 		return answer{}, &failure{OutcomeMalformed, err}
 	case err != nil && ctx.Err() != nil:
-		return answer{}, &failure{OutcomeTimeout, fmt.Errorf("no answer within %s", e.timeout)}
+		return answer{}, &failure{OutcomeTimeout, fmt.Errorf("no response within %s", e.timeout)}
 	case err != nil:
 		return answer{}, &failure{OutcomeError, err}
 	}
@@ -133,7 +133,7 @@ func (e *engine) ask(in input, queue bool) (answer, error) {
 
 	if !a.until.IsZero() && !e.cache.clock.Wall().Before(a.until) {
 		a.allow = false
-		a.reason = "its permission ended at " + a.until.Format(time.RFC3339)
+		a.reason = "its permission expired at " + a.until.Format(time.RFC3339)
 	}
 	return a, nil
 }
@@ -152,7 +152,7 @@ func (e *engine) enter(ctx context.Context, queue bool) error {
 		case <-ctx.Done():
 		}
 	}
-	return fmt.Errorf("%d requests are waiting for it already", maxAsking)
+	return fmt.Errorf("%d requests are already waiting for it", maxAsking)
 }
 
 // post sends a request, and returns the body of the answer.
@@ -177,7 +177,7 @@ func (e *engine) post(ctx context.Context, in input) ([]byte, error) {
 	}
 	defer resp.Body.Close()
 	if resp.StatusCode != http.StatusOK {
-		return nil, fmt.Errorf("the engine answers %s", resp.Status)
+		return nil, fmt.Errorf("the engine responded with %s", resp.Status)
 	}
 	return io.ReadAll(resp.Body)
 }

@@ -70,7 +70,7 @@ func New(list []Config, node string, clock session.Clock, counts *counter.Set) (
 	for _, c := range list {
 		client, err := jose.NewHTTPClient(c.CA)
 		if err != nil {
-			errs = append(errs, fmt.Errorf("policy engine of service %q: %w", c.Service, err))
+			errs = append(errs, fmt.Errorf("policy engine for service %q: %w", c.Service, err))
 			continue
 		}
 		es.byName[c.Service] = &engine{

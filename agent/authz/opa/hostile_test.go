@@ -31,16 +31,16 @@ func TestAnswers(t *testing.T) {
 		"reason for eyes":    {says(`{"result":{"allow":false,"reason":"a\u001b[2Jb\nc\u202ed"}}`), OutcomeDenied, "it: a [2Jb c d", ""},
 		"reason too long":    {says(`{"result":{"allow":false,"reason":"` + strings.Repeat("é", 1000) + `"}}`), OutcomeDenied, "it: " + strings.Repeat("é", maxReason/2) + "…", ""},
 		"undefined":          {says(`{"decision_id":"d-4"}`), OutcomeUndefined, "undefined", "d-4"},
-		"null":               {says(`{"result":null}`), OutcomeMalformed, "want the result", ""},
-		"text":               {says(`{"result":"true"}`), OutcomeMalformed, "want the result", ""},
-		"number":             {says(`{"result":1}`), OutcomeMalformed, "want the result", ""},
-		"list":               {says(`{"result":[true]}`), OutcomeMalformed, "want the result", ""},
-		"object without":     {says(`{"result":{"deny":[]}}`), OutcomeMalformed, "want the result", ""},
-		"object with null":   {says(`{"result":{"allow":null}}`), OutcomeMalformed, "want the result", ""},
-		"object with text":   {says(`{"result":{"allow":"true"}}`), OutcomeMalformed, "want the result", ""},
-		"object with ALLOW":  {says(`{"result":{"ALLOW":true}}`), OutcomeMalformed, "want the result", ""},
-		"allow twice":        {says(`{"result":{"allow":false,"allow":true}}`), OutcomeMalformed, "want the result", ""},
-		"reason of no text":  {says(`{"result":{"allow":true,"reason":1}}`), OutcomeMalformed, "want the result", ""},
+		"null":               {says(`{"result":null}`), OutcomeMalformed, "expected the result", ""},
+		"text":               {says(`{"result":"true"}`), OutcomeMalformed, "expected the result", ""},
+		"number":             {says(`{"result":1}`), OutcomeMalformed, "expected the result", ""},
+		"list":               {says(`{"result":[true]}`), OutcomeMalformed, "expected the result", ""},
+		"object without":     {says(`{"result":{"deny":[]}}`), OutcomeMalformed, "expected the result", ""},
+		"object with null":   {says(`{"result":{"allow":null}}`), OutcomeMalformed, "expected the result", ""},
+		"object with text":   {says(`{"result":{"allow":"true"}}`), OutcomeMalformed, "expected the result", ""},
+		"object with ALLOW":  {says(`{"result":{"ALLOW":true}}`), OutcomeMalformed, "expected the result", ""},
+		"allow twice":        {says(`{"result":{"allow":false,"allow":true}}`), OutcomeMalformed, "expected the result", ""},
+		"reason of no text":  {says(`{"result":{"allow":true,"reason":1}}`), OutcomeMalformed, "expected the result", ""},
 		"result twice":       {says(`{"result":false,"result":true}`), OutcomeMalformed, "strict JSON", ""},
 		"RESULT":             {says(`{"RESULT":true}`), OutcomeUndefined, "undefined", ""},
 		"RESULT beside it":   {says(`{"result":false,"RESULT":true}`), OutcomeMalformed, "strict JSON", ""},
@@ -53,7 +53,7 @@ func TestAnswers(t *testing.T) {
 		"more behind":        {says(`{"result":true}{"result":false}`), OutcomeMalformed, "strict JSON", ""},
 		"not UTF-8":          {says("{\"result\":true,\"x\":\"\xff\"}"), OutcomeMalformed, "strict JSON", ""},
 		"deep":               {says(`{"result":` + strings.Repeat("[", 100_000)), OutcomeMalformed, "strict JSON", ""},
-		"too big":            {says(`{"result":true,"x":"` + strings.Repeat("x", 2<<20) + `"}`), OutcomeMalformed, "too big", ""},
+		"too large":          {says(`{"result":true,"x":"` + strings.Repeat("x", 2<<20) + `"}`), OutcomeMalformed, "too large", ""},
 		"yes, but 500":       {answer(500, `{"result":true}`), OutcomeError, "500", ""},
 		"yes, but 401":       {answer(401, `{"result":true}`), OutcomeError, "401", ""},
 		"yes, but 201":       {answer(201, `{"result":true}`), OutcomeError, "201", ""},
@@ -101,7 +101,7 @@ func TestTimeout(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			r := newRig(t, Config{Timeout: 50 * time.Millisecond, Cache: time.Hour}, serve)
 			_, err := r.Ask(question())
-			mustDeny(t, err, "no answer within 50ms")
+			mustDeny(t, err, "no response within 50ms")
 			if r.outcomes.Of(OutcomeTimeout) != 1 {
 				t.Errorf("outcomes %v", r.outcomes)
 			}

@@ -105,7 +105,7 @@ func (in input) body() ([]byte, error) {
 		Input input `json:"input"`
 	}{in})
 	if err != nil {
-		return nil, fmt.Errorf("encode question: %w", err)
+		return nil, fmt.Errorf("encode query: %w", err)
 	}
 	return b, nil
 }

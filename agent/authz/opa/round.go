@@ -88,7 +88,7 @@ func (r *Round) engine(service string) *engineState {
 
 func (r *Round) try(e *engineState, q Question) (answer, error) {
 	if e.lost() {
-		return answer{}, &failure{OutcomeTimeout, fmt.Errorf("it has not answered for twice its timeout, %s", e.timeout)}
+		return answer{}, &failure{OutcomeTimeout, fmt.Errorf("it hasn't responded for twice its timeout of %s", e.timeout)}
 	}
 	return e.decide(r.input(q), &e.flight, r.since, true)
 }

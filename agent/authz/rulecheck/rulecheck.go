@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package rulecheck lets package config check rules with package authz, which it must not import.
+// Package rulecheck lets package config validate rules with package authz, which config must not import.
 package rulecheck
 
 import (

@@ -2,7 +2,7 @@
 
 //go:build linux
 
-// Package sshaccounts gets the certificates with which SSH clients log in to the accounts that policy gives them.
+// Package sshaccounts obtains the certificates that SSH clients use to log in to the accounts that policy allows.
 package sshaccounts
 
 import (
@@ -66,22 +66,23 @@ func (a *Issuer) Sign(ctx context.Context, s session.Session, key crypto.PublicK
 	public, ok := key.(*ecdsa.PublicKey)
 	if !ok || public.Curve != elliptic.P256() {
 		return api.SSHCertificate{}, &api.Error{Code: api.CodeBadRequest,
-			Message: "a certificate for SSH needs a session with a P-256 key", Hint: "sign in with `curfew login`"}
+			Message: "an SSH certificate requires a session with a P-256 key", Hint: "sign in with `curfew login`"}
 	}
 	if err := a.Admit(name); err != nil {
 		return api.SSHCertificate{}, &api.Error{Code: api.CodeUnavailable, Message: err.Error(), Hint: "try again later"}
 	}
 	accounts, err := a.Records.Issue(s, name, account, source)
 	if session.ReasonOf(err) == session.ReasonStepUp {
-		return api.SSHCertificate{}, &api.Error{Code: api.CodeStepUp, Message: service + " asks for a stronger or newer sign-in",
+		return api.SSHCertificate{}, &api.Error{Code: api.CodeStepUp, Message: service +
+			" requires a stronger or more recent sign-in",
 			Hint: "run `curfew login --service " + shell.Quote(service) + "`"}
 	} else if err != nil {
-		a.Log.Debug("no certificate for SSH", "session", s.ID, "service", name, "error", err)
-		refusal := &api.Error{Code: api.CodeForbidden, Message: "policy gives you no account of " + service,
-			Hint: "ask the operator for one"}
+		a.Log.Debug("no SSH certificate", "session", s.ID, "service", name, "error", err)
+		refusal := &api.Error{Code: api.CodeForbidden, Message: "policy doesn't allow you to use any account on " + service,
+			Hint: "ask your administrator for one"}
 		if account != "" {
-			refusal.Message = fmt.Sprintf("you may not use %s as %.64q", service, account)
-			refusal.Hint = "see your accounts with: curfew status"
+			refusal.Message = fmt.Sprintf("you aren't allowed to use %s as %.64q", service, account)
+			refusal.Hint = "list your accounts with: curfew status"
 		}
 		if need, found := a.Authorizer.GrantForAccount(s, name, account, source); found {
 			refusal.Hint = need.Hint()
@@ -90,9 +91,9 @@ func (a *Issuer) Sign(ctx context.Context, s session.Session, key crypto.PublicK
 	}
 	certificate, err := a.sign(ctx, signer.Request{Service: name, Accounts: accounts, Key: public, User: signer.UserOf(&s)})
 	if err != nil {
-		a.Log.Warn("no certificate for SSH", "session", s.ID, "service", name, "error", err)
+		a.Log.Warn("no SSH certificate", "session", s.ID, "service", name, "error", err)
 		return api.SSHCertificate{}, &api.Error{Code: api.CodeUnavailable, Message: "the agent has no certificate for " + service,
-			Hint: "try again, and then tell the operator"}
+			Hint: "try again, and contact your administrator if that doesn't help"}
 	}
 	return api.SSHCertificate{Certificate: strings.TrimSpace(string(ssh.MarshalAuthorizedKey(certificate))),
 		Accounts: accounts, Expires: time.Unix(int64(certificate.ValidBefore), 0).UTC()}, nil
@@ -103,10 +104,10 @@ func (a *Issuer) findService(service string) (name string, err error) {
 	s, name := a.Settings.Load().FindService(service)
 	switch {
 	case s == nil:
-		return "", &api.Error{Code: api.CodeNotFound, Message: fmt.Sprintf("this node has no service %.128q", service),
-			Hint: "see your services with: curfew status"}
+		return "", &api.Error{Code: api.CodeNotFound, Message: fmt.Sprintf("this node has no service named %.128q", service),
+			Hint: "list your services with: curfew status"}
 	case s.Protocol != config.ProtocolSSH, len(s.Accounts) == 0:
-		return "", &api.Error{Code: api.CodeNoAccounts, Message: service + " has no accounts for SSH"}
+		return "", &api.Error{Code: api.CodeNoAccounts, Message: service + " has no SSH accounts"}
 	}
 	return name, nil
 }
@@ -119,7 +120,7 @@ func (a *Issuer) sign(ctx context.Context, r signer.Request) (*ssh.Certificate, 
 	parsed, err := ssh.ParsePublicKey(signed)
 	certificate, ok := parsed.(*ssh.Certificate)
 	if !ok {
-		return nil, errors.Join(errors.New("the answer is no certificate for SSH"), err)
+		return nil, errors.Join(errors.New("the response is not an SSH certificate"), err)
 	}
 	return certificate, nil
 }

@@ -121,7 +121,7 @@ func (c *Client) offered(r *Reload) error {
 	var err error
 	select {
 	case old := <-c.reload:
-		err = old.Refuse(errors.New("a newer configuration has come"))
+		err = old.Refuse(errors.New("superseded by a newer configuration"))
 	default:
 	}
 	c.reload <- r // has room: only this goroutine sends

@@ -63,7 +63,7 @@ func (c *Config) validate() error {
 		return errors.New("the proxy must not run as root: set a user and a group")
 	}
 	if c.Load == nil || c.Control == nil || c.Records == nil || c.Log == nil {
-		return errors.New("enforcer: Load, Control, Records and Log are required")
+		return errors.New("enforcer: Load, Control, Records, and Log are required")
 	}
 	c.HangTimeout = cmp.Or(c.HangTimeout, 10*time.Second)
 	c.DrainTimeout = cmp.Or(c.DrainTimeout, 30*time.Second)

@@ -98,7 +98,7 @@ func (m *message) append(b []byte) []byte {
 // decode replaces m with the message in b, and reuses the slices of m. It accepts only messages that append could have written.
 func (m *message) decode(b []byte) error {
 	if len(b) > 0 && b[0] > protocolVersion {
-		return fmt.Errorf("message of version %d, from a newer Curfew: restart the agent", b[0])
+		return fmt.Errorf("message version %d is from a newer Curfew: restart the agent", b[0])
 	}
 	if len(b) < headerLen {
 		return fmt.Errorf("message of %d bytes", len(b))

@@ -13,7 +13,7 @@ import (
 // refreshInterval is the time between two calls of Config.Refresh.
 const refreshInterval = 2 * time.Second
 
-var errOvertaken = errors.New("a reload has come first")
+var errOvertaken = errors.New("superseded by a reload")
 
 // refreshNow offers the settings in use with the changes of Config.Refresh, if there are any. After a failure the next
 // call tries again.

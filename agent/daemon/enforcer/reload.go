@@ -80,8 +80,8 @@ func (s *Supervisor) reloadNow(ctx context.Context) {
 	result.Err = err
 	status := "configuration reloaded"
 	if err != nil {
-		status = "reload refused, the old configuration stays: " + err.Error()
-		s.log.Error("configuration not reloaded: the old one stays", "error", err)
+		status = "reload refused, keeping the old configuration: " + err.Error()
+		s.log.Error("configuration not reloaded: keeping the old one", "error", err)
 	}
 	s.tell("READY=1\nSTATUS=" + strings.Join(strings.Fields(status), " ")) // the protocol is lines
 	s.cfg.OnReload(result)
@@ -103,7 +103,8 @@ func (s *Supervisor) offer(ctx context.Context, settings Settings, base *Setting
 	case a := <-o.answer:
 		return a.note, a.err
 	case <-timeout.C:
-		return "", fmt.Errorf("the proxy process did not answer within %v: it may still take the new configuration over; see its log", s.cfg.ReloadTimeout)
+		return "", fmt.Errorf("the proxy process didn't respond within %v but may still apply the new "+
+			"configuration; see its log", s.cfg.ReloadTimeout)
 	case <-ctx.Done():
 		return "", ctx.Err()
 	}
@@ -150,7 +151,7 @@ func (w *watched) receiveAnswer(e event) {
 // failOffers answers all offers when the proxy process has ended.
 func (w *watched) failOffers() {
 	for _, o := range w.offered {
-		o.answer <- answered{err: errors.New("the proxy process ended before it had answered")}
+		o.answer <- answered{err: errors.New("the proxy process exited before it responded")}
 	}
 }
 

@@ -97,7 +97,7 @@ func TestReloadThatIsNotAnsweredFails(t *testing.T) {
 	t.Parallel()
 	r := newReloadRig(t, func(c *Config) { c.ReloadTimeout = 500 * time.Millisecond })
 	r.ask(order{Do: "silent"})
-	if got := r.reload("second"); got.Err == nil || !strings.Contains(got.Err.Error(), "did not answer") {
+	if got := r.reload("second"); got.Err == nil || !strings.Contains(got.Err.Error(), "didn't respond") {
 		t.Errorf("%+v", got)
 	}
 	if got := r.restart(); got != "first" {
@@ -114,7 +114,7 @@ func TestReloadFailsIfTheProxyEnds(t *testing.T) {
 	r.super.Reload()
 	kit.Eventually(t, "the proxy has the settings", func() bool { return r.ask(order{Do: "look"}).Reloads == 1 })
 	signalTo(t, pid, unix.SIGKILL)
-	if got := <-r.results; got.Err == nil || !strings.Contains(got.Err.Error(), "ended before") {
+	if got := <-r.results; got.Err == nil || !strings.Contains(got.Err.Error(), "exited before") {
 		t.Errorf("%+v", got)
 	}
 }

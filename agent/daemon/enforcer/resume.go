@@ -150,7 +150,7 @@ func (s *Supervisor) resumeGate(lock int) error {
 	}
 	fd, err := unix.FcntlInt(uintptr(lock), unix.F_DUPFD_CLOEXEC, 0)
 	if err != nil {
-		return fmt.Errorf("the lock of the pins: %w", err)
+		return fmt.Errorf("pin lock: %w", err)
 	}
 	if s.objects, err = bpf.Resume(s.cfg.BPF, os.NewFile(uintptr(fd), "pins")); err != nil {
 		return err

@@ -23,8 +23,8 @@ const (
 )
 
 var (
-	errTooOld     = errors.New("it has reached the limit of its age")
-	errNoSessions = errors.New("the process that had its sessions has ended")
+	errTooOld     = errors.New("it reached its maximum age")
+	errNoSessions = errors.New("the process that held its sessions exited")
 )
 
 // retirees are the old proxy processes, which relay their connections until those end. Safe for concurrent use.
@@ -77,9 +77,9 @@ func (r *retiree) run(maxAge *atomic.Int64) {
 		}
 	}
 	if r.end(); err == nil || errors.Is(err, errNoSessions) {
-		r.log.Info("old proxy process has ended", "pid", r.child.process.Pid)
+		r.log.Info("old proxy process exited", "pid", r.child.process.Pid)
 	} else {
-		r.log.Error("old proxy process ended with its connections", "pid", r.child.process.Pid, "error", err)
+		r.log.Error("old proxy process exited, closing its connections", "pid", r.child.process.Pid, "error", err)
 	}
 }
 

@@ -156,7 +156,7 @@ func (s *Supervisor) setUp() (err error) {
 		s.log.Warn("enforcer is not protected when memory runs out", "error", err)
 	}
 	if s.cfg.Userspace {
-		s.log.Warn("enforcement is in user space: if the proxy process hangs, sessions do not end")
+		s.log.Warn("enforcement is in user space: if the proxy process hangs, sessions won't be terminated")
 		return nil
 	}
 	if s.objects, err = bpf.Load(s.cfg.BPF); err != nil {
@@ -214,7 +214,7 @@ func (s *Supervisor) keepProxyRunning(ctx context.Context) error {
 			return err
 		}
 		for left := s.clearUp(); left != nil; left = s.clearUp() {
-			s.log.Error("connections of the last proxy process are left", "error", left)
+			s.log.Error("connections from the previous proxy process remain", "error", left)
 			if !wait.For(ctx, time.Second) {
 				return nil // the gate is shut, and the next start destroys them
 			}
@@ -227,18 +227,18 @@ func (s *Supervisor) keepProxyRunning(ctx context.Context) error {
 		}
 		if exit, ok := errors.AsType[*exec.ExitError](err); ok && exit.ExitCode() == ExitTryAgain {
 			s.log.Warn("the proxy process cannot start yet: waiting", "try_again_in", tryAgainAfter)
-			s.tell("STATUS=waiting for the name of this node to resolve")
+			s.tell("STATUS=waiting for this node's name to resolve")
 			if !wait.For(ctx, tryAgainAfter) {
 				return nil
 			}
 			continue
 		}
 		if !s.everReady {
-			return fmt.Errorf("the proxy process does not start: %w", err)
+			return fmt.Errorf("the proxy process failed to start: %w", err)
 		}
 		delay := pause.next(time.Since(started))
 		s.log.Error("proxy ended", "error", err, "restart_in", delay)
-		s.tell("STATUS=proxy ended, restarting")
+		s.tell("STATUS=proxy exited, restarting")
 		if !wait.For(ctx, delay) {
 			return nil
 		}

@@ -202,7 +202,7 @@ func TestServiceManagerIsTold(t *testing.T) {
 	r.ask(order{Do: "refuse"})
 	r.super.Reload()
 	expect("RELOADING=1\nMONOTONIC_USEC=")
-	expect("READY=1\nSTATUS=reload refused, the old configuration stays: not this one")
+	expect("READY=1\nSTATUS=reload refused, keeping the old configuration: not this one")
 	r.cancel()
 	expect("STOPPING=1")
 	r.stopped()

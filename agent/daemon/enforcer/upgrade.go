@@ -59,10 +59,10 @@ type UpgradeResult struct {
 }
 
 // ErrStopping is the error of an upgrade during which the agent was told to stop.
-var ErrStopping = errors.New("the agent stops")
+var ErrStopping = errors.New("the agent is stopping")
 
 var (
-	errReplaced = errors.New("another proxy process has taken over")
+	errReplaced = errors.New("another proxy process took over")
 	errPaused   = errors.New("this program is being replaced")
 )
 
@@ -96,7 +96,7 @@ func (s *Supervisor) upgradeNow(ctx context.Context) bool {
 					return true
 				}
 			case <-u.next.stopped:
-				u.Err = errors.New("the new proxy process has ended")
+				u.Err = errors.New("the new proxy process exited")
 			case <-ctx.Done():
 				u.Err = ErrStopping
 			}
@@ -174,7 +174,7 @@ func (w *watched) startSuccessor(u *attempt) (*child, error) {
 	defer old.Close() // the processes have their own
 	defer u.link.Close()
 	if err := sendFile(w.child.fd, &message{typ: typeHandOver}, old); err != nil {
-		return nil, fmt.Errorf("the proxy process does not read its messages: %w", err)
+		return nil, fmt.Errorf("the proxy process isn't reading its messages: %w", err)
 	}
 	return w.startChild(u.launch)
 }
@@ -195,7 +195,7 @@ func (u *attempt) rehearse(ctx context.Context) error {
 			}
 			return fmt.Errorf("the new proxy process: %w", err)
 		case <-timeout.C:
-			return fmt.Errorf("the new proxy process is not prepared after %v", prepareTimeout)
+			return fmt.Errorf("the new proxy process wasn't prepared after %v", prepareTimeout)
 		case <-ctx.Done():
 			return ErrStopping
 		}

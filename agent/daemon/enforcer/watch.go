@@ -26,9 +26,9 @@ const (
 
 // Why a proxy process was killed.
 var (
-	errNotReady   = errors.New("the proxy process is not ready in time")
-	errHung       = errors.New("the proxy process has sent no heartbeat")
-	errPairClosed = errors.New("the proxy process has closed the pair")
+	errNotReady   = errors.New("the proxy process wasn't ready in time")
+	errHung       = errors.New("no heartbeat from the proxy process")
+	errPairClosed = errors.New("the proxy process closed the socket pair")
 	errDrainTime  = errors.New("the proxy process did not drain in time")
 )
 

@@ -114,7 +114,7 @@ func later[T any](r *relay, f *frame, answer func(T)) error {
 // recoverPanic ends the link instead of this process if a message causes a panic. Call it with defer.
 func (r *relay) recoverPanic() {
 	if why := recover(); why != nil {
-		r.link.close(fmt.Errorf("its message has caused a panic: %v", why))
+		r.link.close(fmt.Errorf("its message caused a panic: %v", why))
 	}
 }
 
@@ -168,9 +168,9 @@ func (r *relay) register(m *connection, f *frame) registered {
 	}
 	defer server.Close()
 	if !utf8.ValidString(m.Service) { // it is a label of metrics
-		err = errors.New("the name of the service is not text")
+		err = errors.New("the service name is not valid text")
 	}
-	r.use(m.ID, func(*standIn) { err = errors.New("the connection is registered already") })
+	r.use(m.ID, func(*standIn) { err = errors.New("the connection is already registered") })
 	c := newStandIn(r, m)
 	if err == nil {
 		c.release, err = r.owner.cfg.Terminator.Register(c.record, client, server)
@@ -207,7 +207,7 @@ func (r *relay) beginRequest(id uint64, m request) {
 	r.mu.Lock()
 	defer r.mu.Unlock() // the next process gets the request, or the call again
 	if err == nil && (len(r.requests) >= maxRequests || r.requests[m.ID] != nil) {
-		err = session.Refuse(session.ReasonTooMany, errors.New("requests of an old process"))
+		err = session.Refuse(session.ReasonTooMany, errors.New("requests from an old process"))
 	}
 	if err != nil || r.finished {
 		authorizer.FinishRequest(open)

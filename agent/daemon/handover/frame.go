@@ -83,7 +83,7 @@ func (f *frame) close() {
 // socket takes the next descriptor from a frame. Open is net.FileConn or net.FileListener.
 func socket[T, I any](f *frame, open func(*os.File) (I, error)) (s T, err error) {
 	if len(f.files) == 0 {
-		return s, errors.New("a socket has not arrived: are there too many open files?")
+		return s, errors.New("a socket didn't arrive: are there too many open files?")
 	}
 	file := os.NewFile(uintptr(f.files[0]), "socket")
 	f.files = f.files[1:]
@@ -94,7 +94,7 @@ func socket[T, I any](f *frame, open func(*os.File) (I, error)) (s T, err error)
 	}
 	s, ok := any(opened).(T)
 	if !ok {
-		return s, errors.Join(fmt.Errorf("a %T has arrived, want a %T", opened, s), any(opened).(io.Closer).Close())
+		return s, errors.Join(fmt.Errorf("received a %T, expected a %T", opened, s), any(opened).(io.Closer).Close())
 	}
 	return s, nil
 }

@@ -24,7 +24,7 @@ const commitPatience = 2 * time.Second
 // notesPatience is how long an upgrade waits for the notes of "curfew kill --local".
 const notesPatience = 3 * time.Second
 
-var errManyNotes = errors.New("the agent is still applying many kills of curfew kill --local: try again later")
+var errManyNotes = errors.New("the agent is still applying a large number of kills from curfew kill --local: try again later")
 
 // Offer is what an old process shows to a new one.
 type Offer struct {
@@ -50,7 +50,7 @@ func (s *Switch) Offer(ctx context.Context, f *os.File, o Offer) (*Commitment, e
 	}
 	defer context.AfterFunc(ctx, func() { l.close(ctx.Err()) })()
 	if n := len(s.oldProcesses()); n >= MaxProcesses && o.Refusal == nil {
-		o.Refusal = fmt.Errorf("%d old processes still run: wait until their connections have ended, or restart", n)
+		o.Refusal = fmt.Errorf("%d old processes are still running: wait for their connections to close, or restart", n)
 	}
 	if o.Refusal == nil {
 		o.Refusal = s.awaitNotes()
@@ -129,7 +129,7 @@ func (s *Switch) awaitCommit(l *link, commit <-chan struct{}, taken <-chan error
 			s.openDoors()
 		case err := <-taken:
 			s.openDoors()
-			return fmt.Errorf("the new process has given up: %w", err)
+			return fmt.Errorf("the new process gave up: %w", err)
 		}
 	}
 }

@@ -32,8 +32,8 @@ const (
 )
 
 var (
-	errDetached = errors.New("the link has gone to another process")
-	errBacklog  = errors.New("the other process does not read")
+	errDetached = errors.New("the link was handed to another process")
+	errBacklog  = errors.New("the other process isn't reading")
 )
 
 // link connects two proxy processes. Sending never blocks. It is safe for concurrent use, with one reader.
@@ -61,7 +61,7 @@ func linkOf(f *os.File) (*link, error) {
 	if unixConn, ok := conn.(*net.UnixConn); ok {
 		return newLink(unixConn), nil
 	}
-	return nil, fmt.Errorf("the link to the other process is no Unix socket: %w", err)
+	return nil, fmt.Errorf("the link to the other process is not a Unix socket: %w", err)
 }
 
 func newLink(conn *net.UnixConn) *link {
@@ -223,7 +223,7 @@ func (l *link) expect(k kind, into any) error {
 	}
 	defer f.close()
 	if f.kind != k {
-		return fmt.Errorf("message %d has arrived, want %d", f.kind, k)
+		return fmt.Errorf("received message %d, expected %d", f.kind, k)
 	}
 	return f.decode(into)
 }

@@ -26,7 +26,7 @@ const (
 	stopTimeout = 3 * time.Second
 )
 
-var errProcessGone = errors.New("the old process that relayed it has ended")
+var errProcessGone = errors.New("the old process that relayed it exited")
 
 // relay is an old process, as the newest one sees it. It may be compromised.
 type relay struct {
@@ -57,7 +57,7 @@ func (s *Switch) addRelay(l *link, m *process) {
 	for i := range m.Connections {
 		if err := r.adopt(&m.Connections[i]); err != nil {
 			// Its session has been deleted, so the gate is shut. That must not cost the others their connections.
-			s.cfg.Log.Error("a connection of an old process is not taken over", "pid", m.PID, "error", err)
+			s.cfg.Log.Error("couldn't take over a connection from an old process", "pid", m.PID, "error", err)
 		}
 	}
 	for _, open := range m.Requests {
@@ -124,7 +124,7 @@ func (s *Switch) OlderThan(age time.Duration) (list []*session.Connection) {
 func (s *Switch) stopTooOld() {
 	for _, r := range s.oldProcesses() {
 		if age := s.cfg.Clock.Boot().Sub(r.since); age >= s.cfg.Settings.Load().Limits.OldProcessAge {
-			s.cfg.Log.Warn("an old proxy process has reached limits.old_process_age: its connections end", "pid", r.pid)
+			s.cfg.Log.Warn("an old proxy process reached limits.old_process_age: closing its connections", "pid", r.pid)
 			r.stop()
 		}
 	}
@@ -145,7 +145,7 @@ func (r *relay) serve(ctx context.Context) {
 	s := r.owner
 	left := r.standIns()
 	if len(left) > 0 {
-		s.cfg.Log.Error("an old proxy process is lost, and its connections end", "pid", r.pid,
+		s.cfg.Log.Error("lost an old proxy process: closing its connections", "pid", r.pid,
 			"connections", len(left), "error", err)
 	}
 	for _, c := range left { // it may have closed only the link
@@ -175,7 +175,7 @@ func (r *relay) standIns() []*standIn {
 // stop makes the process end its connections. If it does not, they are destroyed.
 func (r *relay) stop() {
 	_ = r.link.tell(kindStop, nil) // the reader notices the end of the link
-	time.AfterFunc(stopTimeout, func() { r.link.close(errors.New("it does not stop")) })
+	time.AfterFunc(stopTimeout, func() { r.link.close(errors.New("it didn't stop")) })
 }
 
 // detachRelays stops serving the old processes, and returns those that go on. One that hangs in the middle of a message

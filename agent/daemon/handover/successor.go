@@ -199,7 +199,7 @@ func (s *Switch) Relay(ctx context.Context) error {
 		case <-n.stop:
 			return nil
 		case <-n.link.closed:
-			return fmt.Errorf("the process that has the sessions is gone: %w", n.link.err)
+			return fmt.Errorf("the process that holds the sessions is gone: %w", n.link.err)
 		case <-tick.C:
 		}
 		n.report(turn)

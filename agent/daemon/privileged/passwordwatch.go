@@ -51,7 +51,7 @@ func (w *renewalWatch) lookAtPasswords() (passwords map[string]string, problems 
 		case err != nil && passwords[path] == "":
 			problems = append(problems, settings.NoPassword(w.passwordUsers[path], err))
 		case err != nil && w.now().Sub(change.since) >= renewalPatience:
-			problems = append(problems, fmt.Sprintf("the old password stays in use: %v", err))
+			problems = append(problems, fmt.Sprintf("still using the old password: %v", err))
 		}
 		change.last = found
 	}

@@ -68,7 +68,7 @@ func TestBadPasswordFileIsReportedUntilItIsGood(t *testing.T) {
 		c, err := settings.New(&config.Config{Services: []config.Service{service}})
 		r.must(err)
 		problems := c.Certificates().PasswordProblems
-		if c.Password(path) != "" || len(problems) != 1 || !strings.HasSuffix(problems[0], "disables cancel_as of db") {
+		if c.Password(path) != "" || len(problems) != 1 || !strings.HasSuffix(problems[0], "disables cancel_as for db") {
 			t.Fatalf("%s: the password is %q, and the problems are %q", name, c.Password(path), problems)
 		}
 

@@ -35,7 +35,7 @@ func prepare(o Options) (c *config.Config, uid, gid uint32, err error) {
 	}
 	if withoutRoot(c, uid) {
 		gid = uint32(os.Getegid()) // only root could change it
-		o.Log.Warn("both processes run as one user: only the sandbox keeps the proxy process from that user's files")
+		o.Log.Warn("both processes run as the same user: only the sandbox protects that user's files from the proxy process")
 	}
 	if filepath.Clean(c.State) == config.Default().State {
 		if err := firstrelease.MoveState(config.Default().State, int(uid), int(gid), o.Log); err != nil {
@@ -63,8 +63,8 @@ func explainPermission(err error) error {
 		return err
 	}
 
-	hint := fmt.Sprintf("run the agent as root; for a trial without the kernel's enforcement, set "+
-		"enforcement: userspace and user: %d, and name directories of your own in state and run", os.Geteuid())
+	hint := fmt.Sprintf("run the agent as root; to try it without kernel enforcement, set enforcement: "+
+		"userspace and user: %d, and set state and run to directories that you own", os.Geteuid())
 	return &api.Error{Message: err.Error(), Cause: err, Hint: hint}
 }
 
@@ -95,7 +95,7 @@ func prepareDirs(c *config.Config, uid, gid uint32) error {
 		return fmt.Errorf("run directory: %w", err)
 	}
 	if err := makeDirs(filepath.Dir(filepath.Clean(c.Audit.Dir)), 0o711); err != nil {
-		return fmt.Errorf("audit trail: %w", explainReadOnlyTrail(err))
+		return fmt.Errorf("audit log: %w", explainReadOnlyTrail(err))
 	}
 	return nil
 }
@@ -106,9 +106,9 @@ func explainReadOnlyTrail(err error) error {
 		return err
 	}
 
-	return fmt.Errorf("%w; the service may write only in /var/lib/curfew: "+
-		"if the configuration says state: /var/lib/curfew, delete that line; "+
-		"otherwise make the directory, and add it to ReadWritePaths= with: systemctl edit curfew", err)
+	return fmt.Errorf("%w; the service can only write to /var/lib/curfew: if the configuration has state: "+
+		"/var/lib/curfew, delete that line; otherwise, create the directory and add it to ReadWritePaths= with: "+
+		"systemctl edit curfew", err)
 }
 
 // makeDirs is os.MkdirAll, except that new directories get their mode whatever the umask is.
@@ -131,7 +131,8 @@ func makeDirs(path string, mode os.FileMode) error {
 // the agent works, but does not notice a restored backup.
 func prepareMark(state string, uid, gid uint32, log *slog.Logger) {
 	if err := giveFile(settings.MarkPath(state), uid, gid); err != nil {
-		log.Warn("a restored backup of the state directory will not be noticed: see docs/guides/backup.md", "error", err)
+		log.Warn("the agent won't detect if the state directory is restored from a backup: "+
+			"see docs/guides/backup.md", "error", err)
 	}
 }
 
@@ -147,7 +148,7 @@ func giveFile(path string, uid, gid uint32) error {
 		return err
 	}
 	if !info.Mode().IsRegular() || info.Sys().(*syscall.Stat_t).Nlink > 1 {
-		return fmt.Errorf("%s is not a plain file: remove it", path)
+		return fmt.Errorf("%s is not a regular file: remove it", path)
 	}
 	return f.Chown(int(uid), int(gid))
 }

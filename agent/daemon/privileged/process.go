@@ -116,7 +116,7 @@ func awaitAddresses(ctx context.Context, c *config.Config, log *slog.Logger) err
 	case ctx.Err() != nil:
 		return errStoppedWaiting
 	}
-	return fmt.Errorf("after %.0f seconds, this host still lacks the configured addresses %v; see: ip address",
+	return fmt.Errorf("after %.0f seconds, this host still doesn't have the configured addresses %v; see: ip address",
 		config.AddressWait.Seconds(), missing)
 }
 
@@ -137,7 +137,7 @@ func (e *process) claimRunDir() error {
 
 func (e *process) makeSlotDir() {
 	if err := rundir.MakeSlotDir(e.Run, e.UID, e.GID); err != nil {
-		e.options.Log.Warn("open database connections are noted in the state directory instead", "error", err)
+		e.options.Log.Warn("recording open database connections in the state directory instead", "error", err)
 	}
 }
 
@@ -204,7 +204,7 @@ func (e *process) close() {
 		e.loader.keys.Close()
 		e.loader.tracking.close()
 		if err := e.trail.Close(); err != nil {
-			e.options.Log.Error("audit trail", "error", err)
+			e.options.Log.Error("audit log", "error", err)
 		}
 	}
 	_ = e.records.close() // nobody reads it

@@ -106,7 +106,7 @@ func (t *processTracking) follow(inUse *enforcer.Settings) {
 		err = t.use(c)
 	}
 	if err != nil {
-		t.log.Error("the setting processes is not applied; reload to try again", "error", err)
+		t.log.Error("the processes setting was not applied; reload to try again", "error", err)
 	}
 	t.followed = inUse
 
@@ -118,7 +118,7 @@ func (t *processTracking) follow(inUse *enforcer.Settings) {
 
 func (t *processTracking) renew(marks *procmark.Marks) {
 	if err := marks.Renew(instance(t.fixed.config())); err != nil {
-		t.log.Error("the programs that mark processes are still those from before the upgrade", "error", err)
+		t.log.Error("still using the process tagging programs from before the upgrade", "error", err)
 	}
 }
 
@@ -142,7 +142,7 @@ func (t *processTracking) use(c *config.Config) error {
 // unmarkAgent keeps an agent that somebody starts by hand, in an SSH login, from ending with that login.
 func unmarkAgent(log *slog.Logger) {
 	if _, err := procmark.Unmark(); unlessForbidden(err) != nil {
-		log.Warn("if the agent was started in an SSH login, a kill of that user ends it", "error", err)
+		log.Warn("if the agent was started from an SSH login, killing that user will also kill the agent", "error", err)
 	}
 }
 
@@ -201,7 +201,7 @@ func offerOrUntrack(c *config.Config, offer func(*config.Config) error) (warning
 		c.Services[i].Processes = ""
 		c.Services[i].ProcessesByDefault = false
 	}
-	return "a kill won't end what users start through SSH: " + err.Error(), nil
+	return "a kill won't stop processes that users start over SSH: " + err.Error(), nil
 }
 
 // checkTracking returns the error that offer would have, and changes nothing.

@@ -53,7 +53,7 @@ func (w *renewalWatch) refresh(source *enforcer.Settings) []byte {
 		var err error
 		if next.Pairs[i], err = w.look(files, w.inUse.Pairs[i]); err != nil {
 			next.Problems = append(next.Problems, fmt.Sprintf(
-				"the files of %s have changed, but the old certificate stays in use: %v", files.Certificate, err))
+				"the files for %s changed, but the old certificate is still in use: %v", files.Certificate, err))
 		}
 	}
 	next.Passwords, next.PasswordProblems = w.lookAtPasswords()

@@ -95,7 +95,7 @@ func TestUnusableFilesChangeNothing(t *testing.T) {
 	old, next := ca.For(t, "a.test"), ca.For(t, "a.test")
 	for want, spoil := range map[string]func(*watchRig){
 		"does not match":     func(r *watchRig) { r.write(next.Full(), old.Key) },
-		"cut off":            func(r *watchRig) { r.write(next.Full()[:len(next.Full())-40], next.Key) },
+		"truncated":          func(r *watchRig) { r.write(next.Full()[:len(next.Full())-40], next.Key) },
 		"shorter":            func(r *watchRig) { r.write(next.Leaf, next.Key) },
 		"PEM":                func(r *watchRig) { r.write(nil, nil) },
 		"no such file":       func(r *watchRig) { r.must(os.Remove(r.files.Key)) },

@@ -64,7 +64,7 @@ func (e *process) replace(r *enforcer.Replacement) error {
 	e.loader.keys.Close()
 	e.loader.tracking.close()
 	if err := e.trail.Pause(); err != nil {
-		e.options.Log.Error("audit trail", "error", err)
+		e.options.Log.Error("audit log", "error", err)
 	}
 	e.trail = nil
 	e.options.Log.Info("executing the new program", "path", e.Program)
@@ -105,7 +105,7 @@ func (in *inheritance) leave() (*os.File, error) {
 		err = errors.Join(err, keepErr)
 	}
 	if err != nil {
-		return nil, errors.Join(fmt.Errorf("leave the state to the new program: %w", err), state.Close())
+		return nil, errors.Join(fmt.Errorf("pass the state to the new program: %w", err), state.Close())
 	}
 	return state, nil
 }
@@ -144,11 +144,11 @@ func resume(o Options, signals chan os.Signal) (e *process, err error) {
 			}
 			why = back.executePrevious(state, why)
 		}
-		o.Log.Error("no program can go on: all connections end", "error", why)
+		o.Log.Error("no program can continue: closing all connections", "error", why)
 		o.flushLog()
 		os.Exit(1)
 	}
-	defer time.AfterFunc(resumeTimeout, func() { goBack(fmt.Sprint("it hangs for ", resumeTimeout)) }).Stop()
+	defer time.AfterFunc(resumeTimeout, func() { goBack(fmt.Sprint("it hung for ", resumeTimeout)) }).Stop()
 	defer func() {
 		if why := recover(); why != nil {
 			goBack(fmt.Sprint("panic: ", why))
@@ -163,7 +163,7 @@ func resume(o Options, signals chan os.Signal) (e *process, err error) {
 	}
 	_, _ = os.Unsetenv(resumeEnv), os.Unsetenv(failedEnv) // they fail only for invalid names
 	if failure != "" {
-		in.Result.Err = fmt.Errorf("%w: the new one has failed: %s", errHalfDone, failure)
+		in.Result.Err = fmt.Errorf("%w: the new one failed: %s", errHalfDone, failure)
 		o.Log.Error("upgrade failed", "error", in.Result.Err)
 	} else {
 		o.Log.Info("upgrade done")
@@ -224,7 +224,7 @@ func (in *inheritance) open(o Options) (e *process, err error) {
 		return nil, err
 	}
 	if err := e.loader.keys.resume(in.Enforcer.Settings); err != nil {
-		o.Log.Error("accounts get no certificates until a reload", "error", err)
+		o.Log.Error("accounts won't get certificates until the next reload", "error", err)
 	}
 	e.loader.tracking.resume(&in.Enforcer.Settings)
 	switch os.Getenv(faultEnv) {

@@ -2,8 +2,9 @@
 
 //go:build linux
 
-// Package privileged is the process that runs as root. It reads the configuration, writes the audit trail, and tries and
-// executes new programs. Package enforcer does its work in the kernel. It must not read from the network.
+// Package privileged implements the process that runs as root. It reads the configuration, writes the audit log, and
+// tests and executes new programs during upgrades. Package enforcer does its work in the kernel. It must not read from
+// the network.
 package privileged
 
 import (

@@ -38,11 +38,11 @@ type settingsLoader struct {
 func (l *settingsLoader) load() (enforcer.Settings, error) {
 	warnings := proxyenv.Sanitize()
 	for _, warning := range warnings {
-		l.options.Log.Warn("doubtful environment", "warning", warning)
+		l.options.Log.Warn("questionable environment", "warning", warning)
 	}
 
 	checks := hooks(func(p *config.Problem) {
-		l.options.Log.Warn("doubtful configuration", "warning", p.Error())
+		l.options.Log.Warn("questionable configuration", "warning", p.Error())
 		warnings = append(warnings, p.Error())
 	})
 	if l.starting.Swap(false) {
@@ -109,7 +109,7 @@ func (l *settingsLoader) recordReload(r enforcer.ReloadResult) {
 		l.trail.SetLimits(c.AuditKeep, c.AuditSize)
 	}
 	if err := record.Write(l.initial.Run); err != nil {
-		l.options.Log.Error("outcome of the reload not written: curfew reload will not learn of it", "error", err)
+		l.options.Log.Error("couldn't write the reload result: curfew reload won't receive it", "error", err)
 	}
 }
 

@@ -36,7 +36,7 @@ const (
 )
 
 // errIncompatible means that only a restart can start the new program.
-var errIncompatible = errors.New("it cannot take over from the version that runs")
+var errIncompatible = errors.New("it can't take over from the running version")
 
 // checkRequest and checkResult are the input and the output of CheckUpgrade. Version must stay in both.
 type checkRequest struct {
@@ -57,7 +57,7 @@ type checkResult struct {
 func CheckUpgrade(o Options, in io.Reader, out io.Writer) error {
 	var req checkRequest
 	if err := json.NewDecoder(in).Decode(&req); err != nil && req.Version == 0 {
-		return fmt.Errorf("only a running agent can ask for this check: %w", err)
+		return fmt.Errorf("only a running agent can request this check: %w", err)
 	}
 	res := checkResult{Version: enforcer.HandoverVersion}
 	if req.Version == res.Version {
@@ -77,7 +77,7 @@ func (res *checkResult) check(o Options, f *fixed) (err error) {
 		return err
 	}
 	if err := trail.CheckOpen(f.AuditDir); err != nil {
-		return fmt.Errorf("%w: correct that, or restart the agent", err)
+		return fmt.Errorf("%w: fix that, or restart the agent", err)
 	}
 	res.Limits = *loader.limits.Load()
 	if f.Enforcement == config.EnforceUserspace {
@@ -135,13 +135,13 @@ func (e *process) runCheck(ctx context.Context, program *os.File) error {
 	}
 	switch {
 	case errors.Is(ctx.Err(), context.DeadlineExceeded):
-		return fmt.Errorf("%s hangs: it has not answered the check within %v", e.Program, checkTimeout)
+		return fmt.Errorf("%s is hung: it didn't respond to the check within %v", e.Program, checkTimeout)
 	case err != nil && bytes.Contains(complaint, []byte("unknown flag")):
 		return fmt.Errorf("%s is too old: %w", e.Program, errIncompatible)
 	case err != nil:
-		return fmt.Errorf("%s does not run: %w", e.Program, complaint.explain(err))
+		return fmt.Errorf("%s failed to run: %w", e.Program, complaint.explain(err))
 	case json.Unmarshal(out.Bytes(), res) != nil && res.Version == 0:
-		return fmt.Errorf("%s does not answer the check: is it Curfew?", e.Program)
+		return fmt.Errorf("%s didn't respond to the check: is it Curfew?", e.Program)
 	case res.Version != enforcer.HandoverVersion:
 		return fmt.Errorf("%s has handover version %d, not %d: %w", e.Program, res.Version, enforcer.HandoverVersion,
 			errIncompatible)
@@ -187,6 +187,6 @@ func (e *process) recordUpgrade(r enforcer.UpgradeResult) {
 	}
 	record.Outcome = cmp.Or(record.Outcome, rundir.Upgraded)
 	if err := record.Write(e.Run); err != nil {
-		e.options.Log.Error("outcome of the upgrade not written: curfew upgrade will not learn of it", "error", err)
+		e.options.Log.Error("couldn't write the upgrade result: curfew upgrade won't receive it", "error", err)
 	}
 }

@@ -1,8 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package catalog puts the offers of all members together: which services the cluster has, where people sign in, and
-// which settings differ. Package cluster carries the offers. The catalog lets nobody in: the node that serves a
-// connection decides about it.
+// Package catalog combines the offers of all nodes to show which services the cluster has, where users sign in, and
+// which settings differ. Package cluster carries the offers. The catalog never grants access; the node that serves a
+// connection makes that decision.
 package catalog
 
 import (

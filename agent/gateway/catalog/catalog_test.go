@@ -56,7 +56,7 @@ func TestHostWithoutSignInDiffersOnlyInWhatItSets(t *testing.T) {
 	gateway.Settings = map[string]string{"providers": "1", "sessions": "1", "admins": "1"}
 	host.Settings = map[string]string{"providers": "", "sessions": "", "admins": "2"}
 	drift := newCatalog([]Member{gateway, host}, nil).Drift()
-	if len(drift) != 1 || drift[0].Text != `the section "admins" differs between (gateway) and (host)` {
+	if len(drift) != 1 || drift[0].Text != `the "admins" section differs between (gateway) and (host)` {
 		t.Error(drift)
 	}
 }
@@ -90,8 +90,8 @@ func TestFilesAreComparedOnlyWithOlderNodes(t *testing.T) {
 			got = append(got, problem.Text)
 		}
 		if tc.want != "" {
-			want = []string{`the section "sessions" differs between ` + tc.want,
-				"the rule of the service db differs between " + tc.want}
+			want = []string{`the "sessions" section differs between ` + tc.want,
+				"the rule for service db differs between " + tc.want}
 		}
 		if !slices.Equal(got, want) || c.Services()[0].RulesDiffer != (tc.want != "") {
 			t.Errorf("%v: the problems are %q, and the service is %+v", tc.nodes, got, c.Services()[0])

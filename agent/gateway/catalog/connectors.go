@@ -159,7 +159,7 @@ func (c *Catalog) Hubs() []dialout.Member { return c.hubs }
 // CheckConnector returns an error if a name belongs to a member, or to another holder at another member.
 func (c *Catalog) CheckConnector(name, holder string) error {
 	if c.Has(name) {
-		return fmt.Errorf("a member of the cluster is called %s; give the connector another name", name)
+		return fmt.Errorf("a node is already named %s; give the connector another name", name)
 	}
 	if len(c.OtherHolders(name, holder)) > 0 {
 		return NameTaken(name)
@@ -179,8 +179,8 @@ func (c *Catalog) OtherHolders(name, holder string) (list []Connector) {
 
 // NameTaken returns the error for a connector whose name has another holder.
 func NameTaken(name string) error {
-	return fmt.Errorf("the name %s belongs to another host, or has other labels; if that connector is gone, "+
-		"run on an authority: curfew cluster remove %s", name, shell.Quote(name))
+	return fmt.Errorf("the name %s belongs to another host or has different labels; if that connector is gone, "+
+		"run this on an authority node: curfew cluster remove %s", name, shell.Quote(name))
 }
 
 // SharesName reports whether a member has a service of its own and one for connectors under one name.
@@ -262,9 +262,9 @@ func (c *Catalog) DisputedConnectors() (list []api.Problem) {
 	for _, name := range slices.Sorted(maps.Keys(c.connectors)) {
 		if (disputed(c.connectors[name]) || c.namesakes[name] != nil) && len(list) < maxDrift {
 			list = append(list, api.Problem{About: "names",
-				Text: "several hosts are called " + name + ", so users get no service of that connector",
-				Hint: "let each join under a name of its own, after: " +
-					"curfew cluster remove --connector " + shell.Quote(name)})
+				Text: "multiple hosts are named " + name + ", so that connector's services are unavailable to users",
+				Hint: "have each host join under its own name, after you run: curfew cluster remove --connector " +
+					shell.Quote(name)})
 		}
 	}
 	return list

@@ -23,11 +23,11 @@ const maxDrift = 10
 func (c *Catalog) Drift() (list []api.Problem) {
 	add := func(text string) {
 		list = append(list, api.Problem{About: api.AboutSettings, Text: text,
-			Hint: "make it alike in the nodes' configurations, and run on each: curfew reload"})
+			Hint: "make the nodes' configurations match, then run this on each node: curfew reload"})
 	}
 	for _, section := range slices.Sorted(maps.Keys(c.Self().Settings)) {
 		if v := c.variantsOf(section); len(v) > 1 {
-			add(fmt.Sprintf("the section %q differs between %v", section, v))
+			add(fmt.Sprintf("the %q section differs between %v", section, v))
 		}
 	}
 	services := 0
@@ -38,11 +38,11 @@ func (c *Catalog) Drift() (list []api.Problem) {
 		}
 		services++
 		if services <= maxDrift {
-			add(fmt.Sprintf("the rule of the service %s differs between %v", e.name, v))
+			add(fmt.Sprintf("the rule for service %s differs between %v", e.name, v))
 		}
 	}
 	if services > maxDrift {
-		add(fmt.Sprintf("the rules of %d more services differ", services-maxDrift))
+		add(fmt.Sprintf("the rules for %d more services differ", services-maxDrift))
 	}
 	return append(list, c.contestedAddresses()...)
 }
@@ -139,8 +139,8 @@ func (c *Catalog) SharedAuthorities() (list []api.Problem) {
 	for _, fingerprint := range slices.Sorted(maps.Keys(services)) {
 		if names := services[fingerprint]; len(names) > 1 && len(list) < maxDrift {
 			list = append(list, api.Problem{About: "authority",
-				Text: listing.FirstFew(names, ", ") + " have the same CA, so a certificate for one opens the others",
-				Hint: "give each its own, from: curfew authority create FILE"})
+				Text: listing.FirstFew(names, ", ") + " have the same CA, so a certificate for one also works for the others",
+				Hint: "give each one its own CA with: curfew authority create FILE"})
 		}
 	}
 	return list

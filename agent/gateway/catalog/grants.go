@@ -79,8 +79,9 @@ func (c *Catalog) UnknownGrants() (list []api.Problem) {
 
 	for _, name := range slices.Sorted(maps.Keys(readers))[:min(len(readers), maxDrift)] {
 		list = append(list, api.Problem{About: "grants",
-			Text: fmt.Sprintf("nobody can get %.64q, which the rules of %s read", name, listing.FirstFew(readers[name], ", ")),
-			Hint: "correct the name, or add it to the section grants of the nodes where people sign in"})
+			Text: fmt.Sprintf("no one can get %.64q, which the rules "+
+				"for %s refer to", name, listing.FirstFew(readers[name], ", ")),
+			Hint: "fix the name, or add it to the grants section on the nodes where users sign in"})
 	}
 	return list
 }

@@ -51,7 +51,7 @@ func TestCatalogSaysWhichGrantOpensWhat(t *testing.T) {
 	if got := c.WithClosed(alice, netip.Addr{}, now, prod).Services[1].UsualAccount; got != "reader" {
 		t.Errorf("the usual account is %q", got)
 	}
-	if got := c.UnknownGrants(); len(got) != 1 || got[0].Text != `nobody can get "prdo", which the rules of typo read` {
+	if got := c.UnknownGrants(); len(got) != 1 || got[0].Text != `no one can get "prdo", which the rules for typo refer to` {
 		t.Errorf("unknown: %v", got)
 	}
 

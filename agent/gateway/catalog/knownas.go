@@ -47,7 +47,8 @@ func (c *Catalog) contestedAddresses() (list []api.Problem) {
 			list = append(list, api.Problem{About: api.AboutSettings,
 				Text: fmt.Sprintf("%s are all known as %s, so users cannot install that address",
 					listing.FirstFew(names, ", "), address),
-				Hint: "give each server its own known_as; a service with connectors needs labels that only one has"})
+				Hint: "give each server its own known_as; a service with connectors needs labels that match only " +
+					"one connector"})
 		}
 	}
 	return list

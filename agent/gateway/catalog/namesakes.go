@@ -43,10 +43,10 @@ func (c *Catalog) SharedNames() (list []api.Problem) {
 			hosts = append(hosts, fmt.Sprintf("%.8s at %s", m.ID, m.Direct))
 		}
 		list = append(list, api.Problem{About: "names",
-			Text: fmt.Sprintf("several hosts are called %s (%s), so users get no local service of theirs",
+			Text: fmt.Sprintf("multiple hosts are named %s (%s), so their local services are unavailable to users",
 				name, listing.FirstFew(hosts, ", ")),
-			Hint: "give each another name in its configuration, and restart it; " +
-				"remove one that is gone with: curfew cluster remove ID"})
+			Hint: "give each host a unique name in its configuration and restart it; if a host is gone, " +
+				"remove it with: curfew cluster remove ID"})
 	}
 	return list
 }

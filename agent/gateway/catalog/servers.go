@@ -192,7 +192,7 @@ func (c *Catalog) warning(e entry) *api.Problem {
 	}
 	warning := &api.Problem{About: "service " + e.replicas[0].Name,
 		Text: "clients do not fail over between its upstreams: " + listing.FirstFew(servers, ", "),
-		Hint: "if they are replicas, give them the same replica_group; if not, use different names"}
+		Hint: "if they're replicas, give them the same replica_group; otherwise, use different names"}
 	if e.replicas[0].connector == nil {
 		warning.Hint += " or local: true"
 	}
@@ -209,7 +209,7 @@ func (c *Catalog) DividedNames() (list []api.Problem) {
 
 	if more := len(list) - maxDrift; more > 0 {
 		list = append(list[:maxDrift], api.Problem{About: "services", Hint: "list them with: curfew services",
-			Text: fmt.Sprintf("the upstreams of %d more differ between nodes", more)})
+			Text: fmt.Sprintf("the upstreams of %d more services differ between nodes", more)})
 	}
 	return list
 }

@@ -2,8 +2,8 @@
 
 //go:build linux
 
-// Package certificates has the certificates that this node shows to other nodes and to clients. It gets the first ones
-// when the node joins a cluster, renews them, and keeps the node's name.
+// Package certificates manages the certificates that this node presents to other nodes and to clients. It obtains the
+// first ones when the node joins a cluster, renews them, and stores the node's name.
 package certificates
 
 import (
@@ -74,7 +74,7 @@ func (c *Manager) OpenNode(ctx context.Context, running bool) error {
 
 	c.initial.UseName(c.chooseName(running)) // after enrol, which can change the ID
 	if identity.Name != c.initial.Name {
-		c.log.Info("the host has a new name, and the node keeps its own", "name", c.initial.Name, "host", identity.Name)
+		c.log.Info("the host was renamed, but the node keeps its name", "name", c.initial.Name, "host", identity.Name)
 		identity.Name = c.initial.Name
 		if c.Node, err = pki.Open(identity); err != nil {
 			return err
@@ -85,7 +85,7 @@ func (c *Manager) OpenNode(ctx context.Context, running bool) error {
 		if err := firstrelease.CheckNewCluster(c.initial.State); err != nil && c.initial.Cluster.Enabled() {
 			return err
 		}
-		c.log.Info("new root certificate made", "name", c.initial.Name)
+		c.log.Info("new root certificate created", "name", c.initial.Name)
 		c.newRoot = true
 		return c.Node.NewRoot()
 	}
@@ -94,8 +94,9 @@ func (c *Manager) OpenNode(ctx context.Context, running bool) error {
 	}
 	// The gateway had another certificate until now. It cannot start without one, and no link to an authority is up yet.
 	return c.Node.Renew(ctx, func(context.Context, []byte) ([]byte, error) {
-		return nil, fmt.Errorf("this node joined with a certificate in tls, so the cluster has issued none for its gateway: "+
-			"configure tls again, or move %s away and join with a new token", dir)
+		return nil, fmt.Errorf("this node joined with a certificate in tls, "+
+			"so the cluster never issued one for its main port: configure tls again, "+
+			"or move %s elsewhere and join with a new token", dir)
 	})
 }
 

@@ -49,7 +49,7 @@ func (c *Manager) enrol(ctx context.Context, dir string) error {
 		return err
 	}
 	if err := atomicfile.Write(mark, hash); err != nil { // the agent must start on a full disk
-		c.log.Warn("the use of cluster.token_file is not noted: delete that key from the configuration", "error", err)
+		c.log.Warn("couldn't record the use of cluster.token_file: delete that key from the configuration", "error", err)
 	}
 	return nil
 }
@@ -73,9 +73,9 @@ func (c *Manager) checkNoMember(dir string) error {
 		return nil
 	}
 	return &api.Error{Code: api.CodeForbidden,
-		Message: "this node is a member of a cluster, but its configuration has no cluster section: kills would not reach it",
-		Hint: "put the section back; to leave for good, and without the cluster's sessions, run `curfew cluster remove " +
-			shell.Args(c.initial.Name) + "` on an authority, and here: rm -r " + shell.Quote(dir)}
+		Message: "this node belongs to a cluster, but its configuration has no cluster section, so kills wouldn't reach it",
+		Hint: "restore the section; to leave permanently and drop the cluster's sessions, run `curfew cluster remove " +
+			shell.Args(c.initial.Name) + "` on an authority node, then run this here: rm -r " + shell.Quote(dir)}
 }
 
 // IsOfLostCluster reports whether a stored session is from a cluster whose directory was deleted here. Kills in that

@@ -56,7 +56,7 @@ func (c *Manager) chooseName(running bool) string {
 	if now != was {
 		data, _ := json.Marshal(now)                         // strings and numbers
 		if err := atomicfile.Write(path, data); err != nil { // the agent must start on a full disk
-			c.log.Warn("the name of this node is not stored", "error", err)
+			c.log.Warn("couldn't save this node's name", "error", err)
 		}
 	}
 	return now.Name

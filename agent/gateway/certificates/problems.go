@@ -14,18 +14,19 @@ import (
 
 // Problems reports certificates that clients or other nodes will refuse.
 func (c *Manager) Problems() (list []api.Problem) {
-	const about, hint = "certificate", "start an authority; if all are lost for good, see: curfew nodes"
+	const about, hint = "certificate", "start an authority node; if they're all permanently lost, see: curfew nodes"
 	if c.Gateway.Authorities() == nil && !c.usesIssued() { // an issued one lacks them only outside its lifetime
 		list = append(list, api.Problem{About: about,
-			Text: "the root CA of the gateway's certificate is not known, so psql and others cannot check it",
-			Hint: "append the root to the file in tls.certificate"})
+			Text: "the root CA for the main port's certificate is unknown, so psql and other clients can't verify it",
+			Hint: "append the root to the tls.certificate file"})
 	}
 	list = append(list, c.renewalProblems()...)
 	host, _, _ := net.SplitHostPort(c.config.Load().Gateway()) // empty without a gateway
 	if c.kept != nil && host != "" && c.Gateway.Chain()[0].Equal(c.kept.Leaf) &&
 		c.kept.Leaf.VerifyHostname(host) != nil {
-		list = append(list, api.Problem{About: about, Text: "the certificate that the agent has kept is not valid for " + host,
-			Hint: "delete agent-key.pem in the state directory, and restart; users must then confirm a new fingerprint"})
+		list = append(list, api.Problem{About: about, Text: "the agent's stored certificate is not valid for " + host,
+			Hint: "delete agent-key.pem from the state directory and restart; " +
+				"users will then have to confirm a new fingerprint"})
 	}
 	s := c.Node.Status()
 	if s.Expired && !s.Authority {
@@ -33,11 +34,13 @@ func (c *Manager) Problems() (list []api.Problem) {
 	}
 	if s.Overdue {
 		list = append(list, api.Problem{About: about, Hint: hint,
-			Text: fmt.Sprintf("this node's certificate has not been renewed for over a week, and expires on %s: no authority of the cluster answers", s.Expires.Format(time.DateOnly))})
+			Text: fmt.Sprintf("this node's certificate hasn't been renewed for over a week and expires on %s: "+
+				"no response from any authority node", s.Expires.Format(time.DateOnly))})
 	}
 	if c.usesIssued() && !s.GatewayExpires.IsZero() && s.GatewayExpires.Sub(c.clock.Wall()) < gatewayWarning {
 		list = append(list, api.Problem{About: about, Hint: hint,
-			Text: fmt.Sprintf("the gateway's certificate expires on %s, and clients will refuse it then: no authority of the cluster answers", s.GatewayExpires.Format(time.DateTime))})
+			Text: fmt.Sprintf("the main port's certificate expires on %s, after which clients will reject it: "+
+				"no response from any authority node", s.GatewayExpires.Format(time.DateTime))})
 	}
 	return list
 }
@@ -47,21 +50,21 @@ func (c *Manager) renewalProblems() (list []api.Problem) {
 	now := c.config.Load()
 	for _, text := range now.Certificates().Problems {
 		list = append(list, api.Problem{About: "certificate", Text: text,
-			Hint: "correct the files; if they are right as they are, run: curfew reload"})
+			Hint: "fix the files; if they're already correct, run: curfew reload"})
 	}
 	if c.usesIssued() {
 		return list
 	}
 	files, ends := now.AllCertificates(), c.Gateway.Ending(c.clock.Wall())
 	for i := range max(len(files), 1) { // a certificate that the agent has kept has no files
-		name := "the gateway's certificate"
+		name := "the main port's certificate"
 		if i < len(files) {
 			name = files[i].Certificate
 		}
 		if end, near := ends[i]; near {
 			list = append(list, api.Problem{About: "certificate",
-				Text: name + " is valid only until " + end.Local().Format(time.DateTime),
-				Hint: "renew the certificate; the agent uses the new files within seconds"})
+				Text: name + " is only valid until " + end.Local().Format(time.DateTime),
+				Hint: "renew the certificate; the agent picks up the new files within seconds"})
 		}
 	}
 	return list

@@ -2,8 +2,8 @@
 
 //go:build linux
 
-// Package fleet publishes what this node offers to the other members, and gives the parts the catalog of all members.
-// Without a cluster, the catalog has only this node.
+// Package fleet publishes this node's offer to the other nodes, and provides the cluster-wide catalog to the agent's
+// components. Without a cluster, the catalog contains only this node.
 package fleet
 
 import (
@@ -185,13 +185,13 @@ func (f *Fleet) Problems() []api.Problem {
 	list := slices.Concat(f.Get().SharedNames(), f.Get().DisputedConnectors(), f.Get().Drift(), f.Get().SharedAuthorities())
 	n, connectors := int(f.omitted.Load()), len(*f.connectors.Load())
 	if min(n, connectors) > 0 {
-		list = append(list, api.Problem{About: "connectors", Hint: "let more of them share a token, or shorten their labels",
-			Text: fmt.Sprintf("other nodes do not learn of %d from this one, because a node publishes at most %d KiB",
+		list = append(list, api.Problem{About: "connectors", Hint: "have more of them share a token, or shorten their labels",
+			Text: fmt.Sprintf("this node can't announce %d of them to other nodes, because a node publishes at most %d KiB",
 				min(n, connectors), cluster.MaxOffer>>10)})
 	}
 	if n -= connectors; n > 0 {
 		list = append(list, api.Problem{About: "services", Hint: "move some to another node, or shorten their rules",
-			Text: fmt.Sprintf("other nodes do not list the last %d, because a node publishes at most %d KiB",
+			Text: fmt.Sprintf("other nodes don't list the last %d, because a node publishes at most %d KiB",
 				n, cluster.MaxOffer>>10)})
 	}
 	return list

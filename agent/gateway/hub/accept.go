@@ -25,7 +25,7 @@ const helloTimeout = 10 * time.Second
 func (h *Hub) Certificate(hello *tls.ClientHelloInfo) (*tls.Certificate, error) {
 	for _, protocol := range hello.SupportedProtos {
 		if id, ok := strings.CutPrefix(protocol, dialout.ALPNMember); ok && id != h.cfg.Identity.ID() {
-			return nil, errors.New("the connector wants another member")
+			return nil, errors.New("the connector asked for a different node")
 		}
 	}
 	return h.cfg.Identity.Certificate()
@@ -102,7 +102,7 @@ func (h *Hub) welcome(ctx context.Context, hello dialout.Hello, leaf *x509.Certi
 		err = h.askAuthority(ctx, signRequest{Certificate: leaf.Raw}, w)
 	case !hello.Spare:
 	case !slices.ContainsFunc(w.Members, func(m dialout.Member) bool { return m.ID == self }):
-		err = errors.New("the member has no service with connectors")
+		err = errors.New("the node has no service that uses connectors")
 	default:
 		err = h.enter(claims)
 	}

@@ -21,7 +21,7 @@ const (
 	maxDelay  = 6 * time.Millisecond
 )
 
-var errSpareLost = errors.New("the spare was lost")
+var errSpareLost = errors.New("the spare connection was lost")
 
 // callback is a dial that waits for a new connection of one connector.
 type callback struct {

@@ -30,7 +30,7 @@ const (
 
 var (
 	errDuplicate   = errors.New("another running connector has the same key")
-	errRivalSilent = errors.New("the member waits for a sign of life from the last connector with this key")
+	errRivalSilent = errors.New("the node is waiting to hear from the previous connector with this key")
 )
 
 // process is one run of a connector.
@@ -123,7 +123,7 @@ func (h *Hub) noteCopy(name string, c refusedCopy) {
 }
 
 func (c refusedCopy) describe(name string) string {
-	return fmt.Sprintf("two hosts had the key of connector %s: the one at %v is served, and the one at %v was refused",
+	return fmt.Sprintf("two hosts had the key for connector %s: the one at %v was accepted, and the one at %v was refused",
 		name, c.served.Unmap(), c.refused.Unmap())
 }
 
@@ -139,11 +139,12 @@ func (h *Hub) Problems() (list []api.Problem) {
 	h.mu.Unlock()
 
 	for _, name := range slices.Sorted(maps.Keys(copies))[:min(len(copies), maxCopiesShown)] {
-		hint := "on the copy, delete the connector's state, and restart both connectors"
+		hint := "delete the connector's state on the copy, then restart both connectors"
 		if copies[name].renamed {
-			hint = "the copy joins under its own name if it has a token; if `curfew connectors` lacks it, read its log"
+			hint = "the copy will join under its own name if it has a token; " +
+				"if it's missing from `curfew connectors`, check its log"
 		}
-		hint += "; if neither is a copy of yours, run: curfew cluster remove --connector " + shell.Quote(name)
+		hint += "; if you didn't make the copy, run: curfew cluster remove --connector " + shell.Quote(name)
 		list = append(list, api.Problem{About: "connectors", Text: copies[name].describe(name), Hint: hint})
 	}
 	return list

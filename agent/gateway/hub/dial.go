@@ -51,7 +51,7 @@ func (h *Hub) Dial(ctx context.Context, d proxy.ConnectorDial) (net.Conn, proxy.
 			h.suspect(d.Connector, func(other *spare) bool { return other.instance == s.Instance })
 		}
 		if ctx.Err() != nil {
-			return nil, d.Route, refusal(d.Connector, errors.New("it does not answer"))
+			return nil, d.Route, refusal(d.Connector, errors.New("no response"))
 		}
 	}
 }

@@ -1,21 +1,21 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package hub is a member's side of connectors: it admits them, remembers them, and holds their spare connections. It
-// knows no session and no service. Package dialout has the protocol.
+// Package hub is the node's side of connectors: it admits them, remembers them, and holds their spare connections. It's
+// unaware of sessions and services. Package dialout defines the protocol.
 //
-//	accept.go    a new connection of a connector
-//	spares.go    the connections that wait, and the dials that wait for them
+//	accept.go    a new connection from a connector
+//	spares.go    idle connections, and the dials waiting for one
 //	outbox.go    what a spare carries while it waits
 //	probes.go    finds the spares whose connector is lost
 //	dial.go      turns a spare into an upstream connection
 //	callback.go  gets such a connection without using up a spare
-//	copies.go    refuses the second connector with one key
-//	roster.go    the connectors that this member knows
+//	copies.go    refuses a second connector with the same key
+//	roster.go    the connectors known to this node
 //	origins.go   their versions and addresses
-//	removals.go  those that it refuses
-//	sign.go      their certificates, at an authority
-//	replace.go   gives the name of an absent connector to a rebuilt host
-//	operate.go   tokens and removals, for operators
+//	removals.go  the connectors that it refuses
+//	sign.go      signs their certificates, on an authority node
+//	replace.go   gives the name of an unreachable connector to a rebuilt host
+//	operate.go   tokens and removals, for administrators
 package hub
 
 import (
@@ -113,7 +113,7 @@ func (h *Hub) Run(ctx context.Context) error {
 	probing.Go(func() { h.probe(ctx) })
 	probing.Go(func() {
 		if err := h.readers.Run(ctx); err != nil {
-			h.cfg.Log.Warn("spare connections will take more memory", "error", err)
+			h.cfg.Log.Warn("spare connections will use more memory", "error", err)
 		}
 	})
 

@@ -105,7 +105,7 @@ func TestAUsedUpTokenReplacesNoConnector(t *testing.T) {
 	h.cfg.Clock = hostclock.Clock{WallOffset: time.Hour}
 
 	err := h.makeRoom(dialout.Claims{Name: "web0", Holder: "new", Token: "replacing", MaxNames: 1}, nil)
-	if err == nil || !strings.Contains(err.Error(), "limit of names") {
+	if err == nil || !strings.Contains(err.Error(), "name limit") {
 		t.Errorf("another name: %v", err)
 	}
 	if err := h.checkNamesOf(dialout.Claims{Name: "web1", Token: "replacing", MaxNames: 1}); err != nil {

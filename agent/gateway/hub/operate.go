@@ -35,11 +35,11 @@ func (h *Hub) Token(req api.ConnectorTokenRequest, by api.Caller) (res api.Conne
 	case err != nil:
 		return res, badRequest(err.Error(), "for example: curfew cluster token --connector 'web*' --label env=prod")
 	case ttl < 0 || ttl > dialout.MaxTokenLife || req.Uses < 0 || req.Uses > maxNames:
-		return res, badRequest(fmt.Sprintf("a token is valid for at most 180 days and %d names", maxNames),
-			"make another one when you need it")
+		return res, badRequest(fmt.Sprintf("a token can be valid for at most 180 days and %d names", maxNames),
+			"create another one when you need it")
 	case req.Uses != 0 && !g.IsPattern():
-		return res, badRequest("a token for one name serves any number of stand-ins",
-			"leave out --uses; give a short --ttl, or withdraw the token after its use")
+		return res, badRequest("a token for a single name works for any number of standbys",
+			"omit --uses; set a short --ttl, or withdraw the token after you use it")
 	}
 	if err := h.cfg.Cluster.CheckAuthority(); err != nil {
 		return res, err
@@ -55,10 +55,10 @@ func (h *Hub) Token(req api.ConnectorTokenRequest, by api.Caller) (res api.Conne
 		res.Upstreams = &upstreams
 	}
 
-	change := fmt.Sprintf("token %s for connectors called %s with the labels {%v}, until %s",
+	change := fmt.Sprintf("token %s for connectors named %s with labels {%v}, valid until %s",
 		g.ID, g.Name, g.Labels, res.Expires.UTC().Format(time.RFC3339))
 	if g.Replace {
-		change += "; they may replace absent ones"
+		change += "; they may replace unreachable ones"
 	}
 	h.agent.Record(by, change)
 	return res, nil
@@ -86,19 +86,19 @@ func (h *Hub) Revoke(req api.ConnectorRevocation, by api.Caller) (res api.Connec
 		id = t.Grant.ID
 	}
 	o := kill.Request{By: by, Connector: name, Params: api.KillRequest{Timeout: req.Timeout}}
-	change := "connector " + name + " is removed"
+	change := "connector " + name + " was removed"
 	switch {
 	case (id == "") == (name == ""):
-		return res, badRequest("want one change", "name a connector or a token")
+		return res, badRequest("expected exactly one change", "specify a connector or a token")
 	case name == "" && !dialout.IsTokenID(h.cfg.Identity.Cluster(), id):
-		return res, badRequest("this is neither a token for connectors of this cluster, nor the ID of one",
+		return res, badRequest("this is not a connector token for this cluster, or the ID of one",
 			"find the ID with: curfew audit --action cluster")
 	case name == "" && req.WithConnectors: // this also refuses each further join
 		o.GoneConnectors = true
-		name, change = dialout.AllOf(id), "token "+id+" is withdrawn, and its connectors are removed"
+		name, change = dialout.AllOf(id), "token "+id+" was withdrawn, and its connectors were removed"
 		id = dialout.RemovalID(name, h.generationOf(name).Next(h.cfg.Clock.Wall()))
 	case name == "":
-		name, change = "token", "token "+id+" is withdrawn"
+		name, change = "token", "token "+id+" was withdrawn"
 	case dialout.CheckName(name) != nil:
 		return res, badRequest(dialout.CheckName(name).Error(), "list them with: curfew connectors")
 	default:

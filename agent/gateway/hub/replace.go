@@ -51,18 +51,18 @@ func (h *Hub) makeRoom(c dialout.Claims, join *rate.Limiter) error {
 		return err
 	}
 
-	removing := laterError{fmt.Errorf("the earlier connector %s is being removed", c.Name)}
+	removing := laterError{fmt.Errorf("the previous connector %s is being removed", c.Name)}
 	if last := time.Unix(int64(c.Generation), 0); now.Sub(last).Abs() < removalShows { // see dialout.Generation.Next
 		return removing
 	}
 	if len(h.cfg.Identity.RemovedSince(time.Time{}, maxReplacements)) == maxReplacements {
-		return fmt.Errorf("tokens replace no connector after %d removals in 180 days, and %w",
+		return fmt.Errorf("tokens can't replace connectors after %d removals in 180 days, and %w",
 			maxReplacements, catalog.NameTaken(c.Name))
 	}
 
 	join.Reserve()
 	o := kill.Request{Connector: c.Name}
-	o.End.Message = fmt.Sprintf("connector %s is removed: it is away, and the token %s gives its name to another host",
+	o.End.Message = fmt.Sprintf("connector %s was removed: it's unreachable, and token %s gave its name to another host",
 		c.Name, c.Token)
 	if _, err := h.remove(o, dialout.RemovalID(c.Name, c.Generation.Next(now)), c.Name); err != nil {
 		return laterError{err}

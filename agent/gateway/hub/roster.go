@@ -67,7 +67,7 @@ func (h *Hub) Load() {
 		err = json.Unmarshal(body, &file)
 	}
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
-		h.cfg.Log.Error("the list of connectors is lost: it fills again as they connect", "error", err)
+		h.cfg.Log.Error("the list of connectors was lost: it will be rebuilt as they connect", "error", err)
 	}
 	expected := time.Now().Add(afterStart + time.Duration(len(file.Connectors))*dialout.SpreadEach)
 	h.mu.Lock()
@@ -102,7 +102,7 @@ func (h *Hub) enter(c dialout.Claims) error {
 	case conflict != nil:
 		return conflict
 	case len(h.hosts) >= maxNames:
-		return fmt.Errorf("the member knows %d connectors, which is its limit", maxNames)
+		return fmt.Errorf("the node has reached its limit of %d connectors", maxNames)
 	case h.namesOfLocked(c.Token) >= c.MaxNames:
 		return tooManyNames(c)
 	}
@@ -112,7 +112,7 @@ func (h *Hub) enter(c dialout.Claims) error {
 }
 
 func tooManyNames(c dialout.Claims) error {
-	return fmt.Errorf("the token has reached its limit of names, %d; make another one", c.MaxNames)
+	return fmt.Errorf("the token has reached its name limit of %d; create another one", c.MaxNames)
 }
 
 func (h *Hub) namesOfLocked(token string) (n int) {
@@ -196,6 +196,6 @@ func (h *Hub) publish(file stored, lost bool) {
 	h.agent.PublishConnectors(roster, lost)
 	body, _ := json.Marshal(file) // strings and numbers: never fails
 	if err := atomicfile.Write(filepath.Join(h.cfg.Dir, rosterFile), body); err != nil {
-		h.cfg.Log.Error("the list of connectors is not stored", "error", err)
+		h.cfg.Log.Error("couldn't save the list of connectors", "error", err)
 	}
 }

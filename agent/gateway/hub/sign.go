@@ -25,7 +25,7 @@ const (
 	maxAsking = 4
 )
 
-var errBusy = errors.New("too many connectors join at the moment")
+var errBusy = errors.New("too many connectors are joining right now")
 
 // signRequest goes from the member that a connector has reached to an authority.
 type signRequest struct {
@@ -118,7 +118,7 @@ func (h *Hub) join(authority *dialout.Authority, j *dialout.Join, source netip.A
 		return nil, err
 	}
 	joins.Reserve() // only now, so that a refused host does not hold up the others
-	h.agent.Record(api.Caller{}, fmt.Sprintf("connector %s has joined from %v, with the token %s", j.Name, source, grant.ID))
+	h.agent.Record(api.Caller{}, fmt.Sprintf("connector %s joined from %v with token %s", j.Name, source, grant.ID))
 	return certificate, nil
 }
 

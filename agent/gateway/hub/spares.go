@@ -24,7 +24,7 @@ const (
 )
 
 var (
-	errAway    = errors.New("away")
+	errAway    = errors.New("unreachable")
 	errRetired = errors.New("another process has the connectors")
 )
 
@@ -78,7 +78,7 @@ func (h *Hub) checkRoomLocked(c dialout.Claims) error {
 	case host == nil, host.Holder != c.Holder, h.removalsOfLocked(c) != nil:
 		return errRemoved
 	case len(host.spares) >= maxSparesOfName, len(host.spares) >= dialout.Spares && h.spares >= maxSpares:
-		return errors.New("the member has enough connections of " + c.Name)
+		return errors.New("the node already has enough connections from " + c.Name)
 	}
 	return nil
 }

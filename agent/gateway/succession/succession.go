@@ -1,8 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package succession takes users from one certificate of the gateway to the next. An authority endorses its own
-// certificate, each node passes the endorsements on, and the operator learns who cannot follow them. The package
-// changes no certificate.
+// Package succession migrates users from one main port certificate to the next. An authority node endorses its own
+// certificate, every node passes the endorsements on, and the administrator is told who can't follow them. The package
+// never changes a certificate.
 package succession
 
 import (

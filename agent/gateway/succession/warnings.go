@@ -32,8 +32,8 @@ func (k *Keeper) warnings(v view, before summary, g Gateway) []api.Problem {
 	list := k.certificateWarnings(v, before, g)
 	if before.Address != "" && before.Address != g.Address && !g.hasPortOf(before.Address) {
 		list = append(list, api.Problem{About: api.AboutNewPort,
-			Text: "it locks out users who have signed in at " + before.Address,
-			Hint: "keep the old port in listen; otherwise they must run `curfew login " + shell.Quote(g.Address) + "`"})
+			Text: "it locks out users who signed in at " + before.Address,
+			Hint: "keep the old port in listen; otherwise, they must run `curfew login " + shell.Quote(g.Address) + "`"})
 	}
 	return list
 }
@@ -54,8 +54,8 @@ func (k *Keeper) certificateWarnings(v view, before summary, g Gateway) (list []
 	mustRun := "they must run `" + login + "` once all nodes at that address have changed"
 
 	if before.Host != "" && !after.isSelfMade() && g.Chain[0].VerifyHostname(before.Host) != nil {
-		add("it is not valid for "+before.Host+", so users who sign in at that name may be locked out",
-			"keep that name in the certificate; otherwise "+mustRun)
+		add("it's not valid for "+before.Host+", so users who sign in using that name may be locked out",
+			"keep that name in the certificate; otherwise, "+mustRun)
 	}
 	if before.Anchor == after.Anchor {
 		return list
@@ -64,17 +64,18 @@ func (k *Keeper) certificateWarnings(v view, before summary, g Gateway) (list []
 	isEndorsed := v.authority || slices.ContainsFunc(v.endorsements, func(e signed) bool { return e.Covers(g.Chain) })
 	switch {
 	case before.Trusted && !after.Trusted:
-		add("this system trusts the old one, but not the new one, so users may be locked out", mustRun)
+		add("this system trusts the old one but not the new one, so users may be locked out", mustRun)
 	case before.Root != after.Root:
-		add("users who have compared a fingerprint are locked out, because the cluster's root is new, too", mustRun)
+		add("users who confirmed a fingerprint will be locked out, because the cluster's root is also new", mustRun)
 	case after.isSelfMade():
-		add("users are locked out until all nodes with sign-ins are without tls, and some also after that", mustRun)
+		add("users will be locked out until tls is removed from every node that handles sign-ins, "+
+			"and some even after that", mustRun)
 	case !isEndorsed:
-		add("users who have compared this node's fingerprint are locked out, because no authority of the cluster "+
-			"has such a certificate", "give it to an authority first, or promote this node; otherwise "+mustRun)
+		add("users who confirmed this node's fingerprint will be locked out, "+
+			"because no authority node has such a certificate", "install it on an authority node first, or promote this node; otherwise, "+mustRun)
 	}
 
-	add("programs with a copy of the old ca.pem refuse it, such as those with files from curfew sessions create",
-		"add the root of the new certificate to those copies; users get theirs at the next sign-in")
+	add("programs with a copy of the old ca.pem will reject it, including those that use files from curfew sessions create",
+		"add the new certificate's root to those copies; users' copies are updated the next time they sign in")
 	return list
 }

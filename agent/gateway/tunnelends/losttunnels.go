@@ -69,7 +69,7 @@ func (c *Cutter) Report(ctx context.Context, s session.Session, lost api.LostTun
 
 	who := lostPerson{s.Identity.Issuer, s.Identity.Subject}
 	if _, tooSoon := c.asking.LoadOrStore(who, true); tooSoon {
-		return &api.Error{Code: api.CodeTooMany, Message: "you have just reported lost tunnels",
+		return &api.Error{Code: api.CodeTooMany, Message: "you just reported lost tunnels",
 			Hint: "try again in a second"}
 	}
 	time.AfterFunc(askPause, func() { c.asking.Delete(who) })

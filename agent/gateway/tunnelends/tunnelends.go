@@ -1,7 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package tunnelends remembers why this node has ended or refused tunnels, so that their clients can ask. A TLS alert
-// says little, and a tunnel that is cut in the middle of a transfer gets only a reset. The package ends nothing.
+// Package tunnelends remembers why this node closed or refused tunnels, so that their clients can ask. A TLS alert
+// carries little information, and a tunnel that's closed in the middle of a transfer only gets a reset. The package
+// doesn't close anything itself.
 package tunnelends
 
 import (

@@ -22,8 +22,8 @@ func GatewayCertificate(state string) (*tls.Certificate, error) {
 	}
 	cert, err := tls.LoadX509KeyPair(filepath.Join(state, certFile), key)
 	if err != nil {
-		return nil, fmt.Errorf("the gateway's certificate: %w; restore %s and %s, or delete both: "+
-			"users must then confirm a new fingerprint", err, certFile, key)
+		return nil, fmt.Errorf("the main port's certificate: %w; restore %s and %s, or delete both, "+
+			"in which case users will have to confirm a new fingerprint", err, certFile, key)
 	}
 	return &cert, nil
 }
@@ -34,10 +34,11 @@ func CheckNewCluster(state string) error {
 	if !exists(filepath.Join(state, clusterDir, "trust.json")) {
 		return nil
 	}
-	return fmt.Errorf("this node was in a cluster of the first release (2026-11-24), whose keys all nodes shared. "+
-		"Stop all nodes, and delete %[2]s on each. "+
-		"On the one that stopped last, run: mv %[1]s %[1]s.old; start it, and found the cluster with "+
-		"`curfew cluster init`. Start the others with --join and a token of that one. "+
-		"Sessions stay; see docs/reference/releases.md", filepath.Join(state, clusterDir),
+	return fmt.Errorf("this node was in a cluster of the first release (2026-11-24), "+
+		"in which all nodes shared the same keys. Stop all nodes, and delete %[2]s on each one. "+
+		"On the node that stopped last, run: mv %[1]s %[1]s.old; "+
+		"then start it and create the cluster with `curfew cluster init`. "+
+		"Start the others with --join and a token from that node. Sessions are preserved; "+
+		"see docs/reference/releases.md", filepath.Join(state, clusterDir),
 		filepath.Join(state, keyFile))
 }

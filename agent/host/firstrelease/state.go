@@ -2,8 +2,9 @@
 
 //go:build linux
 
-// Package firstrelease takes over the state directory of the first release, 8f2ba74: its place, its gateway certificate and
-// its cluster identity. It does not read sessions. docs/reference/releases.md has the steps for operators.
+// Package firstrelease migrates the state directory of the first release, 8f2ba74: its location, its main port
+// certificate, and its cluster identity. It doesn't read sessions. See docs/reference/releases.md for the
+// administrator's steps.
 package firstrelease
 
 import (
@@ -42,11 +43,12 @@ func MoveState(state string, uid, gid int, log *slog.Logger) error {
 		if err := move(old, state, uid, gid); err != nil {
 			return fmt.Errorf("move the state from %s to %s: %w", old, state, err)
 		}
-		log.Info("state moved to its new place", "from", old, "to", state)
+		log.Info("state moved to its new location", "from", old, "to", state)
 		return nil
 	}
 	if hasOld { // the old file knows nothing of later kills
-		log.Warn("a session file at the old place is not used, because the state directory has one: delete the old one",
+		log.Warn("ignoring a session file in the old location because the state directory already has one: "+
+			"delete the old file",
 			"old", filepath.Join(old, sessionFile), "state", state)
 	}
 	info, err := os.Stat(old)
@@ -69,8 +71,8 @@ func refuseForeignLinks(dir string, hasOld bool) error {
 		path := filepath.Join(dir, name)
 		info, err := os.Lstat(path)
 		if err == nil && info.Mode()&fs.ModeSymlink != 0 && (hasOld || !isOurs(info)) {
-			return fmt.Errorf("%s is a link that the proxy's user may have made: remove it, "+
-				"and name other directories in the configuration, with state and audit.dir", path)
+			return fmt.Errorf("%s is a link that the proxy's user may have created: remove it, "+
+				"and use state and audit.dir in the configuration to choose other directories", path)
 		}
 	}
 	return nil
@@ -92,7 +94,7 @@ func move(old, state string, uid, gid int) error {
 	}
 	defer sessions.Close() // releases the lock
 	if err := syscall.Flock(int(sessions.Fd()), syscall.LOCK_EX|syscall.LOCK_NB); err != nil {
-		return fmt.Errorf("an agent still uses it: stop that one first: %w", err)
+		return fmt.Errorf("an agent is still using it: stop that agent first: %w", err)
 	}
 	if err := giveToRoot(old); err != nil {
 		return err
@@ -137,7 +139,8 @@ func refuseLinks(path string, d fs.DirEntry, err error) error {
 		return err
 	}
 	if !info.Mode().IsRegular() || info.Sys().(*syscall.Stat_t).Nlink > 1 {
-		return fmt.Errorf("%s is a link or a special file, and the agent makes none: remove it, or replace it by a copy", path)
+		return fmt.Errorf("%s is a link or special file, which the agent never creates: remove it, "+
+			"or replace it with a copy", path)
 	}
 	return nil
 }

@@ -80,7 +80,7 @@ func TestStateOfARunningAgentStays(t *testing.T) {
 	if err := syscall.Flock(int(f.Fd()), syscall.LOCK_EX); err != nil {
 		t.Fatal(err)
 	}
-	if err := moveState(old); !strings.Contains(fmt.Sprint(err), "still uses it") {
+	if err := moveState(old); !strings.Contains(fmt.Sprint(err), "still using it") {
 		t.Errorf("got %v", err)
 	}
 	shell(t, old, "test ! -e state")

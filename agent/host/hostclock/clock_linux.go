@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package hostclock reads the clocks of this host and wakes at an instant of CLOCK_BOOTTIME.
+// Package hostclock reads this host's clocks and wakes up at a given CLOCK_BOOTTIME instant.
 package hostclock
 
 import (

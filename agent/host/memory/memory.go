@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package memory tunes Go's garbage collector for the proxy process, and makes it overwrite tokens that are no longer used.
+// Package memory tunes Go's garbage collector for the proxy process and makes it overwrite tokens that are no longer in
+// use.
 package memory
 
 import (

@@ -2,8 +2,8 @@
 
 //go:build linux
 
-// Package rundir owns the run directory of an agent. The agent leaves there what root's commands need to find it, to
-// reload it, and to end connections without it. The directory is in memory and empty after a reboot.
+// Package rundir manages an agent's run directory, where the agent stores what root's commands need to find it, reload
+// it, and close connections without it. The directory is in memory, so it's empty after a reboot.
 package rundir
 
 import (
@@ -53,7 +53,7 @@ func Claim(run string, info Info) (*os.File, error) {
 	}
 	err = unix.Flock(int(f.Fd()), unix.LOCK_EX|unix.LOCK_NB)
 	if errors.Is(err, unix.EWOULDBLOCK) {
-		err = errors.New("another agent has locked it: give each agent a run directory of its own")
+		err = errors.New("it's locked by another agent: give each agent its own run directory")
 	}
 	if err == nil {
 		err = f.Truncate(0)

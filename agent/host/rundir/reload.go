@@ -116,7 +116,7 @@ func reach(ctx context.Context, run string, how int) (info Info, unlock func(), 
 	}
 	for errors.Is(unix.Flock(int(lock.Fd()), how|unix.LOCK_NB), unix.EWOULDBLOCK) && err == nil {
 		if !wait.For(ctx, reloadPoll) {
-			err = errors.New("an upgrade or a reload is still under way: try again later")
+			err = errors.New("an upgrade or reload is still in progress: try again later")
 		}
 	}
 	if err == nil {
@@ -143,13 +143,13 @@ func request(ctx context.Context, run string, pid int, sig unix.Signal, name str
 			}
 		}
 		if err != nil && !errors.Is(err, os.ErrNotExist) {
-			return fmt.Errorf("outcome of the %s: %w", name, err)
+			return fmt.Errorf("result of the %s: %w", name, err)
 		}
 		if err := checkRunning(run); err != nil {
 			return err
 		}
 		if !wait.For(ctx, reloadPoll) {
-			return fmt.Errorf("the agent does not report the outcome of the %s: %w; see its log", name, context.Cause(ctx))
+			return fmt.Errorf("the agent didn't report the result of the %s: %w; see its log", name, context.Cause(ctx))
 		}
 	}
 }
@@ -160,8 +160,8 @@ func checkRunning(run string) error {
 		return fmt.Errorf("run directory: %w", err)
 	}
 	if !alive {
-		return &api.Error{Code: api.CodeUnreachable, Message: fmt.Sprintf("no agent runs with the run directory %s", run),
-			Hint: "start it with: systemctl start curfew; if its run directory is another, name it with --run"}
+		return &api.Error{Code: api.CodeUnreachable, Message: fmt.Sprintf("no agent is running with run directory %s", run),
+			Hint: "start it with: systemctl start curfew; if it uses a different run directory, specify that with --run"}
 	}
 	return nil
 }

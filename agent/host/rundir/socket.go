@@ -56,7 +56,7 @@ func lockControl(path string) (*os.File, error) {
 	}
 	err = unix.Flock(int(lock.Fd()), unix.LOCK_EX|unix.LOCK_NB)
 	if errors.Is(err, unix.EWOULDBLOCK) {
-		err = fmt.Errorf("another agent serves %s: is it running already?", path)
+		err = fmt.Errorf("another agent is serving %s: is it already running?", path)
 	}
 	if err != nil {
 		return nil, errors.Join(err, lock.Close())

@@ -35,7 +35,7 @@ func TokenKey(run string, n int) ([]byte, error) {
 		key, err = newTokenKey(path, n)
 	}
 	if err != nil {
-		return nil, fmt.Errorf("key of the token store: %w", err)
+		return nil, fmt.Errorf("token store key: %w", err)
 	}
 	return key, nil
 }
@@ -54,7 +54,8 @@ func readTokenKey(path string, n int) ([]byte, error) {
 	key := make([]byte, n+1)
 	got, _ := file.Read(key) // a short or failed read gives the wrong length
 	if !ok || owner.Uid != uint32(os.Geteuid()) || !info.Mode().IsRegular() || info.Mode().Perm() != 0o600 || got != n {
-		return nil, fmt.Errorf("%s is not a file of root's, mode 0600, of %d bytes; delete it: the agent then cannot ask providers about live sessions", path, n)
+		return nil, fmt.Errorf("%s must be a root-owned file with mode 0600 and a size of %d bytes; delete it, "+
+			"but note that the agent then can't revalidate live sessions with their providers", path, n)
 	}
 	return key[:n], nil
 }

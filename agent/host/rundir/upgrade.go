@@ -76,7 +76,7 @@ func RequestUpgrade(ctx context.Context, run string) (UpgradeResult, error) {
 	}
 	defer unlock()
 	if info.Program == "" {
-		return UpgradeResult{Outcome: Incompatible, Error: "the version that runs cannot hand its connections over"}, nil
+		return UpgradeResult{Outcome: Incompatible, Error: "the running version can't hand over its connections"}, nil
 	}
 	var r UpgradeRecord
 	if err := request(ctx, run, info.PID, unix.SIGUSR2, "upgrade", &r); err != nil {
@@ -85,7 +85,7 @@ func RequestUpgrade(ctx context.Context, run string) (UpgradeResult, error) {
 	result := UpgradeResult{Outcome: r.Outcome, Program: info.Program, Error: r.Error, Warnings: r.Warnings}
 	if r.Note != "" {
 		if err := json.Unmarshal([]byte(r.Note), &result.UpgradeNote); err != nil {
-			return result, fmt.Errorf("the outcome is %q, but the note of the new proxy process cannot be read: %w",
+			return result, fmt.Errorf("the result is %q, but the new proxy process's report can't be read: %w",
 				r.Outcome, err)
 		}
 	}

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package sandbox restricts the system calls, files and child processes of the proxy process. That process parses data from strangers, so
-// an attacker may take it over. Linux only.
+// Package sandbox restricts the proxy process's system calls, files, and child processes. That process parses untrusted
+// data, so an attacker could compromise it. Linux only.
 package sandbox

@@ -66,7 +66,8 @@ func Examine() (string, error) {
 	}
 	version, err := ll.LandlockGetABIVersion()
 	if err != nil {
-		return "", fmt.Errorf("system calls are filtered, but files are protected by their permissions only: no Landlock: %w", err)
+		return "", fmt.Errorf("system calls are filtered, but files are only protected by their permissions "+
+			"because Landlock is unavailable: %w", err)
 	}
-	return fmt.Sprintf("system calls are filtered, files are restricted by Landlock %d", version), nil
+	return fmt.Sprintf("system calls are filtered, and files are restricted by Landlock %d", version), nil
 }

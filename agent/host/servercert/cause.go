@@ -49,7 +49,7 @@ func CheckFormat(file []byte) error {
 		return errors.New("has an END and a BEGIN on one line; add a line break between them")
 	}
 	if isCut(file) {
-		return errors.New("has a PEM block that is cut off, indented or damaged; copy it again")
+		return errors.New("has a PEM block that is truncated, indented, or corrupt; copy it again")
 	}
 
 	for _, block := range blocksOf(file, "") {

@@ -35,7 +35,7 @@ func TestAnErrorNamesItsCause(t *testing.T) {
 	}{
 		{Pair{slices.Concat(other.Full(), leaf), own.Key}, "put that one first"},
 		{Pair{slices.Concat(bytes.TrimSpace(leaf), other.Full()), own.Key}, "add a line break"},
-		{Pair{leaf[:200], own.Key}, "the certificate file has a PEM block that is cut off"},
+		{Pair{leaf[:200], own.Key}, "the certificate file has a PEM block that is truncated"},
 		{Pair{leaf, block("ENCRYPTED PRIVATE KEY", nil)}, "the key file has a key that is encrypted"},
 		{Pair{leaf, block("RSA PRIVATE KEY", map[string]string{"Proc-Type": "4,ENCRYPTED"})}, "encrypted"},
 		{Pair{der(leaf), own.Key}, "openssl x509 -inform der"},

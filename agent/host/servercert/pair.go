@@ -39,7 +39,7 @@ func (p Pair) Check(now time.Time) error {
 	case err != nil:
 		return err
 	case isCut(p.Certificate) || len(chainOf(cert)) < len(cert.Certificate):
-		return errors.New("the chain is cut off or damaged")
+		return errors.New("the chain is truncated or corrupt")
 	case now.After(cert.Leaf.NotAfter):
 		return fmt.Errorf("the certificate expired on %s UTC", cert.Leaf.NotAfter.UTC().Format(time.DateTime))
 	case now.Before(cert.Leaf.NotBefore):
@@ -57,7 +57,7 @@ func (p Pair) CheckRenewal(old Pair, now time.Time) error {
 	cert, _ := p.parse() // Check has parsed it
 	was, err := old.parse()
 	if err == nil && len(cert.Certificate) < len(was.Certificate) && authoritiesOf(chainOf(cert)) == nil {
-		return errors.New("the chain is shorter than the one in use, and leads to no known root")
+		return errors.New("the chain is shorter than the one in use and doesn't lead to a known root")
 	}
 	return nil
 }

@@ -1,9 +1,9 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package servercert holds the certificates that the agent shows to clients: the operator's own, or one that the root
-// of the cluster has signed. It chooses among them by the server name. It reads no files.
+// Package servercert holds the certificates that the agent presents to clients: either the administrator's own or one
+// signed by the cluster's root. It selects one by server name, and doesn't read files.
 //
-// Other programs of the users, such as psql, need the certificates of the authorities that issued it: see Authorities.
+// Users' other programs, such as psql, need the certificates of the issuing CAs; see Authorities.
 package servercert
 
 import (
