@@ -18,8 +18,8 @@ tests:
         exp_alerts: &down
           - exp_labels: {severity: critical, job: hosts, instance: gw1}
             exp_annotations:
-              summary: The agent on gw1 does not answer
-              description: Run systemctl status curfew on the host. If the host is gone for good, take it out of Prometheus.
+              summary: The agent on gw1 isn't responding
+              description: Run systemctl status curfew on the host. If the host is permanently gone, remove it from Prometheus.
       - {alertname: CurfewAgentDown, eval_time: 3d, exp_alerts: *down}
       - {alertname: CurfewAgentDown, eval_time: 4411m}
 

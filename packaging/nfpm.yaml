@@ -9,10 +9,10 @@ section: net
 priority: optional
 maintainer: The Curfew authors <curfew@example.com>
 description: |
-  Identity in front of any TCP service, and an end to every connection
-  Curfew lets people sign in through an OpenID or SAML provider before they
-  reach a TCP service. When their session ends, the kernel ends their
-  connections.
+  Single sign-on and connection termination for any TCP service
+  Curfew has users sign in through an OpenID or SAML provider before they
+  reach a TCP service. When a session expires or is killed, the kernel
+  closes its connections.
 homepage: https://github.com/curfew-proxy/curfew
 license: Apache-2.0 AND (GPL-2.0-only OR BSD-2-Clause)
 umask: 0o022

@@ -1,6 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 #
-# An agent on each node of a Kubernetes cluster (1.30 or newer); see docs/guides/kubernetes.md. Change the image and the configuration first.
+# Runs an agent on each node of a Kubernetes cluster (1.30 or newer); see docs/guides/kubernetes.md. Change the image and the configuration first.
 #
 #	kubectl apply -f curfew.yaml
 
@@ -9,7 +9,7 @@ kind: Namespace
 metadata:
   name: curfew
   labels:
-    # The agent needs the network and some directories of the node. Only this level of the pod security standards allows that.
+    # The agent needs the node's network and some of its directories, which only this Pod Security Standards level allows.
     pod-security.kubernetes.io/enforce: privileged
 ---
 apiVersion: v1
@@ -18,9 +18,9 @@ metadata:
   name: curfew
   namespace: curfew
 data:
-  # All keys: docs/reference/configuration.md. The agents use a change after: curfew reload, in each pod.
+  # All keys: docs/reference/configuration.md. To apply a change, run curfew reload in each pod.
   curfew.yaml: |
-    # How browsers and clients reach the nodes: a name with the addresses of all, or a load balancer that passes TCP through.
+    # How browsers and clients reach the nodes: a name that resolves to all of them, or a load balancer that passes TCP through.
     url: https://curfew.example.com:8443
     listen: [0.0.0.0:8443]
     # The addresses of a load balancer that sends the PROXY protocol; see docs/guides/production.md.
@@ -30,19 +30,19 @@ data:
       - name: sso
         issuer: https://login.example.com
         client_id: curfew
-        client_secret_file: client-secret # a key of the secret "curfew"
+        client_secret_file: client-secret # a key in the "curfew" Secret
 
     services:
       - name: db
-        upstream: db.prod.svc.cluster.local:5432 # a Service of the cluster
+        upstream: db.prod.svc.cluster.local:5432 # a Service in the cluster
         protocol: postgres
         allow: '"dba" in identity.groups'
 
     # The nodes form one cluster, so that a kill or a lock reaches all of them. Set size to the number of Linux nodes;
-    # for a single node or an autoscaler, see the guide. cluster-secret is a key of the secret "curfew".
+    # for a single node or an autoscaler, see the guide. cluster-secret is a key in the "curfew" Secret.
     cluster: {listen: 0.0.0.0:7947, seeds: [curfew-agents:7947], secret_file: cluster-secret, size: 3}
 
-    # For Prometheus. There is no sign-in: everybody who reaches this port of a node can read them.
+    # For Prometheus. Metrics are unauthenticated: anyone who can reach this port on a node can read them.
     #metrics: 0.0.0.0:9464
     #metrics_public: true
 ---
@@ -68,33 +68,33 @@ spec:
   selector:
     matchLabels: {app: curfew}
   updateStrategy:
-    type: RollingUpdate # one node after the other
+    type: RollingUpdate # one node at a time
   template:
     metadata:
       labels: {app: curfew}
     spec:
-      # The node's network: clients connect to the node, and the agent ends connections in the kernel's tables of that network.
+      # Uses the node's network: clients connect to the node, and the agent closes connections in that network's kernel tables.
       hostNetwork: true
-      dnsPolicy: ClusterFirstWithHostNet # with hostNetwork, the default does not find Services
+      dnsPolicy: ClusterFirstWithHostNet # with hostNetwork, the default policy can't resolve Services
       # A user namespace would take away the capabilities over the node's network and over BPF.
       hostUsers: true
       priorityClassName: system-node-critical
       nodeSelector: {kubernetes.io/os: linux}
       tolerations:
-        - operator: Exists # every node, also those of the control plane
-      automountServiceAccountToken: false # the agent does not use the Kubernetes API
+        - operator: Exists # every node, including the control plane
+      automountServiceAccountToken: false # the agent doesn't use the Kubernetes API
       enableServiceLinks: false
-      # Longer than limits.drain_timeout of the configuration, in which connections may end by themselves.
+      # Longer than limits.drain_timeout in the configuration, which gives connections time to close on their own.
       terminationGracePeriodSeconds: 60
       containers:
         - name: curfew
           image: registry.example.com/curfew:1.0
           ports:
-            - {name: metrics, containerPort: 9464} # that of "metrics" in the configuration
+            - {name: metrics, containerPort: 9464} # must match "metrics" in the configuration
           env:
-            - name: CURFEW_NODE_ADDRESS # for the other agents; a node's name need not resolve
+            - name: CURFEW_NODE_ADDRESS # for the other agents; a node's name may not resolve
               valueFrom: {fieldRef: {fieldPath: status.podIP}}
-            - name: CURFEW_JOIN # a token of curfew cluster token, for new nodes of a cluster without secret_file
+            - name: CURFEW_JOIN # a token from curfew cluster token, for new nodes in a cluster without secret_file
               valueFrom: {secretKeyRef: {name: curfew-join, key: token, optional: true}}
           securityContext:
             privileged: false
@@ -103,20 +103,21 @@ spec:
             runAsUser: 0 # the process that talks to the network runs as user 28443
             capabilities:
               drop: [ALL]
-              # Those of packaging/curfew.service, which says what they are for. SYS_ADMIN is not among them.
+              # The same as in packaging/curfew.service, which explains what they're for. SYS_ADMIN isn't needed.
               add: [BPF, PERFMON, NET_ADMIN, NET_BIND_SERVICE, SETUID, SETGID, KILL, SYS_RESOURCE, CHOWN, DAC_OVERRIDE, FOWNER]
-            # The default profiles of container runtimes refuse what the agent needs: seccomp the system call clone3, and bpf in older
-            # versions; AppArmor writing to /sys/fs/bpf. The process that talks to the network restricts itself with seccomp and Landlock.
+            # Container runtimes' default profiles block things that the agent needs: seccomp blocks the clone3 system call
+            # (and bpf in older versions), and AppArmor blocks writes to /sys/fs/bpf. The process that talks to the
+            # network restricts itself with seccomp and Landlock.
             seccompProfile: {type: Unconfined}
             appArmorProfile: {type: Unconfined}
-            seLinuxOptions: {type: spc_t} # for the directories of the node; has no effect without SELinux
+            seLinuxOptions: {type: spc_t} # for the node's directories; has no effect without SELinux
           resources:
-            requests: {cpu: 100m, memory: 128Mi} # no limits: a throttled or killed agent cuts connections
-          readinessProbe: # the port is that of "listen" in the configuration
+            requests: {cpu: 100m, memory: 128Mi} # no limits: a throttled or killed agent drops connections
+          readinessProbe: # the port must match "listen" in the configuration
             httpGet: {path: /readyz, port: 8443, scheme: HTTPS}
             periodSeconds: 5
             timeoutSeconds: 5
-          # Any answer is enough. The agent itself replaces a hung process that talks to the network.
+          # Any response is enough. If the process that talks to the network hangs, the agent replaces it automatically.
           livenessProbe:
             httpGet: {path: /healthz, port: 8443, scheme: HTTPS}
             initialDelaySeconds: 60
@@ -131,21 +132,21 @@ spec:
       volumes:
         - name: configuration
           projected:
-            defaultMode: 0400 # the agent refuses secrets that others can read
+            defaultMode: 0400 # the agent rejects secrets that others can read
             sources:
               - configMap: {name: curfew}
               - secret: {name: curfew}
-        # Sessions and the audit trail. They outlive the pod.
+        # Sessions and the audit log, which outlive the pod.
         - name: state
           hostPath: {path: /var/lib/curfew, type: DirectoryOrCreate}
-        # The key of the providers' tokens, which is only in memory: /run is empty after a reboot.
+        # The key for the providers' tokens, which is only kept in memory: /run is empty after a reboot.
         - name: run
           hostPath: {path: /run/curfew, type: DirectoryOrCreate}
-        # The BPF file system, where the gate stays while the agent is restarted. systemd mounts it on the node; without systemd, run on the
-        # node: mount -t bpf bpf /sys/fs/bpf. Only a privileged container could do it instead.
+        # The BPF file system, where the gate stays while the agent restarts. systemd mounts it on the node; without systemd,
+        # run this on the node: mount -t bpf bpf /sys/fs/bpf. A container could only mount it if it were privileged.
         - name: bpf
           hostPath: {path: /sys/fs/bpf, type: Directory}
-        # The agent makes a cgroup for the process that talks to the network, below that of the container. The gate is attached to it. The
-        # container's own view of its cgroups is read-only.
+        # The agent creates a cgroup below the container's for the process that talks to the network, and attaches the gate
+        # to it. The container's own view of its cgroups is read-only.
         - name: cgroup
           hostPath: {path: /sys/fs/cgroup, type: Directory}

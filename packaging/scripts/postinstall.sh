@@ -25,7 +25,7 @@ fi
 [ -d /run/systemd/system ] || exit 0
 systemctl daemon-reload
 if systemctl is-active --quiet curfew-connector; then # a restart could cut the ssh connection that runs this upgrade
-	echo "curfew: the old connector still runs; to replace it and cut its connections: systemctl restart curfew-connector"
+	echo "curfew: the old connector is still running; to replace it, which closes its connections: systemctl restart curfew-connector"
 fi
 systemctl is-active --quiet curfew || exit 0
 
@@ -35,13 +35,13 @@ other=$(systemctl show --property ExecStart curfew | sed -n 's/.* --config[ =]\(
 [ "$other" != "$config" ] || other=
 for file in "$config" ${other:+"$other"}; do
 	if ! curfew config check "$file"; then
-		echo "curfew: the new version refuses $file, so the old version keeps running" >&2
+		echo "curfew: the new version rejects $file, so the old version keeps running" >&2
 		echo "curfew: fix the file before the next restart or reboot, then run: curfew upgrade" >&2
 		exit 0
 	fi
 done
 if [ -n "${CURFEW_SKIP_UPGRADE:-}" ]; then # for tools that must see the outcome, and decide about a restart
-	echo "curfew: the old version keeps running, because CURFEW_SKIP_UPGRADE is set; go on with: curfew upgrade"
+	echo "curfew: the old version keeps running because CURFEW_SKIP_UPGRADE is set; to continue, run: curfew upgrade"
 	exit 0
 fi
 status=0
@@ -49,8 +49,8 @@ curfew upgrade || status=$?
 case $status in
 0) ;;
 5) # the version that runs cannot hand its connections over
-	echo "curfew: restarting the agent, which first lets connections end (limits.drain_timeout)"
-	systemctl restart curfew || echo "curfew: the agent does not start; see: journalctl -u curfew" >&2
+	echo "curfew: restarting the agent, which first waits for connections to close (limits.drain_timeout)"
+	systemctl restart curfew || echo "curfew: the agent failed to start; see: journalctl -u curfew" >&2
 	;;
-*) echo "curfew: the package is installed, but not in use; see the error above, then run: curfew upgrade" >&2 ;;
+*) echo "curfew: the package is installed but not in use yet; see the error above, then run: curfew upgrade" >&2 ;;
 esac

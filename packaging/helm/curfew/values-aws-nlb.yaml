@@ -1,9 +1,9 @@
 # SPDX-License-Identifier: Apache-2.0
 #
-# Puts the gateways behind Amazon's Network Load Balancer. Give it to helm with a second -f. It needs the AWS Load
-# Balancer Controller, version 2.4 or newer.
+# Puts the gateway pods behind Amazon's Network Load Balancer. Pass it to helm with a second -f. It requires the AWS
+# Load Balancer Controller, version 2.4 or newer.
 #
-# NOT RUN on Amazon: these values follow that controller's documentation, and are only known to render.
+# NOT TESTED on Amazon: these values are based on the controller's documentation, and are only known to render.
 
 gateway:
   service:
@@ -11,10 +11,10 @@ gateway:
     loadBalancerClass: service.k8s.aws/nlb
     annotations:
       service.beta.kubernetes.io/aws-load-balancer-scheme: internal # or internet-facing
-      # The gateways then see the clients' addresses. Do not turn on the PROXY protocol with this type.
+      # This lets the gateway pods see client addresses. Don't enable the PROXY protocol with this type.
       service.beta.kubernetes.io/aws-load-balancer-nlb-target-type: instance
-      # A connector must reach the gateways of all zones.
+      # A connector must reach the gateway pods in every zone.
       service.beta.kubernetes.io/aws-load-balancer-attributes: load_balancing.cross_zone.enabled=true
-      # Otherwise the balancer cuts the connections of a gateway that drains.
+      # Without this, the load balancer drops the connections of a draining gateway pod.
       service.beta.kubernetes.io/aws-load-balancer-target-group-attributes: >-
         target_health_state.unhealthy.connection_termination.enabled=false

@@ -52,6 +52,6 @@ imagePullSecrets: {{ toJson . }}
     {{- include "curfew.checkNumbers" (list (printf "%s.%v" $path $key) $inner) }}
   {{- end }}
 {{- else if and (kindIs "float64" $value) (regexMatch "([0-9][.]?){16}|e" (toJson $value)) }}
-  {{- fail (printf "put %s in quotes: Helm rounds a number with more than 15 digits" $path) }}
+  {{- fail (printf "put %s in quotes: Helm rounds numbers with more than 15 digits" $path) }}
 {{- end }}
 {{- end }}

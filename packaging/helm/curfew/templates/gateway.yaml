@@ -11,7 +11,7 @@ data:
   curfew.yaml: |
     {{- include "curfew.config" . | nindent 4 }}
 ---
-# A StatefulSet runs each name once, so a new gateway may remove the earlier member of its name.
+# A StatefulSet runs each name once, so a new gateway pod may remove the previous node with its name.
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:

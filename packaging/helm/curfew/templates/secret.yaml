@@ -9,7 +9,7 @@ metadata:
   {{- include "curfew.metadata" (list . "gateway") | nindent 2 }}
   annotations:
     helm.sh/resource-policy: keep # like the volumes
-# Each run of helm template makes another secret, which Kubernetes must refuse. Set gateway.clusterSecret then.
+# Each run of helm template generates a new secret, which Kubernetes must reject. In that case, set gateway.clusterSecret.
 immutable: true
 data:
   cluster-secret: {{ $earlier | default (randAlphaNum 48 | b64enc) | quote }}

@@ -4,7 +4,7 @@ galaxy_info:
   role_name: curfew
   namespace: curfew
   author: The Curfew authors
-  description: Builds and changes a Curfew cluster, without cutting connections
+  description: Builds and updates a Curfew cluster without dropping connections
   license: Apache-2.0
   min_ansible_version: "2.14"
   platforms:

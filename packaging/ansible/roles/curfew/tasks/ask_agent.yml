@@ -2,7 +2,7 @@
 #
 # Sets curfew_agent to the status of this host's agent.
 ---
-- name: Ask the agent for its status
+- name: Get the agent's status
   ansible.builtin.command: curfew status -o json
   register: curfew_status
   changed_when: false

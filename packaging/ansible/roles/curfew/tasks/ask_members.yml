@@ -3,7 +3,7 @@
 # Asks all members of the inventory, also those that --limit leaves out. Sets curfew_views to the output of
 # `curfew nodes` of each one whose agent answers. Its first node is the member itself.
 ---
-- name: Ask each member about its cluster
+- name: Query each node about its cluster
   ansible.builtin.command: curfew nodes -o json
   delegate_to: "{{ item }}"
   loop: "{{ curfew_all_members }}"
@@ -14,7 +14,7 @@
   changed_when: false
   failed_when: false
 
-- name: Collect the answers
+- name: Collect the responses
   ansible.builtin.set_fact:
     curfew_views: "{{ dict(curfew_given | map(attribute='item') | zip(curfew_texts | map('from_json'))) }}"
   vars:

@@ -6,23 +6,23 @@
 - name: Write the files
   ansible.builtin.import_tasks: write_member.yml
 
-- name: Put them into use
+- name: Apply the files
   when: not ansible_check_mode
   vars:
     curfew_is_old: "{{ curfew_agent.version != (curfew_version.stdout | from_json).version }}"
     curfew_unused_keys: "{{ curfew_agent.needs_restart | default([]) }}"
     curfew_upgrade_outcome: "{{ (curfew_upgrade.stdout | default('{}', true) | from_json).outcome | default('') }}"
   block:
-    - name: Ask for the installed version
+    - name: Get the installed version
       ansible.builtin.command: curfew version -o json
       register: curfew_version
       changed_when: false
 
-    - name: Ask what is in use
+    - name: Check what's in use
       ansible.builtin.import_tasks: ask_agent.yml
 
     # An old program may not know the new keys. Its upgrade reads the files, too.
-    - name: Ask what a reload would change
+    - name: Check what a reload would change
       ansible.builtin.command: curfew reload --dry-run -o json
       register: curfew_trial
       changed_when: false
@@ -40,7 +40,7 @@
           or (curfew_trial.stdout | from_json).changed | default([], true) | length > 0
           or (curfew_trial.stdout | from_json).needs_restart | default([], true) | length > 0
 
-    - name: Ask what is in use after the reload
+    - name: Check what's in use after the reload
       ansible.builtin.import_tasks: ask_agent.yml
 
     - name: Upgrade
@@ -50,7 +50,7 @@
       failed_when: false
       when: curfew_is_old or curfew_unused_keys | length > 0
 
-    - name: Show what the agent has said
+    - name: Show the agent's output
       ansible.builtin.debug:
         msg: "{{ curfew_said }}"
       vars:
@@ -59,11 +59,11 @@
              + curfew_upgrade.stderr_lines | default([]) }}
       when: curfew_said | length > 0
 
-    - name: Ask what is in use after the upgrade
+    - name: Check what's in use after the upgrade
       ansible.builtin.import_tasks: ask_agent.yml
 
     # An upgrade cannot open an address that overlaps an open one. It then changes nothing, and a restart helps.
-    - name: Decide about a restart
+    - name: Decide whether to restart
       ansible.builtin.set_fact:
         curfew_needs_restart: >-
           {{ curfew_upgrade_outcome == 'incompatible'
@@ -71,15 +71,15 @@
 
     - name: Stop after a failed upgrade
       ansible.builtin.fail:
-        msg: "{{ ['The upgrade has failed, so no further node is changed.'] + curfew_upgrade.stderr_lines }}"
+        msg: "{{ ['The upgrade failed, so no more nodes will be changed.'] + curfew_upgrade.stderr_lines }}"
       when: curfew_upgrade.rc | default(0) != 0 and not curfew_needs_restart
 
-    - name: Stop before a cut
+    - name: Stop before closing connections
       ansible.builtin.fail:
         msg: >-
-          The agent needs a restart for: {{ curfew_unused_keys | join(', ') or 'the new version' }}. That cuts its
-          connections. {{ curfew_allow_cuts_hint }} Or undo the change: the new file is in place, and would apply at
-          the next start. No further node is changed.
+          The agent needs a restart for: {{ curfew_unused_keys | join(', ') or 'the new version' }}. A restart closes
+          its connections. {{ curfew_allow_cuts_hint }} Otherwise, undo the change, because the new file is already in
+          place and would apply at the next start. No more nodes will be changed.
       when: curfew_needs_restart and not curfew_allow_cuts | bool
 
     - name: Restart the agent
@@ -88,7 +88,7 @@
         state: restarted
       when: curfew_needs_restart
 
-    - name: Wait until it has caught up
+    - name: Wait for the agent to catch up
       ansible.builtin.command: curfew nodes -o json
       register: curfew_nodes
       vars:

@@ -7,5 +7,5 @@
     curfew_checked_text: "{{ curfew_connector_text }}"
     curfew_checked_files: {}
 
-- name: Compare the connector before any file is replaced
+- name: Compare the connector before replacing any files
   ansible.builtin.import_tasks: compare_connector.yml

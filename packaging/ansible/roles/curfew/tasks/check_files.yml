@@ -10,7 +10,7 @@
   check_mode: false
   diff: false
   block:
-    - name: Delete the copy of an interrupted run
+    - name: Delete any copy left by an interrupted run
       ansible.builtin.file:
         path: /etc/curfew-check
         state: absent
@@ -28,7 +28,7 @@
         mode: "0600"
       changed_when: false
 
-    - name: Add the further files
+    - name: Add the additional files
       ansible.builtin.copy:
         content: "{{ curfew_checked_files[item] | string }}"
         dest: /etc/curfew-check/{{ item }}
@@ -48,12 +48,12 @@
         state: absent
       changed_when: false
 
-- name: Stop at a mistake
+- name: Stop if the check found errors
   ansible.builtin.fail:
-    msg: "{{ ['No file was replaced on any host. Correct the variables:'] + curfew_check.stderr_lines }}"
+    msg: "{{ ['No files were replaced on any host. Fix the variables:'] + curfew_check.stderr_lines }}"
   when: curfew_check.rc != 0
 
-- name: Show the warnings of the check
+- name: Show the check's warnings
   ansible.builtin.debug:
     msg: "{{ curfew_check.stderr_lines }}"
   when: curfew_check.stderr_lines | length > 0

@@ -1,25 +1,25 @@
 # SPDX-License-Identifier: Apache-2.0
 ---
-- name: Check that the inventory has members
+- name: Check that the inventory has nodes
   ansible.builtin.assert:
     that: curfew_all_members | length > 0
-    fail_msg: The inventory has no host in the group curfew_members.
+    fail_msg: The inventory has no hosts in the curfew_members group.
     quiet: true
 
-- name: Check that all hosts of the play are here
+- name: Check that all hosts in the play are available
   ansible.builtin.assert:
     that: curfew_missing | length == 0
     fail_msg: >-
-      Nothing was changed, because these hosts have failed or do not answer: {{ curfew_missing | join(', ') }}.
-      Repair them, or leave them out with --limit. The play must not have the keyword serial.
+      Nothing was changed because these hosts failed or are unreachable: {{ curfew_missing | join(', ') }}.
+      Fix them, or exclude them with --limit. The play must not use the serial keyword.
     quiet: true
   vars:
     curfew_missing: "{{ ansible_play_hosts_all | difference(ansible_play_batch) }}"
 
-- name: Check the name of the package
+- name: Check the package name
   ansible.builtin.assert:
     that: curfew_package is search('\.(deb|rpm)$')
-    fail_msg: Set curfew_package to a .deb or .rpm file from `make packages`. It is "{{ curfew_package }}".
+    fail_msg: Set curfew_package to a .deb or .rpm file from `make packages`. It's currently "{{ curfew_package }}".
     quiet: true
   when: curfew_is_member or curfew_is_connector
 
@@ -30,18 +30,18 @@
       - curfew_config.cluster.token_file is undefined and curfew_config.cluster.secret_file is undefined
       - curfew_config.run is undefined and curfew_config.control_socket is undefined
     fail_msg: >-
-      curfew_config needs cluster.listen, such as 0.0.0.0:7946. It must not have cluster.token_file,
-      cluster.secret_file, run or control_socket, because the role makes the tokens and uses the default paths.
+      curfew_config requires cluster.listen, such as 0.0.0.0:7946. It must not have cluster.token_file,
+      cluster.secret_file, run, or control_socket, because the role creates the tokens and uses the default paths.
     quiet: true
   when: curfew_is_member
 
 # Indented JSON has each value on a line of its own. A plain 0 is also a duration, and labels may be Booleans.
-- name: Check that Ansible has read all text as text
+- name: Check that Ansible read all strings as strings
   ansible.builtin.assert:
     that: curfew_retyped | length == 0
     fail_msg: >-
-      Ansible reads some text as a number or a Boolean, which can change it. In curfew_config, curfew_connector and
-      curfew_connector_labels, put quotes around the values of:
+      Ansible reads some strings as numbers or Booleans, which can change them. In curfew_config, curfew_connector, and
+      curfew_connector_labels, quote the values of:
       {{ curfew_retyped | map('default', 'a list', true) | unique | join(', ') }}.
     quiet: true
   vars:
@@ -57,28 +57,28 @@
            | difference(curfew_boolean_keys) | list }}
 
 # Ansible turns text that looks like a number or like JSON into data, and would write that in another form.
-- name: Check that each further file is text
+- name: Check that each additional file is a string
   ansible.builtin.assert:
     that: curfew_files[item] == curfew_files[item] | string
-    fail_msg: Put the value of {{ item }} in curfew_files into quotes, and end a template with the filter `string`.
+    fail_msg: Quote the value of {{ item }} in curfew_files. If it's a template, end it with the `string` filter.
     quiet: true
   loop: "{{ curfew_files | list }}"
   when: curfew_is_member
 
 # Hosts with one name would take turns in replacing each other.
-- name: Note the name of each connector
+- name: Record each connector's name
   ansible.builtin.set_fact:
     curfew_noted_name: "{{ curfew_connector_name }}"
   when: curfew_is_connector
 
-- name: Check that each connector has a name of its own, and no token
+- name: Check that each connector has a unique name and no token
   ansible.builtin.assert:
     that:
       - curfew_names | select('eq', curfew_connector_name) | list | length == 1
       - curfew_connector_name not in curfew_all_members | map('split', '.') | map('first')
       - curfew_connector.join is undefined
     fail_msg: >-
-      Give curfew_connector a `name` that no member and no other connector has, and no key `join`. The name is
+      Give curfew_connector a `name` that no node or other connector has, and don't set `join`. The current name is
       {{ curfew_noted_name }}.
     quiet: true
   vars:

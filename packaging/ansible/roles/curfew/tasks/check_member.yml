@@ -7,16 +7,16 @@
     curfew_checked_text: "{{ curfew_config_text }}"
     curfew_checked_files: "{{ curfew_files }}"
 
-- name: Ask systemd about the agent
+- name: Get the agent's state from systemd
   ansible.builtin.systemd:
     name: curfew
   register: curfew_unit
 
-- name: Note whether the agent runs
+- name: Record whether the agent is running
   ansible.builtin.set_fact:
     curfew_was_running: "{{ curfew_unit.status.ActiveState in ['active', 'reloading'] }}"
 
-- name: Ask a running agent about its cluster
+- name: Query a running agent about its cluster
   ansible.builtin.command: curfew nodes -o json
   register: curfew_nodes
   changed_when: false
@@ -25,9 +25,9 @@
   when: curfew_was_running
 
 # With the new file in place, the next reboot would leave such an agent waiting to join.
-- name: Stop before a single agent gets a cluster section
+- name: Stop before adding a cluster section to a standalone agent
   ansible.builtin.fail:
     msg: >-
-      No file was replaced on any host. The agent here needs a restart for this key: cluster. That cuts its
-      connections. {{ curfew_allow_cuts_hint }} It says: {{ curfew_nodes.stderr_lines | first }}
+      No files were replaced on any host. The agent on this host needs a restart for: cluster. A restart closes its
+      connections. {{ curfew_allow_cuts_hint }} The agent reported: {{ curfew_nodes.stderr_lines | first }}
   when: curfew_was_running and curfew_nodes.stdout == '' and not curfew_allow_cuts | bool

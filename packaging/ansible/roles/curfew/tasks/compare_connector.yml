@@ -2,18 +2,18 @@
 #
 # Compares a connector with its variables. It has no reload, so each change of a running one is a cut.
 ---
-- name: Ask systemd about the connector
+- name: Get the connector's state from systemd
   ansible.builtin.systemd:
     name: curfew-connector
   register: curfew_connector_unit
 
-- name: Ask whether the connector has joined
+- name: Check whether the connector has joined
   ansible.builtin.command: curfew connector status -o json
   register: curfew_connector_status
   changed_when: false
   check_mode: false
 
-- name: Note the connector's state
+- name: Record the connector's state
   ansible.builtin.set_fact:
     curfew_membership: "{{ curfew_answer }}"
     curfew_connector_serves: "{{ curfew_answer.joined and curfew_connector_unit.status.ActiveState == 'active' }}"
@@ -21,14 +21,14 @@
     curfew_answer: "{{ curfew_connector_status.stdout | from_json }}"
 
 # systemd keeps the copy with which the connector has started. One that was set up by hand has a token.
-- name: Read the file that the connector uses
+- name: Read the file that the connector is using
   ansible.builtin.slurp:
     src: /run/credentials/curfew-connector.service/connector.yaml
   register: curfew_connector_file
   no_log: true
   when: curfew_connector_serves
 
-- name: Note the connector's changed keys
+- name: Record the connector's changed keys
   ansible.builtin.set_fact:
     curfew_connector_changes: "{{ curfew_differs | dict2items | selectattr('value') | map(attribute='key') | list }}"
   vars:
@@ -39,9 +39,9 @@
       name: "{{ curfew_membership.joined and curfew_membership.name != curfew_connector_name }}"
       labels: "{{ curfew_membership.joined and curfew_joined_labels != curfew_label_list }}"
 
-- name: Stop before a cut at the connector
+- name: Stop before closing the connector's connections
   ansible.builtin.fail:
     msg: >-
       The connector needs a restart for: {{ curfew_connector_changes | join(', ') }}.
-      That cuts its connections. {{ curfew_allow_cuts_hint }}
+      A restart closes its connections. {{ curfew_allow_cuts_hint }}
   when: curfew_connector_serves and curfew_connector_changes | length > 0 and not curfew_allow_cuts | bool

@@ -14,11 +14,11 @@
   ignore_errors: true # the next task says more
   when: curfew_is_connector
 
-- name: Stop at a connector that is not connected
+- name: Stop if a connector isn't connected
   ansible.builtin.fail:
     msg: >-
-      The connector is not connected. A member needs a service with `connectors` that matches its labels. If it was
-      removed, take it out of the inventory. Its log says more: journalctl -u curfew-connector
+      The connector isn't connected. A node needs a service whose `connectors` matches its labels. If the connector was
+      removed, take it out of the inventory. For details, see its log: journalctl -u curfew-connector
   when: curfew_connected is failed
 
 - name: Run a drill on all nodes
@@ -29,7 +29,7 @@
   changed_when: false
   failed_when: false # the status may say why
 
-- name: Ask the authority for its status
+- name: Get the authority node's status
   ansible.builtin.command: curfew status
   delegate_to: "{{ curfew_authority }}"
   run_once: true
@@ -37,13 +37,13 @@
   changed_when: false
   failed_when: false
 
-- name: Show the status and the drill
+- name: Show the status and the drill result
   ansible.builtin.debug:
     msg: "{{ curfew_report.stdout_lines + curfew_drill.stdout_lines }}"
   run_once: true
 
 - name: Stop after a failed drill
   ansible.builtin.fail:
-    msg: "{{ ['The changes are in place, but the drill has not passed:'] + curfew_drill.stderr_lines }}"
+    msg: "{{ ['The changes are in place, but the drill failed:'] + curfew_drill.stderr_lines }}"
   run_once: true
   when: curfew_drill.rc != 0

@@ -2,43 +2,44 @@
 #
 # Sets curfew_authority to the member at which the later tasks change the cluster.
 ---
-- name: Ask the members
+- name: Query the nodes
   ansible.builtin.import_tasks: ask_members.yml
 
-- name: Check the members' answers
+- name: Check the nodes' responses
   run_once: true
   block:
-    - name: Check that the agents of this play answer
+    - name: Check that the agents in this play respond
       ansible.builtin.assert:
         that: curfew_members_in_play | difference(curfew_views | list) | length == 0
         fail_msg: >-
-          The agent does not answer on: {{ curfew_members_in_play | difference(curfew_views | list) | join(', ') }}.
-          See its log there: journalctl -u curfew
+          No response from the agent on: {{ curfew_members_in_play | difference(curfew_views | list) | join(', ') }}.
+          See the log on each host: journalctl -u curfew
         quiet: true
 
-    - name: Check that each member has a name of its own
+    - name: Check that each node has a unique name
       ansible.builtin.assert:
         that: curfew_names | unique | length == curfew_names | length
-        fail_msg: Members share a name, so set `name` in curfew_config. The names are {{ curfew_names | join(', ') }}.
+        fail_msg: >-
+          Some nodes share a name, so set `name` in curfew_config. The names are {{ curfew_names | join(', ') }}.
         quiet: true
       vars:
         curfew_names: "{{ curfew_views.values() | map(attribute='node') | list }}"
 
-    - name: Check that the members are in one cluster
+    - name: Check that the nodes are in one cluster
       ansible.builtin.assert:
         that: curfew_joined | map(attribute='value.id') | unique | length <= 1
         fail_msg: >-
-          The members are in several clusters:
+          The nodes are in more than one cluster:
           {{ dict(curfew_joined | map(attribute='key') | zip(curfew_joined | map(attribute='value.id'))) }}.
-          Join the hosts of the wrong one by hand; see "When a host is rebuilt" in docs/guides/lost-node.md.
+          Manually join the hosts that are in the wrong one; see "When a host is rebuilt" in docs/guides/lost-node.md.
         quiet: true
 
     # It may have been stolen, so the role does not let it in again.
-    - name: Check that no member was removed
+    - name: Check that no node was removed
       ansible.builtin.assert:
         that: curfew_removed | length == 0
         fail_msg: >-
-          An operator has removed these members from the cluster: {{ curfew_removed | join(', ') }}. Take them out of
+          An administrator removed these nodes from the cluster: {{ curfew_removed | join(', ') }}. Take them out of
           the inventory. To let one join again, run `apt purge curfew` on it, or rebuild it.
         quiet: true
       vars:
@@ -46,20 +47,20 @@
           {{ curfew_joined | selectattr('value.removed', 'defined') | map(attribute='key')
              | select('in', curfew_members_in_play) | list }}
 
-- name: Found a cluster if no member has one
+- name: Create a cluster if no node has one
   ansible.builtin.include_tasks: found.yml
   when: curfew_joined | length == 0
 
-- name: Check that an authority answers
+- name: Check that an authority node responds
   ansible.builtin.assert:
     that: curfew_authorities | length > 0
     fail_msg: >-
-      No authority of the cluster answers. Start one. If all are lost, see "When the only authority is lost" in
+      No response from any authority node. Start one. If they're all lost, see "When the only authority is lost" in
       docs/guides/lost-node.md.
     quiet: true
   run_once: true
 
-- name: Choose the authority that changes the cluster
+- name: Choose the authority node that will change the cluster
   ansible.builtin.set_fact:
     curfew_authority: "{{ curfew_authorities | first }}"
   run_once: true

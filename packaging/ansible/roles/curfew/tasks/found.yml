@@ -2,10 +2,10 @@
 #
 # Founds a cluster only if no member of the inventory can have one. Kills do not cross from one cluster to another.
 ---
-- name: Found the cluster
+- name: Create the cluster
   run_once: true
   block:
-    - name: Look for traces of an agent on the members that have not answered
+    - name: Look for traces of an agent on the nodes that didn't respond
       ansible.builtin.stat:
         path: "{{ item.1 }}"
       delegate_to: "{{ item.0 }}"
@@ -16,14 +16,13 @@
       ignore_unreachable: true
       ignore_errors: true # or else a member that is off would end the play
 
-    - name: Check that no member can have a cluster
+    - name: Check that no node could already have a cluster
       ansible.builtin.assert:
         that: curfew_doubtful | length == 0 and curfew_members_in_play | length > 0
         fail_msg: >-
-          No member that answers has a cluster, and the role founds none.
+          None of the nodes that responded has a cluster, and the role won't create one.
           {{ 'These may have one: ' ~ curfew_doubtful | join(', ') ~ '.' if curfew_doubtful else '' }}
-          Start all members, and run the playbook without --limit. Take hosts that are lost for good out of the
-          inventory.
+          Start all nodes, and run the playbook without --limit. Remove any permanently lost hosts from the inventory.
         quiet: true
       vars:
         curfew_seen: "{{ curfew_traces.results | default([]) | selectattr('stat', 'defined') | list }}"
@@ -33,7 +32,7 @@
              | list }}
 
     # The founder keeps its fingerprint, so an agent that was in use before comes first.
-    - name: Make one member the first of the cluster
+    - name: Initialize the cluster on one node
       ansible.builtin.command: curfew cluster init
       delegate_to: "{{ (curfew_in_use + curfew_members_in_play) | first }}"
       changed_when: true
@@ -42,5 +41,5 @@
           {{ curfew_members_in_play | map('extract', hostvars) | selectattr('curfew_was_running')
              | map(attribute='inventory_hostname') | list }}
 
-- name: Ask the members again
+- name: Query the nodes again
   ansible.builtin.import_tasks: ask_members.yml

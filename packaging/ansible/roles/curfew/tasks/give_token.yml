@@ -5,7 +5,7 @@
 #   curfew_token_flags   further flags of curfew cluster token
 #   curfew_token_file    the unit's EnvironmentFile
 ---
-- name: Make a token
+- name: Create a token
   ansible.builtin.command:
     argv: "{{ ['curfew', 'cluster', 'token', '--ttl', '15m'] + curfew_token_flags }}"
   delegate_to: "{{ curfew_authority }}"
@@ -15,12 +15,12 @@
   failed_when: false
   no_log: true
 
-- name: Stop without a token
+- name: Stop if no token was created
   ansible.builtin.fail:
-    msg: "{{ [curfew_authority ~ ' has made no token:'] + curfew_token.stderr_lines }}"
+    msg: "{{ [curfew_authority ~ ' could not create a token:'] + curfew_token.stderr_lines }}"
   when: curfew_token.rc != 0
 
-- name: Hand the token to the unit
+- name: Pass the token to the unit
   ansible.builtin.copy:
     content: "CURFEW_JOIN={{ curfew_token.stdout }}\n"
     dest: "{{ curfew_token_file }}"

@@ -2,7 +2,7 @@
 #
 # Installs the package. Agents and connectors that run keep their old program for now.
 ---
-- name: Make a directory for the package
+- name: Create a directory for the package
   ansible.builtin.file:
     path: /var/cache/curfew
     state: directory
@@ -17,7 +17,7 @@
   diff: false
 
 # With --check, a new file has not arrived.
-- name: Install it
+- name: Install the package file
   when: not (ansible_check_mode and curfew_copy is changed)
   environment:
     CURFEW_SKIP_UPGRADE: "1" # the package's script would hide a failed upgrade, and may restart the agent
@@ -40,7 +40,7 @@
       when: curfew_package.endswith('.rpm')
 
     # Unlike apt, the module dnf skips an older package and reports success.
-    - name: Check that the .rpm is the installed one
+    - name: Check that the installed version matches the .rpm
       ansible.builtin.import_tasks: check_rpm.yml
       when: curfew_package.endswith('.rpm') and not ansible_check_mode
 

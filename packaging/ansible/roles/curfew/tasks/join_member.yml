@@ -23,6 +23,6 @@
 - name: Stop after a failed join
   ansible.builtin.fail:
     msg: >-
-      The agent has not joined. Check that this host and {{ curfew_authority }} reach each other at cluster.advertise,
-      by UDP. The log has the error: journalctl -u curfew
+      The agent failed to join. Check that this host and {{ curfew_authority }} can reach each other over UDP at
+      cluster.advertise. The error is in the log: journalctl -u curfew
   when: curfew_join is failed

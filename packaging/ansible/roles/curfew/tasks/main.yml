@@ -13,7 +13,7 @@
       when: curfew_is_member or curfew_is_connector
 
     # With --check, a new host has no program to ask.
-    - name: Check the members' files
+    - name: Check the nodes' files
       ansible.builtin.import_tasks: check_member.yml
       when: curfew_is_member and curfew_program.stat.exists
 
@@ -21,13 +21,13 @@
       ansible.builtin.import_tasks: check_connector.yml
       when: curfew_is_connector and curfew_program.stat.exists
 
-    - name: Start the members that do not run
+    - name: Start the nodes that aren't running
       ansible.builtin.import_tasks: start_member.yml
       when: curfew_is_member and curfew_program.stat.exists
 
     # Each item includes the file for one host, so the hosts take turns. Those that did not run take one, too: systemd
     # may have started them with their old files in the meantime.
-    - name: Change the members, one at a time
+    - name: Update the nodes, one at a time
       ansible.builtin.include_tasks: change_member.yml
       loop: "{{ curfew_members_in_play }}"
       loop_control:

@@ -2,7 +2,7 @@
 #
 # Joins a connector that needs it, and restarts one that has changed. compare_connector.yml has allowed the cut.
 ---
-- name: Put the connector into use
+- name: Deploy the connector
   vars:
     curfew_must_rejoin: "{{ 'name' in curfew_connector_changes or 'labels' in curfew_connector_changes }}"
     curfew_needs_token: "{{ not curfew_membership.joined or curfew_must_rejoin }}"
@@ -15,7 +15,7 @@
       {{ curfew_needs_token or curfew_connector_changes | length > 0
          or (curfew_runs_old_program and curfew_allow_cuts | bool) }}
   block:
-    - name: Look at the program that the connector runs
+    - name: Check which program the connector is running
       ansible.builtin.stat:
         path: /proc/{{ curfew_connector_unit.status.MainPID }}/exe
         follow: true
@@ -26,13 +26,15 @@
       when: curfew_connector_serves
 
     # Nodes work with connectors of the previous release.
-    - name: Say that the old connector still runs
+    - name: Report that the old connector is still running
       ansible.builtin.debug:
-        msg: The connector runs the old version until a restart, which cuts its connections. {{ curfew_allow_cuts_hint }}
+        msg: >-
+          The connector runs the old version until it's restarted, which closes its connections.
+          {{ curfew_allow_cuts_hint }}
       when: curfew_runs_old_program and not curfew_restarts
 
     # The members notice within a minute that the old host is gone.
-    - name: Ask for an earlier connector with this name
+    - name: Look for an existing connector with this name
       ansible.builtin.command: curfew connectors -o json
       delegate_to: "{{ curfew_authority }}"
       throttle: "{{ curfew_logins_at_once }}"
@@ -44,13 +46,13 @@
       ignore_errors: true # the next task says more
       when: curfew_membership.name | default('') != curfew_connector_name
 
-    - name: Stop at a running connector with this name
+    - name: Stop if a connector with this name is running
       ansible.builtin.fail:
-        msg: Another running connector is called {{ curfew_connector_name }}. Stop it, or give this host another name.
+        msg: Another running connector is named {{ curfew_connector_name }}. Stop it, or give this host another name.
       when: curfew_earlier is failed
 
     # A certificate has the name and the labels, so new ones need a new key. A rebuilt host has one anyway.
-    - name: Remove the old key of this connector
+    - name: Remove this connector's old key
       ansible.builtin.command:
         argv: [curfew, cluster, remove, --connector, "{{ item }}"]
       loop: >-
@@ -69,7 +71,7 @@
         curfew_token_file: /run/curfew-connector-join.env
       when: curfew_needs_token
 
-    - name: Start the connector, also at each boot
+    - name: Start and enable the connector
       ansible.builtin.systemd:
         name: curfew-connector
         state: "{{ 'restarted' if curfew_restarts else 'started' }}"
@@ -91,13 +93,13 @@
         state: absent
 
     # Its next tries would lack the token, and hide the cause in the log.
-    - name: Stop a connector that has not joined
+    - name: Stop the connector if it didn't join
       ansible.builtin.systemd:
         name: curfew-connector
         state: stopped
       when: curfew_connector_status is failed
 
-    - name: Stop after a failed join of the connector
+    - name: Stop after the connector failed to join
       ansible.builtin.fail:
-        msg: "The connector has not joined. Its log says why: journalctl -u curfew-connector"
+        msg: "The connector failed to join. For details, see its log: journalctl -u curfew-connector"
       when: curfew_connector_status is failed

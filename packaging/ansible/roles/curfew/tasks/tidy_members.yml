@@ -2,14 +2,14 @@
 #
 # Removes the old IDs of rebuilt hosts, waits for the members, and sees to a second authority.
 ---
-- name: Ask this member who it is
+- name: Get this node's identity
   ansible.builtin.command: curfew nodes -o json
   register: curfew_own_nodes
   changed_when: false
   failed_when: curfew_own_nodes.stdout == ''
   when: curfew_is_member
 
-- name: Remove the old IDs of this member
+- name: Remove this node's old IDs
   when: curfew_is_member
   delegate_to: "{{ curfew_authority }}"
   throttle: 1
@@ -19,17 +19,17 @@
       {{ (curfew_listed.stdout | from_json).nodes | selectattr('name', 'eq', curfew_self.name)
          | rejectattr('id', 'eq', curfew_self.id) | rejectattr('state', 'eq', 'removed') | list }}
   block:
-    - name: Ask the authority for its list
+    - name: Get the node list from the authority node
       ansible.builtin.command: curfew nodes -o json
       register: curfew_listed
       changed_when: false
       failed_when: curfew_listed.stdout == ''
 
-    - name: Check that no node with this name still runs
+    - name: Check that no other node with this name is running
       ansible.builtin.assert:
         that: curfew_namesakes | selectattr('state', 'eq', 'alive') | list | length == 0
         fail_msg: >-
-          Another running node is called {{ curfew_self.name }}, too. Stop its agent, or give this host another name.
+          Another running node is also named {{ curfew_self.name }}. Stop its agent, or give this host another name.
         quiet: true
 
     - name: Remove an old ID
@@ -40,12 +40,12 @@
       failed_when: curfew_removal.rc not in [0, 3] # 3: another member is silent, which the drill reports
 
     # At another address, the old host may still run. Then an operator must confirm, and curfew status asks for it.
-    - name: Confirm that an old ID at this member's address serves nobody
+    - name: Confirm that an old ID at this node's address isn't serving anyone
       ansible.builtin.command: curfew cluster confirm-stopped {{ item }}
       loop: "{{ curfew_namesakes | selectattr('address', 'eq', curfew_self.address) | map(attribute='id') | list }}"
       changed_when: true
 
-- name: Wait until this member is ready
+- name: Wait until this node is ready
   ansible.builtin.command: curfew nodes -o json
   register: curfew_nodes
   until: (curfew_nodes.stdout | default('{}', true) | from_json).ready | default(false)
@@ -55,7 +55,7 @@
   failed_when: false
   when: curfew_is_member
 
-- name: See to a second authority
+- name: Ensure that there's a second authority node
   run_once: true
   delegate_to: "{{ curfew_authority }}"
   vars:
@@ -65,13 +65,13 @@
          | select('in', curfew_cluster | selectattr('ready') | selectattr('role', 'eq', 'member')
                         | map(attribute='name') | list) | list }}
   block:
-    - name: Ask the authority for the members' roles
+    - name: Get the nodes' roles from the authority node
       ansible.builtin.command: curfew nodes -o json
       register: curfew_final
       changed_when: false
       failed_when: curfew_final.stdout == ''
 
-    - name: Promote a member
+    - name: Promote a node
       ansible.builtin.command:
         argv: [curfew, cluster, promote, "{{ curfew_candidates | first }}"]
       changed_when: true

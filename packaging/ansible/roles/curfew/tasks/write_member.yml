@@ -1,6 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 ---
-- name: Write the further files
+- name: Write the additional files
   ansible.builtin.copy:
     content: "{{ curfew_files[item] | string }}"
     dest: /etc/curfew/{{ item }}
