@@ -103,7 +103,7 @@ const (
 func (c *Config) validate() error {
 	switch {
 	case c.Name == "" || len(c.Name) > mesh.MaxName:
-		return fmt.Errorf("gossip: name %q: want 1 to %d bytes", c.Name, mesh.MaxName)
+		return fmt.Errorf("gossip: name %q: expected 1 to %d bytes", c.Name, mesh.MaxName)
 	case checkAddr(c.Advertise) != nil:
 		return fmt.Errorf("gossip: %w", checkAddr(c.Advertise))
 	case c.Carrier == nil || c.Handler == nil || c.Log == nil:

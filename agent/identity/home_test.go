@@ -34,7 +34,7 @@ func TestFrontPageLeadsWithServicesInPlainWords(t *testing.T) {
 		b.shopRequires = &tc.require
 		text := b.open(frontPage).is(t, frontPage)
 		first, _, _ := strings.Cut(text, "You are signed in")
-		if !strings.Contains(first, tc.want) || strings.Count(text, "(needs") != 1 || strings.Contains(text, "acr is") {
+		if !strings.Contains(first, tc.want) || strings.Count(text, "(requires") != 1 || strings.Contains(text, "acr is") {
 			t.Errorf("%+v: want %q before the session: %s", tc.require, tc.want, text)
 		}
 	}

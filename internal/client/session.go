@@ -52,8 +52,8 @@ func Logout(ctx context.Context, agent *Agent, atProvider bool) (api.LoggedOut, 
 	case errors.As(err, &e) && e.Code == api.CodeUnreachable:
 		err = &api.Error{Code: e.Code, Cause: e.Cause,
 			Message: "your key was wiped, but the agent didn't respond: " + e.Message,
-			Hint: "the session stays active until it expires; an administrator can terminate it with `curfew " +
-				"kill --subject NAME`"}
+			Hint: "the session stays active until it expires; an administrator can terminate it with " +
+				"`curfew kill --subject NAME`"}
 	}
 	return out, errors.Join(err, agent.Store.WipeKey())
 }

@@ -57,7 +57,7 @@ func (in *inquiry) judge(id session.ID) (_ api.SessionAccess, found bool) {
 		a.Why = "the address is unknown; for an assumed address, " + authz.Why(d.AssumedRefusal)
 	case d.NeedsSource:
 		a.Answer = api.AccessUnknown
-		a.Why = "it depends on the source address, and the session has no connection to take one from"
+		a.Why = "it depends on the source address, and the session has no open connection that provides one"
 	default:
 		a.Answer = api.AccessAllowed
 		a.Limits = in.limits(&s, &d)

@@ -93,7 +93,7 @@ func (x *Explainer) Explain(ctx context.Context, q api.ExplainQuery) (api.Explan
 	if !q.At.IsZero() && x.Clock.Wall().Sub(q.At) > stillNow {
 		return api.Explanation{}, &api.Error{Code: api.CodeBadRequest,
 			Message: "that time is in the past, and the current rules and sessions don't apply to it",
-			Hint: "to see who was connected, add --since and --until to: curfew audit accesses --service " +
+			Hint: "to see who was connected, run this with --since and --until: curfew audit accesses --service " +
 				shell.Quote(service.Name)}
 	}
 

@@ -173,7 +173,7 @@ func (h *Handler) readCredentials(client wire.Conn, newDeadline bool) (credentia
 // logIn logs the client in, admits the connection, and sets h.tracker.
 func (h *Handler) logIn(s *wire.Setup, srv *server, c credentials, withTLS bool) error {
 	if c.capabilities&^(srv.greeting.capabilities|clientSSL|clientMySQL|clientSecureConnection) != 0 {
-		return &reported{refusalCodes[wire.Unreachable], "curfew: the database has changed. Connect again."}
+		return &reported{refusalCodes[wire.Unreachable], "curfew: the database changed. Connect again."}
 	}
 	if err := s.Alive(); err != nil {
 		return err
