@@ -63,7 +63,7 @@ func (t *Tagger) Open(number uint64, deadline session.Instant, label Label) erro
 // Move sets the deadline of a session. It returns ErrGone if the session has ended.
 func (t *Tagger) Move(number uint64, deadline session.Instant) error {
 	r := curfewRequest{Number: number, DeadlineBootNs: uint64(deadline)}
-	return t.ask("move session deadline", curfewRequestKindREQUEST_MOVE, &r)
+	return t.ask("move deadline of session", curfewRequestKindREQUEST_MOVE, &r)
 }
 
 // Relabel changes the label of a session. It returns ErrGone if the session has ended.
@@ -75,7 +75,7 @@ func (t *Tagger) Relabel(number uint64, label Label) error {
 // End shuts the gate for all sockets of a session. It destroys none of them. It returns ErrGone if the session was ended
 // before.
 func (t *Tagger) End(number uint64) error {
-	return t.ask("terminate session", curfewRequestKindREQUEST_END, &curfewRequest{Number: number})
+	return t.ask("end session", curfewRequestKindREQUEST_END, &curfewRequest{Number: number})
 }
 
 // EndAll shuts the gate for every socket that has been tagged so far. New sockets of the sessions pass until End is called.
