@@ -27,14 +27,14 @@ func TestFrontPageLeadsWithServicesInPlainWords(t *testing.T) {
 		require api.Require
 		want    string
 	}{
-		{api.Require{ACR: []string{"gold"}}, "needs a second factor"},
-		{api.Require{AMR: []string{"otp"}}, "needs a second factor"},
-		{api.Require{MaxAge: api.Seconds(time.Minute)}, "needs a recent sign-in"},
+		{api.Require{ACR: []string{"gold"}}, "requires a second factor"},
+		{api.Require{AMR: []string{"otp"}}, "requires a second factor"},
+		{api.Require{MaxAge: api.Seconds(time.Minute)}, "requires a recent sign-in"},
 	} {
 		b.shopRequires = &tc.require
 		text := b.open(frontPage).is(t, frontPage)
 		first, _, _ := strings.Cut(text, "You are signed in")
-		if !strings.Contains(first, tc.want) || strings.Count(text, "(needs") != 1 || strings.Contains(text, "acr is") {
+		if !strings.Contains(first, tc.want) || strings.Count(text, "(requires") != 1 || strings.Contains(text, "acr is") {
 			t.Errorf("%+v: want %q before the session: %s", tc.require, tc.want, text)
 		}
 	}

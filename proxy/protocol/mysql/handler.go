@@ -52,7 +52,7 @@ func (h *Handler) BeforeTLS(client wire.Stream) error {
 	case err != nil:
 		return err
 	case b[0] == 0x16 && b[1] == 3:
-		return errors.New("a TLS handshake before the greeting: use the gateway's port")
+		return errors.New("TLS handshake before the greeting: use the agent's main port")
 	case bodySize(b) != sslRequestSize || !capabilitiesOf(b[headerSize:]).has(clientSSL):
 		h.sequence, h.responded = 2, true
 		return wire.ErrNoTLS
@@ -173,7 +173,7 @@ func (h *Handler) readCredentials(client wire.Conn, newDeadline bool) (credentia
 // logIn logs the client in, admits the connection, and sets h.tracker.
 func (h *Handler) logIn(s *wire.Setup, srv *server, c credentials, withTLS bool) error {
 	if c.capabilities&^(srv.greeting.capabilities|clientSSL|clientMySQL|clientSecureConnection) != 0 {
-		return &reported{refusalCodes[wire.Unreachable], "curfew: the database has changed. Connect again."}
+		return &reported{refusalCodes[wire.Unreachable], "curfew: the database changed. Connect again."}
 	}
 	if err := s.Alive(); err != nil {
 		return err
