@@ -131,7 +131,7 @@ start_during_the_run() { # HOST UNIT TASK
 test_building() {
 	step "no cluster is founded while a member does not answer"
 	build_hosts gw1 gw2 web1
-	refused "do not answer: gw3"
+	refused "are unreachable: gw3"
 	refused "These may have one: gw3" --limit gw1
 
 	step "the role builds three members and a connector"
@@ -159,7 +159,7 @@ test_changes() {
 
 	step "a rule goes in by a reload, also where the agent starts during the run"
 	on gw3 systemctl stop curfew
-	start_during_the_run gw3 curfew "Note whether the agent runs"
+	start_during_the_run gw3 curfew "Record whether the agent is running"
 	playbook
 	on gw3 curfew reload --dry-run -o json | jq -e '.changed | length == 0' >/dev/null || fail "gw3 has the old rule"
 	expect "old processes" "$(agent gw1 '.old_processes | length')" 0
@@ -215,7 +215,7 @@ test_late_connector() {
 	step "a connector that starts during the run does not pass with its old file"
 	edit 's/^      allow: \[/&127.0.0.1:6379, /'
 	on web1 systemctl stop curfew-connector
-	start_during_the_run web1 curfew-connector "Start the agent, also"
+	start_during_the_run web1 curfew-connector "Start and enable the agent"
 	refused "The connector needs a restart for: allow"
 }
 
@@ -227,7 +227,7 @@ test_rebuilding() {
 	build_hosts gw1 web1
 	playbook --limit gw1,web1
 	one_cluster
-	grep -A 200 'TASK .*Remove the old key of this connector' "$log" | grep 'Connector web1 is removed' >/dev/null ||
+	grep -A 200 'TASK .*Remove this connector'"'"'s old key' "$log" | grep 'Connector web1 is removed' >/dev/null ||
 		fail "the connector's old key was not removed"
 	on gw1 curfew locks | grep mallory >/dev/null || fail "the rebuilt host lacks the lock"
 	expect "problems of the cluster" "$(agent gw2 '[.problems[]? | select(.about == "cluster").text] | join("; ")')" ""
@@ -235,7 +235,7 @@ test_rebuilding() {
 
 	step "a removed member is not let in again"
 	on gw2 curfew cluster remove gw3 >/dev/null
-	refused "has removed these members from the cluster: gw3"
+	refused "removed these nodes from the cluster: gw3"
 }
 
 test_pilot() {
@@ -250,7 +250,7 @@ test_pilot() {
 	fingerprint=$(agent gw2 .fingerprint)
 
 	edit '/audit:/d'
-	refused "needs a restart for this key: cluster" --limit curfew_members
+	refused "needs a restart for: cluster" --limit curfew_members
 	playbook --limit curfew_members -e curfew_allow_cuts=true
 	one_cluster
 	expect "the fingerprint" "$(agent gw1 .fingerprint)" "$fingerprint"

@@ -182,7 +182,7 @@ test_kill() {
 	done
 	eventually sleeping ${#clients[@]}
 	eventually connections_from_client ${#clients[@]}
-	play kill 's/$/ 2>verdict || grep "may still run" verdict/'
+	play kill 's/$/ 2>verdict || grep "may still be running" verdict/'
 	eventually sleeping 0
 	for service in "${!clients[@]}"; do
 		! wait "${clients[$service]}" || fail "$service: psql has succeeded"
@@ -200,7 +200,7 @@ save_cluster_user() {
 test_exec() {
 	local websocket status
 	local -A clients=()
-	at curfew-gateway-0 doctor | grep 'kubernetes kube.*may impersonate'
+	at curfew-gateway-0 doctor | grep 'kubernetes kube.*is allowed to impersonate'
 	curfew connect kube -- kubectl run shell --image localhost/sandbox:1
 	eventually curfew connect kube -- kubectl wait --for condition=Ready pod/shell
 	eventually save_cluster_user # an emulated node that starts a pod can stall its gateway
@@ -215,7 +215,7 @@ test_exec() {
 	done
 
 	play kill 's/$/ | tee report/'
-	grep 'pods and tokens made through kube' report
+	grep 'pods and tokens created through kube' report
 	for websocket in "${!clients[@]}"; do
 		status=0
 		wait "${clients[$websocket]}" || status=$?

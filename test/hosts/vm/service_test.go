@@ -88,7 +88,7 @@ func TestSignerWorksInTheUnit(t *testing.T) {
 	defer conn.Close()
 	_ = conn.SetDeadline(time.Now().Add(2 * time.Minute)) // fails on a closed connection only
 	_, _ = io.WriteString(conn, "PING\r\n")               // the read fails, too
-	if got, _ := io.ReadAll(conn); !strings.Contains(string(got), "cannot be reached") {
+	if got, _ := io.ReadAll(conn); !strings.Contains(string(got), "is unreachable") {
 		t.Errorf("%q\n%s", got, journal())
 	}
 }

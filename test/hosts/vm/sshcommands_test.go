@@ -170,7 +170,7 @@ func TestProcessesInDoctor(t *testing.T) {
 	startUpstream(t)
 	newHostWith(t, systemSSH)
 	out := must(t, "curfew", "doctor")
-	for _, finding := range []string{"marked, found and ended", "sshd on this host takes the connections"} {
+	for _, finding := range []string{"tagged, found, and killed", "sshd on this host accepts the connections"} {
 		if !strings.Contains(out, finding) {
 			t.Errorf("doctor does not say %q:\n%s", finding, out)
 		}

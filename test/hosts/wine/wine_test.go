@@ -83,7 +83,7 @@ func startAgent(t *testing.T, raw net.Addr) *harness.Agent {
 func (u *user) beforeLogin(t *testing.T) {
 	u.expect(t, 0, "windows/", program, "version")
 	u.expect(t, 1, "curfew login HOST", program, "status")
-	u.expect(t, 0, "does not run", program, "down")
+	u.expect(t, 0, "is not running", program, "down")
 }
 
 func (u *user) login(t *testing.T) { u.signIn(t, program, "login", "--accept-new", u.agent.Gateway) }
@@ -117,8 +117,8 @@ func (u *user) up(t *testing.T) {
 	}
 	u.db, u.echo = ports[1], ports[2]
 	u.dialEcho(t)
-	u.expect(t, 0, "runs already", program, "up")
-	u.expect(t, 1, "runs already", program, "up", "--foreground")
+	u.expect(t, 0, "is already running", program, "up")
+	u.expect(t, 1, "is already running", program, "up", "--foreground")
 	u.expect(t, 1, "shell:startup", program, "up", "--at-login")
 }
 

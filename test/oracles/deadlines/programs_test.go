@@ -72,14 +72,14 @@ func TestPsqlAtTheEndOfItsTime(t *testing.T) {
 		t.Errorf("psql has ended %v early", early)
 	}
 	mustShow(t, psql.Output(), shown[2])
-	sso.MustAudit(t, d.Agent, "close", "policy-denied.*the time that policy allows is over")
+	sso.MustAudit(t, d.Agent, "close", "policy-denied.*the time allowed by policy ran out")
 
 	d.Config.Services = strings.Replace(service(`now - identity.auth_time < duration("15s")`, ""), "db", "production", 1)
 	d.Agent.Configure(t, d.Config)
 	d.Agent.MustCurfew(t, "reload")
 	mustShow(t, alice.Curfew(t, "connect", "production", "--", "true").Stderr,
 		kit.ManualBlocks(t, guide, "Production for an hour", "text")[0])
-	mustShow(t, alice.Curfew(t, "status").Stdout, "your sign-in is too old for production; `curfew extend` renews it")
+	mustShow(t, alice.Curfew(t, "status").Stdout, "production requires a more recent sign-in; run `curfew extend` to renew it")
 }
 
 // The deadlines move for connections that an old process relays, also through a connector. The kernel then keeps them

@@ -86,18 +86,18 @@ func TestWaysAroundCurfew(t *testing.T) {
 `, hosts.Addr(0), hosts.Addr(2))})
 	a, other := cluster.Nodes[0].Agent, cluster.Nodes[1].Agent
 
-	expect(t, other.Curfew(t, "explain", "db"), 0, a.Name+": its server listens at [::]:7001", other.Name+": not checked")
-	expect(t, a.Curfew(t, "explain", "cache"), 0, "loopback only")
-	expect(t, other.Curfew(t, "explain", "cache"), 0, "not checked: its server has no listener")
+	expect(t, other.Curfew(t, "explain", "db"), 0, a.Name+": the upstream listens on [::]:7001", other.Name+": not checked")
+	expect(t, a.Curfew(t, "explain", "cache"), 0, "only listens on loopback")
+	expect(t, other.Curfew(t, "explain", "cache"), 0, "not checked: its server isn't listening")
 
 	with := doctorOn(t, server, a, `connections to db +note +3 over TCP`, "1 from "+hosts.Addr(2)+` \(quiet for \d`,
-		"1 from user root of this host", "1 from member "+other.Name, `connections to cache\S* +note +none over TCP now`,
+		"1 from user root on this host", "1 from node "+other.Name, `connections to cache\S* +note +none over TCP right now`,
 		`connections to far +note +not checked`, `only way to db +note .* check the firewall`)
 
 	for _, c := range early {
 		c.Close()
 	}
-	if without := doctorOn(t, server, a, `connections to db +note +none over TCP now`); with != without {
+	if without := doctorOn(t, server, a, `connections to db +note +none over TCP right now`); with != without {
 		t.Errorf("exit code %d with direct connections, and %d without", with, without)
 	}
 }
@@ -133,7 +133,7 @@ func TestConnectionsThroughCurfewAreNotDirect(t *testing.T) {
 		connect("db")
 	}
 
-	doctorOn(t, host, a, `connections to db +note +none over TCP now`)
-	expect(t, a.Curfew(t, "explain", "db"), 0, "loopback only")
-	expect(t, a.Curfew(t, "explain", "behind.web1"), 0, "not checked: its server is behind a connector")
+	doctorOn(t, host, a, `connections to db +note +none over TCP right now`)
+	expect(t, a.Curfew(t, "explain", "db"), 0, "only listens on loopback")
+	expect(t, a.Curfew(t, "explain", "behind.web1"), 0, "not checked: the upstream is behind a connector")
 }

@@ -44,21 +44,21 @@ func TestQuestionsOfAnOfficer(t *testing.T) {
 	a.CreateSession(t, "bob", time.Hour, "--group", "staff")
 	ask := func(args ...string) harness.Result { return a.Curfew(t, append([]string{"explain"}, args...)...) }
 
-	expect(t, ask("db", "--subject", "bob"), 6, `"dba" in identity.groups   <-- refuses`, `identity.groups = ["staff"]`)
-	expect(t, ask("db", "--subject", "alice"), 3, "it depends on the address")
+	expect(t, ask("db", "--subject", "bob"), 6, `"dba" in identity.groups   <-- denies access`, `identity.groups = ["staff"]`)
+	expect(t, ask("db", "--subject", "alice"), 3, "it depends on the source address")
 	if !dial(t, a, alice, "one", "127.0.0.7").works(t) {
 		t.Fatal("no connection")
 	}
 	expect(t, ask("db", "--subject", "alice"), 0, "127.0.0.7 (assumed", "(the service's limit)\nlater:")
-	expect(t, ask("db", "--subject", "alice", "--source", "10.1.2.3"), 6, "isLoopback()   <-- refuses")
-	expect(t, ask("db", "--subject", "alice", "--at", "2h"), 3, "the session ends before that time")
+	expect(t, ask("db", "--subject", "alice", "--source", "10.1.2.3"), 6, "isLoopback()   <-- denies access")
+	expect(t, ask("db", "--subject", "alice", "--at", "2h"), 3, "the session expires before that time")
 	expect(t, ask("db"), 0, "alice", ": 1 other user")
 	expect(t, ask("one", "--subject", "bob"), 6,
-		"no     the service has room for a connection (max_connections: 1)   <-- refuses")
+		"no     the service is below its connection limit (max_connections: 1)   <-- denies access")
 
-	expect(t, ask("wiki", "--subject", "bob"), 0, "each request gets its own answer")
+	expect(t, ask("wiki", "--subject", "bob"), 0, "each request is evaluated separately")
 	expect(t, ask("wiki", "--subject", "bob", "--request", "PUT /"), 6, `request.method = "PUT"`)
-	expect(t, ask("db", "--request", "PUT /"), 1, "no web application")
+	expect(t, ask("db", "--request", "PUT /"), 1, "not a web application")
 	expect(t, ask("bd"), 1, "did you mean: db")
 	expect(t, ask("db", "--subject", "alcie"), 1, "did you mean: alice")
 	expect(t, ask("db", "--subject", "dave"), 1, "curfew audit --action refusal --subject dave")
@@ -67,12 +67,12 @@ func TestQuestionsOfAnOfficer(t *testing.T) {
 	a.CreateSession(t, "bob", time.Hour, "--group", "dba")
 	expect(t, ask("db", "--subject", "bob", "--source", "::1"), 0, "answer:   allowed", "answer:   refused")
 	a.MustCurfew(t, "kill", "--subject", "bob")
-	expect(t, ask("db", "--subject", "bob"), 6, "no live session; the last one ended", "claims of the last session")
+	expect(t, ask("db", "--subject", "bob"), 6, "no live session; the last one ended", "claims from the last session")
 	a.MustCurfew(t, "lock", "--group", "dba", "--for", "1h", "--reason", "audit")
-	expect(t, ask("db", "--subject", "alice"), 6, `on the group "dba" by root@control, until`,
-		"no     the person is free of locks   <-- refuses")
+	expect(t, ask("db", "--subject", "alice"), 6, `on group "dba" by root@control, until`,
+		"no     the user isn't locked   <-- denies access")
 	a.MustCurfew(t, "lock", "--subject", "mallory", "--reason", "has left")
-	expect(t, ask("db", "--subject", "mallory"), 6, `"has left"`, "does not know the person's groups")
+	expect(t, ask("db", "--subject", "mallory"), 6, `"has left"`, "the user's groups and other claims are unknown")
 
 	if events := a.MustCurfew(t, "events", "--since", "1h").Stdout; strings.Contains(events, "refused") {
 		t.Errorf("explanations have left refusals:\n%s", events)
@@ -96,7 +96,7 @@ func TestEachNodeAnswersForItself(t *testing.T) {
 		}
 		return nil
 	})
-	expect(t, here.Curfew(t, "explain", "echo", "--subject", "alice"), 3, "differs between nodes", "takes connections")
+	expect(t, here.Curfew(t, "explain", "echo", "--subject", "alice"), 3, "differs between nodes", "accepts connections")
 	expect(t, here.Curfew(t, "explain", "echo"), 0, there.Name, "refused on "+here.Name+": 1 other user")
 
 	there.Stop(t)
@@ -106,8 +106,8 @@ func TestEachNodeAnswersForItself(t *testing.T) {
 		}
 		return nil
 	})
-	expect(t, here.Curfew(t, "explain", "echo"), 0, "stopped, and serving nobody: "+there.Name)
-	expect(t, here.Curfew(t, "explain", "echo."+there.Name, "--subject", "alice"), 3, "stopped, and serving nobody")
+	expect(t, here.Curfew(t, "explain", "echo"), 0, "stopped and not serving anyone: "+there.Name)
+	expect(t, here.Curfew(t, "explain", "echo."+there.Name, "--subject", "alice"), 3, "stopped and not serving anyone")
 }
 
 func TestServiceOfAConnector(t *testing.T) {
@@ -116,7 +116,7 @@ func TestServiceOfAConnector(t *testing.T) {
 	upstream := peers.StartEcho(t)
 	a := harness.Start(t, harness.Config{Extra: harness.OwnCluster(t), Services: fmt.Sprintf(
 		`  - {name: app, upstream: %s, connectors: {env: prod}, allow: 'connector.labels.team in identity.groups'}`, upstream)})
-	expect(t, a.Curfew(t, "explain", "app"), 1, "once for each connector, and no connector")
+	expect(t, a.Curfew(t, "explain", "app"), 1, "one instance per connector, and no connector")
 
 	token := a.ConnectorToken(t, "web17", "--label", "env=prod", "--label", "team=shop")
 	(&harness.Connector{Token: token, Name: "web17", Allow: []string{upstream}}).Start(t)
@@ -124,7 +124,7 @@ func TestServiceOfAConnector(t *testing.T) {
 	a.CreateSession(t, "alice", time.Hour, "--group", "shop")
 
 	expect(t, a.Curfew(t, "explain", "app.web17", "--subject", "alice"), 0, `connector.labels.team = "shop"`)
-	expect(t, a.Curfew(t, "explain", "app", "--subject", "alice"), 1, "once for each connector: app.web17")
+	expect(t, a.Curfew(t, "explain", "app", "--subject", "alice"), 1, "one instance per connector: app.web17")
 }
 
 func TestAddressFromAnotherNode(t *testing.T) {
@@ -155,12 +155,12 @@ func TestEngineWithoutAnAddress(t *testing.T) {
 	a := harness.Start(t, harness.Config{Services: fmt.Sprintf(
 		"  - {name: db, upstream: %s, allow: true, opa: {url: '%s', timeout: 5s}}", peers.StartEcho(t), e.url)})
 	a.CreateSession(t, "alice", time.Hour)
-	expect(t, a.Curfew(t, "explain", "db", "--subject", "alice"), 0, "assumed for the policy engine")
+	expect(t, a.Curfew(t, "explain", "db", "--subject", "alice"), 0, "the policy engine was queried with an assumed address")
 
 	for _, only := range []string{"127.0.0.7", "127.0.0.1"} {
 		e.use(func(q question) any { return q.Source == only })
 		expect(t, a.Curfew(t, "explain", "db", "--subject", "alice"), 3, "?      the policy engine allows it")
-		expect(t, a.Curfew(t, "explain", "db"), 0, "alice", "perhaps: no address is known")
+		expect(t, a.Curfew(t, "explain", "db"), 0, "alice", "perhaps: the address is unknown")
 		expect(t, a.Curfew(t, "explain", "db", "--subject", "alice", "--source", only), 0)
 		expect(t, a.Curfew(t, "explain", "db", "--subject", "alice", "--source", "127.0.0.8"), 6)
 	}

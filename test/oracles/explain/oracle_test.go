@@ -238,7 +238,7 @@ func (w *world) compareReload() {
 	reported := addressesIn(reloadCuts(w.t, w.Agent))
 	ended := w.dropEnded()
 	if !slices.Equal(predicted, ended) || !slices.Equal(reported, ended) {
-		w.t.Errorf("the reload has cut %v; the dry run said %v, and the reload %v", ended, predicted, reported)
+		w.t.Errorf("the reload terminated %v; the dry run said %v, and the reload %v", ended, predicted, reported)
 	}
 	w.seen["cut"] += len(ended)
 	w.seen["kept"] += len(w.open)

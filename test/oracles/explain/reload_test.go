@@ -40,19 +40,19 @@ func waitForRecord(t *testing.T, a *harness.Agent, text string) {
 func TestTypoInARule(t *testing.T) {
 	t.Parallel()
 	a, l, service := startWithConnection(t)
-	expect(t, reload(t, a, "--dry-run"), 0, "would cut: nothing", "of 1 signed-in user: nobody")
+	expect(t, reload(t, a, "--dry-run"), 0, "would close: nothing", "of 1 signed-in user: nobody")
 
 	a.Configure(t, harness.Config{Services: service + ", protokol: tcp}"})
 	expect(t, reload(t, a, "--dry-run"), 1, `did you mean "protocol"?`)
 
 	a.Configure(t, harness.Config{Services: strings.Replace(service, "dba", "bda", 1) + "}"})
-	expect(t, reload(t, a, "--dry-run"), 0, "changed: services\nwould cut: 1 connection\n", l.LocalAddr().String())
+	expect(t, reload(t, a, "--dry-run"), 0, "changed: services\nwould close: 1 connection\n", l.LocalAddr().String())
 	if trail := a.MustCurfew(t, "audit").Stdout; !l.works(t) || strings.Contains(trail, "changed") {
 		t.Errorf("the dry run had an effect:\n%s", trail)
 	}
 
 	expect(t, reload(t, a), 0, "changed: services\ncut: 1 connection\n", l.LocalAddr().String())
-	waitForRecord(t, a, "the reload has cut 1 connection (db: alice)")
+	waitForRecord(t, a, "the reload terminated 1 connection (db: alice)")
 	expect(t, a.Curfew(t, "audit"), 0, "changed")
 	probe.MustBeCut(t, l)
 }
@@ -64,15 +64,15 @@ func TestDryRunNamesPeopleWithoutConnections(t *testing.T) {
 		return harness.Config{Services: fmt.Sprintf("  - {name: db, upstream: '127.0.0.1:1', allow: '%s'}", rule)}
 	}
 	a := harness.Start(t, config(`"dba" in identity.groups`))
-	expect(t, reload(t, a, "--dry-run"), 0, "not checked, because nobody is signed in")
+	expect(t, reload(t, a, "--dry-run"), 0, "not checked, because no one is signed in")
 
 	a.CreateSession(t, "alice", time.Hour, "--group", "dba")
 	a.CreateSession(t, "bob", time.Hour)
 	a.Configure(t, config(`session.method == "control" && !("dba" in identity.groups)`))
-	expect(t, reload(t, a, "--dry-run"), 0, "would cut: nothing", "loses   alice\n", "gains   bob\n")
+	expect(t, reload(t, a, "--dry-run"), 0, "would close: nothing", "loses   alice\n", "gains   bob\n")
 
 	a.Configure(t, config(`ip(source).isLoopback()`))
-	expect(t, reload(t, a, "--dry-run"), 0, "may lose  alice\n", "may gain  bob\n", "depends on the address")
+	expect(t, reload(t, a, "--dry-run"), 0, "may lose  alice\n", "may gain  bob\n", "depends on the source address")
 }
 
 func TestSlowEngineDoesNotHoldUpAReload(t *testing.T) {
@@ -90,7 +90,7 @@ func TestSlowEngineDoesNotHoldUpAReload(t *testing.T) {
 	expect(t, reload(t, a), 0, "not known yet: 1 connection")
 
 	release()
-	waitForRecord(t, a, "in the end, the reload has cut 1 connection (db: alice)")
+	waitForRecord(t, a, "in total, the reload terminated 1 connection (db: alice)")
 	if l.works(t) {
 		t.Error("the connection goes on")
 	}
@@ -113,14 +113,14 @@ func TestTypoInTheURLOfAnEngine(t *testing.T) {
 		t.Fatal("no connection")
 	}
 	a.Configure(t, config(startEngine(t).url))
-	expect(t, reload(t, a, "--dry-run"), 0, "would cut: nothing")
+	expect(t, reload(t, a, "--dry-run"), 0, "would close: nothing")
 
 	a.Configure(t, config(fmt.Sprintf("http://127.0.0.1:%d/v1/data/allow", peers.FreePort(t))))
-	want := []string{"not known yet: 1 connection", "ends after the grace time of 5m", "connection refused",
+	want := []string{"not known yet: 1 connection", "closes after the 5m grace period", "connection refused",
 		"db refuses new connections", "unused refuses new connections"}
 	expect(t, reload(t, a, "--dry-run"), 3, want...)
 	expect(t, reload(t, a), 0, want...)
-	waitForRecord(t, a, "missing answers from the policy engine of db and 1 more")
+	waitForRecord(t, a, "missing responses from the policy engine for db and 1 more")
 }
 
 func TestConnectionsOfAnOldProcess(t *testing.T) {
@@ -130,7 +130,7 @@ func TestConnectionsOfAnOldProcess(t *testing.T) {
 	a.Upgrade(t)
 
 	a.Configure(t, harness.Config{Services: strings.Replace(service, "name: db", "name: renamed", 1) + "}"})
-	expect(t, reload(t, a, "--dry-run"), 0, "would cut: 1 connection", "the service has no policy")
+	expect(t, reload(t, a, "--dry-run"), 0, "would close: 1 connection", "the service has no policy")
 
 	a.Configure(t, harness.Config{Services: service + "}", Extra: "limits: {old_process_age: 1s}"})
 	harness.Eventually(t, "the old process to be too old", func() error {
@@ -143,7 +143,7 @@ func TestConnectionsOfAnOldProcess(t *testing.T) {
 		t.Error("a dry run has cut the connection")
 	}
 
-	expect(t, reload(t, a), 0, "cut: 1 connection", "has reached limits.old_process_age")
+	expect(t, reload(t, a), 0, "closed: 1 connection", "reached limits.old_process_age")
 	probe.MustEnd(t, l)
 }
 
@@ -161,15 +161,15 @@ func TestRemovedProvider(t *testing.T) {
 	u := sso.SignedIn(t, a, "alice")
 	open := kit.Must(u.DialService(t, "echo", "before"))(t)
 	expect(t, u.Curfew(t, "explain", "echo", "--subject", "alice", "--agent", gateway), 0, "alice may connect")
-	expect(t, reload(t, a, "--dry-run"), 0, "would cut: nothing")
+	expect(t, reload(t, a, "--dry-run"), 0, "would close: nothing")
 
 	for _, config.Extra = range []string{strings.Replace(config.Extra, "name: corp", "name: renamed", 1), ""} {
 		a.Configure(t, config)
-		expect(t, reload(t, a, "--dry-run"), 0, "would cut: 1 connection, 1 session", "loses   alice")
+		expect(t, reload(t, a, "--dry-run"), 0, "would close: 1 connection, 1 session", "loses   alice")
 	}
 	kit.Check(t, probe.Exchange(open, "after the dry runs"))
 
-	expect(t, reload(t, a), 0, "cut: 1 connection, 1 session", "its provider is removed")
+	expect(t, reload(t, a), 0, "closed: 1 connection, 1 session", "its provider was removed")
 	if !probe.IsCut(t, open) {
 		t.Error("the connection goes on")
 	}

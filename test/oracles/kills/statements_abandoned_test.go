@@ -139,7 +139,7 @@ func (r *round) compareAbandoned(a abandonment, d departure) {
 func (r *round) killAndAwaitCancels(subject string) {
 	r.must(eventually(func() error {
 		_, report := r.front.KillJSON(r.t, "--subject", subject)
-		if strings.Contains(report.Stdout, "not confirmed the cancel in time") {
+		if strings.Contains(report.Stdout, "didn't confirm the cancellation in time") {
 			return fmt.Errorf("a cancel is under way: %s", report.Stdout)
 		}
 		return nil

@@ -22,7 +22,7 @@ var allScenes = flag.Bool("all-scenes", false, "TestStatements plays each everyd
 // no report, so the trail must say it.
 func (r *round) wasWarned(j *job) bool {
 	if r.order.name != "logout" && r.order.name != "SCIM" {
-		return strings.Contains(r.lastReply.text, "not visible")
+		return strings.Contains(r.lastReply.text, "could not see whether")
 	}
 	return r.trailSaysNotVisible(j)
 }

@@ -34,7 +34,7 @@ func (s *site) pauseHost() {
 			isNamed := strings.Contains(r.text(), paused.name)
 			s.require("a report names a silent node", unless(r.code == 3 && isNamed, "%s", r))
 		}
-		witness.awaitProblem("no answer from " + paused.name)
+		witness.awaitProblem("no response from " + paused.name)
 	}
 
 	<-over

@@ -20,7 +20,7 @@ type remedy struct {
 var remedies = []remedy{
 	{regexp.MustCompile(`make room`), makeRoom},
 	{regexp.MustCompile(`\b[Ss]tart\b`), startNamedHosts},
-	{regexp.MustCompile(`write the new one into cluster.advertise and url`), writeNewAddress},
+	{regexp.MustCompile(`put the new one in cluster.advertise and url`), writeNewAddress},
 	{regexp.MustCompile(`curfew cluster remove [\w.-]+`), removeLostNode},
 	{regexp.MustCompile(`curfew cluster confirm-stopped [\w.-]+`), confirmStopped},
 	{regexp.MustCompile(`curfew cluster promote NODE`), promoteOldestMember},

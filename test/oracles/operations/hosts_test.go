@@ -153,7 +153,7 @@ func (n *node) asMember() *member {
 func (s *site) lose(n *node) {
 	s.lost = n.asMember()
 	n.losePower()
-	s.first().awaitProblem("no answer from " + n.name)
+	s.first().awaitProblem("no response from " + n.name)
 }
 
 func (s *site) loseMember() { s.lose(s.dropMember()) }

@@ -24,7 +24,7 @@ func TestHintsLeadOutOfAPowerCut(t *testing.T) {
 		follow         func(*fleet)
 	}{
 		{"h2", "start them", func(f *fleet) { f.start(f.hosts[2]) }},
-		{"h4", "for good: curfew cluster remove", removeLostAt(3)},
+		{"h4", "permanently lost, run: curfew cluster remove", removeLostAt(3)},
 		{"h5", "h5, and run on that node: curfew cluster remove", removeLostAt(4)},
 		{"h2", "curfew cluster reset", func(f *fleet) {
 			f.must(f.hosts[3].Change(f.t.Context(), api.ClusterChange{Reset: true}, api.Caller{}))
@@ -45,7 +45,7 @@ func TestHintsLeadOutOfAPowerCut(t *testing.T) {
 				f.start(f.hosts[3:]...)
 				time.Sleep(10 * time.Second)
 
-				want := "1 of these members: h1 (authority), h2, h3"
+				want := "1 of these nodes: h1 (authority), h2, h3"
 				want = strings.Replace(want, c.promoted, c.promoted+" (authority)", 1)
 				p := f.hosts[3].Nodes().CatchingUp
 				if p == nil || !strings.HasSuffix(p.Text, want) || !strings.Contains(p.Hint, c.hint) {

@@ -117,7 +117,7 @@ func (e *estate) expectShown(t *testing.T, heading string) {
 	command, shown, _ := strings.Cut(kit.ManualBlocks(t, addressesGuide, heading, "console")[0], "\n")
 	got := e.expect(t, aliceID, "echo yes | "+strings.TrimPrefix(command, "$ "), 0)
 
-	got = regexp.MustCompile(`note: this system has no systemd.*rules.nft\n`).ReplaceAllString(got, "yes\n")
+	got = regexp.MustCompile(`note: this system doesn't use systemd.*rules.nft\n`).ReplaceAllString(got, "yes\n")
 	if !kit.IsShown(shown, got, localPort) {
 		t.Errorf("the guide shows\n%s\nbut the output is\n%s", shown, got)
 	}
@@ -135,7 +135,7 @@ func (e *estate) expectNothingInstalled(t *testing.T) {
 func (e *estate) expectNoWarning(t *testing.T) {
 	t.Helper()
 	out := e.expect(t, aliceID, "curfew status 2>&1 >/dev/null && curfew up 2>&1 >/dev/null", 0)
-	if out != "curfew up runs already\n" {
+	if out != "curfew up is already running\n" {
 		t.Fatal(out)
 	}
 }
@@ -144,7 +144,7 @@ func (e *estate) followGuide(t *testing.T) {
 	e.expect(t, aliceID, "echo | curfew addresses --install", 1, "nothing was installed")
 	e.expect(t, aliceID, "curfew addresses --install </dev/null", 1, "--yes")
 	e.expect(t, aliceID, "curfew addresses --install --dry-run", 0, "addresses to install: 3")
-	e.expect(t, aliceID, "PATH=/run/bin curfew addresses --install --yes", 1, "sudo is missing", "--install --user 5001")
+	e.expect(t, aliceID, "PATH=/run/bin curfew addresses --install --yes", 1, "sudo is not installed", "--install --user 5001")
 	e.expectNothingInstalled(t)
 
 	e.expectShown(t, "For the user")
@@ -202,10 +202,10 @@ func (e *estate) addServices(t *testing.T) {
 	if r := e.reload(t, e.more); r.Code != 0 {
 		t.Fatalf("%+v", r)
 	}
-	e.expect(t, aliceID, "curfew status", 0, "the addresses of echo, master, oracle, ", "are not installed yet")
+	e.expect(t, aliceID, "curfew status", 0, "the addresses for echo, master, oracle, ", "aren't installed yet")
 
 	out := e.expect(t, aliceID, "echo yes | sudo curfew addresses --install", 0,
-		"This hides the port of any device at 10.90.0.7.")
+		"This hides the same port on any device at 10.90.0.7.")
 	_, question, asked := strings.Cut(out, "Your connections to these addresses")
 	if !asked || strings.Contains(question, "mongo1.internal:27017") {
 		t.Errorf("the question has an address that is installed:\n%s", out)
@@ -325,7 +325,7 @@ func (e *estate) restoreHosts(t *testing.T) {
 	const install, remove = "curfew addresses --install --yes", "curfew addresses --remove"
 	interrupt := func(command string) {
 		e.expect(t, rootID, killingNFT, 0)
-		e.expect(t, aliceID, command, 1, "the step as root has failed")
+		e.expect(t, aliceID, command, 1, "the step that runs as root failed")
 		e.expect(t, rootID, "umount /usr/sbin/nft", 0)
 		if hosts := e.hosts(t); hosts != usualHosts {
 			t.Fatalf("after an interruption of %s, the hosts file is %q", command, hosts)
@@ -339,7 +339,7 @@ func (e *estate) restoreHosts(t *testing.T) {
 	e.expectNothingInstalled(t)
 
 	interrupt(install)
-	e.expect(t, aliceID, remove, 0, "removed the rest of an earlier installation")
+	e.expect(t, aliceID, remove, 0, "removed leftovers from an earlier installation")
 	e.expectNothingInstalled(t)
 
 	// From here on, the file is a mount point, as in a container.
@@ -471,7 +471,7 @@ func (e *estate) runLocalServer(t *testing.T) {
 	kit.Check(t, errors.Join(e.echo(t, aliceID, echoName), e.echo(t, aliceID, echoIP)))
 
 	e.expect(t, aliceID, "curfew down", 0)
-	e.expect(t, aliceID, "curfew status", 0, "work only with: curfew up")
+	e.expect(t, aliceID, "curfew status", 0, "only work while this is running: curfew up")
 	for _, address := range []string{echoName, echoIP, "echo.internal:8"} {
 		for _, uid := range []int{aliceID, bobID} {
 			if _, err := e.dial(uid, net.Dialer{}, e.resolve(t, address)); !errors.Is(err, syscall.ECONNREFUSED) {
@@ -502,9 +502,9 @@ func (e *estate) swapPorts(t *testing.T) {
 	if !e.isRefused(t, aliceID, "wiki.internal:443") {
 		t.Error("a connection for wiki has reached echo")
 	}
-	kit.Eventually(t, "the explanation", func() bool { return strings.Contains(e.aliceUp.Output(), "an old rule") })
+	kit.Eventually(t, "the explanation", func() bool { return strings.Contains(e.aliceUp.Output(), "an outdated rule") })
 	e.expect(t, aliceID, "curfew status", 0,
-		fmt.Sprintf("wiki.internal:443: its rule leads to port %d, but wiki has port", old))
+		fmt.Sprintf("wiki.internal:443: its rule points to port %d, but wiki now uses port", old))
 
 	e.expect(t, aliceID, "curfew addresses --install --yes -o json", 0, `"applied": true`, `"state": "outdated"`)
 	e.expect(t, aliceID, curlClient, 0, "this is wiki.internal")

@@ -48,7 +48,7 @@ func TestADayOfALaptop(t *testing.T) {
 	// Another Wi-Fi. The service has room for one connection, and psql connects again at once.
 	d.line.LeaveNetwork(t)
 	d.line.JoinNetwork(t, 3)
-	psql.expect("select 1;", "curfew: the connection was lost, because the network of this computer has changed")
+	psql.expect("select 1;", "curfew: the connection was lost because this computer's network changed")
 	psql.expect("select 'locked again ' || pg_try_advisory_lock(1);", "locked again true")
 	redis.retry("incr visits", "(integer) 2")
 	kit.Eventually(t, "the trail has the reason", func() bool {

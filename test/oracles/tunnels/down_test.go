@@ -83,7 +83,7 @@ func slowlyClosingUp(t *testing.T) (l *laptop, up *peers.Process, interrupt, res
 	kit.Check(t, errors.Join(err, c.Close()))
 	interrupt = func() { kit.Check(t, cmd.Process.Signal(os.Interrupt)) }
 	interrupt()
-	l.awaitOutput(up, "Ctrl-C gives up", kit.Patience)
+	l.awaitOutput(up, "press Ctrl-C to give up", kit.Patience)
 	return l, up, interrupt, resume
 }
 
@@ -93,7 +93,7 @@ func TestSecondInterruptGivesUp(t *testing.T) {
 	defer resume()
 	interrupt()
 	<-up.Exited()
-	if strings.Contains(up.Output(), "took too long") {
+	if strings.Contains(up.Output(), "delivery timed out") {
 		t.Errorf("it has waited for its limit: %s", up.Output())
 	}
 }

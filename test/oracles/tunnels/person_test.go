@@ -122,7 +122,7 @@ func TestIdleCountsPersonWithOtherSettings(t *testing.T) {
 		unused := peers.StartX11(t)
 		signedIn()
 		time.Sleep(62 * time.Second)
-		typesIntoPsql(o.newDesk(t, site, unused), "because nobody has used this computer's desktop")
+		typesIntoPsql(o.newDesk(t, site, unused), "because this computer's desktop hasn't been used")
 	})
 	all.run(t, "a pool", func(t *testing.T, signedIn func()) {
 		d := o.newDesk(t, o.site(t, 40*time.Second, ""), peers.StartX11(t))
@@ -201,8 +201,8 @@ func staysUntilSheLeaves(d *desk, source string) {
 	up, ports := d.startUp()
 	conn := d.open(ports["echo"])
 	probe.MustWork(d.t, conn)
-	d.expect(d.curfew("status"), 0, "your keys and pointer count ("+source+")")
-	d.expect(d.curfew("status"), 0, "but not for counting, ignored")
+	d.expect(d.curfew("status"), 0, "keyboard and mouse input ("+source+")")
+	d.expect(d.curfew("status"), 0, "except for counting, ignored")
 
 	work(personTime, func() bool {
 		d.desktop.Nudge()
@@ -210,13 +210,13 @@ func staysUntilSheLeaves(d *desk, source string) {
 	})
 	probe.MustWork(d.t, conn)
 	listed := d.site.MustCurfew(d.t, "connections", "--session", d.session.ID.String()).Stdout
-	if !strings.Contains(listed, "(person)") {
+	if !strings.Contains(listed, "(input)") {
 		d.t.Errorf("the operator cannot tell the rule:\n%s", listed)
 	}
 
 	poll(conn)
 	d.mustEnd()
-	d.awaitOutput(up, "to sign in again; start slow jobs with `curfew connect --keep-active", kit.Patience)
+	d.awaitOutput(up, "to sign in again; run long jobs with `curfew connect --keep-active", kit.Patience)
 }
 
 func serviceCutsAPresentPerson(d *desk) {

@@ -90,7 +90,7 @@ func BenchmarkWatchedConnection(b *testing.B) {
 			c.desktop.Nudge()
 			plain, watched := newLaptop(b, site, c.line), newLaptop(b, site, c.line)
 			watched.Env = append(watched.Env, c.desktop.Env()...)
-			watched.expect(watched.curfew("status"), 0, "keys and pointer count")
+			watched.expect(watched.curfew("status"), 0, "keyboard and mouse input")
 
 			var without, with []time.Duration
 			for range c.rounds {

@@ -66,7 +66,7 @@ func TestUsersLearnWhyAConnectionHasEnded(t *testing.T) {
 	l := newLaptop(t, gateway, nil)
 	l.addSSHConfig()
 	up, ports := l.startUp()
-	const killed = "an operator has ended this connection: "
+	const killed = "an administrator closed this connection: "
 
 	ssh := l.start(l.ssh(server, "box", "while echo tick; do sleep 1; done"))
 	harness.WaitText(t, "tick", ssh.Output)

@@ -66,7 +66,7 @@ func TestSSHAtATerminalOpensTheSignIn(t *testing.T) {
 	site.MustCurfew(t, "kill", "--subject", "alice")
 	ssh := l.ssh(server, "-n", "box", "echo", "hello").String()
 	r := l.run(l.command("script", "-qec", ssh+" & "+ssh+" & "+ssh+"; wait", "/dev/null"))
-	if strings.Count(r.Stdout, "hello") != 3 || strings.Count(r.Stdout, "Your browser opens") != 1 {
+	if strings.Count(r.Stdout, "hello") != 3 || strings.Count(r.Stdout, "Opening your browser") != 1 {
 		t.Errorf("want three commands and one sign-in: %+v", r)
 	}
 }
@@ -98,7 +98,7 @@ func TestTwoGatewaysWithTheSameNames(t *testing.T) {
 	l.expect(l.curfew("down", "--agent", production.Gateway), 0, "closed")
 	l.expect(l.ssh(servers[0], ports[0], "true"), 255, "refused")
 	l.expect(l.ssh(servers[1], ports[1], "true"), 0, "")
-	l.expect(l.curfew("up"), 0, "runs already")
+	l.expect(l.curfew("up"), 0, "is already running")
 	if again := port(production); again != ports[0] {
 		t.Errorf("the port was %s, and is %s", ports[0], again)
 	}

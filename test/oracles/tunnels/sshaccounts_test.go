@@ -240,18 +240,18 @@ func TestSSHLosesAnAccount(t *testing.T) {
 	takeAway("daemon") // she has never used it
 	s.expect(s.sh("ssh -F config -S socket -oProxyCommand=false root@prod echo still"), 0, "still")
 	s.expect(s.sh("ssh -F config root@prod echo again"), 0, "again")
-	s.expect(s.curfew("ssh-certificate", "prod", "--account", "daemon"), 1, `may not use prod as "daemon"`)
-	s.expect(s.curfew("ssh-certificate", "prod", "--account", "../x"), 1, "not the name of an account")
+	s.expect(s.curfew("ssh-certificate", "prod", "--account", "daemon"), 1, `aren't allowed to use prod as "daemon"`)
+	s.expect(s.curfew("ssh-certificate", "prod", "--account", "../x"), 1, "not a valid account name")
 
 	stolen := s.steal()
 	s.site.MustCurfew(t, "upgrade") // the next process must refuse that certificate, too
 	takeAway("root")
 	awaitEnd()
 	withOld := stolen + "-oProxyCommand='curfew connect --stdio prod' root@prod true"
-	s.expect(s.sh(withOld), 255, "you have just lost an account")
+	s.expect(s.sh(withOld), 255, "you just lost access to an account")
 	s.expect(s.sh("ssh -F config root@staging true"), 0, "")
 	s.login(s.site) // the old certificate would also work through the tunnel of a new session
-	s.expect(s.sh(withOld), 255, "you have just lost an account")
+	s.expect(s.sh(withOld), 255, "you just lost access to an account")
 	s.expect(s.sh("curfew ssh-config | cat plain - >config; ssh -GF config prod | grep -x 'user daemon'"), 0, "")
 }
 
@@ -270,14 +270,14 @@ func TestSSHAccountsEndWithTheSession(t *testing.T) {
 
 	const ssh = "ssh -nF config root@prod echo hello"
 	r := s.run(s.sh("script -qec '" + ssh + " & " + ssh + " & " + ssh + "; wait' /dev/null"))
-	if strings.Count(r.Stdout, "hello") != 3 || strings.Count(r.Stdout, "Your browser opens") != 1 {
+	if strings.Count(r.Stdout, "hello") != 3 || strings.Count(r.Stdout, "Opening your browser") != 1 {
 		t.Errorf("want three commands and one sign-in: %+v", r)
 	}
 
 	s.site.MustCurfew(t, "kill", "--subject", "alice")
 	s.site.MustCurfew(t, "lock", "--subject", "alice", "--reason", "on leave")
 	r = s.run(s.sh("script -qec '" + ssh + "' /dev/null"))
-	if r.Code != 255 || !strings.Contains(r.Stdout, "locked") || strings.Count(r.Stdout, "Your browser opens") != 1 {
+	if r.Code != 255 || !strings.Contains(r.Stdout, "locked") || strings.Count(r.Stdout, "Opening your browser") != 1 {
 		t.Errorf("want one sign-in, and why it has failed: %+v", r)
 	}
 }

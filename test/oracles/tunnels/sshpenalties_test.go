@@ -56,13 +56,13 @@ func TestFailedSSHLoginsLockNobodyOut(t *testing.T) {
 		}
 	}
 
-	doctorSays(`sshd penalties box +NO +one person's failed logins`, `prod/root +NO`, `prod/bin +unknown +not tried`)
+	doctorSays(`sshd penalties box +NO +one user's failed logins`, `prod/root +NO`, `prod/bin +unknown +not tried`)
 	l.expect(ssh("box"), 0, "hello") // doctor's own failed logins are too few
 	port := l.up()["box"]
 	mistype()
 	kit.Eventually(t, "sshd to block", func() bool { return strings.Contains(server.Output(), "activating") })
-	l.expect(ssh("box"), 255, "after somebody's failed logins")
-	l.expect(ssh("ssh://"+port), 255, "after somebody's failed logins")
+	l.expect(ssh("box"), 255, "because of someone's failed logins")
+	l.expect(ssh("ssh://"+port), 255, "because of someone's failed logins")
 	doctorSays(`sshd penalties box +NO +sshd turns away`)
 
 	var shown struct{ Parts []struct{ Content string } }

@@ -65,7 +65,7 @@ func TestSSHStartsWithItsStoredAccounts(t *testing.T) {
 	// ssh signs in without stored accounts, and then with them.
 	s.moveTo(nil)
 	s.site.MustCurfew(t, "kill", "--subject", "alice")
-	s.expect(s.sh("script -qec 'ssh -nF config root@staging true' /dev/null"), 0, "Your browser opens")
+	s.expect(s.sh("script -qec 'ssh -nF config root@staging true' /dev/null"), 0, "Opening your browser")
 	s.site.MustCurfew(t, "kill", "--subject", "alice")
-	s.expect(s.sh("script -qec 'ssh -nF config root@staging true' /dev/null"), 0, "Your browser opens")
+	s.expect(s.sh("script -qec 'ssh -nF config root@staging true' /dev/null"), 0, "Opening your browser")
 }

@@ -19,5 +19,5 @@ func TestChoiceOfAUsualPortGetsAWarning(t *testing.T) {
 	l.mustRun("curfew up --port echo=11521 >out 2>&1 && ! grep 'usual port' out")
 
 	connect := l.start(l.curfew("connect", "echo", "--listen", "127.0.0.1:1433"))
-	l.awaitOutput(connect, "usual port of SQL Server", kit.Patience)
+	l.awaitOutput(connect, "default port for SQL Server", kit.Patience)
 }

@@ -35,7 +35,7 @@ func TestUpgradeDoubtsEarlierAddressesFromEntra(t *testing.T) {
 
 			s.Connect(t, s.desk.Credentials(t), "echo")
 			_, err := s.Control.Grant(t.Context(), api.GrantRequest{Who: email, Name: "prod", Reason: "INC-42"})
-			isRefused := strings.Contains(fmt.Sprint(err), "no subject or verified address")
+			isRefused := strings.Contains(fmt.Sprint(err), "not a subject or verified email address")
 			if trusts && err != nil || !trusts && !isRefused {
 				t.Errorf("with trust %t, a grant to the address: %v", trusts, err)
 			}

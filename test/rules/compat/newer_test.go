@@ -69,7 +69,7 @@ func TestNewerFormatsAreRefusedUntouched(t *testing.T) {
 		t.Run(filepath.Base(file), func(t *testing.T) {
 			defer os.WriteFile(file, kit.Must(os.ReadFile(file))(t), 0)
 			kit.Check(t, os.WriteFile(file, []byte("99\n"), 0))
-			d.refuses(t, filepath.Dir(file), "a newer Curfew has written it", commands...)
+			d.refuses(t, filepath.Dir(file), "it was written by a newer Curfew", commands...)
 			kit.Check(t, os.WriteFile(file, []byte("two\n"), 0))
 			d.refuses(t, file, file+" has no version number", commands[0])
 		})
@@ -88,7 +88,7 @@ func TestNewerAPIIsRefused(t *testing.T) {
 	s := startSite(t, harness.Config{})
 	for _, path := range []string{"/v2/session", "/admin/v2/sessions"} {
 		status, body := s.Do(t, harness.Request{Method: "GET", Path: path})
-		if err := contains(body, "version 2 of the API"); err != nil || status != http.StatusNotFound {
+		if err := contains(body, "API version 2"); err != nil || status != http.StatusNotFound {
 			t.Errorf("%s: %d, %v", path, status, err)
 		}
 	}
@@ -97,7 +97,7 @@ func TestNewerAPIIsRefused(t *testing.T) {
 func TestNewerJoinTokenIsRefused(t *testing.T) {
 	kit.Long(t)
 	_, err := pki.ParseToken("curfew-join-2.e30")
-	kit.Check(t, contains(fmt.Sprint(err), "version 2, from a newer Curfew"))
+	kit.Check(t, contains(fmt.Sprint(err), "version 2 is from a newer Curfew"))
 }
 
 func TestNewerMessagesOfUpAreRefused(t *testing.T) {
@@ -117,5 +117,5 @@ func TestNewerMessagesOfUpAreRefused(t *testing.T) {
 		fmt.Fscanln(c, new(string))
 		fmt.Fprintln(c, `{"version": 2, "services": []}`)
 	})
-	kit.Check(t, contains(d.run(t, 1, "up").Stderr, "messages of version 2"))
+	kit.Check(t, contains(d.run(t, 1, "up").Stderr, "message version 2"))
 }

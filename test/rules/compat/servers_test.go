@@ -83,7 +83,7 @@ func TestUserOfStagingNeverReachesProduction(t *testing.T) {
 		}
 
 		production.MustCurfew(t, "cluster", "remove", staging.Name)
-		kit.Check(t, contains(d.run(t, 1, "connect", "--stdio", "db").Stderr, "another server than before"))
+		kit.Check(t, contains(d.run(t, 1, "connect", "--stdio", "db").Stderr, "now points to a different server"))
 		kit.Check(t, contains(d.run(t, 0, "connect", "--stdio", "shared").Stdout, "shared"))
 	})
 }

@@ -48,7 +48,7 @@ func TestDrainAndUndo(t *testing.T) {
 	}
 	a.MustCurfew(t, "drain", "--undo")
 	harness.WaitText(t, "200 ready", readiness(t, a.Gateway))
-	harness.WaitText(t, "no longer drains", trail(t, a))
+	harness.WaitText(t, "stopped draining", trail(t, a))
 	if n := strings.Count(trail(t, a)(), a.Name+" drains"); n != 1 {
 		t.Errorf("%d records of one drain", n)
 	}
@@ -68,8 +68,8 @@ func TestDrainWaits(t *testing.T) {
 			t.Errorf("%v:\n%s", p.ProcessState, p.Output())
 		}
 	}
-	wait(func() { a.MustCurfew(t, "drain", "--undo") }, "no longer drains", 1)
-	wait(func() { c.Close() }, "no connection is left", 0)
+	wait(func() { a.MustCurfew(t, "drain", "--undo") }, "is no longer draining", 1)
+	wait(func() { c.Close() }, "no connections are left", 0)
 }
 
 func TestStoppingAgentServesUntilTheLastConnection(t *testing.T) {

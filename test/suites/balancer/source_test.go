@@ -96,7 +96,7 @@ func TestHeadersOfOthersAreRefusedUntilAReload(t *testing.T) {
 	if got, _ := probe.ReadToEnd(t, refused); strings.Contains(string(got), "200 OK") {
 		t.Errorf("metrics: %s", got)
 	}
-	harness.WaitText(t, "5 lines", func() string { return fmt.Sprint(strings.Count(a.Log(), "not in trusted_proxies"), " lines") })
+	harness.WaitText(t, "5 lines", func() string { return fmt.Sprint(strings.Count(a.Log(), "isn't in trusted_proxies"), " lines") })
 
 	c.Extra += trust
 	a.Configure(t, c)

@@ -78,12 +78,12 @@ func TestNewNodeWaitsToJoin(t *testing.T) {
 			"webhooks: [{name: siem, token_file: " + sso.SecretFile(t, hook) + "}]"
 		a.Configure(t, c)
 		a.Launch(t)
-		shows(t, a, "waits to join", "status")
+		shows(t, a, "waiting to join", "status")
 		a.Stop(t)
 		a.Launch(t)
-		shows(t, a, "waits to join", "status")
+		shows(t, a, "waiting to join", "status")
 		for _, command := range []string{"nodes", "cluster token", "lock --subject alice --reason x", "kill --all"} {
-			if r := a.Curfew(t, strings.Fields(command)...); r.Code == 0 || !strings.Contains(r.Stderr, "waits to join") {
+			if r := a.Curfew(t, strings.Fields(command)...); r.Code == 0 || !strings.Contains(r.Stderr, "waiting to join") {
 				t.Errorf("%s: %s: %+v", setting, command, r)
 			}
 		}
@@ -229,7 +229,7 @@ func TestNameOfARunningMemberIsRefused(t *testing.T) {
 	again := harness.Start(t, harness.Config{Name: b.Name, Services: echo(t), Extra: clusterYAML(t),
 		Args: []string{"--join", secret}})
 	for _, command := range []string{"nodes", "status"} {
-		shows(t, a.Agent, "several hosts are called "+b.Name, command)
+		shows(t, a.Agent, "multiple hosts are named "+b.Name, command)
 	}
 	r := a.Curfew(t, "cluster", "remove", strings.ToUpper(b.Name))
 	info, err := again.Control.Nodes(t.Context())

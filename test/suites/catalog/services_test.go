@@ -49,7 +49,7 @@ func TestServicesAndOrdersKnowTheirNodes(t *testing.T) {
 		{"audit --service ssh." + a.Name, "alice", "bob"},
 		{"audit --node nowhere", "there is no node", "alice"},
 		{"kill --node nowhere", "there is no node", "alice"},
-		{"kill --service ssh." + a.Name + " --node " + b.Name, "names another host", "alice"},
+		{"kill --service ssh." + a.Name + " --node " + b.Name, "refers to a different host", "alice"},
 		{"kill --lock --reason x --subject alice --node " + b.Name, "no other selector", "alice"},
 		{"kill --subject alice --node " + b.Name, "no live session", "destroyed"},
 	} {

@@ -26,7 +26,7 @@ func TestDifferentSettingsAreReported(t *testing.T) {
 	a := first(t, echo(t))
 	b := join(t, a.Agent, echo(t), "sessions: {absolute_timeout: 5m}\n")
 	b.change(t, "'true'", "'false'")
-	for _, want := range []string{`the section "sessions" differs`, "the rule of the service echo differs"} {
+	for _, want := range []string{`the section "sessions" differs`, "the rule for service echo differs"} {
 		shows(t, a.Agent, want, "nodes")
 		shows(t, a.Agent, want, "status")
 	}
@@ -80,7 +80,7 @@ func TestHostEndsTheSessionsOfALostGateway(t *testing.T) {
 		host := join(t, d.Agent, echo(t), "")
 		conn := mustTunnel(t, host.Agent, sso.SignedIn(t, d.Agent, "alice").Credentials(t), "echo")
 		d.Agent.Stop(t)
-		shows(t, host.Agent, "no node has asked the provider", "sessions", "list", "--all", "-o", "json")
+		shows(t, host.Agent, "no node checked it with the provider", "sessions", "list", "--all", "-o", "json")
 		probe.MustEnd(t, conn)
 	})
 	t.Run("when no member has the provider", func(t *testing.T) {

@@ -69,8 +69,8 @@ func TestMemberNeedsTheEndorsementOfAnAuthority(t *testing.T) {
 		kit.Check(t, os.WriteFile(agent.ConfigPath(), append(text, "tls: "+pairIn(dir)...), 0o600))
 	}
 
-	mustWarn(t, member, "give it to an authority first", "reload", "--dry-run")
-	mustWarn(t, member, "give it to an authority first", "reload")
+	mustWarn(t, member, "install it on an authority node first", "reload", "--dry-run")
+	mustWarn(t, member, "install it on an authority node first", "reload")
 	if !probe.IsEnd(t, ask()) {
 		t.Error("a member has vouched for itself")
 	}

@@ -41,11 +41,11 @@ func TestHalfARenewalChangesNothing(t *testing.T) {
 	r := start(t, overwrite, "")
 	next := r.ca.For(t, host)
 	kit.Check(t, os.WriteFile(filepath.Join(r.dir, "tls.key"), next.Key, 0o600))
-	r.awaitOutput("status", "the old certificate stays in use", true)
+	r.awaitOutput("status", "the old certificate is still in use", true)
 	kit.Check(t, r.shows("", r.first))
 	overwrite(t, r.dir, next)
 	r.await("", next)
-	r.awaitOutput("status", "the old certificate stays in use", false)
+	r.awaitOutput("status", "the old certificate is still in use", false)
 }
 
 func TestRenewalLeavesTheConfigurationAlone(t *testing.T) {

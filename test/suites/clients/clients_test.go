@@ -98,7 +98,7 @@ func TestClientsShowWhy(t *testing.T) {
 }
 
 // shortened replaces the two texts that nearly all rows have. The document spells them out.
-var shortened = strings.NewReplacer(`your session has ended: an operator ended it (killed): "`+reason+`"`, "REASON",
+var shortened = strings.NewReplacer(`your session has ended: an administrator terminated it (killed): "`+reason+`"`, "REASON",
 	`Sign in again with "curfew login".`, "HINT")
 
 // driverNotes are what the driver of MariaDB adds if its pool has connected again, and was refused, before the program uses it.

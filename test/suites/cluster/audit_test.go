@@ -27,7 +27,7 @@ func TestAuditOfABusyNode(t *testing.T) {
 	}
 	found, err := r.nodes[0].Control.Audit(t.Context(), api.AuditQuery{Action: api.AuditKill, Limit: 1000})
 	if err != nil || len(found.Silent) > 0 || len(found.Records) < kills/2 || !found.More {
-		t.Errorf("%d records, more %t, no answer from %v, %v", len(found.Records), found.More, found.Silent, err)
+		t.Errorf("%d records, more %t, no response from %v, %v", len(found.Records), found.More, found.Silent, err)
 	}
 }
 
@@ -60,7 +60,7 @@ func TestWhoWasOnAService(t *testing.T) {
 	says(0, `warning: .* no user "alcie"\n.*\nhint: did you mean: alice`, "accesses", "--subject", "alcie", "--csv")
 
 	there.Stop(t)
-	says(1, `no answer from `+there.Name, "accesses")
+	says(1, `no response from `+there.Name, "accesses")
 
 	here.Curfew(t, "cluster", "remove", there.Name) // its exit code says that the node has not confirmed
 	says(0, `warning: `+there.Name+` was removed`, "accesses", "--node", there.Name)

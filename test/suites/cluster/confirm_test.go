@@ -71,7 +71,7 @@ func TestKilledAdministratorCannotAct(t *testing.T) {
 	for n, admin := range map[*node]func(...string) harness.Result{restarted: eve, removed: mallory} {
 		for _, args := range [][]string{{"cluster", "token"}, {"sessions"}, {"kill", "--subject", "victim of " + n.Name}} {
 			if res := admin(args...); res.Code == 0 || res.Stdout != "" ||
-				!strings.Contains(strings.ToLower(res.Stderr), "sign in at another node") {
+				!strings.Contains(strings.ToLower(res.Stderr), "sign in on another node") {
 				t.Errorf("%s, curfew %v: %+v", o.place(n.Name), args, res)
 			}
 		}
@@ -155,7 +155,7 @@ func TestKillAtTheLimitOfDescriptors(t *testing.T) {
 			return err
 		})
 	}
-	if !strings.Contains(n.Log(), "nearly out of file descriptors") {
+	if !strings.Contains(n.Log(), "almost out of file descriptors") {
 		t.Error("the log does not say why connections were refused")
 	}
 }

@@ -32,7 +32,7 @@ func TestConnectionsOfAllNodes(t *testing.T) {
 	harness.Signal(t, pid, syscall.SIGSTOP)
 	defer func() { _ = syscall.Kill(pid, syscall.SIGCONT) }() // the agent may have replaced it
 	if res := here.Curfew(t, "connections", "--all-nodes"); res.Code == 0 ||
-		!strings.Contains(res.Stderr, "no answer from "+there.Name) {
+		!strings.Contains(res.Stderr, "no response from "+there.Name) {
 		t.Errorf("with a stopped node: %+v", res)
 	}
 }

@@ -40,7 +40,7 @@ func TestCopyOfANode(t *testing.T) {
 	for _, clone.Args = range [][]string{nil, original.Args} { // the token in the image is used up
 		clone.Launch(t)
 		clone.WaitExit(t)
-		hinted(t, clone.Log(), "run `(curfew cluster token)` on an authority and start this agent with --join")
+		hinted(t, clone.Log(), "run `(curfew cluster token)` on an authority node and start this agent with --join")
 	}
 	clone.Args = []string{"--join", r.Token(t)}
 	clone.Run(t)
@@ -65,7 +65,7 @@ func TestTwoRunningNodesWithOneKey(t *testing.T) {
 	moved := r.cloneOnto(t, original)
 	moved.Launch(t)
 	moved.WaitExit(t)
-	shell(t, hinted(t, moved.Log(), `will never run at its old place again: (rm .*)`))
+	shell(t, hinted(t, moved.Log(), `will never run on its old host again, run: (rm .*)`))
 	moved.Run(t)
 	r.waitJoined(t, first, moved)
 	if now := first.sees(t, moved.Name).ID; now != id {
@@ -126,7 +126,7 @@ func TestRestoreRevivesNoSession(t *testing.T) {
 		n.restore(t, archive)
 		shell(t, fmt.Sprintf(more, n.State()))
 		n.Run(t)
-		if _, err := n.open(t, killed, 0); !probe.IsEnd(t, err) || !strings.Contains(n.Log(), "is from a backup") {
+		if _, err := n.open(t, killed, 0); !probe.IsEnd(t, err) || !strings.Contains(n.Log(), "was restored from a backup") {
 			t.Errorf("with %q, the killed session is back, or the log has no warning:\n%s", more, n.Log())
 		}
 		restores := i + 1

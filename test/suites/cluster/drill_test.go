@@ -229,9 +229,9 @@ func TestDrillFindsADetachedGate(t *testing.T) {
 		kit.Check(t, err)
 		kit.Check(t, errors.Join(gate.Detach(), gate.Close()))
 
-		leader.mustFailDrill(t, broken, api.DrillFailed, api.ProblemDataAfterEnd, "data has passed after the end")
+		leader.mustFailDrill(t, broken, api.DrillFailed, api.ProblemDataAfterEnd, "data got through after termination")
 		if direction == "gate_ingress" { // a member publishes its health every few seconds, so once is enough
-			leader.shows(t, "nodes", "GATE OPEN", "on "+broken.Name+": enforcement: the gate does not work")
+			leader.shows(t, "nodes", "GATE OPEN", "on "+broken.Name+": enforcement: the gate isn't working")
 			leader.shows(t, "top --once", "1 of 2 nodes enforcing", "last drill: FAILED")
 
 			_, creds := broken.CreateSession(t, "bob", time.Hour)
@@ -240,7 +240,7 @@ func TestDrillFindsADetachedGate(t *testing.T) {
 				t.Errorf("a kill names a gate that does not work: %+v", out)
 			}
 		}
-		broken.shows(t, "status", "last drill:  FAILED", "enforcement: the gate does not work")
+		broken.shows(t, "status", "last drill:  FAILED", "enforcement: the gate isn't working")
 		if !strings.Contains(broken.Metrics(t), "curfew_drill_passed 0") {
 			t.Error("the metric does not show the failure")
 		}
@@ -270,8 +270,8 @@ func TestNodeInUserSpaceIsVisibleAndFailsTheDrill(t *testing.T) {
 	gateway.shows(t, "nodes", "user space\n", problem)
 	gateway.shows(t, "top --once", "1 of 2 nodes enforcing", problem)
 
-	gateway.mustFailDrill(t, weak, api.DrillFailed, api.ProblemNotVerified, "it enforces in user space only")
-	weak.mustFailDrill(t, weak, api.DrillFailed, api.ProblemNotVerified, "it enforces in user space only")
+	gateway.mustFailDrill(t, weak, api.DrillFailed, api.ProblemNotVerified, "the node only enforces in user space")
+	weak.mustFailDrill(t, weak, api.DrillFailed, api.ProblemNotVerified, "the node only enforces in user space")
 }
 
 func TestDrillPassesOverAStoppedNodeAndFailsWithASilentOne(t *testing.T) {
@@ -289,5 +289,5 @@ func TestDrillPassesOverAStoppedNodeAndFailsWithASilentOne(t *testing.T) {
 	absent.Run(t)
 	r.waitJoined(t)
 	absent.Kill(t)
-	leader.mustFailDrill(t, absent, api.DrillSilent, api.ProblemNodeSilent, "no answer from "+absent.Name)
+	leader.mustFailDrill(t, absent, api.DrillSilent, api.ProblemNodeSilent, "no response from "+absent.Name)
 }

@@ -83,7 +83,7 @@ func TestGuideOnALostNode(t *testing.T) {
 	r.follow(t, "lost-node.md", "If the removal exits with 3", 3)
 
 	_, err := r.nodes[0].Control.ChangeCluster(t.Context(), api.ClusterChange{Remove: r.nodes[2].Name})
-	if err == nil || !strings.Contains(err.Error(), "no answer from "+r.nodes[1].Name) {
+	if err == nil || !strings.Contains(err.Error(), "no response from "+r.nodes[1].Name) {
 		t.Errorf("a caller that reads no verdict gets: %v", err)
 	}
 

@@ -48,7 +48,7 @@ func TestAuthorities(t *testing.T) {
 	second, third := r.nodes[1], r.nodes[2]
 	for _, args := range [][]string{{"token"}, {"remove", third.Name}, {"promote", third.Name}} {
 		res := second.Curfew(t, append([]string{"cluster"}, args...)...)
-		if res.Code != 1 || !strings.Contains(res.Stderr, "run this on an authority: "+r.nodes[0].Name) {
+		if res.Code != 1 || !strings.Contains(res.Stderr, "run this on an authority node: "+r.nodes[0].Name) {
 			t.Errorf("curfew cluster %v on a member: %+v", args, res)
 		}
 	}
@@ -71,7 +71,7 @@ func TestAuthorities(t *testing.T) {
 	if res.Code != 1 || !strings.Contains(res.Stderr, r.nodes[0].Name) {
 		t.Errorf("the search does not name the stopped node: %+v", res)
 	}
-	for _, change := range []string{`"message": "token to join`, "node " + third.Name + " has joined"} {
+	for _, change := range []string{`"message": "join token created`, "node " + third.Name + " joined"} {
 		if !strings.Contains(res.Stdout, change) {
 			t.Errorf("the audit trail does not have %s:\n%s", change, res.Stdout)
 		}
@@ -100,7 +100,7 @@ func TestNodesAreDescribed(t *testing.T) {
 				return fmt.Errorf("no line like %s in\n%s", line, res.Stdout)
 			}
 		}
-		if res.Code != 1 || !strings.Contains(res.Stderr, "no answer from "+r.nodes[3].Name) {
+		if res.Code != 1 || !strings.Contains(res.Stderr, "no response from "+r.nodes[3].Name) {
 			return fmt.Errorf("status %d: %s", res.Code, res.Stderr)
 		}
 		return nil

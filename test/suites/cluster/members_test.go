@@ -94,7 +94,7 @@ func TestStrictService(t *testing.T) {
 				if _, err := lost.open(t, creds, 0); !probe.IsEnd(t, err) {
 					t.Error("a strict service accepts connections without a majority")
 				}
-				if res := lost.Curfew(t, "nodes"); res.Code != 1 || !strings.Contains(res.Stdout, "strict services refuse: echo") {
+				if res := lost.Curfew(t, "nodes"); res.Code != 1 || !strings.Contains(res.Stdout, "strict services are refusing connections: echo") {
 					t.Errorf("curfew nodes: %+v", res)
 				}
 				if len(lost.events(t, api.EventPartition)) == 0 {

@@ -63,7 +63,7 @@ func TestCutOffNodeStopsServingByDefault(t *testing.T) {
 		t.Fatalf("the sign-in: %+v", res)
 	}
 	res := lost.onItsHost(t, func() harness.Result { return laptop.Curfew(t, "connect", "--stdio", "echo."+lost.Name) })
-	if !strings.Contains(res.Stderr, "cannot reach most of its cluster") {
+	if !strings.Contains(res.Stderr, "can't reach a majority of its cluster") {
 		t.Errorf("the refusal doesn't name its cause: %+v", res)
 	}
 }

@@ -20,7 +20,7 @@ func TestProblemsAreNamedAlike(t *testing.T) {
 	r := newRig(t, harness.ClusterConfig{Nodes: 2, Extra: "providers: [{name: corp, issuer: 'https://127.0.0.1:1', client_id: curfew}]"})
 	here, lost := r.nodes[0], r.nodes[1]
 	lost.Kill(t)
-	problems := map[string]string{"cluster": "no answer from " + lost.Name, "provider corp": "it has not been reached, so nobody can sign in there"}
+	problems := map[string]string{"cluster": "no response from " + lost.Name, "provider corp": "it hasn't been reached yet, so no one can sign in with it"}
 	harness.Eventually(t, "the problems in the status", func() error {
 		status := here.MustCurfew(t, "status").Stdout
 		for about, text := range problems {

@@ -44,7 +44,7 @@ func (n *node) waitNotReady(t *testing.T) (stderr string) {
 		return err
 	})
 	res := n.Curfew(t, "nodes")
-	if res.Code != 1 || !strings.Contains(res.Stderr, "refuses all users") {
+	if res.Code != 1 || !strings.Contains(res.Stderr, "is refusing all users") {
 		t.Fatalf("the node does not wait for others: %+v", res)
 	}
 	return res.Stderr
@@ -111,7 +111,7 @@ func TestHintsWhenTheOnlyAuthorityIsLost(t *testing.T) {
 	lost.stop(t, heir, other)
 	command := hinted(t, heir.killNames(t, lost, "--subject", "alice").Stderr, `curfew (cluster remove) NODE`)
 	res := heir.Curfew(t, append(strings.Fields(command), lost.Name)...)
-	command = hinted(t, res.Stderr, "run `curfew (.*)` on one node, and restart each other node with --join")
+	command = hinted(t, res.Stderr, "run `curfew (.*)` on one node, then restart every other node with --join")
 	heir.MustCurfew(t, append(strings.Fields(command), "--yes")...)
 	other.Stop(t)
 	other.Args = []string{"--join", strings.TrimSpace(heir.MustCurfew(t, "cluster", "token").Stdout)}

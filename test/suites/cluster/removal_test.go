@@ -135,7 +135,7 @@ func TestRemovedNodeMayServe(t *testing.T) {
 func (n *node) warnsOfRemoved(t *testing.T, want bool) {
 	t.Helper()
 	harness.Eventually(t, fmt.Sprint("a warning about a removed node: ", want), func() error {
-		if res := n.Curfew(t, "status"); res.Stdout == "" || strings.Contains(res.Stdout, "may still serve") != want {
+		if res := n.Curfew(t, "status"); res.Stdout == "" || strings.Contains(res.Stdout, "may still be serving") != want {
 			return fmt.Errorf("%+v", res)
 		}
 		return nil

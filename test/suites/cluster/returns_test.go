@@ -120,7 +120,7 @@ func TestRebuiltNodeFoundsNoSecondCluster(t *testing.T) {
 
 	first.Kill(t)
 	first.rebuild(t)
-	first.awaitStatus(t, "waits to join")
+	first.awaitStatus(t, "waiting to join")
 	if res := first.Curfew(t, "sessions", "create", "--subject", "alice", "--out", t.TempDir()); res.Code == 0 {
 		t.Errorf("the rebuilt node admits a locked user: %+v", res)
 	}
@@ -152,7 +152,7 @@ func TestExpiredCertificateIsOneProblem(t *testing.T) {
 	authority.Run(t)
 	late.Launch(t)
 
-	oldID := late.awaitStatus(t, `certificate has expired.*\n.*--join TOKEN.*old ID (\w+)`)
+	oldID := late.awaitStatus(t, `certificate expired.*\n.*--join TOKEN.*old ID (\w+)`)
 	authority.awaitFailedHandshakes(t)
 	if res := late.Curfew(t, "status"); strings.Count(res.Stdout, "problem:") != 1 {
 		t.Errorf("not one problem: %+v", res)
@@ -173,7 +173,7 @@ func TestStatusSaysWhenStrictServicesRefuse(t *testing.T) {
 	here := r.nodes[0]
 
 	r.nodes[1].Kill(t)
-	here.awaitStatus(t, `problem: .*strict services refuse connections: echo\n`)
+	here.awaitStatus(t, `problem: .*strict services are refusing connections: echo\n`)
 	here.MustCurfew(t, "status") // the node is still ready
 
 	r.nodes[1].Run(t)

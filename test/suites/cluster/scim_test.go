@@ -114,7 +114,7 @@ func TestJoiningAGroupEndsASessionOnlyIfPolicyNamesIt(t *testing.T) {
 		first.scim(t, http.StatusOK, "PATCH", "Groups/"+id, operation("add", "members", member))
 
 		res := alice("sessions")
-		hasEnded := strings.Contains(res.Stderr, "its claims have changed")
+		hasEnded := strings.Contains(res.Stderr, "its claims changed")
 		if hasEnded != (group == "temps") || hasEnded == (res.Code == 0) {
 			t.Errorf("after she has joined %s: %+v", group, res)
 		}

@@ -73,7 +73,7 @@ func TestKillNamesStoppedNodes(t *testing.T) {
 	}
 	first.killNames(t, stopped, "--group", "ops", "--dry-run")
 	if res := first.Curfew(t, "nodes"); res.Code != 0 ||
-		!strings.Contains(res.Stdout, stopped.Name+" is stopped, and kills exit with 3") {
+		!strings.Contains(res.Stdout, stopped.Name+" is stopped, so kills will exit with code 3") {
 		t.Errorf("curfew nodes: %+v", res)
 	}
 	first.Stop(t)
@@ -83,7 +83,7 @@ func TestKillNamesStoppedNodes(t *testing.T) {
 	r.waitJoined(t, first, newcomer)
 	res := newcomer.killNames(t, stopped, "--subject", "dave")
 
-	if !strings.Contains(res.Stderr, "start it while this node runs, and repeat the kill") {
+	if !strings.Contains(res.Stderr, "start it while this node is running, then retry the kill") {
 		t.Fatalf("another hint: %s", res.Stderr)
 	}
 	stopped.Run(t)
@@ -150,7 +150,7 @@ func TestOrdersPassOverAStoppedNode(t *testing.T) {
 	if res := first.Curfew(t, "kill", "--group", "nobody"); res.Code != 1 {
 		t.Errorf("a kill that matches nothing: %+v", res)
 	}
-	if res := first.Curfew(t, "nodes"); strings.Contains(res.Stdout, "exit with 3") {
+	if res := first.Curfew(t, "nodes"); strings.Contains(res.Stdout, "exit with code 3") {
 		t.Errorf("curfew nodes: %+v", res)
 	}
 	o.checkOtherEnds(t, "-passed", 0, true)
@@ -159,7 +159,7 @@ func TestOrdersPassOverAStoppedNode(t *testing.T) {
 	second.Stop(t)
 	off.Edit(t, "alone: false", "alone: true")
 	off.Run(t)
-	if _, err := off.open(t, creds, 0); !probe.IsEnd(t, err) || !strings.Contains(off.Log(), "may lack locks") {
+	if _, err := off.open(t, creds, 0); !probe.IsEnd(t, err) || !strings.Contains(off.Log(), "may be missing locks") {
 		t.Errorf("want a refusal of the killed session, and a warning: %v\n%s", err, off.Log())
 	}
 }

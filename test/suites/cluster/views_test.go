@@ -54,7 +54,7 @@ func TestViewsShowTheConnectionsOfOtherNodes(t *testing.T) {
 	other.Kill(t)
 	for _, command := range []string{"sessions", "connections"} {
 		out := gateway.MustCurfew(t, command)
-		if !strings.Contains(out.Stderr, "may be missing: no answer from "+other.Name) {
+		if !strings.Contains(out.Stderr, "may be missing: no response from "+other.Name) {
 			t.Errorf("%s with a silent node: %+v", command, out)
 		}
 	}
@@ -71,7 +71,7 @@ func TestViewsShowAFullTableAndRulesThatDiffer(t *testing.T) {
 	other.editConfig(t, "allow: 'true'", "allow: 'false'")
 	other.MustCurfew(t, "reload")
 	harness.Eventually(t, "the warning", func() error {
-		if out := gateway.MustCurfew(t, "services"); !strings.Contains(out.Stderr, "the rules of echo differ") {
+		if out := gateway.MustCurfew(t, "services"); !strings.Contains(out.Stderr, "the rules for echo differ") {
 			return fmt.Errorf("%+v", out)
 		}
 		return nil

@@ -61,9 +61,9 @@ func TestACloneGetsNoConnectionOfItsOriginal(t *testing.T) {
 
 	t.Log("the member refuses a clone that has kept all IDs")
 	twin := cloneOf(t, original, "web1", "one").Start(t)
-	harness.WaitText(t, "another running connector has the key of this one", twin.Process.Output)
-	m.WaitOutput(t, "two hosts had the key of connector web1", "status")
-	m.WaitOutput(t, "two hosts had the key of connector web1", "audit", "--action", "cluster")
+	harness.WaitText(t, "another running connector has the same key", twin.Process.Output)
+	m.WaitOutput(t, "two hosts had the key for connector web1", "status")
+	m.WaitOutput(t, "two hosts had the key for connector web1", "audit", "--action", "cluster")
 	reachesOriginal()
 
 	t.Log("that clone does not take over when the original stops")
@@ -133,13 +133,13 @@ func TestARebuiltHostGetsItsNameBack(t *testing.T) {
 	stop(t, old)
 	first.WaitOutput(t, "away, seen", "connectors")
 	failsWith(t, host(first.ConnectorToken(t, "web*", "--label", "env=prod")), "belongs to another host")
-	failsWith(t, host(first.ConnectorToken(t, "web*", "--label", "env=dev", "--replace")), "has other labels")
+	failsWith(t, host(first.ConnectorToken(t, "web*", "--label", "env=dev", "--replace")), "has different labels")
 
 	harness.WaitText(t, "msg=connected", rebuilt.Start(t).Process.Output)
 	for _, m := range []*member{first, second} {
 		harness.Eventually(t, "the rebuilt host", func() error { return m.try("echo.web1") })
 	}
-	first.WaitOutput(t, "gives its name to another host", "audit")
+	first.WaitOutput(t, "gave its name to another host", "audit")
 	failsWith(t, old.Start(t), "was removed")
 }
 

@@ -53,7 +53,7 @@ func TestConnectorsOutliveTheirFirstMember(t *testing.T) {
 	first.config.Services = direct(up) // as a thief would, so that the list of members does not change at the removal
 	first.Configure(t, first.config)
 	first.Reload(t)
-	harness.WaitText(t, "has no service with connectors", early.Process.Output)
+	harness.WaitText(t, "has no service that uses connectors", early.Process.Output)
 	second.MustCurfew(t, "cluster", "remove", first.Name, "--wait", harness.Timeout.String())
 	kit.Eventually(t, "the connector distrusts the removed member", func() bool {
 		state, _ := os.ReadFile(filepath.Join(early.Dir, "connector.json"))
@@ -99,5 +99,5 @@ func TestAConnectorThatCannotJoinExits(t *testing.T) {
 	m := newSite(t, service("echo", up))
 	token := m.ConnectorToken(t, "a")
 	m.Stop(t)
-	failsWith(t, (&harness.Connector{Token: token, Allow: []string{up}}).Start(t), "check that this host reaches")
+	failsWith(t, (&harness.Connector{Token: token, Allow: []string{up}}).Start(t), "check that this host can reach")
 }

@@ -91,7 +91,7 @@ func TestConnectorsReturnAfterAPowerCutThatAMiddleboxHides(t *testing.T) {
 	_, s.alice = s.CreateSession(t, "alice", time.Hour)
 	s.awaitUse()
 	for _, c := range s.connectors {
-		harness.WaitText(t, "fallen silent", c.Process.Output)
+		harness.WaitText(t, "the node stopped responding", c.Process.Output)
 	}
 }
 

@@ -139,7 +139,7 @@ func TestUsersReadThatAConnectorIsAway(t *testing.T) {
 	conn := kit.Must(m.dial(m.alice, "cache.a"))(t)
 	fmt.Fprint(conn, "PING\r\n")
 	line, _ := bufio.NewReader(conn).ReadString('\n')
-	if page := m.get(host, "/a"); !strings.Contains(line, "cache.a is away") || !strings.Contains(page, "is away") {
+	if page := m.get(host, "/a"); !strings.Contains(line, "cache.a is unreachable") || !strings.Contains(page, "is unreachable") {
 		t.Errorf("Redis's client reads %q, and a browser %q", line, page)
 	}
 	c.Token = ""
@@ -178,7 +178,7 @@ func TestAConnectorIsForgottenAndCanReturn(t *testing.T) {
 	if list, err := m.Control.Connectors(t.Context()); len(list) > 0 || err != nil {
 		t.Errorf("after eight days: %v, %v", list, err)
 	}
-	failsWith(t, (&harness.Connector{Token: connector.Token, Allow: connector.Allow}).Start(t), "the token has expired")
+	failsWith(t, (&harness.Connector{Token: connector.Token, Allow: connector.Allow}).Start(t), "the token expired")
 	connector.Start(t)
 	m.WaitConnector(t, "a")
 	harness.Eventually(t, "a new certificate", func() error {

@@ -92,7 +92,7 @@ func TestStatementsOfACrashedConnector(t *testing.T) {
 	for _, p := range busy {
 		exits(t, p)
 	}
-	m.logs("statements may still run", 8)
+	m.logs("statements may still be running", 8)
 	m.killLeaves("carol", 0)
 	m.Upgrade(t)
 	m.killLeaves("bob", 4)
@@ -114,7 +114,7 @@ func TestALostStatementTakesNoPlaceAndOutlastsARemoval(t *testing.T) {
 	db.start(m, m.alice, "db.a")
 	db.want(1)
 	stop(t, lost)
-	m.logs("statements may still run", 1)
+	m.logs("statements may still be running", 1)
 	harness.WaitText(t, "connected", m.connect("a", allowing(db.Addr)).Process.Output)
 	db.start(m, m.alice, "db.a")
 	db.want(2)
@@ -122,7 +122,7 @@ func TestALostStatementTakesNoPlaceAndOutlastsARemoval(t *testing.T) {
 	if r := m.Curfew(t, "cluster", "remove", "a"); r.Code != 3 {
 		t.Errorf("the removal hides the statements: %+v", r)
 	}
-	m.logs("statements may still run", 2)
+	m.logs("statements may still be running", 2)
 	m.killLeaves("alice", 2)
 }
 
@@ -174,7 +174,7 @@ func TestAServerThatIsDownHoldsNoConnection(t *testing.T) {
 	m.connect("a", allowing(l.Addr().String()))
 	conn := kit.Must(m.dial(m.alice, "cache.a"))(t)
 	_, _ = io.WriteString(conn, "*3\r\n$5\r\nBLPOP\r\n$4\r\njobs\r\n$1\r\n0\r\n")
-	m.logs("statements may still run", 1)
+	m.logs("statements may still be running", 1)
 	m.waitUnlisted("alice")
 }
 

@@ -114,9 +114,9 @@ func TestATokenGivesOnlyItsNamesAndLabels(t *testing.T) {
 	m.WaitConnector(t, "web1", "web2")
 	failsWith(t, join(fleet, "web1"), "belongs to another host")
 	failsWith(t, join(m.ConnectorToken(t, "web1"), ""), "belongs to another host")
-	failsWith(t, join(fleet, "web3"), "its limit of names, 2")
-	failsWith(t, join(m.ConnectorToken(t, "*"), m.Name), "a member of the cluster is called")
-	failsWith(t, join(m.MustCurfew(t, "cluster", "token").Stdout, ""), "for a member")
+	failsWith(t, join(fleet, "web3"), "its name limit of 2")
+	failsWith(t, join(m.ConnectorToken(t, "*"), m.Name), "a node is already named")
+	failsWith(t, join(m.MustCurfew(t, "cluster", "token").Stdout, ""), "is for a node")
 	_, w := m.greet(selfsigned.Certificate(t, "x"), dialout.Hello{Join: &dialout.Join{Token: fleet, Name: "db1"}})
 	if !strings.Contains(w.Error, "the token is for the name web*") {
 		t.Errorf("another name: %+v", w)
@@ -125,7 +125,7 @@ func TestATokenGivesOnlyItsNamesAndLabels(t *testing.T) {
 	forged.Grant.Labels["env"] = "prod"
 	failsWith(t, join(forged.Text(), "web4"), "damaged")
 
-	m.WaitOutput(t, "nor the ID of one", "cluster", "withdraw", strings.Repeat("0", 32))
+	m.WaitOutput(t, "or the ID of one", "cluster", "withdraw", strings.Repeat("0", 32))
 	m.MustCurfew(t, "cluster", "withdraw", forged.Grant.ID)
 	failsWith(t, join(fleet, "web5"), "withdrawn")
 	conn := m.open("echo.web1")

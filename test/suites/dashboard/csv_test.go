@@ -63,14 +63,14 @@ func (o *office) testCSVEqualsThatOfTheCommand(t *testing.T) {
 func (o *office) testCSVHasAllPages(t *testing.T) {
 	o.answer(t, "audit/accesses.*cursor=older", api.AccessPage{
 		Accesses:     []api.AuditedAccess{{Subject: "oldest"}},
-		SearchStatus: api.SearchStatus{Notices: []api.SearchNotice{{Text: "no answer from gw-2", Incomplete: true}}},
+		SearchStatus: api.SearchStatus{Notices: []api.SearchNotice{{Text: "no response from gw-2", Incomplete: true}}},
 	})
 
 	got := o.download(t, "accesses-incomplete.csv")
-	if !regexp.MustCompile(`\noldest,.*\nerin,.*over by .*\nmallory,.*\ngrace,.*\n$`).MatchString(got) {
+	if !regexp.MustCompile(`\noldest,.*\nerin,.*ended by .*\nmallory,.*\ngrace,.*\n$`).MatchString(got) {
 		t.Errorf("want both pages, oldest first:\n%s", got)
 	}
-	o.Shows(t, "#accesses-notices", "gw-3 was removed", "no answer from gw-2")
+	o.Shows(t, "#accesses-notices", "gw-3 was removed", "no response from gw-2")
 }
 
 func (o *office) testTimesNameTheirZone(t *testing.T) {

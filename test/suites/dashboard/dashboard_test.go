@@ -42,7 +42,7 @@ func testRemoteCommands(t *testing.T, agent *harness.Agent) {
 
 	for _, who := range []struct {
 		name, refused string // what the answer to a kill says; empty: it is carried out
-	}{{"erin", "may not administer"}, {"dave", "needs the role kill"}, {"carol", ""}} {
+	}{{"erin", "isn't allowed to administer"}, {"dave", "requires the kill role"}, {"carol", ""}} {
 		probe.MustWork(t, c)
 
 		u := sso.NewUser(t, agent, who.name)
@@ -58,7 +58,7 @@ func testRemoteCommands(t *testing.T, agent *harness.Agent) {
 			t.Errorf("%s ends a session: %+v", who.name, r)
 		}
 		if r := u.Curfew(t, "kill", "--agent", agent.Gateway, "--all"); r.Code != 3 ||
-			!strings.Contains(r.Stderr, "An operator gives roles") {
+			!strings.Contains(r.Stderr, "An administrator can assign roles") {
 			t.Errorf("%s ends all sessions: %+v", who.name, r)
 		}
 		if r := u.Curfew(t, "logout"); r.Code != 0 {
@@ -74,12 +74,12 @@ func testRemoteCommands(t *testing.T, agent *harness.Agent) {
 	sso.MustAudit(t, agent, "kill", `carol@example.com \(carol\) +mallory .*127.0.0.1 +laptop stolen: 1 session.* verified`)
 	sso.MustAudit(t, agent, "sign-in", `carol@example.com .*127.0.0.1 +browser`)
 	for name, role := range map[string]string{"erin": "view", "dave": "kill", "carol": "kill-all"} {
-		sso.MustAudit(t, agent, "refusal", name+`.*127.0.0.1 +missing-role: .* needs the role `+role+"\n")
+		sso.MustAudit(t, agent, "refusal", name+`.*127.0.0.1 +missing-role: .* requires the `+role+" role\n")
 	}
 	if r := agent.Curfew(t, "audit", "--action", "kills"); r.Code == 0 || !strings.Contains(r.Stderr, "choose one of") {
 		t.Errorf("a misspelt action: %+v", r)
 	}
-	if r := agent.MustCurfew(t, "audit", "verify", "--dir", filepath.Join(agent.Dir, "audit")); !strings.Contains(r.Stdout, "hash of the last one") {
+	if r := agent.MustCurfew(t, "audit", "verify", "--dir", filepath.Join(agent.Dir, "audit")); !strings.Contains(r.Stdout, "hash of the last record") {
 		t.Errorf("verify: %+v", r)
 	}
 }
@@ -115,12 +115,12 @@ func testDashboard(t *testing.T, agent *harness.Agent) {
 	conns := populate(t, agent)
 	agent.CreateSession(t, "erin", 3*time.Hour, "--group", "analysts")
 	b := openDashboard(t, agent)
-	b.Do(t, chromedp.WaitVisible(chromedp.CSS("button[aria-label='End the session of alice']")))
+	b.Do(t, chromedp.WaitVisible(chromedp.CSS("button[aria-label='Kill the session for alice']")))
 	b.Screenshot(t, "dashboard", "light")
 	b.Screenshot(t, "dashboard", "dark")
 	checkScreenReader(t, b, "log", "status", "searchbox", "columnheader")
-	checkKeyboard(t, b, "End the session of alice")
-	b.PressInRow(t, "End the session of alice")
+	checkKeyboard(t, b, "Kill the session for alice")
+	b.PressInRow(t, "Kill the session for alice")
 	b.Do(t, chromedp.WaitVisible(chromedp.CSS("#kill-confirm:not(:disabled)")),
 		chromedp.SendKeys(chromedp.CSS("#kill-reason"), "Contract ended"))
 	b.Screenshot(t, "dashboard-kill", "light")

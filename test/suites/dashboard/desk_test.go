@@ -89,7 +89,7 @@ func (d *desk) update(t *testing.T) {
 // prepareEnd opens the dialog for a user's session, and waits for its preview.
 func (d *desk) prepareEnd(t *testing.T, name string) {
 	t.Helper()
-	d.PressInRow(t, "End the session of "+name)
+	d.PressInRow(t, "Kill the session for "+name)
 	d.Do(t, chromedp.WaitVisible(chromedp.CSS("#kill-confirm:not(:disabled)")))
 }
 

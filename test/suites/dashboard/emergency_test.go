@@ -122,7 +122,7 @@ func testMissingNodes(t *testing.T, b *sso.Tab) {
 	b.Holds(t, `import("./connections.js").then(m => {
 		m.showConnections({connections: [], total: 0, silent_nodes: ["gw-2"], outdated_nodes: ["gw-3"]}, "");
 		const note = document.getElementById("connections-missing");
-		return !note.hidden && note.textContent.startsWith("No answer from gw-2. Too old to be asked: gw-3.");
+		return !note.hidden && note.textContent.startsWith("No response from gw-2. Too old to be asked: gw-3.");
 	})`)
 }
 
@@ -135,7 +135,7 @@ func testNamesakes(t *testing.T, b *sso.Tab, agent *harness.Agent) {
 	const name = "carol@example.com"
 	agent.CreateSession(t, name, time.Hour)
 	b.Do(t, chromedp.Click(chromedp.CSS("a[href='#sessions']")))
-	b.PressInRow(t, "End the session of "+name+" at control")
+	b.PressInRow(t, "Kill the session for "+name+" at control")
 	b.Await(t, "document.getElementById('events').textContent", name+" at control signed in")
 	b.Shows(t, "#kill-title", name+" at control?")
 	b.Do(t, chromedp.KeyEvent(kb.Escape))

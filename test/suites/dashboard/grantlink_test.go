@@ -86,7 +86,7 @@ func TestGrantFromALinkInARefusal(t *testing.T) {
 	alice.Visit(t, d.Site("wiki", "/admin/users?secret=1"))
 	alice.Await(t, barText, "Your grant prod ends in ")
 	alice.Screenshot(t, "phone-grant-ends", "light")
-	sso.MustAudit(t, d.Agent, "request", `wiki .*by grant prod \(\w+\): GET /admin/users\n`)
+	sso.MustAudit(t, d.Agent, "request", `wiki .*via grant prod \(\w+\): GET /admin/users\n`)
 
 	d.Agent.MustCurfew(t, "grant", holder, "prod", "--reason", "longer")
 	alice.Holds(t, "fetch('/.curfew/session').then((r) => r.json()).then((s) => s.state === 'live' && !s.grant)")
@@ -102,7 +102,7 @@ func TestGrantFromALinkInARefusal(t *testing.T) {
 	alice.Shows(t, "a.address", "name=backup")
 
 	alice.Visit(t, link)
-	alice.Shows(t, "#grant-error", "Send the link to somebody who may")
+	alice.Shows(t, "#grant-error", "Send the link to someone who is")
 	alice.Screenshot(t, "phone-grant-link-refused", "dark")
 }
 
@@ -122,13 +122,13 @@ func checkForgedLinks(t *testing.T, b *sso.Tab, real string) {
 	b.Holds(t, "(e => e.scrollWidth <= e.clientWidth)(document.getElementById('grant'))")
 
 	open("\u0430lice", "prod")
-	b.Shows(t, "#grant-link", "outside of ASCII")
+	b.Shows(t, "#grant-link", "non-ASCII characters")
 
 	open("alice", "unknown")
-	b.Shows(t, "#grant-error", "neither give nor take")
+	b.Shows(t, "#grant-error", "aren't allowed to give or take")
 	b.Holds(t, "document.getElementById('grant-name').value === '' && document.getElementById('grant-confirm').disabled")
 
 	open("alice\u202e", "prod")
-	b.Shows(t, ".result", "no valid person")
+	b.Shows(t, ".result", "no valid user")
 	b.Holds(t, "!document.getElementById('grant').open")
 }

@@ -48,10 +48,10 @@ admins: [{allow: 'identity.subject == "nobody"', roles: [view]}]
 	agent.Reconfigure(t, `== "nobody"`, `== "carol"`)
 	o.Do(t, chromedp.Reload(), chromedp.WaitVisible(chromedp.CSS("#sessions tr")))
 	o.open(t, "accesses")
-	o.Shows(t, "#accesses", "by the grant prod")
+	o.Shows(t, "#accesses", "via grant prod")
 	o.open(t, "explain")
 	o.submit(t, "explain-service", "orders-db", "explain-subject", holder)
-	o.Shows(t, "#explanation", "the end of a grant", "INC-42")
+	o.Shows(t, "#explanation", "a grant's expiration", "INC-42")
 
 	for _, reason := range []string{"longer", "still longer"} {
 		agent.MustCurfew(t, "grant", holder, "prod", "--for", "3h", "--reason", reason)
@@ -67,7 +67,7 @@ admins: [{allow: 'identity.subject == "nobody"', roles: [view]}]
 		Result: api.KillResult{Kubernetes: []string{"kube"}, Verdict: &api.Verdict{Over: true}},
 	}, ""))
 	o.Do(t, revokeFirst, confirm)
-	o.Shows(t, ".result", "pods and tokens made through kube")
+	o.Shows(t, ".result", "pods and tokens created through kube")
 	restore()
 
 	o.Do(t, revokeFirst)
@@ -77,7 +77,7 @@ admins: [{allow: 'identity.subject == "nobody"', roles: [view]}]
 	o.Size(t, 1320, 960)
 
 	o.Do(t, chromedp.Click(chromedp.CSS("#revoke-all")), confirm)
-	o.Shows(t, ".result.warn", "nothing had to end", "access goes on")
+	o.Shows(t, ".result.warn", "nothing to terminate", "access continues")
 	o.Shows(t, "#grants tr:first-child", "longer")
 	probe.MustWork(t, c)
 

@@ -28,10 +28,10 @@ func TestOnlyActionsKeepAnAdministratorSignedIn(t *testing.T) {
 	b.PassProvider(t, d, "carol")
 	b.Await(t, "location.pathname", "/admin/")
 
-	b.Shows(t, "#figures", "by the kernel of this host") // also without a cluster
+	b.Shows(t, "#figures", "in this host's kernel") // also without a cluster
 	b.Shows(t, "#figure-connections", "0")
 	b.Eval(t, `location.hash = "connectors"`)
-	b.Shows(t, "#connectors", "No connector has joined")
+	b.Shows(t, "#connectors", "No connectors have joined")
 
 	// She is already at work when an extension gives her session the short idle timeout.
 	const action = `fetch("v1/kill", {method: "POST", headers: {"Content-Type": "application/json"},

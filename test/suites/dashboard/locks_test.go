@@ -18,7 +18,7 @@ import (
 func testLocksView(t *testing.T, b *sso.Tab, agent *harness.Agent) {
 	t.Helper()
 	b.Do(t, click("a[href='#sessions']"))
-	b.PressInRow(t, "End the session of bob")
+	b.PressInRow(t, "Kill the session for bob")
 	b.Do(t, click("#kill-lock"), chromedp.WaitVisible(chromedp.CSS("#kill-confirm:not(:disabled)")))
 	b.Shows(t, "#kill-title", "Lock out bob?")
 	b.Shows(t, "#kill-confirm", "Lock out")

@@ -53,7 +53,7 @@ func (d *desk) testScrolling(t *testing.T) {
 	defer d.Eval(t, `(document.body.style.paddingBottom = "", scrollTo(0, 0))`)
 
 	for view, button := range map[string]string{
-		"sessions": "End the session of ann", "connections": "End the connection of ann to orders-db", "locks": "Unlock gone",
+		"sessions": "Kill the session for ann", "connections": "End the connection of ann to orders-db", "locks": "Unlock gone",
 	} {
 		d.open(t, view)
 		d.Holds(t, fmt.Sprintf(`(b => (b.focus(), b.click(), true))(document.querySelector(".view:not([hidden]) [aria-label='%s']"))`,
@@ -82,8 +82,8 @@ func (d *desk) testNamesakes(t *testing.T) {
 	d.Shows(t, "#audit", "jsmith (jane@example.com)", "jsmith (john@example.com)")
 
 	d.open(t, "sessions")
-	d.PressInRow(t, "End the session of jsmith (john@example.com)")
-	d.Shows(t, "#kill", "End the session of jsmith (john@example.com)?", "jsmith · john@example.com · 00u2 at ", "1 session")
+	d.PressInRow(t, "Kill the session for jsmith (john@example.com)")
+	d.Shows(t, "#kill", "Kill the session for jsmith (john@example.com)?", "jsmith · john@example.com · 00u2 at ", "1 session")
 	d.pictures(t, "namesake")
 	d.Do(t, chromedp.KeyEvent(kb.Escape))
 
@@ -109,7 +109,7 @@ func (d *desk) testLockPreview(t *testing.T) {
 	}
 
 	d.open(t, "sessions")
-	d.PressInRow(t, "End the session of carol@example.com")
+	d.PressInRow(t, "Kill the session for carol@example.com")
 	d.Shows(t, "#kill", "This is your own account")
 }
 
@@ -167,7 +167,7 @@ func (d *desk) testLinkToAKill(t *testing.T) {
 	d.open(t, "accesses")
 	d.Shows(t, "#accesses", "dan")
 	d.pictures(t, "accesses-link")
-	d.PressInRow(t, "killed: the record about dan at cache")
+	d.PressInRow(t, "killed: the record for dan on cache")
 	d.Holds(t, `(list => list.rows.length == 1 && list.innerText.includes("seen at cache"))(document.getElementById("audit"))`)
 	d.pictures(t, "audit-of-link")
 }
@@ -236,7 +236,7 @@ func (d *desk) testHangingNode(t *testing.T) {
 		t.Errorf("the first verdict gave way to: %s", shown)
 	}
 	d.pictures(t, "pending")
-	d.Shows(t, "#notices .bad", "no answer from "+d.other.Name)
+	d.Shows(t, "#notices .bad", "no response from "+d.other.Name)
 }
 
 func (d *desk) testOffline(t *testing.T) {

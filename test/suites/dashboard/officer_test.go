@@ -80,7 +80,7 @@ func TestDashboardForASecurityOfficer(t *testing.T) {
 	o.Eval(t, "setTimeout(() => location.reload())")
 	o.Await(t, "document.getElementById('me').textContent", "may view")
 	o.open(t, "drill")
-	o.Shows(t, "#drill-role", "needs the role kill")
+	o.Shows(t, "#drill-role", "requires the kill role")
 	o.Holds(t, `document.getElementById("drill-run").hidden`)
 }
 
@@ -148,10 +148,10 @@ func (o *office) look(t *testing.T, name string) {
 
 func (o *office) testDrillPasses(t *testing.T) {
 	o.open(t, "drill")
-	o.Shows(t, "#drill-last", "No drill has run yet")
+	o.Shows(t, "#drill-last", "No drills have been run yet")
 
 	o.Do(t, chromedp.SendKeys(chromedp.CSS("#drill-run"), kb.Enter))
-	o.Shows(t, "#drill-outcome", "has passed on", "(the only member)")
+	o.Shows(t, "#drill-outcome", "The drill passed on", "(the only node)")
 	o.Shows(t, "#drill-nodes", o.first.Name, "passed", " ms")
 	o.Shows(t, "#drill-last", "by carol@example.com", "ago")
 	o.Shows(t, "#figure-drill", "Passed")
@@ -219,24 +219,24 @@ func (o *office) testExplanation(t *testing.T) {
 	o.look(t, "services")
 	o.Holds(t, `document.querySelector("#services td:has(code)").offsetWidth > 500`)
 
-	o.PressInRow(t, "Who may connect: customer-warehouse")
+	o.PressInRow(t, "Who can connect: customer-warehouse")
 	o.Shows(t, "#explanation", "alice", "reader, owner", markupName, "the session's deadline", "refuses 2 other users")
 	o.look(t, "people")
 
 	o.Do(t, chromedp.Click(chromedp.CSS("#explanation tr:nth-child(2) button")))
-	o.Shows(t, "#explain-outcome", "alice may connect to customer-warehouse")
+	o.Shows(t, "#explain-outcome", "alice can connect to customer-warehouse")
 	o.Shows(t, "#explanation dl", "Until", "owner")
 
 	later := time.Now().Add(10 * time.Minute).Format("2006-01-02T15:04")
 	o.submit(t, "explain-service", "orders-db", "explain-subject", "mallory", "explain-source", "10.1.2.3", "explain-at", later)
-	o.Shows(t, "#explain-outcome", "mallory may not connect to orders-db from 10.1.2.3 at ")
+	o.Shows(t, "#explain-outcome", "mallory can't connect to orders-db from 10.1.2.3 at ")
 	o.Shows(t, "#explanation h3", o.first.Name+", "+o.second.Name)
 	o.Shows(t, "#explanation .refuses", "contractors", "refuses", "identity.groups = ")
-	o.Shows(t, "#explanation", "Way around Curfew on "+o.first.Name, "loopback only")
+	o.Shows(t, "#explanation", "Direct access on "+o.first.Name, "only listens on loopback")
 	o.look(t, "explain")
 
 	o.submit(t, "explain-service", "ssh.web17")
-	o.Shows(t, "#explain-outcome", "mallory may connect to ssh.web17")
+	o.Shows(t, "#explain-outcome", "mallory can connect to ssh.web17")
 }
 
 func (o *office) testAccesses(t *testing.T) {
@@ -244,7 +244,7 @@ func (o *office) testAccesses(t *testing.T) {
 	o.open(t, "services")
 	o.PressInRow(t, "Accesses: orders-db")
 	o.Shows(t, "#accesses-shown", "3 accesses")
-	o.Shows(t, "#accesses tr:first-child", markupName, "on "+o.second.Name, "still lasts")
+	o.Shows(t, "#accesses tr:first-child", markupName, "on "+o.second.Name, "still open")
 	o.Shows(t, "#accesses tr:last-child", "bob", "killed")
 
 	past := time.Now().AddDate(0, 0, -3).Format(time.DateOnly)

@@ -67,7 +67,7 @@ func TestPictures(t *testing.T) {
 
 	o.open(t, "accesses")
 	o.submit(t, "accesses-service", "orders-db")
-	o.Shows(t, "#accesses", "still lasts", "killed", "by the grant")
+	o.Shows(t, "#accesses", "still open", "killed", "via grant")
 	o.picture(t, "dashboard-cluster-accesses", "#view-accesses", 16)
 
 	s.pictureOfTop(t, o, zone)
@@ -126,7 +126,7 @@ func (s *site) liveLastMinute(t *testing.T, o *office) {
 	o.Visit(t, "https://"+s.nodes["gw-1"].Gateway+"/admin/#drill")
 	o.Shows(t, "#drill-last", "No drill")
 	o.Do(t, chromedp.Click(chromedp.CSS("#drill-run")))
-	o.Shows(t, "#drill-outcome", "has passed on 3 nodes")
+	o.Shows(t, "#drill-outcome", "The drill passed on 3 nodes")
 	restore()
 
 	s.signIn(t, "heidi")

@@ -47,7 +47,7 @@ func (o *office) testRareAnswers(t *testing.T) {
 		Silent: []string{"gw-2"}, Partial: []string{"gw-3"}})
 	o.answer(t, "cluster/connections", api.ClusterConnections{Outdated: []string{"gw-4"}})
 	o.open(t, "sessions")
-	o.Shows(t, "#sessions-missing", "No answer from gw-2", "Too many connections to count on gw-3")
+	o.Shows(t, "#sessions-missing", "No response from gw-2", "Too many connections to count on gw-3")
 	o.Shows(t, "#sessions", "no known connection")
 	o.Shows(t, "#detail-connections", "gw-4")
 
@@ -60,7 +60,7 @@ func (o *office) testRareAnswers(t *testing.T) {
 			}}}})
 	o.open(t, "explain")
 	o.submit(t, "explain-subject", "")
-	o.Shows(t, "#explain-notices", "No answer from gw-2", "serving nobody: gw-3")
+	o.Shows(t, "#explain-notices", "No response from gw-2", "serving nobody: gw-3")
 	o.Shows(t, "#explanation", "(a2)", "night (until ", "its server is hidden")
 }
 
@@ -96,10 +96,10 @@ func (o *office) testTimeline(t *testing.T) {
 	date := at(0, 0).Format(time.DateOnly)
 	o.submit(t, "accesses-service", "orders-db", "accesses-from", date, "accesses-until", date)
 	o.Shows(t, "#accesses-shown", "the newest 3 accesses")
-	o.Shows(t, "#accesses tr:last-child", "erin", "as reader", "end not recorded", "last seen", "over by", "crash")
+	o.Shows(t, "#accesses tr:last-child", "erin", "as reader", "end not recorded", "last seen", "ended by", "crash")
 
 	o.Do(t, chromedp.Click(chromedp.CSS("#accesses-older")))
-	o.Shows(t, "#accesses tr:last-child", "backup", "began before the period")
+	o.Shows(t, "#accesses tr:last-child", "backup", "started before the period")
 	o.Shows(t, "#accesses-notices", "gw-3 was removed")
 	o.Holds(t, `document.getElementById("accesses-older").hidden`)
 

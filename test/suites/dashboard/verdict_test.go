@@ -21,8 +21,8 @@ import (
 func testVerdicts(t *testing.T, b *sso.Tab) {
 	t.Helper()
 	for want, other := range map[string]api.KilledNode{
-		"no answer from gw-2":               {State: api.KillSilent},
-		"1 statement may still run on gw-2": {State: api.KillAcknowledged, Verified: true, StatementsMayRun: 1},
+		"no response from gw-2":               {State: api.KillSilent},
+		"1 statement may still be running on gw-2": {State: api.KillAcknowledged, Verified: true, StatementsMayRun: 1},
 	} {
 		other.Name = "gw-2"
 		res := api.KillResult{Verified: true}
@@ -31,7 +31,7 @@ func testVerdicts(t *testing.T, b *sso.Tab) {
 		kit.Check(t, err)
 
 		b.Eval(t, fmt.Sprintf(`void import("./results.js").then(m => m.showReport(%s))`, encoded))
-		b.Shows(t, ".result.bad > strong", "Access may not be over: "+want)
+		b.Shows(t, ".result.bad > strong", "Access may not be fully terminated: "+want)
 		b.Do(t, chromedp.Click(chromedp.CSS(".result button")))
 	}
 }
@@ -47,7 +47,7 @@ func testEndOfOneConnection(t *testing.T, b *sso.Tab, agent *harness.Agent) {
 	b.Do(t, chromedp.SendKeys(chromedp.CSS("#cut-reason"), "runaway"))
 	b.Screenshot(t, "phone-cut", "light")
 	b.Do(t, chromedp.KeyEvent(kb.Enter))
-	b.Shows(t, ".result.good", "1 connection ended", "The session goes on")
+	b.Shows(t, ".result.good", "1 connection ended", "The session is still live")
 
 	harness.Eventually(t, "one connection less", func() error {
 		after, err := agent.Control.Status(t.Context())

@@ -67,7 +67,7 @@ func testOwnPasswordFailsAtTheServer(t *testing.T, f *accountFixture) {
 	case "mysql":
 		c.mustRun(t, map[string]string{"mysql": "SET PASSWORD = 'mine'", "mariadb": "SET PASSWORD = PASSWORD('mine')"}[f.name])
 		defer f.applySQL(t)
-		c.wantRefusal(t, "the server refuses Curfew's login as owner")
+		c.wantRefusal(t, "the server refused Curfew's login as owner")
 	case "redis":
 		if got, _ := c.run(t, "ACL SETUSER owner >mine"); !strings.Contains(got, "NOPERM") {
 			t.Errorf("the account may set a password: %q", got)
@@ -134,7 +134,7 @@ func testOlderClientIsRefused(t *testing.T, f *accountFixture) {
 	kit.Check(t, err)
 	defer tunnel.Close()
 	_, _ = io.WriteString(tunnel, redisCommand("ACL WHOAMI")+redisCommand("QUIT")) // the read fails, too
-	if got, _ := probe.ReadToEnd(t, tunnel); !strings.Contains(string(got), "other users may reach this local port") {
+	if got, _ := probe.ReadToEnd(t, tunnel); !strings.Contains(string(got), "other users may be able to reach this local port") {
 		t.Errorf("%q", got)
 	}
 }
@@ -183,7 +183,7 @@ func testDoctorSeesARepairAtOnce(t *testing.T, f *accountFixture) {
 	repair := f.trusting.Edit(t, peers.AuthorityFile, func(text string) string {
 		return strings.Replace(text, own, stranger, 1)
 	})
-	f.interns[0].wantRefusal(t, "does not trust")
+	f.interns[0].wantRefusal(t, "doesn't trust")
 	repair()
 	f.agent.wantFindings(t, map[string]string{"db/reader": "", "db/owner": ""})
 	f.interns[0].wantAccount(t, reader)
@@ -197,7 +197,7 @@ func testDoctorWaitsForAFarServer(t *testing.T, f *accountFixture) {
 
 func testDoctorFindsAWayAround(t *testing.T, f *accountFixture) {
 	f.agent.wantFindings(t, map[string]string{
-		"db/reader": "", "db/owner": "", "untrusted/reader": "does not accept the certificate",
+		"db/reader": "", "db/owner": "", "untrusted/reader": "doesn't accept certificates",
 	})
 	switch {
 	case f.name == "postgres":

@@ -16,7 +16,7 @@ import (
 	"github.com/curfew-proxy/curfew/test/kit/probe"
 )
 
-const notTrusted = "the server of untrusted does not trust Curfew's CA. Tell the operator."
+const notTrusted = "the server for untrusted doesn't trust Curfew's CA. Contact your administrator."
 
 func testRotationCutsNothing(t *testing.T, f *accountFixture) {
 	f.wantNothingCut(t, func(c *client) { f.rotate(t, c) })
@@ -62,7 +62,7 @@ func (f *accountFixture) rotate(t *testing.T, c *client) {
 		return strings.Replace(text, public(f.trusted.authority), "", 1)
 	})
 	c.wantAccount(t, owner)
-	f.interns[0].wantRefusal(t, "does not trust") // it has the old authority
+	f.interns[0].wantRefusal(t, "doesn't trust") // it has the old authority
 	f.agent.reload(t, f.trusted, f.untrusted)     // ends its pause after that refusal
 }
 

@@ -18,8 +18,8 @@ import (
 )
 
 const (
-	ownerForbidden = `you may not use db as "owner". Your accounts: reader.`
-	accountIsFixed = "this connection cannot change its account"
+	ownerForbidden = `you aren't allowed to use db as "owner". Your accounts: reader.`
+	accountIsFixed = "this connection can't switch accounts"
 )
 
 func testUserNameChoosesTheAccount(t *testing.T, f *accountFixture) {

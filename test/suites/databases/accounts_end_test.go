@@ -101,7 +101,7 @@ decision := {"allow": false} if input.account == %q
 	reading, release := c.asking(reader).stay(t), f.blockWrites(t)
 	write := c.beginWrite(t)
 	engine.Policy(t, fmt.Sprintf(policy, owner))
-	harness.WaitText(t, `you may not use db as "owner"`, func() string { return c.whoAmI(t) })
+	harness.WaitText(t, `you aren't allowed to use db as "owner"`, func() string { return c.whoAmI(t) })
 	c.agent.reload(t, s) // asks about live connections again
 	wantEndedByCurfew(t, write)
 	f.waitNoWriter(t)

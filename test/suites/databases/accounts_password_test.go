@@ -90,7 +90,7 @@ func checkStoredPasswords(t *testing.T, f *fixture) {
 		c := a.newClient(t, cell{ownPort, late}).asking(users[0].name)
 		wantDisabled := func() {
 			t.Helper()
-			c.wantRefusal(t, "is disabled, because its password_file cannot be used")
+			c.wantRefusal(t, "is disabled because its password_file can't be used")
 			if status := a.Curfew(t, "status"); !strings.Contains(status.Stdout, "this disables the account") {
 				t.Errorf("status: %+v", status)
 			}
@@ -137,8 +137,8 @@ func checkStoredPasswords(t *testing.T, f *fixture) {
 	t.Run("WrongPasswordIsExplained", func(t *testing.T) {
 		// The client's own password is right, and must not reach the server.
 		c := a.newClient(t, cell{ownPort, wrong}).as(peers.Account{User: name, Password: stored})
-		c.wantRefusal(t, "the server refuses Curfew's login as "+name)
-		if status := a.Curfew(t, "status"); !strings.Contains(status.Stdout, "the last login has failed, as "+name) {
+		c.wantRefusal(t, "the server refused Curfew's login as "+name)
+		if status := a.Curfew(t, "status"); !strings.Contains(status.Stdout, "the last login failed for "+name) {
 			t.Errorf("status: %+v", status)
 		}
 		findings := map[string]string{"tls/" + name: "", "wrong/" + name: "refuses"}
@@ -189,7 +189,7 @@ func testCancelAsFollowsItsFile(t *testing.T, f *accountFixture) {
 	s := service{name: "db", tls: true, noCancelAs: true,
 		extra: fmt.Sprintf(", cancel_as: {user: %s, password_file: %q}", peers.Canceller.User, file)}
 	a := f.startAgent(t, harness.Config{}, s)
-	if status := a.Curfew(t, "status"); !strings.Contains(status.Stdout, "this disables cancel_as of db") {
+	if status := a.Curfew(t, "status"); !strings.Contains(status.Stdout, "this disables cancel_as for db") {
 		t.Errorf("status: %+v", status)
 	}
 

@@ -48,15 +48,15 @@ func testOlderPasswordOpensNothing(t *testing.T, f *accountFixture) {
 
 	f.agent.wantFindings(t, map[string]string{"db/reader": ""})
 	f.agent.wantAdvice(t, "other logins db true not checked: users with other names", true)
-	f.agent.wantAdvice(t, "not checked whether", false)
+	f.agent.wantAdvice(t, "couldn't check whether", false)
 }
 
 func testDoctorFindsANamesake(t *testing.T, f *accountFixture) {
 	f.change(t, "CREATE USER owner@'10.9.%' IDENTIFIED BY 'newer'", "DROP USER owner@'10.9.%'")
-	f.agent.wantFindings(t, map[string]string{"db/reader": "", "db/owner": `needs no certificate, at the host '10.9.%'`})
+	f.agent.wantFindings(t, map[string]string{"db/reader": "", "db/owner": `at host '10.9.%', doesn't require a certificate`})
 
 	f.ask(t, "DROP VIEW curfew_cancel.open_hosts")
-	f.agent.wantAdvice(t, "not checked whether owner has a password", true)
+	f.agent.wantAdvice(t, "couldn't check whether owner has a password", true)
 
 	f.applySQL(t)
 	f.agent.wantFindings(t, map[string]string{"db/reader": "", "db/owner": ""})
@@ -76,12 +76,12 @@ func testDoctorLooksBehindAPooler(t *testing.T, f *accountFixture) {
 	})
 	use("curfew_doctor = dbname=postgres " + atSocket + "\npostgres = " + overTCP)
 	f.agent.wantFindings(t, map[string]string{"db/reader": ""})
-	f.agent.wantAdvice(t, "not checked whether", false)
+	f.agent.wantAdvice(t, "couldn't check whether", false)
 	undo()
 
 	// Earlier steps had no curfew_doctor.
 	use("postgres = " + overTCP)
-	f.agent.wantFindings(t, map[string]string{"db/reader": "lets the pooler in as reader by a password"})
+	f.agent.wantFindings(t, map[string]string{"db/reader": "lets the pooler log in as reader with a password"})
 
 	use("")
 	f.agent.wantAdvice(t, "the account has (no such database: postgres)", true)
@@ -89,7 +89,7 @@ func testDoctorLooksBehindAPooler(t *testing.T, f *accountFixture) {
 	// The pooler refuses the first login to curfew_doctor, and lets the second one wait.
 	use("* = " + atSocket)
 	f.agent.wantFindings(t, map[string]string{"db/reader": ""})
-	f.agent.wantAdvice(t, "not checked whether", false)
+	f.agent.wantAdvice(t, "couldn't check whether", false)
 }
 
 // poolerDatabases returns a function that replaces the pooler's databases but shop, until the test ends. It drops them
@@ -128,7 +128,7 @@ func testForcedUserIsOutOfReach(t *testing.T, f *accountFixture) {
 		t.Errorf("the application's database answers %q", got)
 	}
 
-	f.agent.wantFindings(t, map[string]string{"db/reader": `becomes the role "` + peers.Bob.User})
+	f.agent.wantFindings(t, map[string]string{"db/reader": `is mapped to the "` + peers.Bob.User})
 	f.agent.wantAdvice(t, "a pooler's databases with user=", true)
 }
 
@@ -143,7 +143,7 @@ func testDoctorFindsRolesToTakeOver(t *testing.T, f *accountFixture) {
 	f.agent.wantAdvice(t, administers, true)
 
 	f.ask(t, "GRANT app TO staff")
-	f.agent.wantFindings(t, map[string]string{"db/reader": "", "db/owner": `is a member of "app"`})
+	f.agent.wantFindings(t, map[string]string{"db/reader": "", "db/owner": `belongs to "app"`})
 
 	f.change(t, "ALTER ROLE owner SUPERUSER", "ALTER ROLE owner NOSUPERUSER")
 	f.agent.wantFindings(t, map[string]string{"db/owner": ""})
@@ -168,12 +168,12 @@ func testSQLSuitsARoleAndAnotherMode(t *testing.T, f *accountFixture) {
 	}
 
 	f.agent.wantFindings(t, map[string]string{"db/owner": ""})
-	f.agent.wantAdvice(t, "not checked whether", false)
+	f.agent.wantAdvice(t, "couldn't check whether", false)
 }
 
 func testLockedRoleIsExplained(t *testing.T, f *accountFixture) {
 	f.change(t, "ALTER USER owner ACCOUNT LOCK", "ALTER USER owner ACCOUNT UNLOCK") // as CREATE ROLE leaves it
-	f.dbas[0].asking(owner).wantRefusal(t, "Account is locked. Tell the operator.")
+	f.dbas[0].asking(owner).wantRefusal(t, "Account is locked. Contact your administrator.")
 }
 
 func testStepsWidenNoUser(t *testing.T, f *accountFixture) {
@@ -205,7 +205,7 @@ func testReloadEndsAWaitingConnection(t *testing.T, f *accountFixture) {
 	moved.upstream = freeAddr(t)
 	a.reload(t, moved)
 	ended.send(redisCommand("AUTH owner x"))
-	if line, err := bufio.NewReader(ended).ReadString('\n'); !strings.Contains(line, "have just changed") {
+	if line, err := bufio.NewReader(ended).ReadString('\n'); !strings.Contains(line, "just changed") {
 		t.Errorf("after a change of the upstream: %q, %v", line, err)
 	}
 }
@@ -244,7 +244,7 @@ func testCertificateIsCheckedByItsAuthority(t *testing.T, f *accountFixture) {
 
 	wrongName := `valid for localhost.*set upstream_tls.server_name`
 	if f.nameless {
-		wrongName = `names no host; set upstream_tls.ca_only: true`
+		wrongName = `has no host name; set upstream_tls.ca_only: true`
 	}
 	a.wantFindings(t, map[string]string{
 		"ca-only/reader": "", "by-name/reader": wrongName, "stranger/reader": `unknown authority.*set upstream_tls.ca to`,

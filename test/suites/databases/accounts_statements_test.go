@@ -189,7 +189,7 @@ func testFailedCancelIsTriedAgain(t *testing.T, f *accountFixture) {
 	a.Stop(t)
 	a.Run(t)
 	c.wantKill(t, exitLeft, 1)
-	if out := a.Curfew(t, "status").Stdout; !strings.Contains(out, "1 may still run") {
+	if out := a.Curfew(t, "status").Stdout; !strings.Contains(out, "1 may still be running") {
 		t.Errorf("status: %s", out)
 	}
 

@@ -76,7 +76,7 @@ func wantCancelAfterACrash(t *testing.T, c *client, connectors []*harness.Connec
 		harness.Signal(t, connector.PID(), syscall.SIGKILL)
 		<-connector.Exited()
 	}
-	kit.Eventually(t, "the cancel fails", func() bool { return strings.Contains(c.agent.Log(), "may still run") })
+	kit.Eventually(t, "the cancel fails", func() bool { return strings.Contains(c.agent.Log(), "may still be running") })
 	for _, connector := range connectors {
 		connector.Start(t)
 		kit.Eventually(t, "its return", func() bool { return strings.Contains(connector.Output(), "connected") })
@@ -90,7 +90,7 @@ func testLostConnectorWithoutCancelAs(t *testing.T, f *fixture) {
 	c, release := a.newClient(t, cell{localPort, noCancelAsService.at("far")}), f.blockWrites(t)
 	c.beginWrite(t)
 	harness.Signal(t, connectors[0].PID(), syscall.SIGKILL)
-	kit.Eventually(t, "the cancel fails", func() bool { return strings.Contains(a.Log(), "statements may still run") })
+	kit.Eventually(t, "the cancel fails", func() bool { return strings.Contains(a.Log(), "statements may still be running") })
 	c.wantOneMayRun(t)
 	release(1)
 }
@@ -129,7 +129,7 @@ func TestCertificateForOneConnectorOpensNoOther(t *testing.T) {
 			f.admin().mustRun(t, slices.Concat(f.schema, grants[f.protocol])...)
 			a, _ := f.startWithConnectors(t, []string{"db1", "db2"}, db)
 			a.newStaff(t, cell{localPort, db.at("db1")}, intern).wantAccount(t, reader)
-			a.newStaff(t, cell{localPort, db.at("db2")}, intern).wantRefusal(t, "does not trust Curfew's CA")
+			a.newStaff(t, cell{localPort, db.at("db2")}, intern).wantRefusal(t, "doesn't trust Curfew's CA")
 		})
 	}
 }

@@ -42,7 +42,7 @@ func killDuringWriteAfter(t *testing.T, c *client, at *agent, event func()) (api
 	if !strings.Contains(p.finish(t), killReason) {
 		t.Error("the client does not print the reason")
 	}
-	want := fmt.Sprintf("statements: %d cancelled, %d may still run", cancelled, mayRun)
+	want := fmt.Sprintf("statements: %d canceled, %d may still be running", cancelled, mayRun)
 	if got := kill.Statements().String(); got != want {
 		t.Fatalf("the kill reports %q, want %q", got, want)
 	}

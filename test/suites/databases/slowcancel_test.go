@@ -52,7 +52,7 @@ func testUpgradeDuringASlowCancel(t *testing.T, f *fixture) {
 	a.Upgrade(t)
 
 	<-kill.Exited()
-	if !strings.Contains(kill.Output(), "1 statement may still run") {
+	if !strings.Contains(kill.Output(), "1 statement may still be running") {
 		t.Errorf("the kill has no report: %s", kill.Output())
 	}
 	release(1)

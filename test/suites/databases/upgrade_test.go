@@ -38,7 +38,7 @@ func testKillAfterAnUpgrade(t *testing.T, f *fixture) {
 
 			// The new process repeats a cancel that has failed, so the kill's result is not enough.
 			kit.Eventually(t, "the first cancel, by the old process, has worked", func() bool {
-				return strings.Contains(a.Log(), `msg="statements cancelled"`)
+				return strings.Contains(a.Log(), `msg="statements canceled"`)
 			})
 
 			release(0)

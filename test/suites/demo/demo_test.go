@@ -97,15 +97,15 @@ var story = []string{
 	"reads: hello alice",
 	"time is up: 3 of 3",
 	"closed with code 1008",
-	"curfew: your session has ended: its time was up",
+	"curfew: your session has ended: it reached its time limit",
 
 	`$ curfew kill --subject alice --reason "laptop stolen"`,
 	"alice  clock", // a row of the report
 	"1 session and 4 connections ended on 3 nodes",
-	"Access may not be over",
+	"Access may not be fully terminated",
 	"exits with 3",
 	"closed with code 1008",
-	`an operator ended it (killed): "laptop stolen"`,
+	`an administrator terminated it (killed): "laptop stolen"`,
 	"all nodes refuse",
 }
 

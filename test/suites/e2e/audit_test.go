@@ -178,7 +178,7 @@ func TestAuditTrailOnAFullDisk(t *testing.T) {
 		harness.Eventually(t, "the problem in the status", func() error {
 			r.CreateSession(t, "bob", time.Hour) // the first records can fit into the last page
 			status := r.MustCurfew(t, "status").Stdout
-			for _, want := range []string{"missing in the audit trail", "(audit.dir) is nearly full", "make room"} {
+			for _, want := range []string{"missing from the audit log", "(audit.dir) is nearly full", "free up space"} {
 				if !strings.Contains(status, want) {
 					return fmt.Errorf("no %q in:\n%s", want, status)
 				}
@@ -191,7 +191,7 @@ func TestAuditTrailOnAFullDisk(t *testing.T) {
 	}
 	harness.Eventually(t, "a lost record", func() error {
 		r.CreateSession(t, "bob", time.Hour)
-		return r.prints(t, "missing in the audit trail", "status")
+		return r.prints(t, "missing from the audit log", "status")
 	})
 	kit.Check(t, filler.Truncate(0))
 	r.CreateSession(t, "bob", time.Hour)
@@ -199,7 +199,7 @@ func TestAuditTrailOnAFullDisk(t *testing.T) {
 		if status := r.MustCurfew(t, "status").Stdout; strings.Contains(status, "audit") {
 			return errors.New(status)
 		}
-		return r.prints(t, "records that were lost", "audit", "--action", api.AuditGap)
+		return r.prints(t, "records lost", "audit", "--action", api.AuditGap)
 	})
 }
 
@@ -239,7 +239,7 @@ func TestVerifyChecksTheTrailOfTheDefaultAgent(t *testing.T) {
 	harness.Eventually(t, "the record to be verified", func() error {
 		cmd := r.NewLaptop(t).Exec(t, "unshare", "--mount", "sh", "-c", script, r.Program, info)
 		out, err := cmd.CombinedOutput()
-		if err != nil || !strings.Contains(string(out), r.auditDir()+" are as they were written") {
+		if err != nil || !strings.Contains(string(out), r.auditDir()+" are intact") {
 			return fmt.Errorf("%v: %s", err, out)
 		}
 		return nil

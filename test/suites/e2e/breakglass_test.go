@@ -104,7 +104,7 @@ func TestBreakGlassWithAFrozenDisk(t *testing.T) {
 	thaw := freeze()
 	began := time.Now()
 	res := r.Curfew(t, "kill", "--local", "--all", "--run", r.RunDir())
-	if res.Code == 0 || !strings.Contains(res.Stderr, "the agent has no note of it") {
+	if res.Code == 0 || !strings.Contains(res.Stderr, "the agent wasn't notified") {
 		t.Errorf("kill --local after %v: %+v", time.Since(began), res)
 	}
 	mustAbort(t, conn)

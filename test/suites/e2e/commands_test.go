@@ -172,7 +172,7 @@ func TestConfigCheckBesideTheRunningAgent(t *testing.T) {
 	body := kit.Must(os.ReadFile(r.ConfigPath()))(t)
 	path := filepath.Join(t.TempDir(), "changed.yaml")
 	kit.Check(t, os.WriteFile(path, bytes.Replace(body, []byte(r.addr), []byte(other), 1), 0o600))
-	if res := r.Curfew(t, "config", "check", path); res.Code != 1 || !strings.Contains(res.Stderr, "another program listens on "+other) {
+	if res := r.Curfew(t, "config", "check", path); res.Code != 1 || !strings.Contains(res.Stderr, "another program is listening on "+other) {
 		t.Errorf("a port that Redis uses: %+v", res)
 	}
 }

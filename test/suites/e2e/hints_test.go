@@ -34,7 +34,7 @@ func TestPastedHints(t *testing.T) {
 	kill := func() string { return r.Curfew(t, "kill", "--socket", r.Socket, "--subject", subject).Stderr }
 	signedIn(t, r, issuer, subject)
 
-	locked := paste(kill(), "to prevent that")
+	locked := paste(kill(), "to prevent this, run")
 	res := r.Curfew(t, "sessions", "create", "--subject", subject, "--out", t.TempDir())
 	if !strings.Contains(res.Stderr, "a lock applies") {
 		t.Fatalf("not locked: %+v", res)

@@ -59,7 +59,7 @@ func TestStartWaitsForALateAddress(t *testing.T) {
 
 	kit.Check(t, net.Hosts[0].Address("lo", late))
 	a.WaitReady(t)
-	kit.Eventually(t, "the check passes", func() bool { return strings.Contains(check.Output(), "is right") })
+	kit.Eventually(t, "the check passes", func() bool { return strings.Contains(check.Output(), "is valid") })
 	if n := strings.Count(a.Log()+check.Output(), waiting); n != 2 {
 		t.Errorf("the agent and the check say %d times that they wait:\n%s%s", n, a.Log(), check.Output())
 	}

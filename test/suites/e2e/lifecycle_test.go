@@ -291,7 +291,7 @@ func TestDamagedSessionFile(t *testing.T) {
 	}
 	kit.Check(t, os.WriteFile(path, body, 0o600))
 	res := r.Curfew(t, "agent", "--config", r.ConfigPath())
-	if res.Code == 0 || !strings.Contains(res.Stderr, "the session file is damaged") || !strings.Contains(res.Stderr, "Move the file away") {
+	if res.Code == 0 || !strings.Contains(res.Stderr, "the session file is damaged") || !strings.Contains(res.Stderr, "Move the file elsewhere") {
 		t.Fatalf("a damaged session file: status %d\n%s", res.Code, res.Stderr)
 	}
 	r.CheckNothingLeft(t)

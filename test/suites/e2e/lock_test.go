@@ -34,7 +34,7 @@ func TestLockOnAMachine(t *testing.T) {
 		return m
 	}
 	signedIn()
-	const warning = `deploy job can come back with a new token; to prevent that: curfew lock --subject "deploy job"`
+	const warning = `deploy job can sign in again with a new token; to prevent this, run: curfew lock --subject "deploy job"`
 	if res := r.MustCurfew(t, "kill", "--subject", "deploy job"); !strings.Contains(res.Stderr, warning) {
 		t.Errorf("kill: %+v", res)
 	}
@@ -57,12 +57,12 @@ func TestLockOnAMachine(t *testing.T) {
 		{"locks", 0, "token leaked"},
 		{"audit|--by|ROOT@|--action|lock", 0, "token leaked"},
 		{"audit|--subject|deploy job", 0, "locked you out"},
-		{"lock|--group|DBA|--reason|typing error", 0, "letter case counts"},
-		{"kill|--local|--run|" + t.TempDir() + "|--subject|x", 3, "nothing was ended"},
+		{"lock|--group|DBA|--reason|typing error", 0, "case-sensitive"},
+		{"kill|--local|--run|" + t.TempDir() + "|--subject|x", 3, "nothing was terminated"},
 		{"audit|--action|lock|--subject|deploy job", 0, "token leaked"},
 		{"lock|--subject|deploy jbo|--reason|typing error", 3, "did you mean: deploy job"},
-		{"lock|--subject|x", 2, "needs --reason"},
-		{"kill|--subject|x|--for|1h", 2, "needs --lock"},
+		{"lock|--subject|x", 2, "requires --reason"},
+		{"kill|--subject|x|--for|1h", 2, "requires --lock"},
 		{"unlock|--subject|deploy jog", 1, "did you mean: deploy job"},
 		{"unlock|--subject|deploy job|--reason|rotated", 0, "Lifted lock"},
 		{"audit|--action|unlock", 0, "rotated"},

@@ -42,7 +42,7 @@ func TestReaderOfTheLogFails(t *testing.T) {
 	}
 	harness.Eventually(t, "the problem in the status", func() error {
 		mustConnect(t, r.addr, bob).Close()
-		return r.prints(t, "lines of the log were dropped", "status")
+		return r.prints(t, "log lines were dropped", "status")
 	})
 	if err := probe.Echo(kept); err != nil {
 		t.Errorf("a connection without a reader of the log: %v", err)

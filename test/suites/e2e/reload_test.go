@@ -187,7 +187,7 @@ func TestReloadCommandReportsTheOutcome(t *testing.T) {
 	})
 
 	r.Kill(t)
-	if got := run(); got.Code != 1 || !strings.Contains(got.Stderr, "no agent runs") {
+	if got := run(); got.Code != 1 || !strings.Contains(got.Stderr, "no agent is running") {
 		t.Errorf("without an agent: %+v", got)
 	}
 	r.Configure(t, harness.Config{Services: old})
@@ -237,7 +237,7 @@ func TestReloadWarnsOfALostCharacter(t *testing.T) {
 	t.Parallel()
 	r := newRig(t, "")
 	r.Configure(t, harness.Config{Services: service("echo", r.addr, r.echo.addr, ", alpn: [b\xfcro]")})
-	const want = "this character is lost"
+	const want = "this character can't be read"
 	if got := r.Reload(t); !strings.Contains(got.Stderr, want) {
 		t.Errorf("%+v", got)
 	}

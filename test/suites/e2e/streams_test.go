@@ -169,25 +169,25 @@ signals: [{name: idp, issuer: '%[2]s', audience: curfew, token_file: %[1]s/token
 		}
 	}
 	said(0, "no streams", "list", "idp")
-	said(1, `no transmitter is called "nobody"`, "list", "nobody")
+	said(1, `no transmitter is named "nobody"`, "list", "nobody")
 	said(0, "stream-1  push to https://"+agent.Gateway+"/v1/signals/idp", "create", "idp")
 	said(0, "curfew streams add idp stream-1 ADDRESS", "create", "idp")
-	said(0, "the test event has arrived", "verify", "idp", "stream-1")
+	said(0, "the test event arrived", "verify", "idp", "stream-1")
 	said(0, "enabled", "list", "idp")
 	said(0, "paused", "pause", "idp", "stream-1", "--reason", "maintenance")
 	said(0, "disabled", "disable", "idp", "stream-1")
 	said(0, "enabled", "enable", "idp", "stream-1")
 	said(0, "stream-1", "add", "idp", "stream-1", "alice@example.org")
 	said(0, "stream-1", "remove", "idp", "stream-1", fmt.Sprintf(`{"format":"iss_sub","iss":%q,"sub":"bob"}`, tr.URL))
-	said(1, "want an address", "add", "idp", "stream-1", `{"format":"phone_number","phone_number":"+1206"}`)
-	said(2, "is not JSON", "add", "idp", "stream-1", `{"format"`)
+	said(1, "expected an email address", "add", "idp", "stream-1", `{"format":"phone_number","phone_number":"+1206"}`)
+	said(2, "isn't valid JSON", "add", "idp", "stream-1", `{"format"`)
 	if want := []string{"/add alice@example.org", "/remove bob"}; !slices.Equal(tr.subjects, want) {
 		t.Errorf("subjects %q, want %q", tr.subjects, want)
 	}
 	tr.header = ""
 	said(0, "push to", "update", "idp", "stream-1")
-	said(0, "the test event has arrived", "verify", "idp", "stream-1") // with the same token again
+	said(0, "the test event arrived", "verify", "idp", "stream-1") // with the same token again
 	said(0, "poll to", "update", "idp", "stream-1", "--poll")
-	said(0, "the stream is deleted", "delete", "idp", "stream-1")
+	said(0, "the stream was deleted", "delete", "idp", "stream-1")
 	said(0, "no streams", "list", "idp")
 }

@@ -35,13 +35,13 @@ func TestAdministratorKillsWhileHerGatewayIsOff(t *testing.T) {
 	})
 	gateway.Stop(t)
 
-	r := f.says(t, "using the member at "+standIn.Gateway,
+	r := f.says(t, "using the node at "+standIn.Gateway,
 		"kill", "--subject", "mallory", "--agent", gateway.Gateway, "-o", "json")
 	var res api.KillResult
 	if err := json.Unmarshal([]byte(r.Stdout), &res); err != nil || len(res.Sessions) != 1 {
 		t.Errorf("%v: %+v", err, r)
 	}
 
-	f.says(t, "no answer from "+gateway.Gateway, "drain", "--agent", gateway.Gateway)
+	f.says(t, "no response from "+gateway.Gateway, "drain", "--agent", gateway.Gateway)
 	f.says(t, standIn.Name, "nodes", "--agent", standIn.Gateway) // as in the hints
 }

@@ -68,9 +68,9 @@ func TestCutOffHostSignsNobodyOut(t *testing.T) {
 
 	mend := cutOff(t, host)
 	kit.Eventually(t, "the cut at the host", func() bool { return exited(atHost) })
-	f.says(t, "lost touch with its cluster", "connect", "--stdio", "job."+host.Name)
-	f.says(t, "your session ends", "status", "--agent", host.Gateway)
-	wikiSays("/", "lost touch with its cluster")
+	f.says(t, "lost contact with its cluster", "connect", "--stdio", "job."+host.Name)
+	f.says(t, "your session expires", "status", "--agent", host.Gateway)
+	wikiSays("/", "lost contact with its cluster")
 
 	mend()
 	f.settle(t)

@@ -39,10 +39,10 @@ func TestKeepActive(t *testing.T) {
 	f.signIn(t, gateway, nil)
 
 	job := f.start(t, "curfew", "connect", "--keep-active", jobs, "--", "cat")
-	prints(t, job, "ends a connection that is idle for 5m")
+	prints(t, job, "closes connections that are idle for 5m")
 	wouldHaveEnded := time.After(idleTimeout + 3*time.Second)
 	refused("ignored", "ignore_activity")
-	f.says(t, "write that after --", "connect", "--keep-active", jobs)
+	f.says(t, "put the command after --", "connect", "--keep-active", jobs)
 	sso.MustAudit(t, host.Agent, api.AuditKeepActive, "cat")
 	host.Upgrade(t)
 	<-wouldHaveEnded
@@ -54,7 +54,7 @@ func TestKeepActive(t *testing.T) {
 
 	gateway.Edit(t, "keep_active: false", "keep_active: true")
 	harness.Signal(t, gateway.EnforcerPID(), syscall.SIGHUP)
-	prints(t, job, "no longer kept active, and can end as idle: the operator forbids")
+	prints(t, job, "no longer being kept active and may time out: your administrator disabled")
 	sso.MustAudit(t, host.Agent, api.AuditRefusal, "keep-active-forbidden")
 	harness.WaitText(t, "idle-timeout", gateway.Log)
 

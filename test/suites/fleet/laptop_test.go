@@ -56,7 +56,7 @@ func TestClientPassesNodesThatCannotServe(t *testing.T) {
 	f.says(t, "host 1", "connect", "--stdio", "any."+host.Name)
 	f.says(t, "host 1", "connect", "--stdio", "OWN."+strings.ToUpper(host.Name))
 	f.says(t, "host 1", "connect", "--stdio", "own", "--agent", host.Gateway)
-	f.says(t, "you may use: own.", "connect", "--stdio", "own.nowhere")
+	f.says(t, "available services: own.", "connect", "--stdio", "own.nowhere")
 	if r := f.says(t, "own."+host.Name, "status", "--search", "OWN "+host.Name); strings.Contains(r.Stdout, gateway.Name) {
 		t.Errorf("the search lists other services: %s", r.Stdout)
 	}
@@ -121,7 +121,7 @@ func TestCatalogCannotClaimAnotherAgent(t *testing.T) {
 	stored, err := os.ReadFile(path)
 	claim := fmt.Sprintf(`"nodes": [{"name": "x", "address": %q, "fingerprint": %q},`, other.Gateway, status.Fingerprint)
 	kit.Check(t, errors.Join(err, os.WriteFile(path, bytes.Replace(stored, []byte(`"nodes": [`), []byte(claim), 1), 0o600)))
-	f.says(t, "you have never signed in", "connect", "--stdio", "any", "--agent", other.Gateway)
+	f.says(t, "you haven't signed in", "connect", "--stdio", "any", "--agent", other.Gateway)
 }
 
 // signInSeparately adds a directory and a session for one node, as an earlier release does.

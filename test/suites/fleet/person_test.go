@@ -54,7 +54,7 @@ func TestInputAtOneNodeCountsAtAll(t *testing.T) {
 			t.Fatalf("she is cut at her computer:\n%s", p.Output())
 		}
 	}
-	sso.WaitForText(t, "(person)", func() harness.Result { return gateway.MustCurfew(t, "connections") })
+	sso.WaitForText(t, "(input)", func() harness.Result { return gateway.MustCurfew(t, "connections") })
 
 	for _, p := range programs {
 		prints(t, p, "it was idle for too long")

@@ -37,15 +37,15 @@ func TestRefusalOnTheLaptopIsRecorded(t *testing.T) {
 	f.signIn(t, gateway, nil)
 	f.settle(t)
 
-	f.says(t, "may not use it", "connect", "command", "--", "true")
-	f.says(t, "may not use it", "connect", "elsewhere", "--", "true")
-	f.says(t, "may not use it", "connect", "--stdio", "stdio")
-	f.says(t, "may not use it", "env", "env")
-	f.says(t, "may not use it", "ssh-certificate", "certificate")
+	f.says(t, "don't have access to it", "connect", "command", "--", "true")
+	f.says(t, "don't have access to it", "connect", "elsewhere", "--", "true")
+	f.says(t, "don't have access to it", "connect", "--stdio", "stdio")
+	f.says(t, "don't have access to it", "env", "env")
+	f.says(t, "don't have access to it", "ssh-certificate", "certificate")
 	f.says(t, "error", "ssh-certificate", "ssh")
 	f.says(t, "no local port", "env", "allowed")
 	for i := range 6 {
-		f.says(t, "may not use it", "env", fmt.Sprint("invented", i))
+		f.says(t, "don't have access to it", "env", fmt.Sprint("invented", i))
 	}
 
 	want := map[string]int{"command denied": 1, "elsewhere denied": 1, "stdio denied": 1, "env denied": 1,

@@ -89,7 +89,7 @@ func TestSSHCertificateCountsAtEachReplica(t *testing.T) {
 	for account, cuts := range map[string]string{"unused": "nothing", "before": "1 conn", "after": "1 conn"} {
 		without := strings.Replace(string(config), account+", allow: 'true'", account+", allow: 'false'", 1)
 		kit.WriteFile(t, relay.ConfigPath(), without)
-		if r := relay.MustCurfew(t, "reload", "--dry-run"); !strings.Contains(r.Stdout, "would cut: "+cuts) {
+		if r := relay.MustCurfew(t, "reload", "--dry-run"); !strings.Contains(r.Stdout, "would close: "+cuts) {
 			t.Errorf("the end of the account %q should cut: %s\n%s", account, cuts, r.Stdout)
 		}
 	}

@@ -47,7 +47,7 @@ func (o *office) testReloadNamesHolders(t *testing.T) {
 	note := o.gateway.MustCurfew(t, "reload").Stdout
 	mustContain(t, note, `prod is removed, but its holder "alice" keeps it`)
 
-	_, printed, _ := strings.Cut(note, "to end it: curfew ")
+	_, printed, _ := strings.Cut(note, "to revoke it, run: curfew ")
 	printed, _, _ = strings.Cut(printed, "\n")
 	mustContain(t, harness.NewLaptop(t).MustCurfew(t, strings.Fields(printed)...).Stdout, "prod of alice")
 }

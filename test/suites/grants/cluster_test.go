@@ -123,7 +123,7 @@ func TestMemberLosesNoGrantAndNoRevocation(t *testing.T) {
 	if r := p.front.Curfew(t, "revoke", valid.grant); r.Code != 3 {
 		t.Errorf("the revocation claims success, although it can't reach the removed node: %+v", r)
 	} else {
-		mustContain(t, r.Stderr, "may still serve users: "+p.back.Name)
+		mustContain(t, r.Stderr, "may still be serving users: "+p.back.Name)
 	}
 }
 
@@ -140,7 +140,7 @@ func TestRevocationInAPartition(t *testing.T) {
 	if r.Code != 3 {
 		t.Errorf("in the partition: %+v", r)
 	}
-	mustContain(t, r.Stderr, p.back.Name, "run on that node: curfew revoke "+alice.grant)
+	mustContain(t, r.Stderr, p.back.Name, "run this on that node: curfew revoke "+alice.grant)
 	alice.mustBeRefused(t, p.front)
 
 	mustEndBetween(t, earliest, latest, func() bool { return !probe.IsCut(t, short) })

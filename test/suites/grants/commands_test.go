@@ -53,10 +53,10 @@ func (o *office) testRevokeAfterAnExtension(t *testing.T) {
 			o.gateway.MustCurfew(t, "audit", "--action", "revoke", "--limit", "2", "-o", "json")).Records
 	}
 
-	mustContain(t, revoke(t, o.gateway, ticket), "nothing had to end", "access goes on", "curfew revoke "+first)
+	mustContain(t, revoke(t, o.gateway, ticket), "nothing to terminate", "access continues", "curfew revoke "+first)
 	byID := records()
 	record := byID[len(byID)-1]
-	mustContain(t, record.Message, "access goes on", first)
+	mustContain(t, record.Message, "access continues", first)
 	if !record.Verdict.Over {
 		t.Errorf("the verdict on the one grant is %v", record.Verdict)
 	}
@@ -85,10 +85,10 @@ func (o *office) testWrongCommands(t *testing.T) {
 		by         *sso.User
 		args, want string
 	}{
-		{o.alice, "alice prod", "neither give nor take"},
-		{o.carol, "carol prod", "only to others"},
+		{o.alice, "alice prod", "aren't allowed to give or take"},
+		{o.carol, "carol prod", "only give prod to others"},
 		{o.carol, "alice prod --for 5h", "between 1s and 4h"},
-		{o.carol, "boss prod", "anybody could have chosen that name"},
+		{o.carol, "boss prod", "anyone could have chosen that name"},
 	} {
 		r := c.by.Curfew(t, strings.Fields("grant "+c.args+" --reason x --agent "+o.gateway.Gateway)...)
 		if r.Code != 1 || !strings.Contains(r.Stderr, c.want) {

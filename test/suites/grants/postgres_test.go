@@ -83,7 +83,7 @@ func (o *office) testDatabaseAccount(t *testing.T) {
 	id := o.give(t)
 	during := finalOutput(t, o.psql(t, "shop", "alice", "SELECT 1"))
 	revoke(t, o.gateway, id)
-	if strings.Contains(before+during, "you may not use") {
+	if strings.Contains(before+during, "you aren't allowed to use") {
 		t.Errorf("without the grant: %s\nwith it: %s", before, during)
 	}
 }

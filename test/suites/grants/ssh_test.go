@@ -25,12 +25,12 @@ func (o *office) testSSHAccount(t *testing.T) {
 
 	// The end of an account that she has not used cuts nothing.
 	other := prints(t, openTunnel(), "SSH-2.0")
-	mustContain(t, revoke(t, o.gateway, o.give(t)), "nothing had to end")
+	mustContain(t, revoke(t, o.gateway, o.give(t)), "nothing to terminate")
 
 	// Once she has its certificate, any of her tunnels can use it.
 	id := o.give(t)
 	root := prints(t, loginAsRoot(), "inside")
-	mustContain(t, revoke(t, o.gateway, id), "2 connections ended", "may go on: processes started through box")
+	mustContain(t, revoke(t, o.gateway, id), "2 connections ended", "may still be running: processes started through box")
 	mustContain(t, finalOutput(t, root), "was revoked: all done")
 	mustContain(t, finalOutput(t, other), "was revoked: all done")
 	mustContain(t, finalOutput(t, openTunnel()), "connect again in two minutes")

@@ -222,7 +222,7 @@ func TestHostileProxyIsPowerless(t *testing.T) {
 		t.Fatal(err)
 	}
 	res, err = r.kill(api.KillRequest{All: true})
-	if !res.Verified || res.Noted || err == nil || !strings.Contains(err.Error(), "has no note") {
+	if !res.Verified || res.Noted || err == nil || !strings.Contains(err.Error(), "wasn't notified") {
 		t.Errorf("kill of everything: %+v, %v", res, err)
 	}
 	_, _ = probe.ReadToEnd(t, bob)

@@ -12,7 +12,7 @@ import (
 	"github.com/curfew-proxy/curfew/test/kit"
 )
 
-const survivors = "pods and tokens made through kube"
+const survivors = "pods and tokens created through kube"
 
 // openAll opens a stream of each kind.
 func (l *laptop) openAll(prefix string) map[string]*running {

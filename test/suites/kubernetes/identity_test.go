@@ -41,7 +41,7 @@ func testGuide(t *testing.T, c *cluster) {
 	site := newSite(t, c.service(t), "")
 	l := newLaptop(t, site)
 
-	if printed := site.MustCurfew(t, "doctor").Stdout; !strings.Contains(printed, "the token works, and may impersonate") {
+	if printed := site.MustCurfew(t, "doctor").Stdout; !strings.Contains(printed, "the token works and is allowed to impersonate") {
 		t.Errorf("doctor:\n%s", printed)
 	}
 
@@ -58,7 +58,7 @@ func testGuide(t *testing.T, c *cluster) {
 
 	unlisted := signIn(t, site, "partner")
 	for _, command := range []string{"kubectl get pods", "kubectl auth whoami", "helm list"} {
-		unlisted.fails(connect+command, "does not let the agent act as curfew:partner:alice@example.com; tell")
+		unlisted.fails(connect+command, "doesn't let the agent impersonate curfew:partner:alice@example.com; contact")
 	}
 
 	// The account has no rights of its own, and cannot become an administrator.
@@ -109,7 +109,7 @@ func testRefusals(t *testing.T, c *cluster) {
 	l := newLaptop(t, site)
 
 	l.kubectl("create configmap kept")
-	l.fails(connect+"kubectl --as reader --as-group system:masters delete configmap kept", "leave out --as")
+	l.fails(connect+"kubectl --as reader --as-group system:masters delete configmap kept", "omit --as")
 	l.kubectl("get configmap kept")
 
 	kit.Eventually(t, "the cluster's audit log has the person and the session", func() bool {

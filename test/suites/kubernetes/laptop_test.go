@@ -112,7 +112,7 @@ func testClosedPort(t *testing.T, c *cluster) {
 
 	site.Reconfigure(t, "name: kube", "name: renamed")
 	l.succeeds("curfew up")
-	up.await("its port is closed")
+	up.await("its port was closed")
 
 	l.fails(variables+"kubectl get pod shell", "127.0.0.1:0")
 }
@@ -155,5 +155,5 @@ func testOtherUsers(t *testing.T, c *cluster) {
 	own := "curl -sSf http://" + l.up() + "/version"
 	l.succeeds(own)
 	l.fails(asOther+own, "curl: (")
-	l.fails(connect+asOther+"curl -sSf http://{host}:{port}/version", "refused a connection of another user")
+	l.fails(connect+asOther+"curl -sSf http://{host}:{port}/version", "refused a connection from another user")
 }

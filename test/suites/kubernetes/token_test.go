@@ -43,7 +43,7 @@ func testToken(t *testing.T, c *cluster) {
 		}
 	}
 
-	expect("the agent has no token for the cluster kube", "this disables the service kube")
+	expect("the agent has no token for the kube cluster", "this disables the service kube")
 
 	first := c.newAccount(t, "first", anybody...)
 	project(t, dir, first)
@@ -51,7 +51,7 @@ func testToken(t *testing.T, c *cluster) {
 	shell := openShell(l, connect)
 
 	c.administer(t, "kubectl -n curfew delete serviceaccount first")
-	expect("the cluster kube rejects the agent's token", "the cluster rejects the token in token_file")
+	expect("the cluster kube rejects the agent's token", "the cluster rejected the token in token_file")
 
 	second := c.newAccount(t, "second", anybody...)
 	project(t, dir, second)
@@ -85,7 +85,7 @@ func testDoctor(t *testing.T, c *cluster) {
 
 	result := site.Curfew(t, "doctor")
 	for name, want := range map[string]string{
-		"missing": "the agent has no token", "wrong": "the cluster rejects the token",
+		"missing": "the agent has no token", "wrong": "the cluster rejected the token",
 		"partial": `cannot impersonate resource "userextras/curfew-session"`, "foreign": "server_name",
 	} {
 		_, line, _ := strings.Cut(result.Stdout, "kubernetes "+name)

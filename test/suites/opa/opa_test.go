@@ -172,7 +172,7 @@ func TestPolicyEngine(t *testing.T) {
 		}
 		return nil
 	})
-	w.line(t, "connection refused", "alice", "the policy engine gave no decision")
+	w.line(t, "connection refused", "alice", "the policy engine returned no decision")
 	for _, result := range []string{"allowed", "denied", "error", "cached"} {
 		service := "db"
 		if result == "cached" {

@@ -57,7 +57,7 @@ func TestTheRecipeLocksTheUserOfAnAlert(t *testing.T) {
 	scripts := blocks("sh")
 	run(scripts[0])
 	agent.Reconfigure(t, "services:", blocks("yaml")[0]+"services:")
-	if status := agent.MustCurfew(t, "status").Stdout; strings.Contains(status, "not in use") {
+	if status := agent.MustCurfew(t, "status").Stdout; strings.Contains(status, "not yet in use") {
 		t.Errorf("the first program needs a restart:\n%s", status)
 	}
 

@@ -42,13 +42,13 @@ func TestSAMLProviderWithOnlyPOST(t *testing.T) {
 		Services: fmt.Sprintf("  - {name: echo, upstream: %q, allow: 'true'}\n", peers.StartEcho(t))})
 	alice := sso.SignedIn(t, agent, "alice")
 	kit.Check(t, p.SignOut(t.Context(), alice.Browser))
-	if r := alice.Curfew(t, "status"); r.Code != 4 || !strings.Contains(r.Stderr, "the identity provider ended it") {
+	if r := alice.Curfew(t, "status"); r.Code != 4 || !strings.Contains(r.Stderr, "the identity provider terminated it") {
 		t.Errorf("status: %+v", r)
 	}
 	alice.MustLogin(t)
 	link := sso.LogoutLink.FindString(alice.Curfew(t, "logout", "--provider", "--no-browser").Stdout)
 	page, err := alice.Browser.Walk(t.Context(), link, nil)
-	if err != nil || !strings.Contains(page.Body, "you are signed out here and at the identity provider") {
+	if err != nil || !strings.Contains(page.Body, "you're signed out of Curfew and your identity provider") {
 		t.Errorf("%v, %+v", err, page)
 	}
 }

@@ -84,7 +84,7 @@ func TestSAMLProvider(t *testing.T) {
 	kit.Check(t, p.SignOut(t.Context(), alice.Browser))
 	hers.MustEnd(t)
 	t.Logf("psql ended %v after the sign-out", hers.Ended.Sub(began).Round(time.Millisecond))
-	if r := alice.Curfew(t, "status"); r.Code != 4 || !strings.Contains(r.Stderr, "the identity provider ended it") {
+	if r := alice.Curfew(t, "status"); r.Code != 4 || !strings.Contains(r.Stderr, "the identity provider terminated it") {
 		t.Errorf("status: %+v", r)
 	}
 	alice.MustLogin(t)
@@ -94,7 +94,7 @@ func TestSAMLProvider(t *testing.T) {
 		t.Fatalf("logout: %+v", r)
 	}
 	page, err := alice.Browser.Walk(t.Context(), link, nil)
-	if err != nil || page.Status != http.StatusOK || !strings.Contains(page.Body, "you are signed out here and at the identity provider") {
+	if err != nil || page.Status != http.StatusOK || !strings.Contains(page.Body, "you're signed out of Curfew and your identity provider") {
 		t.Fatalf("%v, %+v", err, page)
 	}
 	passwords := alice.Browser.Passwords
@@ -186,7 +186,7 @@ func testSAMLInChromium(t *testing.T, gateway, yaml string) {
 	b.Shows(t, "body", "Notes of Alice", "dba", "/page", "connected")
 	victim, _ := agent.CreateSession(t, "mallory", time.Hour)
 	b.Do(t, chromedp.Navigate("https://"+gateway+"/admin/")) // the provider knows the browser, and asks for no password
-	b.PressInRow(t, "End the session of mallory")
+	b.PressInRow(t, "Kill the session for mallory")
 	b.Do(t, chromedp.WaitVisible(chromedp.CSS("#kill-confirm:not(:disabled)")),
 		chromedp.SendKeys(chromedp.CSS("#kill-reason"), "Contract ended"),
 		chromedp.Click(chromedp.CSS("#kill-confirm")), chromedp.WaitVisible(chromedp.CSS(".result:not(.pending)")))

@@ -32,7 +32,7 @@ func TestSAMLSession(t *testing.T) {
   - {name: strong, upstream: %[1]q, allow: 'true', require: {acr: ['urn:mfa']}}
 `, peers.StartEcho(t))}
 	alice := sso.NewUser(t, harness.Start(t, cfg), "alice")
-	if r := alice.Curfew(t, "login", "--device", "--accept-new", gateway); r.Code != 1 || !strings.Contains(r.Stderr, "staff does not let users sign in with a code") {
+	if r := alice.Curfew(t, "login", "--device", "--accept-new", gateway); r.Code != 1 || !strings.Contains(r.Stderr, "staff doesn't support device code sign-in") {
 		t.Errorf("login with a code: %+v", r)
 	}
 	alice.MustLogin(t)
@@ -78,7 +78,7 @@ func testSAMLKill(t *testing.T, alice *sso.User) {
 	agent := alice.Agent
 	bob := sso.SignedIn(t, agent, "bob")
 	open := kit.Must(bob.DialService(t, "echo", "before"))(t)
-	if r := bob.Curfew(t, "kill", "--agent", agent.Gateway, "--subject", "alice"); !strings.Contains(r.Stderr, "may not administer") {
+	if r := bob.Curfew(t, "kill", "--agent", agent.Gateway, "--subject", "alice"); !strings.Contains(r.Stderr, "isn't allowed to administer") {
 		t.Errorf("kill without a role: %+v", r)
 	}
 	if r := alice.Curfew(t, "kill", "--agent", agent.Gateway, "--subject", "bob", "--reason", "laptop stolen"); r.Code != 0 {

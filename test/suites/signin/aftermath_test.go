@@ -36,7 +36,7 @@ func TestKillNamesCreatedSessions(t *testing.T) {
 		t.Errorf("kill by the full name: %+v", r)
 	}
 	r := agent.Curfew(t, "kill", "--subject", "CAROL@example.com")
-	command := regexp.MustCompile(`created a session for backup, which goes on; to end it: curfew (kill \w+)`).FindStringSubmatch(r.Stderr)
+	command := regexp.MustCompile(`created a session for backup, which is still live; to terminate it, run: curfew (kill \w+)`).FindStringSubmatch(r.Stderr)
 	if r.Code != 3 || command == nil {
 		t.Fatalf("%+v", r)
 	}

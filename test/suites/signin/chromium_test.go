@@ -32,10 +32,10 @@ func TestSignInInChromium(t *testing.T) {
 				chromedp.SendKeys(chromedp.CSS("input[name=password]"), "any"),
 				chromedp.Click(chromedp.CSS("button[type=submit]")),
 				chromedp.Click(chromedp.CSS("form:not(:has(input[name=login])) button[type=submit]"))) // the consent form
-			checkLastPage(t, tab, "signed-in", loopbackPage, "You are signed in", "You can close this page and go on in your terminal.")
+			checkLastPage(t, tab, "signed-in", loopbackPage, "You are signed in", "You can close this page and return to your terminal.")
 			tab.Do(t, chromedp.Navigate(link))
 			checkLastPage(t, tab, "used-link", sso.StartLink, "Not signed in",
-				"This sign-in is unknown, finished or too old.", "Begin the sign-in again")
+				"This sign-in is unknown, already finished, or expired.", "Start the sign-in again")
 		}
 		if r := u.LoginOnceReached(t); r.Code != 0 || !strings.Contains(r.Stdout, "signed in as Alice") {
 			t.Errorf("login: %+v", r)

@@ -100,7 +100,7 @@ func TestRevalidationInACluster(t *testing.T) {
 	streams = s.streams(t)
 	kit.Check(t, s.provider.RevokeGrants("alice"))
 	s.mustLoseAccess(t, streams)
-	if r := s.alice.Curfew(t, "status"); r.Code != 4 || !strings.Contains(r.Stderr, "the grant is revoked") {
+	if r := s.alice.Curfew(t, "status"); r.Code != 4 || !strings.Contains(r.Stderr, "the grant was revoked") {
 		t.Errorf("status: %+v", r)
 	}
 }

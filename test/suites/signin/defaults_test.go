@@ -48,7 +48,7 @@ func startOIDCProvider(t *testing.T, redirectURL string) realProvider {
 		Users: map[string]oidc.Claims{
 			"alice": {"email": "alice@example.com", "groups": []string{"dba", "staff"}},
 			"bob":   {"email": "bob@example.com", "groups": []string{"dba"}}}})
-	return realProvider{p.Issuer, "standard", "grant type refresh_token",
+	return realProvider{p.Issuer, "standard", "refresh_token grant type",
 		func(user string) { kit.Check(t, p.SetClaims(user, oidc.Claims{"email": user + "@example.com"})) },
 		func(user string) { kit.Check(t, p.Disable(user)) }, 0}
 }
@@ -163,7 +163,7 @@ func TestProvidersWithTheirDefaults(t *testing.T) {
 			laptop := sso.NewUser(t, a, "alice")
 			laptop.Visit = alice.Visit
 			laptop.MustLogin(t)
-			if r := laptop.Curfew(t, "logout"); r.Code != 0 || !strings.Contains(r.Stdout, "another session of yours") {
+			if r := laptop.Curfew(t, "logout"); r.Code != 0 || !strings.Contains(r.Stdout, "another of your sessions") {
 				t.Errorf("logout: %+v", r)
 			}
 			survives("the logout of another session")
@@ -179,7 +179,7 @@ func TestProvidersWithTheirDefaults(t *testing.T) {
 			hers.MustRun(t)
 			p.disable("alice")
 			hers.MustEnd(t)
-			if r := alice.Curfew(t, "status"); r.Code != 4 || !strings.Contains(r.Stderr, "the grant is revoked") {
+			if r := alice.Curfew(t, "status"); r.Code != 4 || !strings.Contains(r.Stderr, "the grant was revoked") {
 				t.Errorf("status of a disabled user: %+v", r)
 			}
 			if strings.Contains(a.Log(), "session not revalidated") {
@@ -194,7 +194,7 @@ func checkTrial(t *testing.T, alice *sso.User) {
 	before, passwords := alice.Agent.MustCurfew(t, "sessions", "-o", "json").Stdout, alice.Browser.Passwords
 	checks, code := trySignIn(t, alice)
 	for name, want := range map[string]string{"names": "alice@example.com", "groups": "dba, staff", "services": "db",
-		"roles": "none", "refresh": "works", "authenticates again": "when it is asked", "disabled user": "up to 1s,"} {
+		"roles": "none", "refresh": "works", "authenticates again": "on request", "disabled user": "up to 1s,"} {
 		if c := checks[name]; !c.OK || c.Untested != (name == "disabled user") || !strings.Contains(c.Detail, want) {
 			t.Errorf("%s: %+v, want %q", name, c, want)
 		}

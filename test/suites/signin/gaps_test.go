@@ -74,8 +74,8 @@ func TestExpiredSecret(t *testing.T) {
 	status := func() harness.Result { return d.Agent.Curfew(t, "status") }
 	wrong := "client_secret_file: " + sso.SecretFile(t, "expired") + ", revalidate: {every: 1s}}\n#"
 	d.Reconfigure(t, "client_secret_file:", wrong)
-	sso.WaitForText(t, "refuses the agent's client: the provider answered 401: invalid_client", status)
-	sso.WaitForText(t, "`curfew extend` renews it", func() harness.Result { return alice.Curfew(t, "status") })
+	sso.WaitForText(t, "rejected the agent's client: the provider responded with 401: invalid_client", status)
+	sso.WaitForText(t, "run `curfew extend` to renew it", func() harness.Result { return alice.Curfew(t, "status") })
 	d.Reconfigure(t, wrong, "client_secret_file:")
 	waitRevalidations(t, d.Agent, 1)
 	if r := status(); strings.Contains(r.Stdout, "problem") {
@@ -120,7 +120,7 @@ func TestRevalidationAfterAReboot(t *testing.T) {
 	d.Agent.Stop(t)
 	kit.Check(t, os.RemoveAll(d.Agent.RunDir()))
 	d.Agent.Run(t)
-	sso.WaitForText(t, "`curfew extend` renews it", func() harness.Result { return alice.Curfew(t, "status") })
+	sso.WaitForText(t, "run `curfew extend` to renew it", func() harness.Result { return alice.Curfew(t, "status") })
 	sso.WaitForText(t, "2 sessions are overdue", func() harness.Result { return d.Agent.Curfew(t, "status") })
 	if r := alice.SignIn(t, "extend", "--no-browser"); r.Code != 0 {
 		t.Fatalf("extend: %+v", r)

@@ -86,13 +86,13 @@ func TestHintsAboutAProviderWork(t *testing.T) {
 			if r := d.Agent.Curfew(t, "doctor", "--sign-in"); !strings.Contains(r.Stderr, "ca_file") {
 				t.Errorf("doctor: %+v", r)
 			}
-			if r := alice.Login(t); !strings.Contains(r.Stderr, "certificate of the provider") {
+			if r := alice.Login(t); !strings.Contains(r.Stderr, "certificate from provider") {
 				t.Errorf("login: %+v", r)
 			}
 
 			ca := pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: p.Certificate().Raw})
 			d.Reconfigure(t, "client_id:", "ca_file: "+sso.SecretFile(t, string(ca))+", client_id:")
-			kit.Eventually(t, "discovery", func() bool { return !strings.Contains(status().Stdout, "nobody can sign in") })
+			kit.Eventually(t, "discovery", func() bool { return !strings.Contains(status().Stdout, "no one can sign in") })
 
 			checks, _ := trySignIn(t, alice)
 			if refused == "email" {

@@ -38,7 +38,7 @@ func TestLogoutAtTheProvider(t *testing.T) {
 	s := newSite(t, "true", "")
 	his := s.bob.Psql(t)
 	s.timeSignOut(t)
-	if r := s.alice.Curfew(t, "status"); r.Code != 4 || !strings.Contains(r.Stderr, "the identity provider ended it") {
+	if r := s.alice.Curfew(t, "status"); r.Code != 4 || !strings.Contains(r.Stderr, "the identity provider terminated it") {
 		t.Errorf("status: %+v", r)
 	}
 	if r := s.bob.Curfew(t, "status"); r.Code != 0 {

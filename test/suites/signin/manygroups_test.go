@@ -53,7 +53,7 @@ func TestSessionThatOutgrowsTheClusterEnds(t *testing.T) {
 			t.Error(err)
 		}
 	}
-	if r := s.alice.Login(t); r.Code == 0 || !strings.Contains(r.Stderr, "groups do not fit") {
+	if r := s.alice.Login(t); r.Code == 0 || !strings.Contains(r.Stderr, "groups exceed") {
 		t.Errorf("a new sign-in: %+v", r)
 	}
 }
@@ -85,7 +85,7 @@ func TestSecondMemberEndsASessionThatIsTooLarge(t *testing.T) {
 	})
 
 	create := append([]string{"sessions", "create", "--subject", "large", "--out", t.TempDir()}, groups...)
-	if r := first.Curfew(t, create...); r.Code == 0 || !strings.Contains(r.Stderr, "groups do not fit") {
+	if r := first.Curfew(t, create...); r.Code == 0 || !strings.Contains(r.Stderr, "groups exceed") {
 		t.Errorf("sessions create: %d, %s", r.Code, r.Stderr)
 	}
 }

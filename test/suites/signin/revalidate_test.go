@@ -24,7 +24,7 @@ func TestRevokedGrant(t *testing.T) {
 	hers, his := s.alice.Psql(t), s.bob.Psql(t)
 	kit.Check(t, s.Provider.RevokeGrants("alice"))
 	hers.MustEnd(t)
-	if r := s.alice.Curfew(t, "status"); r.Code != 4 || !strings.Contains(r.Stderr, "the grant is revoked") {
+	if r := s.alice.Curfew(t, "status"); r.Code != 4 || !strings.Contains(r.Stderr, "the grant was revoked") {
 		t.Errorf("status: %+v", r)
 	}
 	his.MustRun(t)
@@ -76,7 +76,7 @@ func TestStolenRefreshToken(t *testing.T) {
 		t.Errorf("the reused token gives %q, %v", code, err)
 	}
 	hers.MustEnd(t)
-	if r := s.alice.Curfew(t, "status"); r.Code != 4 || !strings.Contains(r.Stderr, "the identity provider ended it") {
+	if r := s.alice.Curfew(t, "status"); r.Code != 4 || !strings.Contains(r.Stderr, "the identity provider terminated it") {
 		t.Errorf("status: %+v", r)
 	}
 	his.MustRun(t)

@@ -38,7 +38,7 @@ func TestSignIn(t *testing.T) {
 	if r := u.Curfew(t, "status"); r.Code != 0 || !strings.Contains(r.Stdout, "\necho ") {
 		t.Errorf("status: %+v", r)
 	}
-	if r := u.Curfew(t, "connect", "vault", "--", "true"); r.Code != 1 || !strings.Contains(r.Stderr, "you may use: echo") {
+	if r := u.Curfew(t, "connect", "vault", "--", "true"); r.Code != 1 || !strings.Contains(r.Stderr, "available services: echo") {
 		t.Errorf("a service that the policy denies: %+v", r)
 	}
 	workUntilKilled(t, u)

@@ -37,7 +37,7 @@ func TestStepUp(t *testing.T) {
 	}
 	agent.WaitLog(t, "step-up-required")
 	open := kit.Must(u.DialService(t, "echo", "before"))(t)
-	if r := u.Login(t, "--service", "vault"); r.Code != 0 || !strings.Contains(r.Stderr, "vault asks for another sign-in") {
+	if r := u.Login(t, "--service", "vault"); r.Code != 0 || !strings.Contains(r.Stderr, "vault requires you to sign in again") {
 		t.Fatalf("login for the service: %+v", r)
 	}
 	if err := probe.Exchange(open, "after"); err != nil {

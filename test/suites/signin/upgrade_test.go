@@ -28,7 +28,7 @@ func TestSignInAndTokensSurviveUpgrades(t *testing.T) {
 		running := c.Psql(t)
 		kit.Check(t, s.Provider.RevokeGrants(name))
 		running.MustEnd(t)
-		if r := c.Curfew(t, "status"); !strings.Contains(r.Stderr, "the grant is revoked") {
+		if r := c.Curfew(t, "status"); !strings.Contains(r.Stderr, "the grant was revoked") {
 			t.Errorf("status: %+v", r)
 		}
 	}

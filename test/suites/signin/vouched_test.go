@@ -29,7 +29,7 @@ func TestDoubtedAddressGetsNoGrant(t *testing.T) {
 	if r := guest.Curfew(t, "connect", "echo", "--", "true"); !strings.Contains(r.Stderr, "curfew grant alice prod") {
 		t.Errorf("the refusal does not name the subject: %+v", r)
 	}
-	if r := grant(address); r.Code == 0 || !strings.Contains(r.Stderr, "anybody could have chosen") {
+	if r := grant(address); r.Code == 0 || !strings.Contains(r.Stderr, "anyone could have chosen") {
 		t.Errorf("a grant to the address: %+v", r)
 	}
 	if r := grant("alice"); r.Code != 0 {

@@ -217,7 +217,7 @@ func upgradeUnderLoad(t *testing.T, nodes, times int) {
 		of := control.ConnectionFilter{Service: "db"}
 		list, err := l.node(round).Control.ClusterConnections(context.Background(), of, control.Filter{})
 		if len(list.Silent) > 0 {
-			err = fmt.Errorf("no answer from %v", list.Silent)
+			err = fmt.Errorf("no response from %v", list.Silent)
 		}
 		return err
 	})

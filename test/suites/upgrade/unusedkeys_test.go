@@ -40,7 +40,7 @@ func TestAKeyThatIsNotInUseIsAProblem(t *testing.T) {
 			t.Fatalf("ready: %t; unused keys: %q, want %q", s.Ready, s.NeedsRestart, keys)
 		}
 
-		want := api.Problem{About: "configuration", Text: "changed, but not in use: " + strings.Join(keys, ", "), Hint: hint}
+		want := api.Problem{About: "configuration", Text: "changed but not yet in use: " + strings.Join(keys, ", "), Hint: hint}
 		isProblem := len(keys) > 0
 		if slices.Contains(s.Problems, want) != isProblem {
 			t.Errorf("problems: %+v", s.Problems)
@@ -59,7 +59,7 @@ func TestAKeyThatIsNotInUseIsAProblem(t *testing.T) {
 		t.Errorf("the hint of the reload: %s", stderr)
 	}
 	wantUnused(api.HintUpgrade, "audit.syslog")
-	if got := n.Curfew(t, "doctor", "--strict"); got.Code != 3 || !strings.Contains(got.Stdout, "not in use: audit.syslog") {
+	if got := n.Curfew(t, "doctor", "--strict"); got.Code != 3 || !strings.Contains(got.Stdout, "not yet in use: audit.syslog") {
 		t.Errorf("doctor: %+v", got)
 	}
 	mustUpgrade(t, n)

@@ -72,7 +72,7 @@ func TestASessionThatWasCreatedForThePersonGoesOn(t *testing.T) {
 	own := kit.Must(s.front.Control.Sessions(t.Context(), "alice", false))(t)
 	created, _ := s.front.CreateSession(t, "alice", time.Hour)
 
-	const failed = `error: Access may not be over: a session created by or for the user is still live; .*`
+	const failed = `error: Access may not be fully terminated: a session created by or for the user is still live; .*`
 	mustMatch(t, s.front.Screen(t, "kill", "--lock", own[0].ID.String()), 3, `locked .*\n1 session ended .*\n`+
 		`warning: root has created a session for alice, .*: curfew kill `+created.ID.Short()+`\n`+failed)
 
@@ -88,7 +88,7 @@ func TestTheAdvisedRepeat(t *testing.T) {
 	s.signIn(t, "alice").beginStatement(t)
 
 	first := s.front.Curfew(t, "kill", "--subject", "alice")
-	advice := regexp.MustCompile(`error: Access may not be over: 1 statement may still run on ` + s.back.Name +
+	advice := regexp.MustCompile(`error: Access may not be fully terminated: 1 statement may still be running on ` + s.back.Name +
 		`.* repeat the kill: curfew (.*)\n\z`).FindStringSubmatch(first.Stderr)
 	serverID := regexp.MustCompile(`ID (\d+) at the server`).FindStringSubmatch(first.Stdout)
 	if first.Code != 3 || advice == nil || serverID == nil {

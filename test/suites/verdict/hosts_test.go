@@ -150,7 +150,7 @@ func TestARepeatSaysThatAStatementWasForgotten(t *testing.T) {
 	stopBack(t, s)
 	repeat()
 
-	if res := s.front.MustCurfew(t, "cluster", "remove", s.back.Name); strings.Contains(res.Stderr, "may still serve") {
+	if res := s.front.MustCurfew(t, "cluster", "remove", s.back.Name); strings.Contains(res.Stderr, "may still be serving") {
 		t.Errorf("the note alone keeps the stopped node from counting as stopped: %+v", res)
 	}
 }

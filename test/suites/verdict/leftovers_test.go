@@ -54,7 +54,7 @@ func TestAStatementBelongsToItsPerson(t *testing.T) {
 		}
 	}
 
-	if err := <-ended; err == nil || !strings.Contains(err.Error(), "an operator has ended this connection: runaway") {
+	if err := <-ended; err == nil || !strings.Contains(err.Error(), "an administrator closed this connection: runaway") {
 		t.Errorf("the client got: %v", err)
 	}
 
@@ -73,7 +73,7 @@ func TestAStatementBelongsToItsPerson(t *testing.T) {
 func (s *site) removalReportsAlice(t *testing.T, n *harness.Node) {
 	for range 2 {
 		res := s.front.Curfew(t, "cluster", "remove", n.Name)
-		fails := res.Code == 3 && strings.Contains(res.Stderr, "1 statement may still run on "+n.Name)
+		fails := res.Code == 3 && strings.Contains(res.Stderr, "1 statement may still be running on "+n.Name)
 		advises := strings.HasSuffix(res.Stderr, "curfew cluster confirm-stopped "+n.Name+"\n")
 		if !fails || !advises || !strings.Contains(res.Stdout, "alice on shop") {
 			t.Errorf("the removal hides the statement: %+v", res)

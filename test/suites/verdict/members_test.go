@@ -142,7 +142,7 @@ func stopBack(t *testing.T, s *site) {
 
 func removeBack(t *testing.T, s *site) {
 	harness.Eventually(t, "the report of the removed node", func() error {
-		if res := s.front.Curfew(t, "cluster", "remove", s.back.Name); !strings.Contains(res.Stderr, "may still run") {
+		if res := s.front.Curfew(t, "cluster", "remove", s.back.Name); !strings.Contains(res.Stderr, "may still be running") {
 			return fmt.Errorf("%+v", res)
 		}
 		return nil
@@ -213,13 +213,13 @@ func TestTextsTellARebuiltHostFromItsPredecessor(t *testing.T) {
 	}
 
 	s.signIn(t, "alice")
-	says(s.back, "kill --subject alice --wait 1s", "no answer from "+label)
-	says(s.back, "audit --action kill", "no answer from "+label)
-	says(s.back, "status", "no answer from "+label)
+	says(s.back, "kill --subject alice --wait 1s", "no response from "+label)
+	says(s.back, "audit --action kill", "no response from "+label)
+	says(s.back, "status", "no response from "+label)
 
 	s.front.MustCurfew(t, "cluster", "remove", old)
 	for _, command := range []string{"kill --subject alice", "status"} {
-		says(s.back, command, "may still serve users: "+s.back.Name+" (an earlier node")
+		says(s.back, command, "may still be serving users: "+s.back.Name+" (an earlier node")
 	}
 	s.front.MustCurfew(t, "cluster", "confirm-stopped", s.back.Name)
 

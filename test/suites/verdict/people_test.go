@@ -102,7 +102,7 @@ func TestNothingSignalsSuccessWhereAccessMayGoOn(t *testing.T) {
 
 	// The cluster has one member now.
 	s.front.MustCurfew(t, "cluster", "confirm-stopped", s.back.Name)
-	only := ` on ` + s.front.Name + ` \(the only member\)`
+	only := ` on ` + s.front.Name + ` \(the only node\)`
 	s.signIn(t, "dave")
 	mustEndWith(t, s.front.Screen(t, "kill", "--subject", "dave"), 0, `Access is over: 1 session ended`+only+` for dave, .*`)
 	mustEndWith(t, s.front.Screen(t, "kill", "--subject", "dave"), 0, `Access is over: .* live`+only+` for dave, .*`)

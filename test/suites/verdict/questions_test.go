@@ -99,8 +99,8 @@ func askByDeactivation(t *testing.T, u *user) (found finding, _ any) {
 	says := func(text string) bool {
 		return got.status == http.StatusServiceUnavailable && strings.Contains(got.text, text)
 	}
-	found.shown = says("1 statement may still run on " + u.back.Name)
-	found.missing = says("no answer from "+u.back.Name) || says("silent nodes: "+u.back.Name) // after its lease
+	found.shown = says("1 statement may still be running on " + u.back.Name)
+	found.missing = says("no response from "+u.back.Name) || says("silent nodes: "+u.back.Name) // after its lease
 	return found, got
 }
 

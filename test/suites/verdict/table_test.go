@@ -87,12 +87,12 @@ type problem struct {
 var problems = []problem{
 	{kind: "none"},
 	{
-		kind: api.ProblemStatementMayRun, text: "1 statement may still run on ", forUsers: "statement",
+		kind: api.ProblemStatementMayRun, text: "1 statement may still be running on ", forUsers: "statement",
 		spares:    []string{"remove-connector", "remove-node"}, // the statements pass neither
 		configure: func(_ *testing.T, c *harness.ClusterConfig) { c.Services = shop },
 	},
 	{
-		kind: api.ProblemNodeSilent, text: "no answer from ", forUsers: "has not confirmed",
+		kind: api.ProblemNodeSilent, text: "no response from ", forUsers: "has not confirmed",
 		cause: func(t *testing.T, s *site) { kit.Check(t, netfault.Cut(s.Net, 1)) },
 	},
 	{

@@ -34,7 +34,7 @@ func TestFirefox(t *testing.T) {
 	first := d.OnlySession(t)
 
 	d.Reconfigure(t, limit, "absolute_timeout: 1h")
-	b.Await(t, barText, "Your session ends in")
+	b.Await(t, barText, "Your session expires in")
 	b.Await(t, link+".textContent", "Extend")
 	window := b.FollowLink(t, link)
 	if n := window.PassProvider(t, d, "alice"); n != 1 {

@@ -119,7 +119,7 @@ func (m *morning) openTenTabs(t *testing.T) {
 // extend extends the session in gitweb. The other application must not notice, also after the first deadline.
 func (m *morning) extend(t *testing.T) {
 	first := m.OnlySession(t)
-	m.live.Await(t, barText, "Your session ends in")
+	m.live.Await(t, barText, "Your session expires in")
 	m.live.Screenshot(t, "bar-warning", "light")
 	window := pressInBar(t, m.git, "Extend")
 	if n := window.PassProvider(t, m.Deployment, "alice"); n != 1 {

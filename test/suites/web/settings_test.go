@@ -117,7 +117,7 @@ func testRuleAboutTheTime(t *testing.T, b *sso.Tab, reload func(allow string)) {
 
 	allowFor(5 * time.Minute)
 	b.Holds(t, askNow)
-	b.Await(t, barText, "Your access to this application ends in")
+	b.Await(t, barText, "Your access to this application expires in")
 	b.Screenshot(t, "access-ends", "light")
 
 	allowFor(2 * time.Second)

@@ -261,7 +261,7 @@ func TestBarExplainsWhatHappensToThePage(t *testing.T) {
 		t.Fatalf("connections: %+v, %v", list, err)
 	}
 	d.Agent.MustCurfew(t, "kill", "--connection", fmt.Sprint(list[0].ID), "--reason", "<b>too much load</b>")
-	b.Await(t, barText, "An operator has ended this connection: <b>too much load</b>.")
+	b.Await(t, barText, "An administrator closed this connection: <b>too much load</b>.")
 	b.Screenshot(t, "bar-connection-ended", "light")
 
 	b.Eval(t, `window.said = [], new MutationObserver(changes => said.push(...changes.flatMap(c => [...c.addedNodes])
