@@ -56,7 +56,7 @@ func (p *proxyProcess) setUpAudit() (err error) {
 
 	if p.old == nil && p.trailMark().IsAhead() {
 		const what = "the audit log was restored from a backup or removed, so later records are missing"
-		p.log.Warn(what, "dir", p.initial.Audit.Dir, "hint", "see docs/guides/backup.md")
+		p.log.Warn(what, "dir", p.initial.Audit.Dir, "hint", "see docs/guides/recovery.md")
 		p.audit.ConfigurationChanged(api.Caller{Name: session.ByRestore}, what)
 	}
 	return nil

@@ -69,7 +69,7 @@ func (p *proxyProcess) reportRestore() error {
 	}
 	const what = "the state directory was restored from a backup, or its session file or marker was removed: " +
 		"its sessions were deleted, and later locks are missing"
-	p.log.Warn(what, "state", p.initial.State, "hint", "see docs/guides/backup.md")
+	p.log.Warn(what, "state", p.initial.State, "hint", "see docs/guides/recovery.md")
 	p.audit.ConfigurationChanged(api.Caller{Name: "restore"}, what)
 	var err error
 	if p.cluster == nil { // nobody has the lost kills, so this counts as a kill of everybody

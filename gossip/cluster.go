@@ -22,7 +22,7 @@ import (
 	"github.com/curfew-proxy/curfew/internal/util/wait"
 )
 
-// Settings of memberlist. See docs/internals/architecture.md for measurements.
+// Settings of memberlist. See docs/internals/measurements.md for measurements.
 const (
 	gossipInterval   = 100 * time.Millisecond
 	gossipNodes      = 3

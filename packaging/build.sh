@@ -23,7 +23,7 @@ manual=(
 )
 
 # The pages in the users' archives.
-user_pages=(clients.md addresses.md troubleshooting.md)
+user_pages=(guides/clients.md guides/addresses.md guides/troubleshooting.md reference/client.md)
 online=https://github.com/curfew-proxy/curfew/blob/main
 
 # copy_user_pages copies those pages into a directory. Their links to other pages then lead to the repository.
@@ -31,9 +31,10 @@ copy_user_pages() { # DIRECTORY
 	local page names
 	names=$(IFS='|' && echo "${user_pages[*]}")
 	for page in "${user_pages[@]}"; do
-		git show "HEAD:docs/guides/$page" |
-			sed -E -e "s,\]\(([a-z-]+\.md),]($online/docs/guides/\1,g" -e "s,\]\(\.\./,]($online/docs/,g" \
-				-e "s,$online/docs/guides/($names),\1,g" >"$1/$page"
+		mkdir -p "$1/${page%/*}"
+		git show "HEAD:docs/$page" |
+			sed -E -e "s,\]\(([a-z-]+\.md),]($online/docs/${page%/*}/\1,g" -e "s,\]\(\.\./,]($online/docs/,g" \
+				-e "s,$online/docs/($names),../\1,g" >"$1/$page"
 	done
 }
 
@@ -49,7 +50,7 @@ licences() {
 # build_archive packs the curfew program for a system and $ARCH with its licences and the users' pages. git writes
 # both formats, with the time of the commit.
 build_archive() { # GOOS
-	local folder=dist/clients/$1-$ARCH format=tar.gz program=curfew
+	local folder=dist/clients/$1-$ARCH format=tar.gz program=curfew page pages=()
 	[ "$1" != windows ] || format=zip program=curfew.exe
 	mkdir -p "$folder"
 	if [ "$1" = linux ]; then
@@ -59,9 +60,10 @@ build_archive() { # GOOS
 	fi
 	GOOS=$1 GOARCH=$ARCH licences ./cmd/curfew >"$folder/libraries.txt"
 	copy_user_pages "$folder"
+	for page in "${user_pages[@]}"; do pages+=("--prefix=docs/${page%/*}/" "--add-file=$folder/$page"); done
 	TZ=UTC git -c tar.umask=022 archive --output "dist/curfew-$VERSION-${1/darwin/macos}-$ARCH.$format" \
 		--prefix=LICENSES/ --add-file="$folder/libraries.txt" \
-		--prefix=docs/guides/ "${user_pages[@]/#/--add-file=$folder/}" \
+		"${pages[@]}" \
 		--prefix= --add-file="$folder/$program" HEAD LICENSES
 }
 

@@ -52,7 +52,7 @@ func (d *document) mayBeKnownAs(key string, s *Service) bool {
 	logsIntoDatabase := len(s.Accounts) > 0 && s.Protocol != ProtocolSSH
 	if s.UpstreamTLS != nil || logsIntoDatabase {
 		d.warnOf(key, "with upstream_tls or accounts, clients can't verify the server's certificate",
-			"have them connect without TLS, or see docs/guides/addresses.md#clients-that-check-certificates")
+			"have them connect without TLS, or see docs/guides/addresses.md#clients-that-verify-certificates")
 	}
 	return true
 }

@@ -19,7 +19,7 @@ const (
 	hintLockdown  = "kernel lockdown=confidentiality blocks these programs: boot with lockdown=integrity"
 	hintOldKernel = "use Linux 5.19 or newer"
 	hintNewKernel = "this kernel is new enough: upgrade Curfew, or report this message and boot a kernel " +
-		"from the list in docs/guides/production.md"
+		"from the list in docs/reference/platforms.md"
 )
 
 // HintDenied returns the advice for a process that may not use BPF.

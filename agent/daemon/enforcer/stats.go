@@ -66,7 +66,7 @@ func (w *watched) report() {
 // warnOfLostResets logs if the gate has dropped more packets that it could not read. A reset may be among them.
 func (s *Supervisor) warnOfLostResets(gate bpf.GateStats) {
 	if before := s.counters.unparsed.Swap(gate.Unparsed); gate.Unparsed > before {
-		s.log.Warn("a peer behind IPsec may not have received its reset: see docs/guides/production.md",
+		s.log.Warn("a peer behind IPsec may not have received its reset: see docs/reference/platforms.md#ipsec",
 			"dropped_packets", gate.Unparsed-before)
 	}
 }

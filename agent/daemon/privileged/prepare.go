@@ -132,7 +132,7 @@ func makeDirs(path string, mode os.FileMode) error {
 func prepareMark(state string, uid, gid uint32, log *slog.Logger) {
 	if err := giveFile(settings.MarkPath(state), uid, gid); err != nil {
 		log.Warn("the agent won't detect if the state directory is restored from a backup: "+
-			"see docs/guides/backup.md", "error", err)
+			"see docs/guides/recovery.md", "error", err)
 	}
 }
 

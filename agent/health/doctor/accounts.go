@@ -85,7 +85,7 @@ func (d *Doctor) checkAccountsOf(ctx context.Context, s *config.Service) []api.C
 func withUnseen(s *config.Service, checks []api.Check) []api.Check {
 	if len(checks) > 0 {
 		checks = append(checks, api.Check{Name: "other logins " + s.Name, OK: true, Untested: true,
-			Detail: "not checked: " + unseen(s), Hint: "see docs/guides/accounts.md#what-doctor-cannot-see"})
+			Detail: "not checked: " + unseen(s), Hint: "see docs/reference/protocols.md#what-doctor-cant-check"})
 	}
 	return checks
 }
@@ -144,7 +144,7 @@ func judgeLogin(s *config.Service, a config.Account, remedy string, err error) a
 		c.Detail, c.Hint = err.Error(), api.HintUpstream
 	case errors.As(err, new(*tls.CertificateVerificationError)):
 		c.Detail = err.Error()
-		c.Hint = "see docs/guides/databases.md#the-servers-own-certificate"
+		c.Hint = "see docs/guides/databases.md#verify-encryption"
 	case err != nil && a.PasswordFile != "":
 		c.Detail, c.Hint = err.Error(), cmp.Or(remedy, "check "+a.PasswordFile+" and the account on the server")
 	case err != nil:

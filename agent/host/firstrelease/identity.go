@@ -39,6 +39,6 @@ func CheckNewCluster(state string) error {
 		"On the node that stopped last, run: mv %[1]s %[1]s.old; "+
 		"then start it and create the cluster with `curfew cluster init`. "+
 		"Start the others with --join and a token from that node. Sessions are preserved; "+
-		"see docs/reference/releases.md", filepath.Join(state, clusterDir),
+		"see CHANGELOG.md#from-the-first-release", filepath.Join(state, clusterDir),
 		filepath.Join(state, keyFile))
 }

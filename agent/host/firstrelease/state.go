@@ -3,7 +3,7 @@
 //go:build linux
 
 // Package firstrelease migrates the state directory of the first release, 8f2ba74: its location, its main port
-// certificate, and its cluster identity. It doesn't read sessions. See docs/reference/releases.md for the
+// certificate, and its cluster identity. It doesn't read sessions. See CHANGELOG.md for the
 // administrator's steps.
 package firstrelease
 

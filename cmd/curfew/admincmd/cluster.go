@@ -147,7 +147,7 @@ is a name, an ID, the first 8 digits of an ID, or a connector's name.
 The node closes its connections when it learns that it was removed. If another
 node doesn't confirm the removal, the exit code is 3; either run the command
 again once that node responds, or remove it as well.
-See docs/guides/lost-node.md.`,
+See docs/guides/recovery.md.`,
 		Example: `  curfew cluster remove node3`,
 		Args:    cobra.ExactArgs(1),
 		RunE: func(c *cobra.Command, args []string) error {

@@ -34,8 +34,8 @@ func (a *app) newSessionsCreateCmd() *cobra.Command {
 down. The agent only receives the hash of the new key.
 
 The command writes the same files to the directory as curfew login does; see
-docs/guides/clients.md#without-a-local-port. The audit log records which
-administrator created the session.
+docs/reference/client.md. The audit log records which administrator created the
+session.
 
 With --out -, the files are written to standard output as a tar archive, and
 everything else goes to standard error. Use this to copy them out of a

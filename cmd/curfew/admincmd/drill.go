@@ -35,7 +35,7 @@ BYTES AFTER counts the bytes that were sent after the session ended and still
 arrived. It must be 0.
 
 Over the network, this requires the kill role.
-See docs/guides/security-questions.md.
+See docs/guides/administrators.md.
 
 The exit code is 0 if the drill passed on every node, and 3 otherwise.`,
 		Example: `  sudo curfew drill

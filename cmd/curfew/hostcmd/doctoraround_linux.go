@@ -46,7 +46,7 @@ func findWaysAround(ctx context.Context, services []api.ServiceInfo, own []netip
 					list[i] = agent.Finding{Name: "only way to " + s.Name, OK: true, Untested: true,
 						Detail: fmt.Sprintf("the upstream is reachable at %v, so users can bypass Curfew unless a "+
 							"firewall blocks it", at),
-						Hint: "make it listen on loopback only, or check the firewall; see docs/guides/cluster.md"}
+						Hint: "make it listen on loopback only, or check the firewall; see docs/guides/production.md#block-direct-access"}
 					return
 				}
 			}

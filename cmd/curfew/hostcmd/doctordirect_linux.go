@@ -45,7 +45,7 @@ func (a *app) findDirect(ctx context.Context, services []api.ServiceInfo, own []
 				f.Detail = "not checked: " + err.Error()
 			} else if len(clients) > 0 {
 				f.Detail = describeClients(clients, cluster.Nodes)
-				f.Hint = `kills don't close direct connections; see "Close the way around Curfew" in docs/guides/cluster.md`
+				f.Hint = "kills don't close direct connections; see docs/guides/production.md#block-direct-access"
 			}
 
 			list[i] = f

@@ -35,7 +35,7 @@ so the agent must be running. Outside such a login, this just runs the command.
 
 The program stays attached to your terminal, and receives SIGHUP when the
 terminal closes. Put "setsid -f" before a program that doesn't detach on its
-own. See docs/guides/ssh.md.
+own. See docs/reference/protocols.md#keeping-a-daemon.
 
 The exit code is the program's, or 1 if it wasn't started or rescued.`,
 		Example: `  sudo curfew keep nginx

@@ -45,7 +45,7 @@ For Kubernetes, the command also gets a KUBECONFIG containing only this cluster.
 
 Only your own programs can use the port, even if it's not on loopback, unless
 you pass --allow-other-users. See
-docs/guides/clients.md#who-can-use-a-local-port.
+docs/reference/client.md#who-can-use-a-local-port.
 
 Connections close when your session ends. If that causes a connection to be
 closed or refused, the exit code is 4. Otherwise, it's the command's exit code,

@@ -231,7 +231,7 @@ func (a *app) warnOfIncluded(config *sshinclude.Config, file sshFile) {
 	for _, host := range file.hosts() {
 		isOwnHost := !strings.Contains(host, "*") && own.Mention(host) != ""
 		if place := own.Route(host); isOwnHost && place != "" && config.Overlaps([]string{host}, ownUserApplies) == nil {
-			a.Warnf("%s also applies to %s; see docs/guides/clients.md#your-own-settings", place, host)
+			a.Warnf("%s also applies to %s; see docs/reference/client.md#custom-ssh-settings", place, host)
 		}
 	}
 }
@@ -259,7 +259,7 @@ func (a *app) warnOfOverlaps(config *sshinclude.Config, hosts []string) {
 			earlier = append(earlier, strconv.Itoa(o.Number))
 		default:
 			a.Warnf("line %d of ~/.ssh/config also applies to %s, but Curfew's settings take precedence; "+
-				"see docs/guides/clients.md#your-own-settings", o.Number, o.Host)
+				"see docs/reference/client.md#custom-ssh-settings", o.Number, o.Host)
 		}
 		warned[o.Number] = true
 	}

@@ -34,7 +34,7 @@ URL for Java programs.
 
 The output also tells you what resets the idle timeout on this computer: your
 keyboard and mouse input, or your applications' traffic. See
-docs/guides/timeouts.md.
+docs/reference/idle-detection.md.
 
 If your session has ended, this command prints the reason and exits with code 4.
 

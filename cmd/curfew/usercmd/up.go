@@ -48,7 +48,7 @@ clients, ssh, and curl show why they were refused, and you get one notification.
 The ports start working again when you next sign in.
 
 Only your own programs can use the ports, unless you pass --allow-other-users.
-See docs/guides/clients.md#who-can-use-a-local-port.
+See docs/reference/client.md#who-can-use-a-local-port.
 
 The log is ` + client.UpLog + ` in curfew's configuration directory. To undo --at-login, run
 systemctl --user disable curfew-up.

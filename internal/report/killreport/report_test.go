@@ -210,7 +210,7 @@ func TestOneLineHasAllThatCurfewCannotSee(t *testing.T) {
 	res.Nodes[0].StatementsChecked = false
 
 	const want = "not visible to Curfew and may still be running: operations started in mongo; statements on a; " +
-		"processes started through box; pods and tokens created through kube; see docs/guides/kills.md#what-curfew-cannot-see"
+		"processes started through box; pods and tokens created through kube; see docs/reference/kill-results.md#work-curfew-cant-see"
 	if got := (Kill{Request: alice, Result: res}).Report().Unseen; got != want {
 		t.Errorf("got %q", got)
 	}

@@ -11,7 +11,7 @@ import (
 
 const (
 	unseenLead = "not visible to Curfew and may still be running: "
-	unseenPage = "; see docs/guides/kills.md#what-curfew-cannot-see"
+	unseenPage = "; see docs/reference/kill-results.md#work-curfew-cant-see"
 )
 
 // UnseenLocally is Report.Unseen for a kill without the agent, which reads no configuration.

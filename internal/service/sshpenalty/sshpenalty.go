@@ -18,7 +18,7 @@ import (
 )
 
 // Guide is the page with the remedy.
-const Guide = "docs/guides/troubleshooting.md#sshd-turns-everybody-away"
+const Guide = "docs/guides/troubleshooting.md#sshd-blocks-all-users"
 
 // CheckName, with the name of a service, is the line of curfew doctor.
 const CheckName = "sshd penalties "

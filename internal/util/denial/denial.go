@@ -26,7 +26,7 @@ var (
 
 // asService is the way out of an administrator's confinement: systemd starts the command in the domain of a service.
 const asService = "run the command through systemd, as in `systemd-run --wait curfew kill --subject NAME`, " +
-	"and read its output in the journal; see docs/guides/hardened-hosts.md"
+	"and read its output in the journal; see docs/reference/platforms.md#hardened-hosts"
 
 // Hint returns the advice for a permission error. An ordinary user gets forUser. Root gets the likely cause, which can
 // be that it lacks some of the needed capabilities.

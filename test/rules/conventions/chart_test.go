@@ -14,7 +14,7 @@ import (
 
 var update = flag.Bool("update", false, "write the chart")
 
-// The README's chart shows rows of the measurements, so that each figure is written only once.
+// The chart shows rows of the measurements, so that each figure is written only once.
 func TestChartIsCurrent(t *testing.T) {
 	const path = "../../../docs/images/after-the-end.svg"
 	want := drawChart(readEnds(t))
@@ -25,7 +25,7 @@ func TestChartIsCurrent(t *testing.T) {
 		}
 	}
 	if read(t, path) != want {
-		t.Error("the README's chart is out of date; run: go test ./test/rules/conventions -run Chart -update")
+		t.Error("the chart is out of date; run: go test ./test/rules/conventions -run Chart -update")
 	}
 }
 

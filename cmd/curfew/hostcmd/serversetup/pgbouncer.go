@@ -46,7 +46,7 @@ func pgbouncer(file string, s *config.Service) []Part {
 			"pick a new one, such as shop_people.\nThe commands that curfew status shows use the name postgres. " +
 			"If no application uses that name, also add\npostgres = host=/var/run/postgresql. Otherwise, " +
 			"tell users which name to export as PGDATABASE.\nFor PostgreSQL on another host, " +
-			"see docs/guides/accounts.md#pgbouncer.",
+			"see docs/reference/protocols.md#pgbouncer.",
 			doctorDatabase + " = host=/var/run/postgresql dbname=postgres\n"},
 		{"pg_ident.conf",
 			"Add this to PostgreSQL's pg_ident.conf. Replace postgres if PgBouncer runs as a different system user.",

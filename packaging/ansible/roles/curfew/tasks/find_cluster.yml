@@ -31,7 +31,7 @@
         fail_msg: >-
           The nodes are in more than one cluster:
           {{ dict(curfew_joined | map(attribute='key') | zip(curfew_joined | map(attribute='value.id'))) }}.
-          Manually join the hosts that are in the wrong one; see "When a host is rebuilt" in docs/guides/lost-node.md.
+          Manually join the hosts that are in the wrong one; see docs/guides/recovery.md#rebuilt-hosts.
         quiet: true
 
     # It may have been stolen, so the role does not let it in again.
@@ -55,8 +55,8 @@
   ansible.builtin.assert:
     that: curfew_authorities | length > 0
     fail_msg: >-
-      No response from any authority node. Start one. If they're all lost, see "When the only authority is lost" in
-      docs/guides/lost-node.md.
+      No response from any authority node. Start one. If they're all lost, see
+      docs/guides/recovery.md#reset-the-cluster.
     quiet: true
   run_once: true
 
