@@ -227,7 +227,7 @@ test_rebuilding() {
 	build_hosts gw1 web1
 	playbook --limit gw1,web1
 	one_cluster
-	grep -A 200 'TASK .*Remove this connector'"'"'s old key' "$log" | grep 'Connector web1 is removed' >/dev/null ||
+	grep -A 200 'TASK .*Remove this connector'"'"'s old key' "$log" | grep 'Connector web1 was removed' >/dev/null ||
 		fail "the connector's old key was not removed"
 	on gw1 curfew locks | grep mallory >/dev/null || fail "the rebuilt host lacks the lock"
 	expect "problems of the cluster" "$(agent gw2 '[.problems[]? | select(.about == "cluster").text] | join("; ")')" ""

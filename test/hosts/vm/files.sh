@@ -20,7 +20,7 @@ cp dist/*.deb "$work/root/newer/"
 CLIENTS='' packaging/build.sh --image amd64
 test/kit/scripts/versions.sh
 cp dist/*.deb dist/*.oci.tar packaging/kubernetes/curfew.yaml docs/guides/first-kill.md "$work/root/"
-cp --parents go.mod docs/guides/cluster.md "$work/root/" # for kit.ManualBlocks
+cp --parents go.mod docs/guides/production.md "$work/root/" # for kit.ManualBlocks
 
 go test -c -vet=off -ldflags=-s -o "$work/root/vm.test" ./test/hosts/vm
 go test -c -vet=off -ldflags=-s -tags vm -o "$work/root/bpf.test" ./bpf

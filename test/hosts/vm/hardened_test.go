@@ -81,7 +81,7 @@ func TestHardenedAdministratorLearnsWhatWorks(t *testing.T) {
 	probe.MustEnd(t, conn)
 }
 
-// This is the recipe of docs/guides/hardened-hosts.md, within the unit's sandbox.
+// This is the recipe of docs/reference/platforms.md, within the unit's sandbox.
 func TestHardenedServiceInFIPSMode(t *testing.T) {
 	const dropIn = "/etc/systemd/system/curfew.service.d/fips.conf"
 	must(t, "mkdir", "-p", filepath.Dir(dropIn))

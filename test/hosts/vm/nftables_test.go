@@ -11,7 +11,7 @@ import (
 )
 
 func firewallBlocks(t *testing.T, language string) []string {
-	return kit.ManualBlocks(t, "docs/guides/cluster.md", "Close the way around Curfew", language)
+	return kit.ManualBlocks(t, "docs/guides/production.md", "Block direct access", language)
 }
 
 // checkFirewall fails unless the two rules of the guide are loaded, each once.

@@ -22,7 +22,7 @@ import (
 
 func until(end time.Time) string { return rule{kind: untilATime, from: end}.String() }
 
-var times = regexp.MustCompile(`\w{3} \d\d:\d\d \(in \w+\)|\d+ (minute|second)s?`)
+var times = regexp.MustCompile(`\w{3} \d\d:\d\d \(in \w+\)|\d+ (min|s)\b`)
 
 // mustShow checks that an output has a line of the guide, but for its times.
 func mustShow(t *testing.T, output, line string) {
@@ -47,7 +47,7 @@ func TestPsqlAtTheEndOfItsTime(t *testing.T) {
 		t.Errorf("the session lasts for %v, which is beyond max_auth_age", left)
 	}
 
-	shown := kit.ManualBlocks(t, guide, "Office hours", "text")
+	shown := kit.ManualBlocks(t, rulesGuide, "Office hours", "text")
 	mustShow(t, alice.Curfew(t, "status").Stdout, shown[0])
 	mustShow(t, alice.Curfew(t, "status", "db").Stdout, shown[0])
 
@@ -61,7 +61,7 @@ func TestPsqlAtTheEndOfItsTime(t *testing.T) {
 	end := time.Now().Add(15 * time.Second)
 	d.Config.Services = service(until(end), ", absolute_timeout: 1s")
 	d.Agent.Configure(t, d.Config)
-	mustShow(t, d.Agent.MustCurfew(t, "reload").Stdout, kit.ManualBlocks(t, guide, "Timeouts", "text")[0])
+	mustShow(t, d.Agent.MustCurfew(t, "reload").Stdout, kit.ManualBlocks(t, timeoutsGuide, "Timeouts", "text")[0])
 
 	select {
 	case <-psql.Exited():
@@ -78,7 +78,7 @@ func TestPsqlAtTheEndOfItsTime(t *testing.T) {
 	d.Agent.Configure(t, d.Config)
 	d.Agent.MustCurfew(t, "reload")
 	mustShow(t, alice.Curfew(t, "connect", "production", "--", "true").Stderr,
-		kit.ManualBlocks(t, guide, "Production for an hour", "text")[0])
+		kit.ManualBlocks(t, rulesGuide, "Require a recent sign-in", "text")[0])
 	mustShow(t, alice.Curfew(t, "status").Stdout, "production requires a more recent sign-in; run `curfew extend` to renew it")
 }
 

@@ -18,10 +18,13 @@ import (
 	"github.com/curfew-proxy/curfew/test/kit"
 )
 
-const guide = "docs/guides/timeouts.md"
+const (
+	timeoutsGuide = "docs/guides/timeouts.md"
+	rulesGuide    = "docs/guides/who-may-connect.md"
+)
 
-// recipe loads the configuration under a heading of the guide.
-func recipe(t *testing.T, heading, more string) *config.Config {
+// recipe loads the configuration under a heading of a guide.
+func recipe(t *testing.T, guide, heading, more string) *config.Config {
 	path := kit.TempFile(t, "curfew.yaml", kit.ManualBlocks(t, guide, heading, "yaml")[0]+more)
 
 	c, err := config.Load(path, config.Hooks{Rules: rulecheck.Rules{}, SkipFiles: true,
@@ -44,12 +47,12 @@ func TestRulesOfTheGuideEndWhenItSays(t *testing.T) {
 		{"Office hours", 0, staff, "2030-04-01 17:59:59", "Mon 18:00"}, // in summer time
 		{"Office hours", 0, staff, "2030-03-29 07:59:59", "refused"},
 		{"Office hours", 0, staff, "2030-03-30 12:00:00", "refused"},
-		{"A last day", 0, session.Identity{Subject: "00u8a2kq"}, "2030-03-31 15:00:00", "Mon 00:00"},
-		{"A last day", 0, staff, "2030-03-31 15:00:00", "no end"},
-		{"Production for an hour", 0, staff, "2030-03-29 09:12:00", "no end"},
-		{"Production for an hour", 1, staff, "2030-03-29 09:12:00", "Fri 10:12"},
+		{"Access until a date", 0, session.Identity{Subject: "00u8a2kq"}, "2030-03-31 15:00:00", "Mon 00:00"},
+		{"Access until a date", 0, staff, "2030-03-31 15:00:00", "no end"},
+		{"Require a recent sign-in", 0, staff, "2030-03-29 09:12:00", "no end"},
+		{"Require a recent sign-in", 1, staff, "2030-03-29 09:12:00", "Fri 10:12"},
 	} {
-		rule, err := authz.Compile(recipe(t, c.heading, "").Services[c.service].Allow)
+		rule, err := authz.Compile(recipe(t, rulesGuide, c.heading, "").Services[c.service].Allow)
 		kit.Check(t, err)
 		c.user.AuthTime, err = time.ParseInLocation(time.DateTime, c.now, berlin)
 		kit.Check(t, err)
@@ -68,7 +71,7 @@ func TestRulesOfTheGuideEndWhenItSays(t *testing.T) {
 }
 
 func TestIdleRecipeAsksForThePassword(t *testing.T) {
-	s := recipe(t, "A password after 15 idle minutes", "").Services[0]
+	s := recipe(t, timeoutsGuide, "Require a password after 15 idle minutes", "").Services[0]
 	user := session.Session{Identity: session.Identity{Groups: []string{"finance"}}}
 	user.Identity.AuthTime = time.Now().Add(-s.IdleTimeout - time.Second)
 	rules := authz.NewAuthorizer(authz.AuthorizerConfig{Clock: hostclock.Clock{}, Agent: authz.NoAgent{}})
@@ -86,7 +89,7 @@ func TestIdleRecipeAsksForThePassword(t *testing.T) {
 }
 
 func TestGuideShowsTheDefaultsOfSessions(t *testing.T) {
-	got := recipe(t, "Limit sessions", "services: [{name: a, upstream: '10.0.0.1:1', allow: true}]").Sessions
+	got := recipe(t, timeoutsGuide, "Limit sessions", "services: [{name: a, upstream: '10.0.0.1:1', allow: true}]").Sessions
 	want := config.Default().Sessions
 	want.MaxAuthAge = want.AbsoluteTimeout
 	if !reflect.DeepEqual(got, want) {

@@ -160,7 +160,7 @@ func TestEngineWithoutAnAddress(t *testing.T) {
 	for _, only := range []string{"127.0.0.7", "127.0.0.1"} {
 		e.use(func(q question) any { return q.Source == only })
 		expect(t, a.Curfew(t, "explain", "db", "--subject", "alice"), 3, "?      the policy engine allows it")
-		expect(t, a.Curfew(t, "explain", "db"), 0, "alice", "perhaps: the address is unknown")
+		expect(t, a.Curfew(t, "explain", "db"), 0, "alice", "maybe: the address is unknown")
 		expect(t, a.Curfew(t, "explain", "db", "--subject", "alice", "--source", only), 0)
 		expect(t, a.Curfew(t, "explain", "db", "--subject", "alice", "--source", "127.0.0.8"), 6)
 	}

@@ -18,7 +18,7 @@ type remedy struct {
 }
 
 var remedies = []remedy{
-	{regexp.MustCompile(`make room`), makeRoom},
+	{regexp.MustCompile(`free up (?:disk )?space`), makeRoom},
 	{regexp.MustCompile(`\b[Ss]tart\b`), startNamedHosts},
 	{regexp.MustCompile(`put the new one in cluster.advertise and url`), writeNewAddress},
 	{regexp.MustCompile(`curfew cluster remove [\w.-]+`), removeLostNode},

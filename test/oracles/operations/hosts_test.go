@@ -50,7 +50,7 @@ func (n *node) join() (service string) {
 	n.startLine = s.find(printed, `curfew agent .*`)
 	n.start()
 	s.await("a new node becomes ready", func() error { return n.run("curfew status").err() })
-	return s.find(printed, `Users get (\S+)`)
+	return s.find(printed, `Users can access (\S+)`)
 }
 
 func (s *site) addGateway() { s.nodes[1].becomeGateway() }
@@ -167,7 +167,7 @@ func (s *site) dropMember() *node {
 	return n
 }
 
-// rebuildMember loses a host with its disk, and sets it up again under its first name. See docs/guides/lost-node.md.
+// rebuildMember loses a host with its disk, and sets it up again under its first name. See docs/guides/recovery.md.
 func (s *site) rebuildMember() {
 	n := pick(s.random, s.nodes[1:])
 	s.lose(n)
@@ -184,7 +184,7 @@ func (s *site) rebuildMember() {
 	}
 }
 
-// retireMember follows "Retiring a node" in docs/guides/cluster.md.
+// retireMember follows "Retire a node" in docs/guides/cluster.md.
 func (s *site) retireMember() {
 	n := s.dropMember()
 	s.require("the manual's commands work", s.first().runAsAdvised("curfew cluster remove "+n.mustStatus().Node).err())

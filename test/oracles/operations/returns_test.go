@@ -63,7 +63,7 @@ func (s *site) splitFirst() {
 	s.rejoinFirst(other.awaitProblem("second cluster"))
 }
 
-// rejoinFirst follows "When a host is rebuilt" in docs/guides/lost-node.md. The hints must lead to the old ID's removal.
+// rejoinFirst follows "Rebuilt hosts" in docs/guides/recovery.md. The hints must lead to the old ID's removal.
 func (s *site) rejoinFirst(p problem) {
 	authority := s.nodes[1]
 	s.first().rejoin(p, authority)

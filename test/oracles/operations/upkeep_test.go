@@ -36,7 +36,7 @@ func (s *site) renamePeople() {
 	}
 }
 
-// backUp follows docs/guides/backup.md. The backup has the live session of the visitor, who is killed next.
+// backUp follows docs/guides/recovery.md. The backup has the live session of the visitor, who is killed next.
 func (s *site) backUp() {
 	gw := s.first()
 	s.backup = gw.dir + "/curfew-state.tar"
@@ -46,7 +46,7 @@ func (s *site) backUp() {
 	gw.start()
 }
 
-// restore follows docs/guides/backup.md, which says that users may have to sign in again.
+// restore follows docs/guides/recovery.md, which says that users may have to sign in again.
 func (s *site) restore() {
 	gw := s.first()
 	gw.stop()

@@ -94,7 +94,7 @@ func newEstate(t *testing.T) *estate {
 		service("oracle", e.oracle.Addr().String(), knownAs(oracleName, oracleIP))
 
 	adapt := strings.NewReplacer("services:\n", "", "10.0.0.", "127.0.1.", `"ops" in identity.groups`, "true")
-	services := adapt.Replace(kit.ManualBlocks(t, addressesGuide, "For the operator", "yaml")[0])
+	services := adapt.Replace(kit.ManualBlocks(t, addressesGuide, "Configure the services", "yaml")[0])
 	e.site = newNamedSite(t, agentName, services, harness.OwnCluster(t))
 	e.workstation = newWorkstation(t, e.site)
 	shutOut(t, e.workstation, echoServer)
@@ -147,12 +147,12 @@ func (e *estate) followGuide(t *testing.T) {
 	e.expect(t, aliceID, "PATH=/run/bin curfew addresses --install --yes", 1, "sudo is not installed", "--install --user 5001")
 	e.expectNothingInstalled(t)
 
-	e.expectShown(t, "For the user")
+	e.expectShown(t, "Install the addresses")
 	log := e.aliceUp.Output()
 	e.expectNoWarning(t)
 
 	e.expect(t, rootID, "nft flush ruleset", 0)
-	e.expectShown(t, "When something changes")
+	e.expectShown(t, "Keep them up to date")
 	e.expect(t, aliceID, "curfew up", 0, "are lost")
 	e.expect(t, rootID, "nft -f /etc/curfew-addresses/rules.nft", 0) // as at boot
 	e.expectNoWarning(t)
@@ -165,7 +165,7 @@ func (e *estate) followGuide(t *testing.T) {
 		t.Errorf("the tests of the rules have left traces:\n%s\n%s", trail, e.aliceUp.Output())
 	}
 
-	e.expectShown(t, "Removing the addresses")
+	e.expectShown(t, "Remove the addresses")
 	e.expectNothingInstalled(t)
 }
 
@@ -368,7 +368,7 @@ main.set("gate", "ajar")
 )
 
 func mongoClient(t *testing.T) string {
-	return kit.ManualBlocks(t, addressesGuide, "For the user", "python")[0]
+	return kit.ManualBlocks(t, addressesGuide, "Install the addresses", "python")[0]
 }
 
 func (e *estate) useClients(t *testing.T) {

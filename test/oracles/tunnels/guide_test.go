@@ -17,7 +17,7 @@ import (
 // shrinks while the test runs.
 var varyingInGuide = regexp.MustCompile(
 	`(gw\.example\.com|10\.[\d.]+):\d+|session \w{10}\b|\w{3} \d\d:\d\d|\b(corp|sso)\b|ended: .*?\);|` +
-		`ends in (1h|59m(\d+s)?) unless|\(in (12h|11h59m(\d+s)?)\)|GNOME|X11`)
+		`expires in (1h|59m(\d+s)?) unless|\(in (12h|11h59m(\d+s)?)\)|GNOME|X11`)
 
 func TestUsersGuideShowsTheRealOutput(t *testing.T) {
 	t.Parallel()
@@ -46,7 +46,7 @@ func TestUsersGuideShowsTheRealOutput(t *testing.T) {
 		}
 	}
 
-	follow("First steps")
+	follow("Sign in and connect")
 	follow("Local ports")
 	l.expect(l.curfew("logout"), 0, "")
 	follow("When your session ends")

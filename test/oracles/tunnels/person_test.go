@@ -134,7 +134,7 @@ func TestIdleCountsPersonWithOtherSettings(t *testing.T) {
 		prepare func(*laptop)
 		status  string
 	}{
-		"without a display": {withEnv("DISPLAY="), "traffic of your programs counts, because"},
+		"without a display": {withEnv("DISPLAY="), "traffic from your applications resets the idle timeout because"},
 		"under Wayland":     {withEnv("WAYLAND_DISPLAY=wayland-0"), "Wayland"},
 		"in a remote shell": {withEnv("SSH_CONNECTION=192.0.2.1 1 192.0.2.2 22"), "remote shell"},
 	} {

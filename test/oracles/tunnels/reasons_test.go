@@ -124,7 +124,7 @@ func TestAClosedServiceKeepsItsPortAndSaysWhenItOpens(t *testing.T) {
 	l.expect(l.command("curl", "--noproxy", "*", "-H", "Accept: text/html", "http://"+ports["wiki"]), 0, "<h1>Closed<")
 	l.expect(l.curfew("connect", "db", "--", "true"), 1, "db"+closed)
 	l.expect(l.curfew("status", "--search", "postgres"), 0, "db"+closed)
-	l.expect(l.curfew("connect", "secret", "--", "true"), 1, `there is no service "secret"`)
+	l.expect(l.curfew("connect", "secret", "--", "true"), 1, `service "secret" doesn't exist`)
 
 	var status struct {
 		Services []api.Service

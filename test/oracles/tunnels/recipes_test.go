@@ -24,16 +24,17 @@ import (
 // condaPrograms has mongod and kubectl; see setup.sh.
 const condaPrograms = "/opt/curfew-test-tunnels/bin"
 
-// fromGuide returns the first line of the guide that begins with prefix.
+// fromGuide returns the first line of the guide, or of the client reference, that begins with prefix.
 func fromGuide(t testing.TB, prefix string) string {
 	t.Helper()
 	guide := kit.Must(os.ReadFile("../../../docs/guides/clients.md"))(t)
-	for line := range strings.SplitSeq(string(guide), "\n") {
+	reference := kit.Must(os.ReadFile("../../../docs/reference/client.md"))(t)
+	for line := range strings.SplitSeq(string(guide)+string(reference), "\n") {
 		if strings.HasPrefix(line, prefix) {
 			return line
 		}
 	}
-	t.Fatalf("no line of the guide begins with %q", prefix)
+	t.Fatalf("no line of the guide or the reference begins with %q", prefix)
 	return ""
 }
 

@@ -44,5 +44,5 @@ func TestSSHCertificateForOneConnectorOpensNoOther(t *testing.T) {
 
 	kit.Check(t, last.Cmd.Process.Kill())
 	<-last.Exited()
-	s.expect(s.sh("ssh -F config root@ssh.web2 true"), 255, "the connector of ssh.web2 is away")
+	s.expect(s.sh("ssh -F config root@ssh.web2 true"), 255, "the connector for ssh.web2 is unreachable")
 }

@@ -85,7 +85,7 @@ func mustTakeMaintenance(t *testing.T, c *harness.Cluster) {
 	kit.Check(t, contains(c.Nodes[1].Curfew(t, "sessions", "show", s.ID.String()).Stdout, "maintenance"))
 }
 
-// The steps are those of docs/reference/releases.md.
+// The steps are those of docs/guides/upgrade.md.
 func TestUpgradeOfTheFirstCluster(t *testing.T) {
 	kit.Long(t)
 	t.Parallel()

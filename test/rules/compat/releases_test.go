@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package compat checks the two promises of docs/reference/releases.md: programs written against a release keep
+// Package compat checks the two promises of docs/guides/upgrade.md: programs written against a release keep
 // working, and what a release stored opens whole. README.md says what to do when one of these tests fails.
 package compat
 

@@ -56,8 +56,8 @@ func TestWhoWasOnAService(t *testing.T) {
 	here.MustCurfew(t, "kill", "--subject", "=1+1", patiently)
 	says(0, `\r\n'=1\+1,.*,`+there.Name+`,.*,killed,1,`, "accesses", "--csv")
 	says(0, `^TIME .*\n(.* connection .*\n){2}$`, "--action", "connection", "--node", there.Name, "--limit", "0")
-	says(0, `no node has a service "nothing"`, "accesses", "--service", "nothing")
-	says(0, `warning: .* no user "alcie"\n.*\nhint: did you mean: alice`, "accesses", "--subject", "alcie", "--csv")
+	says(0, `no node has a service named "nothing"`, "accesses", "--service", "nothing")
+	says(0, `warning: .* no record of user "alcie"\n.*\nhint: did you mean: alice`, "accesses", "--subject", "alcie", "--csv")
 
 	there.Stop(t)
 	says(1, `no response from `+there.Name, "accesses")

@@ -99,7 +99,7 @@ func TestTwoRunningNodesWithOneKey(t *testing.T) {
 	}
 }
 
-// backUp and restore are the commands of docs/guides/backup.md.
+// backUp and restore are the commands of docs/guides/recovery.md.
 func (n *node) backUp(t *testing.T) (archive string) {
 	t.Helper()
 	archive = filepath.Join(t.TempDir(), "curfew-state.tar")

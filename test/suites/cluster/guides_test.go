@@ -64,14 +64,14 @@ func TestGuidesOnAddingAndMaintainingHosts(t *testing.T) {
 	t.Parallel()
 	r := newRig(t, harness.ClusterConfig{Nodes: 3})
 	slices.SortFunc(r.nodes[1:], func(a, b *node) int { return strings.Compare(a.Name, b.Name) }) // as they are listed
-	r.follow(t, "cluster.md", "An agent on every host", 0)
+	r.follow(t, "cluster.md", "Create the cluster", 0)
 
 	r.nodes[2].Stop(t)
-	r.follow(t, "cluster.md", "Stopping a node", 0)
+	r.follow(t, "cluster.md", "Stop a node", 0)
 
 	r.nodes[2].Run(t)
 	r.waitJoined(t)
-	r.follow(t, "cluster.md", "Retiring a node", 0)
+	r.follow(t, "cluster.md", "Retire a node", 0)
 }
 
 func TestGuideOnALostNode(t *testing.T) {
@@ -80,7 +80,7 @@ func TestGuideOnALostNode(t *testing.T) {
 	r := newRig(t, harness.ClusterConfig{Nodes: 3})
 	r.nodes[1].Kill(t)
 	r.nodes[2].Kill(t)
-	r.follow(t, "lost-node.md", "If the removal exits with 3", 3)
+	r.follow(t, "recovery.md", "Incomplete removals", 3)
 
 	_, err := r.nodes[0].Control.ChangeCluster(t.Context(), api.ClusterChange{Remove: r.nodes[2].Name})
 	if err == nil || !strings.Contains(err.Error(), "no response from "+r.nodes[1].Name) {
@@ -89,7 +89,7 @@ func TestGuideOnALostNode(t *testing.T) {
 
 	r.nodes[1].Run(t)
 	r.waitJoined(t, r.nodes[:2]...)
-	r.follow(t, "lost-node.md", "When a node is lost", 0)
+	r.follow(t, "recovery.md", "Lost nodes", 0)
 	r.nodes[1].warnsOfRemoved(t, false)
 }
 
@@ -130,9 +130,9 @@ func TestGuideForTheSecurityOfficer(t *testing.T) {
 	connect("bob", "staff")
 	db1.editConfig(t, `"dba"`, `"bda"`)
 
-	for _, question := range []string{"Does every node enforce?", "Would a kill work right now?", "Who is connected now?",
-		"Who can reach db?", "Why is bob refused?", "Whom would this change cut?", "Who was on db last Tuesday?",
-		"Who was refused?"} {
-		r.follow(t, "security-questions.md", question, 0)
+	for _, heading := range []string{"Check that every node is enforcing", "Run a drill", "See who is connected",
+		"See who can reach a service", "Find out why a user is denied", "Preview a configuration change",
+		"Review past access"} {
+		r.follow(t, "administrators.md", heading, 0)
 	}
 }

@@ -47,7 +47,7 @@ func TestViewsShowTheConnectionsOfOtherNodes(t *testing.T) {
 
 	gateway.shows(t, "connections --service ECHO", busy.Name)
 	out := gateway.MustCurfew(t, "connections", "--service", "ecko", "--subject", "bobb")
-	if !strings.Contains(out.Stderr, `no node has a service "ecko"`) || !strings.Contains(out.Stderr, "did you mean: bob") {
+	if !strings.Contains(out.Stderr, `no node has a service named "ecko"`) || !strings.Contains(out.Stderr, "did you mean: bob") {
 		t.Errorf("with typing errors: %+v", out)
 	}
 

@@ -37,7 +37,7 @@ func TestFirewallRulesOfTheGuideAdmitTheConnector(t *testing.T) {
 	var admitted, problems strings.Builder
 	cmd := exec.Command("unshare", "--mount", "sh", "-ec", installAndTry,
 		kit.Source(t, "packaging/scripts/postinstall.sh"), nft)
-	cmd.Stdin = strings.NewReader(kit.ManualBlocks(t, "docs/guides/cluster.md", "Close the way around Curfew", "nft")[0])
+	cmd.Stdin = strings.NewReader(kit.ManualBlocks(t, "docs/guides/production.md", "Block direct access", "nft")[0])
 	cmd.Stdout = &admitted
 	cmd.Stderr = &problems
 

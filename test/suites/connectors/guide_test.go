@@ -36,7 +36,7 @@ func TestGuide(t *testing.T) {
 	(&harness.Connector{Token: token, Name: "web17", Allow: []string{"127.0.0.1:22"}}).Start(t)
 	m.WaitConnector(t, "web17")
 
-	m.follow("Check it")
+	m.follow("Verify the connection")
 	m.follow("Rebuild a host")
 	m.follow("Remove a host")
 }

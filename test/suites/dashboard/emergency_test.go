@@ -93,13 +93,13 @@ var selectsByIssuer = regexp.MustCompile(`"selected":\s*{[^}]*"issuer":\s*"contr
 func testEnter(t *testing.T, b *sso.Tab, agent *harness.Agent) {
 	t.Helper()
 	ready := chromedp.WaitVisible(chromedp.CSS("#kill-confirm:not(:disabled)"))
-	b.PressInRow(t, "End all sessions of bob")
+	b.PressInRow(t, "Kill all sessions for bob")
 	b.Do(t, ready, chromedp.KeyEvent(kb.Enter), ready)
 	b.Holds(t, `document.getElementById("kill").open && `+fitsScreen)
 	b.Do(t, chromedp.SendKeys(chromedp.CSS("#kill-reason"), "שלום"))
 	b.Screenshot(t, "phone-kill", "light")
 	b.Do(t, chromedp.KeyEvent(kb.Enter))
-	b.Holds(t, `document.getElementById("results").innerText.includes("Access is over: 2 sessions")`)
+	b.Holds(t, `document.getElementById("results").innerText.includes("Access terminated for bob: 2 sessions")`)
 	if live, err := agent.Control.Sessions(t.Context(), "bob", false); err != nil || len(live) > 0 {
 		t.Errorf("%d sessions are left, %v", len(live), err)
 	}
@@ -122,7 +122,7 @@ func testMissingNodes(t *testing.T, b *sso.Tab) {
 	b.Holds(t, `import("./connections.js").then(m => {
 		m.showConnections({connections: [], total: 0, silent_nodes: ["gw-2"], outdated_nodes: ["gw-3"]}, "");
 		const note = document.getElementById("connections-missing");
-		return !note.hidden && note.textContent.startsWith("No response from gw-2. Too old to be asked: gw-3.");
+		return !note.hidden && note.textContent.startsWith("No response from gw-2. Too old to support this request: gw-3.");
 	})`)
 }
 

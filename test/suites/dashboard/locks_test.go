@@ -24,7 +24,7 @@ func testLocksView(t *testing.T, b *sso.Tab, agent *harness.Agent) {
 	b.Shows(t, "#kill-confirm", "Lock out")
 	b.Do(t, click("#kill-confirm"),
 		click("a[href='#locks']"), chromedp.WaitVisible(chromedp.CSS("button[aria-label='Unlock bob']")))
-	b.Shows(t, ".result", "Access is over: 1 session", " for bob", "locked bob")
+	b.Shows(t, ".result", "Access terminated for bob: 1 session", "locked bob")
 	b.Size(t, 390, 900)
 	b.Screenshot(t, "dashboard-verdict-phone", "light")
 	b.Size(t, 1320, 760)

@@ -53,7 +53,7 @@ func (d *desk) testScrolling(t *testing.T) {
 	defer d.Eval(t, `(document.body.style.paddingBottom = "", scrollTo(0, 0))`)
 
 	for view, button := range map[string]string{
-		"sessions": "Kill the session for ann", "connections": "End the connection of ann to orders-db", "locks": "Unlock gone",
+		"sessions": "Kill the session for ann", "connections": "Close ann's connection to orders-db", "locks": "Unlock gone",
 	} {
 		d.open(t, view)
 		d.Holds(t, fmt.Sprintf(`(b => (b.focus(), b.click(), true))(document.querySelector(".view:not([hidden]) [aria-label='%s']"))`,
@@ -189,13 +189,13 @@ func (d *desk) testLostResponses(t *testing.T) {
 	d.Eval(t, loseResponses)
 	d.prepareEnd(t, "eve")
 	d.Do(t, click("#kill-confirm"))
-	d.Shows(t, "#notices", "Ending the session of eve: the result is unknown", "It may have worked", "check the list")
+	d.Shows(t, "#notices", "Killing the session for eve: the result is unknown", "It may have worked", "check the list")
 	probe.MustBeCut(t, ofSession)
 
 	d.open(t, "connections")
-	d.PressInRow(t, "End the connection of fay to orders-db")
+	d.PressInRow(t, "Close fay's connection to orders-db")
 	d.Do(t, click("#cut-confirm"))
-	d.Shows(t, "#notices", "Ending the connection of fay to orders-db: the result is unknown", "session of eve")
+	d.Shows(t, "#notices", "Closing fay's connection to orders-db: the result is unknown", "session for eve")
 	probe.MustBeCut(t, alone)
 	d.pictures(t, "unknown")
 
@@ -232,7 +232,7 @@ func (d *desk) testHangingNode(t *testing.T) {
 	d.Do(t, click("#kill-confirm"))
 
 	d.Holds(t, `!document.getElementById("notices").innerText.includes("gus")`)
-	if shown := d.Eval(t, `document.getElementById("notices").innerText`); !strings.Contains(shown, "Ending the session of hal…") {
+	if shown := d.Eval(t, `document.getElementById("notices").innerText`); !strings.Contains(shown, "Killing the session for hal…") {
 		t.Errorf("the first verdict gave way to: %s", shown)
 	}
 	d.pictures(t, "pending")
@@ -245,12 +245,12 @@ func (d *desk) testOffline(t *testing.T) {
 	d.setOffline(t, true)
 	defer d.setOffline(t, false)
 	d.update(t)
-	d.Shows(t, "#notices", "The agent does not answer", verdict)
+	d.Shows(t, "#notices", "The agent isn't responding", verdict)
 	d.pictures(t, "offline")
 
 	d.setOffline(t, false)
 	d.update(t)
-	d.Holds(t, `!document.getElementById("notices").innerText.includes("The agent does not answer")`)
+	d.Holds(t, `!document.getElementById("notices").innerText.includes("The agent isn't responding")`)
 	d.Shows(t, "#notices", verdict)
 
 	d.reload(t) // it also outlasts the page, but not its dismissal

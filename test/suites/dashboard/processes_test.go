@@ -47,7 +47,7 @@ func testProcesses(t *testing.T, b *sso.Tab) {
 	}{killreport.DescribeDryRun(res), killreport.Unseen(res)})
 	defer restore()
 	b.PressInRow(t, "Kill the session for bob")
-	b.Shows(t, "#kill-processes", "Processes started through SSH: 120 would end.", "sleep as deploy on db1: 3",
+	b.Shows(t, "#kill-processes", "Processes started over SSH: 120 would end.", "sleep as deploy on db1: 3",
 		"<img src=x> as root on db2: 1", "a\uFFFDb as root", "and 113 more", "processes started through bastion",
 		"tokens created through kube")
 	b.Screenshot(t, "dashboard-kill-processes", "light")
@@ -63,7 +63,7 @@ func testProcesses(t *testing.T, b *sso.Tab) {
 
 	fakeAnswer(t, b, "v1/kill", killreport.Kill{Result: res}.Report())
 	b.Do(t, chromedp.Click(chromedp.CSS("#kill-confirm")))
-	b.Shows(t, ".result.bad", "1 process could not be ended on db2", "processes started through bastion",
+	b.Shows(t, ".result.bad", "could not kill 1 process on db2", "processes started through bastion",
 		"tokens created through kube", "125 processes ended", "dd as root on db2: 1 left, PID 4705")
 	b.Holds(t, fitsScreen)
 	b.Screenshot(t, "phone-killed-processes", "light")
@@ -99,7 +99,7 @@ func testSurvivors(t *testing.T, b *sso.Tab) {
 	}))
 	b.PressInRow(t, "Kill the session for bob")
 	b.Shows(t, "#kill-processes", "1 would be spared", "sshfs as root on db1: 1, PID 70 [shared: mount]", "curfew keep",
-		"conmon as root on db2: 1 spared, PID 71", "deploy has 2 processes on db1 without a mark")
+		"conmon as root on db2: 1 spared, PID 71", "deploy has 2 untracked processes on db1")
 	b.Screenshot(t, "phone-kill-shared", "light")
 	b.Eval(t, `document.getElementById("kill").close()`)
 

@@ -60,7 +60,7 @@ func (o *office) testRareAnswers(t *testing.T) {
 			}}}})
 	o.open(t, "explain")
 	o.submit(t, "explain-subject", "")
-	o.Shows(t, "#explain-notices", "No response from gw-2", "serving nobody: gw-3")
+	o.Shows(t, "#explain-notices", "No response from gw-2", "not serving anyone: gw-3")
 	o.Shows(t, "#explanation", "(a2)", "night (until ", "its server is hidden")
 }
 

@@ -21,7 +21,7 @@ import (
 func testVerdicts(t *testing.T, b *sso.Tab) {
 	t.Helper()
 	for want, other := range map[string]api.KilledNode{
-		"no response from gw-2":               {State: api.KillSilent},
+		"no response from gw-2":                    {State: api.KillSilent},
 		"1 statement may still be running on gw-2": {State: api.KillAcknowledged, Verified: true, StatementsMayRun: 1},
 	} {
 		other.Name = "gw-2"
@@ -42,7 +42,7 @@ func testEndOfOneConnection(t *testing.T, b *sso.Tab, agent *harness.Agent) {
 	before := kit.Must(agent.Control.Status(t.Context()))(t)
 
 	b.Do(t, chromedp.Click(chromedp.CSS("a[href='#connections']")))
-	b.PressInRow(t, "End the connection of mallory\uFFFDx to orders-db")
+	b.PressInRow(t, "Close mallory\uFFFDx's connection to orders-db")
 	b.Holds(t, fitsScreen)
 	b.Do(t, chromedp.SendKeys(chromedp.CSS("#cut-reason"), "runaway"))
 	b.Screenshot(t, "phone-cut", "light")

@@ -63,7 +63,7 @@ func (f *accountFixture) rotate(t *testing.T, c *client) {
 	})
 	c.wantAccount(t, owner)
 	f.interns[0].wantRefusal(t, "doesn't trust") // it has the old authority
-	f.agent.reload(t, f.trusted, f.untrusted)     // ends its pause after that refusal
+	f.agent.reload(t, f.trusted, f.untrusted)    // ends its pause after that refusal
 }
 
 func testUntrustedAuthorityIsExplained(t *testing.T, f *accountFixture) {

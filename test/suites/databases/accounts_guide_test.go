@@ -28,7 +28,7 @@ func testGuideOnStatements(t *testing.T, f *accountFixture) {
 	c.open(t, f.write)
 	f.waitAnswer(t, f.writers, "blocked_clients:1")
 
-	line, shown, _ := strings.Cut(kit.ManualBlocks(t, "docs/guides/databases.md", "Running statements", "console")[0], "\n")
+	line, shown, _ := strings.Cut(kit.ManualBlocks(t, "docs/guides/databases.md", "Verify statement cancellation", "console")[0], "\n")
 	args := strings.Fields(strings.ReplaceAll(strings.TrimPrefix(line, "gw# curfew "), "alice", c.subject))
 	got := f.agent.MustCurfew(t, args...).Stdout
 	got = strings.Replace(got, ", with 1 warning", "", 1) // this user is a machine, which can come back
@@ -41,7 +41,7 @@ func testGuideOnAccounts(t *testing.T, f *accountFixture) {
 	const guidesFile = "/etc/curfew/db.authority"
 	file := filepath.Join(t.TempDir(), "db.authority")
 
-	for _, block := range kit.ManualBlocks(t, "docs/guides/accounts.md", "A database", "console") {
+	for _, block := range kit.ManualBlocks(t, "docs/guides/accounts.md", "Database accounts", "console") {
 		line, shown, _ := strings.Cut(block, "\n")
 		prompt, arguments, _ := strings.Cut(line, " curfew ")
 		args := strings.Fields(strings.ReplaceAll(arguments, guidesFile, file))

@@ -128,7 +128,7 @@ func TestDemoRunsWithoutTheKernel(t *testing.T) {
 
 		lines := strings.Split(strings.TrimSpace(out), "\n")
 		for _, line := range []string{lines[0], lines[len(lines)-1]} {
-			if !strings.Contains(line, "not shown") || !strings.Contains(line, "needs root") {
+			if !strings.Contains(line, "skipped kernel enforcement") || !strings.Contains(line, "requires root") {
 				t.Errorf("%q does not say what is left out, and what that needs", line)
 			}
 		}

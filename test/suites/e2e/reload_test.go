@@ -149,7 +149,7 @@ func TestReloadCommandReportsTheOutcome(t *testing.T) {
 	}
 	old, second := service("echo", r.addr, r.echo.addr, ""), fmt.Sprintf("127.0.0.1:%d", peers.FreePort(t))
 	r.Configure(t, harness.Config{Services: old + service("more", second, r.echo.addr, ""), Extra: fmt.Sprintf("metrics: 127.0.0.1:%d", peers.FreePort(t))})
-	if got := run(); got.Code != 0 || !strings.HasSuffix(got.Stdout, " is in use\nchanged: services\nneeds a restart: metrics\n") {
+	if got := run(); got.Code != 0 || !strings.HasSuffix(got.Stdout, " is in effect\nchanged: services\nneeds a restart: metrics\n") {
 		t.Errorf("accepted: %+v", got)
 	}
 	inPod := r.NewLaptop(t).Command(t, "reload", "--run", r.RunDir())

@@ -48,7 +48,7 @@ func TestGuideOnASecondNodeForSignIns(t *testing.T) {
 	f.shareProvider(t, db1)
 	f.settle(t)
 
-	section := kit.ManualBlocks(t, "docs/guides/cluster.md", "A second node for sign-ins", "yaml")[0]
+	section := kit.ManualBlocks(t, "docs/guides/cluster.md", "Add a second sign-in node", "yaml")[0]
 	section = strings.NewReplacer("https://accounts.example.com", f.issuer,
 		"/etc/curfew/corp.secret", sso.SecretFile(t, "s3cret")).Replace(section)
 	config := kit.Must(os.ReadFile(db1.ConfigPath()))(t)

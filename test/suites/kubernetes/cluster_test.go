@@ -64,8 +64,8 @@ func startCluster(t testing.TB) *cluster {
 		"serviceaccount-token-controller,clusterrole-aggregation-controller")
 	c.await(t, "kubectl get serviceaccount default && kubectl get clusterrole edit -o yaml | grep pods/exec")
 
-	kit.WriteFile(t, c.file("rights.yaml"), kit.ManualBlocks(t, guide, "Set it up", "yaml rights")[0])
-	printed := c.administer(t, kit.ManualBlocks(t, guide, "Set it up", "sh")[0])
+	kit.WriteFile(t, c.file("rights.yaml"), kit.ManualBlocks(t, guide, "Set up the service", "yaml rights")[0])
+	printed := c.administer(t, kit.ManualBlocks(t, guide, "Set up the service", "sh")[0])
 	if !strings.HasSuffix(printed, "https://"+c.address) {
 		t.Fatalf("the guide's commands do not end with the server's address:\n%s", printed)
 	}

@@ -45,12 +45,12 @@ func testGuide(t *testing.T, c *cluster) {
 		t.Errorf("doctor:\n%s", printed)
 	}
 
-	command, shown, _ := strings.Cut(kit.ManualBlocks(t, guide, "Set it up", "console")[0], "\n")
+	command, shown, _ := strings.Cut(kit.ManualBlocks(t, guide, "Set up the service", "console")[0], "\n")
 	if got := l.succeeds(strings.TrimPrefix(command, "$ ")); !kit.IsShown(shown, got, regexp.MustCompile(`^$`)) {
 		t.Errorf("%s prints:\n%s\nbut the guide shows:\n%s", command, got, shown)
 	}
 
-	for _, block := range kit.ManualBlocks(t, guide, "Use it", "sh") {
+	for _, block := range kit.ManualBlocks(t, guide, "Use the cluster", "sh") {
 		if got := l.succeeds("set -e\n" + block); !strings.Contains(got, "shell") {
 			t.Errorf("%s lists no pod:\n%s", block, got)
 		}

@@ -25,7 +25,7 @@ import (
 
 // service returns the service of the guide. The replacements are pairs of an old and a new text.
 func (c *cluster) service(t testing.TB, replacements ...string) string {
-	text := strings.TrimPrefix(kit.ManualBlocks(t, guide, "Set it up", "yaml")[0], "services:\n")
+	text := strings.TrimPrefix(kit.ManualBlocks(t, guide, "Set up the service", "yaml")[0], "services:\n")
 	replacements = append(replacements, "10.0.0.5:6443", c.address, "/etc/curfew", c.dir)
 	return strings.NewReplacer(replacements...).Replace(text)
 }

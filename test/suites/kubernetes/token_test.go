@@ -51,7 +51,7 @@ func testToken(t *testing.T, c *cluster) {
 	shell := openShell(l, connect)
 
 	c.administer(t, "kubectl -n curfew delete serviceaccount first")
-	expect("the cluster kube rejects the agent's token", "the cluster rejected the token in token_file")
+	expect("the kube cluster rejected the agent's token", "the cluster rejected the token in token_file")
 
 	second := c.newAccount(t, "second", anybody...)
 	project(t, dir, second)
@@ -62,7 +62,7 @@ func testToken(t *testing.T, c *cluster) {
 
 	kit.Check(t, os.Remove(filepath.Join(dir, "..data")))
 	kit.Eventually(t, "the status names the missing file", func() bool {
-		return strings.Contains(site.Curfew(t, "status").Stdout, "stays in use")
+		return strings.Contains(site.Curfew(t, "status").Stdout, "still using the old")
 	})
 	expect("Running", filepath.Join(dir, "token"))
 

@@ -37,7 +37,7 @@ func awaitEnd(t *testing.T, c *tls.Conn) (last time.Time) {
 
 func TestAccessForATime(t *testing.T) {
 	t.Parallel()
-	w := newWorld(t, kit.ManualBlocks(t, "docs/guides/timeouts.md", "Access for a time", "rego")[0], time.Second)
+	w := newWorld(t, kit.ManualBlocks(t, "docs/guides/who-may-connect.md", "Set an expiration in the engine", "rego")[0], time.Second)
 	approve := func(name string, until time.Time) {
 		w.engine.Put(t, "tickets/"+name, fmt.Sprintf(`{"until": %q}`, until.Format(time.RFC3339Nano)))
 	}
@@ -69,7 +69,7 @@ func TestAccessForATime(t *testing.T) {
 
 func TestOnCall(t *testing.T) {
 	t.Parallel()
-	w := newWorld(t, kit.ManualBlocks(t, "docs/guides/who-may-connect.md", "Ask a policy engine", "rego")[0], time.Second)
+	w := newWorld(t, kit.ManualBlocks(t, "docs/guides/who-may-connect.md", "Use a policy engine", "rego")[0], time.Second)
 	w.engine.Put(t, "oncall", `["alice", "bob"]`)
 	alice := w.open(t, "alice")
 	bob := w.open(t, "bob")

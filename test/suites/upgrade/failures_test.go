@@ -87,8 +87,8 @@ func TestBadProgramsChangeNothing(t *testing.T) {
 		program          []byte
 		outcome, message string
 	}{
-		{[]byte("garbage"), rundir.Unchanged, "does not run: exec format error"},
-		{good[:len(good)/10], rundir.Unchanged, "does not run"},
+		{[]byte("garbage"), rundir.Unchanged, "failed to run: exec format error"},
+		{good[:len(good)/10], rundir.Unchanged, "failed to run"},
 		{script(t, n, "true", "echo broken library >&2; exit 127"), rundir.Unchanged, "status 127: broken library"},
 		{script(t, n, "true", "exit 0"), rundir.Unchanged, "is it Curfew?"},
 		{script(t, n, "true", "exec sleep 100"), rundir.Unchanged, "hangs"},
@@ -174,7 +174,7 @@ func TestPrivilegedProcessGoesBack(t *testing.T) {
 	n := r.nodes[0]
 	alice := mustUser(t, n, "alice")
 	conn := r.open(t, "TLS 1.3", n, alice)
-	for fault, message := range map[string]string{"panic": "panic: for a test", "hang": "it hangs"} {
+	for fault, message := range map[string]string{"panic": "panic: for a test", "hang": "it hung"} {
 		install(t, n, script(t, n, isEnforcer, "export CURFEW_RESUME_FAULT="+fault))
 		mustFail(t, n, rundir.HalfDone, message)
 	}

@@ -31,19 +31,19 @@ func TestTheAnswerOfThreeNodes(t *testing.T) {
 	}
 
 	mustMatch(t, s.front.Screen(t, "kill", "--subject", "alice"), 0, `SESSION .*\n(\w+ +alice +echo .*\n){3}`+
-		`out of Curfew's sight, and may go on: work that was begun in echo; see .*\n`+
-		`warning: alice can come back with a new token; .*\n`+
-		`Access is over: 1 session and 3 connections ended on 3 nodes for alice, in [\d.]+ m?s, with 1 warning\.`)
+		`not visible to Curfew and may still be running: operations started in echo; see .*\n`+
+		`warning: alice can sign in again with a new token; .*\n`+
+		`Access terminated for alice: 1 session and 3 connections ended on 3 nodes in [\d.]+ m?s, with 1 warning\.`)
 
 	// The first answer could have lacked the service, as after kill --local.
-	mustMatch(t, s.front.Screen(t, "kill", "--subject", "alice"), 0, `.* begun in echo; .*\nAccess is over: no session .*`)
+	mustMatch(t, s.front.Screen(t, "kill", "--subject", "alice"), 0, `.* started in echo; .*\nAccess terminated for alice: no live sessions.*`)
 
 	// Only the node that has the connection knows its service.
 	bob := s.signIn(t, "bob")
 	bob.connect(t, s.back)
 	bob.noteConnection(t, s.back)
 	mustMatch(t, s.front.Screen(t, "kill", "--connection", bob.connection), 0,
-		`SESSION .*\n.*\n.* begun in echo; .*\n1 connection ended on `+s.back.Name+` for bob, in .*\. The session goes on\.`)
+		`SESSION .*\n.*\n.* started in echo; .*\n1 connection ended for bob on `+s.back.Name+` in .*\. The session is still live\.`)
 
 	if out := s.front.MustCurfew(t, "kill", "--subject", "bob").Stdout; strings.Contains(out, "echo") {
 		t.Errorf("no connection was cut, but the kill names a service:\n%s", out)
@@ -59,7 +59,7 @@ func TestTheAnswerOfThreeNodes(t *testing.T) {
 
 	kit.Check(t, netfault.Cut(s.Net, 1))
 	silent := s.front.Curfew(t, "kill", "--subject", "bob", "--wait", "1s")
-	if silent.Code != 3 || strings.Contains(silent.Stdout+silent.Stderr, "no statement runs") {
+	if silent.Code != 3 || strings.Contains(silent.Stdout+silent.Stderr, "running statements") {
 		t.Errorf("a node has not answered: %+v", silent)
 	}
 }
@@ -72,13 +72,13 @@ func TestASessionThatWasCreatedForThePersonGoesOn(t *testing.T) {
 	own := kit.Must(s.front.Control.Sessions(t.Context(), "alice", false))(t)
 	created, _ := s.front.CreateSession(t, "alice", time.Hour)
 
-	const failed = `error: Access may not be fully terminated: a session created by or for the user is still live; .*`
+	const failed = `error: Access may not be fully terminated for alice: a session created by or for the user is still live; .*`
 	mustMatch(t, s.front.Screen(t, "kill", "--lock", own[0].ID.String()), 3, `locked .*\n1 session ended .*\n`+
-		`warning: root has created a session for alice, .*: curfew kill `+created.ID.Short()+`\n`+failed)
+		`warning: root created a session for alice, .*: curfew kill `+created.ID.Short()+`\n`+failed)
 
 	// Her own session has ended now.
 	mustMatch(t, s.front.Screen(t, "kill", "--lock", own[0].ID.String()), 3, `locked .*\nwarning: .*\n`+failed)
-	mustMatch(t, s.front.Screen(t, "kill", own[0].ID.String()), 0, `warning: root has created .*\nThat session .*`)
+	mustMatch(t, s.front.Screen(t, "kill", own[0].ID.String()), 0, `warning: root created .*\nThat session .*`)
 }
 
 func TestTheAdvisedRepeat(t *testing.T) {
@@ -88,9 +88,9 @@ func TestTheAdvisedRepeat(t *testing.T) {
 	s.signIn(t, "alice").beginStatement(t)
 
 	first := s.front.Curfew(t, "kill", "--subject", "alice")
-	advice := regexp.MustCompile(`error: Access may not be fully terminated: 1 statement may still be running on ` + s.back.Name +
-		`.* repeat the kill: curfew (.*)\n\z`).FindStringSubmatch(first.Stderr)
-	serverID := regexp.MustCompile(`ID (\d+) at the server`).FindStringSubmatch(first.Stdout)
+	advice := regexp.MustCompile(`error: Access may not be fully terminated for alice: 1 statement may still be running on ` + s.back.Name +
+		`.* run the kill again: curfew (.*)\n\z`).FindStringSubmatch(first.Stderr)
+	serverID := regexp.MustCompile(`server ID (\d+)`).FindStringSubmatch(first.Stdout)
 	if first.Code != 3 || advice == nil || serverID == nil {
 		t.Fatalf("%+v", first)
 	}
@@ -106,12 +106,12 @@ func TestTheAdvisedRepeat(t *testing.T) {
 		return nil
 	})
 
-	const finished = `(?:warning: 1 statement finished without a cancel, .*\n)?` // its end can fall into the repeat
-	const committed = `no statement.* runs now.*\. A statement that has ended by itself may have committed\.`
-	mustMatch(t, repeat, 0, finished+`Access is over: no session is live.* for alice, and `+committed)
+	const finished = `(?:warning: 1 statement finished without being canceled .*\n)?` // its end can fall into the repeat
+	const committed = `.*\. A statement that finished on its own may have committed\.`
+	mustMatch(t, repeat, 0, finished+`Access terminated for alice: no live sessions or running statements`+committed)
 
 	session := strings.Fields(strings.Split(first.Stdout, "\n")[1])[0]
-	mustMatch(t, s.front.Screen(t, "kill", session), 0, finished+`That session has ended before, and `+committed)
+	mustMatch(t, s.front.Screen(t, "kill", session), 0, finished+`That session had already ended, and no statements are running`+committed)
 
 	mustMatch(t, s.front.Screen(t, "kill", "--subject", "nobody"), 1, `error: no live session matches\nhint: .*`)
 }

@@ -31,7 +31,7 @@ func normalized(output string) string {
 // follow runs the commands in a section of a guide, and compares their output and their exit code.
 func follow(t *testing.T, agent *harness.Agent, page, heading string, code int) {
 	t.Helper()
-	for _, block := range kit.ManualBlocks(t, "docs/guides/"+page, heading, "console") {
+	for _, block := range kit.ManualBlocks(t, "docs/"+page, heading, "console") {
 		command, shown, _ := strings.Cut(strings.TrimPrefix(block, "$ curfew "), "\n")
 		if list, _ := agent.Control.Connections(t.Context(), control.ConnectionFilter{}); len(list) > 0 {
 			command = strings.Replace(command, "4821930017", fmt.Sprint(list[0].ID), 1)
@@ -69,13 +69,13 @@ func TestGuidesOnKills(t *testing.T) {
 	}
 
 	work(shop, "stolen")
-	follow(t, agent, "stolen-laptop.md", "Steps", 0)
+	follow(t, agent, "guides/stolen-laptop.md", "Steps", 0)
 
 	work(shop, "runaway")
-	follow(t, agent, "kills.md", "Ending sessions", 0)
-	follow(t, agent, "kills.md", "Ending one connection", 0)
-	follow(t, agent, "kills.md", "Locks", 0)
+	follow(t, agent, "guides/kills.md", "Kill sessions", 0)
+	follow(t, agent, "guides/kills.md", "Close one connection", 0)
+	follow(t, agent, "guides/kills.md", "Locks", 0)
 
 	work(archive, "unstoppable")
-	follow(t, agent, "stolen-laptop.md", "A statement may still run", 3)
+	follow(t, agent, "reference/kill-results.md", "A statement may still be running", 3)
 }

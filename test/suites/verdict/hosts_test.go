@@ -60,7 +60,7 @@ func TestASearchForAHostsServiceFindsItsOwnOrders(t *testing.T) {
 
 	stopBack(t, s)
 	other := s.front.Curfew(t, "audit", "--service", "echo."+s.Nodes[2].Name)
-	if other.Code != 0 || !strings.Contains(other.Stderr, "orders that were given there are missing") {
+	if other.Code != 0 || !strings.Contains(other.Stderr, "termination requests made on that node are missing") {
 		t.Errorf("a search for another host: %+v", other)
 	}
 	if own := s.front.Curfew(t, "audit", "--service", "echo."+s.back.Name); own.Code != 1 {
@@ -68,7 +68,7 @@ func TestASearchForAHostsServiceFindsItsOwnOrders(t *testing.T) {
 	}
 
 	mustEndWith(t, s.front.Screen(t, "drill"), 0,
-		`The drill has passed on 2 nodes, in .*\. It has not tested 1 stopped node\.`)
+		`The drill passed on 2 nodes in .*\. It didn't test 1 stopped node\.`)
 }
 
 // mustName waits until a dry run for a user names exactly some SSH services.
@@ -143,8 +143,10 @@ func TestARepeatSaysThatAStatementWasForgotten(t *testing.T) {
 	repeat := func() {
 		t.Helper()
 		mustEndWith(t, s.front.Screen(t, "kill", "--subject", "alice"), 0,
-			`Access is over: no session is live for alice\. But an earlier statement may still run: .* or .* crash\. .*`)
-		mustEndWith(t, s.front.Screen(t, "kill", "--subject", "bob"), 0, `Access is over: .* for bob, and no statement runs now.*`)
+			`Access terminated for alice: no live sessions\. `+
+				`However, an earlier statement may still be running, .* or .* crash .*`)
+		mustEndWith(t, s.front.Screen(t, "kill", "--subject", "bob"), 0,
+			`Access terminated for bob: no live sessions or running statements.*`)
 	}
 	repeat()
 	stopBack(t, s)

@@ -62,7 +62,7 @@ func TestAStatementBelongsToItsPerson(t *testing.T) {
 	s.back.Stop(t)
 	for subject, code := range map[string]int{"alice": 3, "bob": 0} {
 		res := s.front.Curfew(t, "kill", "--subject", subject)
-		if res.Code != code || strings.Contains(res.Stdout, "its node has stopped") != (code == 3) {
+		if res.Code != code || strings.Contains(res.Stdout, "its node is stopped") != (code == 3) {
 			t.Errorf("%s, after the stop: want status %d: %+v", subject, code, res)
 		}
 	}

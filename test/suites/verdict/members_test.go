@@ -224,5 +224,5 @@ func TestTextsTellARebuiltHostFromItsPredecessor(t *testing.T) {
 	s.front.MustCurfew(t, "cluster", "confirm-stopped", s.back.Name)
 
 	s.front.MustCurfew(t, "cluster", "remove", s.back.Name)
-	says(s.back, "kill --subject alice --wait 1s", "repeat the command on a member")
+	says(s.back, "kill --subject alice --wait 1s", "run the command again on a node in the cluster")
 }

@@ -37,9 +37,9 @@ func TestTheLastLineNamesThePerson(t *testing.T) {
 
 	const alice = ` for alice@example\.com`
 	mustEndWith(t, agent.Screen(t, "kill", "--subject", "alice", "--dry-run"), 0, `Dry run: .* 1 session`+alice+`\. .*`)
-	mustMatch(t, agent.Screen(t, "kill", "--subject", "alice"), 0, `Access is over: 1 session ended`+alice+`, in .*`)
+	mustMatch(t, agent.Screen(t, "kill", "--subject", "alice"), 0, `Access terminated`+alice+`: 1 session ended in .*`)
 	mustMatch(t, agent.Screen(t, "kill", "--subject", "alice"), 0,
-		`Access is over: no session is live`+alice+`, and no statement runs now\. .*`)
+		`Access terminated`+alice+`: no live sessions or running statements\. .*`)
 
 	repeat, res := agent.KillJSON(t, "--subject", "alice")
 	if !repeat.AllClear || !repeat.Verdict.Over || res.Code != 0 || res.Stderr != "" {
@@ -104,10 +104,10 @@ func TestNothingSignalsSuccessWhereAccessMayGoOn(t *testing.T) {
 	s.front.MustCurfew(t, "cluster", "confirm-stopped", s.back.Name)
 	only := ` on ` + s.front.Name + ` \(the only node\)`
 	s.signIn(t, "dave")
-	mustEndWith(t, s.front.Screen(t, "kill", "--subject", "dave"), 0, `Access is over: 1 session ended`+only+` for dave, .*`)
-	mustEndWith(t, s.front.Screen(t, "kill", "--subject", "dave"), 0, `Access is over: .* live`+only+` for dave, .*`)
+	mustEndWith(t, s.front.Screen(t, "kill", "--subject", "dave"), 0, `Access terminated for dave: 1 session ended`+only+` in .*`)
+	mustEndWith(t, s.front.Screen(t, "kill", "--subject", "dave"), 0, `Access terminated for dave: no live .*`+only+`\. .*`)
 	mustMatch(t, s.front.Screen(t, "kill", "--subject", "zzzzzzzz"), 1, `error: no live session matches`+only+`\nhint: .*`)
-	mustEndWith(t, s.front.Screen(t, "drill"), 0, `The drill has passed`+only+`, in .*`)
+	mustEndWith(t, s.front.Screen(t, "drill"), 0, `The drill passed`+only+` in .*`)
 }
 
 func TestTheAdviceOfAFailedLockKeepsThePersonOut(t *testing.T) {
@@ -117,7 +117,7 @@ func TestTheAdviceOfAFailedLockKeepsThePersonOut(t *testing.T) {
 	kit.Check(t, netfault.Cut(s.Net, 1))
 
 	failed := s.front.Curfew(t, "lock", "--subject", "alice", "--for", "8h", "--reason", "leaked", "--wait", "1s")
-	advice := regexp.MustCompile(`This is about alice\. .* run on that node: curfew ([^;]*); .* hangs, .*: ` +
+	advice := regexp.MustCompile(`terminated for alice: .* run this on that node: curfew ([^;]*); .* is hung, .*: ` +
 		`curfew kill --local --subject alice --reason leaked\n\z`).FindStringSubmatch(failed.Stderr)
 	if failed.Code != 3 || advice == nil {
 		t.Fatalf("%+v", failed)

@@ -100,7 +100,7 @@ func askByDeactivation(t *testing.T, u *user) (found finding, _ any) {
 		return got.status == http.StatusServiceUnavailable && strings.Contains(got.text, text)
 	}
 	found.shown = says("1 statement may still be running on " + u.back.Name)
-	found.missing = says("no response from "+u.back.Name) || says("silent nodes: "+u.back.Name) // after its lease
+	found.missing = says("no response from "+u.back.Name) || says("unreachable nodes: "+u.back.Name) // after its lease
 	return found, got
 }
 

@@ -92,16 +92,16 @@ var problems = []problem{
 		configure: func(_ *testing.T, c *harness.ClusterConfig) { c.Services = shop },
 	},
 	{
-		kind: api.ProblemNodeSilent, text: "no response from ", forUsers: "has not confirmed",
+		kind: api.ProblemNodeSilent, text: "no response from ", forUsers: "hasn't confirmed",
 		cause: func(t *testing.T, s *site) { kit.Check(t, netfault.Cut(s.Net, 1)) },
 	},
 	{
-		kind: api.ProblemNotStored, text: "not stored on ", forUsers: "not stored",
+		kind: api.ProblemNotStored, text: "not stored on ", forUsers: "wasn't stored",
 		spares: []string{"connection"}, // there is nothing to store
 		cause:  func(t *testing.T, s *site) { breakDisk(t, s.back) },
 	},
 	{
-		kind: api.ProblemNotVerified, text: "not proven on ", forUsers: "may be left",
+		kind: api.ProblemNotVerified, text: "not proven on ", forUsers: "may still be open",
 		spares:    []string{"remove-connector", "remove-node"},
 		configure: func(_ *testing.T, c *harness.ClusterConfig) { c.Extra = "enforcement: userspace\n" },
 	},

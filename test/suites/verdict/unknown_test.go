@@ -28,10 +28,10 @@ func TestAnAdministratorClearsAStatement(t *testing.T) {
 	}{
 		{"kill --subject alice", 3, "connection " + alice.connection},
 		{"clear-statement " + alice.connection, 2, "--reason"},
-		{"clear-statement 7 --reason typo", 1, "no statement was found for connection 7"},
+		{"clear-statement 7 --reason typo", 1, "no statement found for connection 7"},
 		{"kill --subject alice", 3, "clear-statement " + alice.connection},
 		{"clear-statement --reason only-sleeps " + alice.connection, 0, "cleared: alice on shop"},
-		{"kill --subject alice", 0, "no statement runs now"},
+		{"kill --subject alice", 0, "no live sessions or running statements"},
 	} {
 		res := s.front.Curfew(t, strings.Fields(step.command)...)
 		if res.Code != step.code || !strings.Contains(res.Stdout+res.Stderr, step.prints) {
@@ -68,7 +68,7 @@ func TestAKillWarnsAfterAPowerCut(t *testing.T) {
 
 	wantWarning := func() {
 		res := s.front.Curfew(t, "kill", "--subject", "alice")
-		if res.Code != 0 || !strings.Contains(res.Stderr, "power cut or a crash are unknown on "+s.back.Name) {
+		if res.Code != 0 || !strings.Contains(res.Stderr, "power failure or crash are unknown on "+s.back.Name) {
 			t.Errorf("want a warning: %+v", res)
 		}
 	}

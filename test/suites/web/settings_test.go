@@ -128,7 +128,7 @@ func testRuleAboutTheTime(t *testing.T, b *sso.Tab, reload func(allow string)) {
 
 	reload(`now - identity.auth_time < duration("1s")`)
 	b.Holds(t, askNow)
-	b.Await(t, barText, "Your sign-in is too old for this application.Extend")
+	b.Await(t, barText, "This application requires a more recent sign-in.Extend")
 	b.Do(t, chromedp.Reload())
 	b.Screenshot(t, "sign-in-too-old", "light")
 	b.Do(t, chromedp.Click(chromedp.CSS("a[href*=sign-in]")), chromedp.WaitVisible(chromedp.CSS("input[name=password]")))
