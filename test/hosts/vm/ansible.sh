@@ -223,11 +223,11 @@ test_rebuilding() {
 	step "rebuilt hosts join again, also the founder under --limit"
 	on gw2 curfew lock --subject mallory --reason offboarding >/dev/null
 	destroy_hosts gw1 web1
-	refused "The changes are in place, but the drill has not passed" --limit gw2
+	refused "The changes are in place, but the drill failed" --limit gw2
 	build_hosts gw1 web1
 	playbook --limit gw1,web1
 	one_cluster
-	grep -A 200 'TASK .*Remove this connector'"'"'s old key' "$log" | grep 'Connector web1 was removed' >/dev/null ||
+	grep -A 200 "TASK .*Remove this connector's old key" "$log" | grep 'Connector web1 was removed' >/dev/null ||
 		fail "the connector's old key was not removed"
 	on gw1 curfew locks | grep mallory >/dev/null || fail "the rebuilt host lacks the lock"
 	expect "problems of the cluster" "$(agent gw2 '[.problems[]? | select(.about == "cluster").text] | join("; ")')" ""

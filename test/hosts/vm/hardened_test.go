@@ -72,7 +72,7 @@ func TestHardenedAdministratorLearnsWhatWorks(t *testing.T) {
 		if err == nil || !strings.Contains(out, "domain sysadm_t") || !strings.Contains(out, "systemd-run --wait") {
 			t.Errorf("curfew %s must fail, and name the cause and the way out: %v", command, err)
 		}
-		if strings.Contains(out, "as root") || strings.Contains(out, " NO ") {
+		if strings.Contains(out, "as root") || strings.Contains(out, "requires root") || strings.Contains(out, " NO ") {
 			t.Errorf("curfew %s tells root to become root, or calls a layer missing", command)
 		}
 	}

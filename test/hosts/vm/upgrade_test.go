@@ -33,7 +33,7 @@ func TestUpgrade(t *testing.T) {
 	conn, pid := connect(t, creds), mainPID(t)
 	t.Log(must(t, "apt", "install", "--yes", newerPackage(t)))
 	status := must(t, "env", "XDG_CONFIG_HOME="+t.TempDir(), "curfew", "status") // root has an ended session
-	if !regexp.MustCompile(`(?s)version: +999\.0\.0.*old process: .* relays 1 connection`).MatchString(status) {
+	if !regexp.MustCompile(`(?s)version: +999\.0\.0.*old process: .* relaying 1 connection`).MatchString(status) {
 		t.Errorf("the status after an upgrade:\n%s\n%s", status, journal())
 	}
 	if err := probe.Echo(conn); err != nil || mainPID(t) != pid {

@@ -77,9 +77,9 @@ refuses "$gateway,gateway.replicas=1" replicas
 refuses "$gateway,gateway.replcas=3" replcas
 refuses "$gateway,gateway.config.name=one" "delete gateway.config.name"
 refuses "$gateway,gateway.config.cluster.size=2" "delete gateway.config.cluster.size"
-refuses "$gateway,gateway.podMonitor.enabled=true" "needs gateway.metrics.enabled"
+refuses "$gateway,gateway.podMonitor.enabled=true" "requires gateway.metrics.enabled"
 refuses "$gateway,gateway.config.cluster.serve_removed=true" "delete gateway.config.cluster.serve_removed"
-refuses "$gateway,gateway.service.type=ClusterIP,gateway.service.nodePort=30000" "needs the type"
-refuses "$gateway,gateway.service.type=NodePort,gateway.service.loadBalancerClass=a" "needs the type"
+refuses "$gateway,gateway.service.type=ClusterIP,gateway.service.nodePort=30000" "requires type"
+refuses "$gateway,gateway.service.type=NodePort,gateway.service.loadBalancerClass=a" "requires type"
 refuses connector.enabled=true "set connector.allow"
 refuses "$connector,connector.allow={db}" "not HOST:PORT"

@@ -86,7 +86,7 @@ while read -r _ file; do
 	*)
 		bsdtar -C "$into" -xf "$file"
 		check_program "$into"/curfew*
-		check_pages "$into" docs/guides/{clients,addresses,troubleshooting}.md
+		check_pages "$into" docs/guides/{clients,addresses,troubleshooting}.md docs/reference/client.md
 		;;
 	esac
 	rm -rf "$into"

@@ -33,6 +33,7 @@ var (
 	readyLine   = regexp.MustCompile(`:7946 +ready `)
 	warningLine = regexp.MustCompile(`(?m)^warning: .*`)
 	hintLine    = regexp.MustCompile(`(?m)^hint: .*`)
+	repeatHint  = regexp.MustCompile(`\brun the \w+ again|\b(repeat|retry) the`)
 )
 
 // followHints does what the problems of all running nodes advise, until all are ready and no problem is left. It
@@ -116,7 +117,7 @@ func (p problem) names(n *node) bool { return strings.Contains(p.Text+" "+p.Hint
 // runAsAdvised runs a command, and once more if it fails with the hint to repeat it.
 func (n *node) runAsAdvised(command string) result {
 	r := n.run(command)
-	if r.code == 0 || !strings.Contains(r.text(), "repeat the") {
+	if r.code == 0 || !repeatHint.MatchString(r.text()) {
 		return r
 	}
 

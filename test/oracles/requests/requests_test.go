@@ -115,7 +115,7 @@ func (at site) dial(way string) (net.Conn, error) {
 
 func (at site) play(s script, way string) (r result) {
 	if way == "http/1.1" && s.expect && s.status/100 == 2 {
-		s.pauses = false // net/http writes no header while such a body is read: see "Limits" in docs/guides/web.md
+		s.pauses = false // net/http writes no header while such a body is read: see "HTTP" in docs/reference/protocols.md
 	}
 	p := &play{s, fmt.Sprint("/", way, "/", s.seed), make(chan struct{}), make(chan arrival, 1)}
 	at.app.plays.Store(p.path, p)
@@ -145,7 +145,7 @@ func (at site) play(s script, way string) (r result) {
 	return r
 }
 
-// judge returns what is wrong with a result, or "". Its exceptions are those of docs/guides/web.md.
+// judge returns what is wrong with a result, or "". Its exceptions are those of docs/reference/protocols.md.
 func judge(s script, want, got result) string {
 	if err := errors.Join(want.err, got.err); err != nil {
 		return err.Error()

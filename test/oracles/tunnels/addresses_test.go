@@ -153,7 +153,7 @@ func (e *estate) followGuide(t *testing.T) {
 
 	e.expect(t, rootID, "nft flush ruleset", 0)
 	e.expectShown(t, "Keep them up to date")
-	e.expect(t, aliceID, "curfew up", 0, "are lost")
+	e.expect(t, aliceID, "curfew up", 0, "are missing")
 	e.expect(t, rootID, "nft -f /etc/curfew-addresses/rules.nft", 0) // as at boot
 	e.expectNoWarning(t)
 
@@ -334,7 +334,7 @@ func (e *estate) restoreHosts(t *testing.T) {
 
 	installed := e.hosts(t)
 	interrupt(remove)
-	e.expect(t, aliceID, "curfew status", 0, "are lost")
+	e.expect(t, aliceID, "curfew status", 0, "are missing")
 	e.expect(t, aliceID, remove, 0)
 	e.expectNothingInstalled(t)
 

@@ -76,7 +76,7 @@ func mustTakeMaintenance(t *testing.T, c *harness.Cluster) {
 	conn := c.Nodes[1].Echo(t, files)
 
 	harness.Eventually(t, "the records of the upgraded members", func() error {
-		return contains(c.Nodes[0].Curfew(t, "kill", "--all", "--spare-processes", "--dry-run").Stdout, "would end")
+		return contains(c.Nodes[0].Curfew(t, "kill", "--all", "--spare-processes", "--dry-run").Stdout, "would terminate")
 	})
 	c.Nodes[0].MustCurfew(t, "kill", "--all", "--spare-processes", "--wait", harness.Timeout.String())
 
@@ -85,7 +85,7 @@ func mustTakeMaintenance(t *testing.T, c *harness.Cluster) {
 	kit.Check(t, contains(c.Nodes[1].Curfew(t, "sessions", "show", s.ID.String()).Stdout, "maintenance"))
 }
 
-// The steps are those of docs/guides/upgrade.md.
+// The steps are those of "From the first release" in CHANGELOG.md.
 func TestUpgradeOfTheFirstCluster(t *testing.T) {
 	kit.Long(t)
 	t.Parallel()

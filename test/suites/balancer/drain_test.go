@@ -49,7 +49,7 @@ func TestDrainAndUndo(t *testing.T) {
 	a.MustCurfew(t, "drain", "--undo")
 	harness.WaitText(t, "200 ready", readiness(t, a.Gateway))
 	harness.WaitText(t, "stopped draining", trail(t, a))
-	if n := strings.Count(trail(t, a)(), a.Name+" drains"); n != 1 {
+	if n := strings.Count(trail(t, a)(), a.Name+" started draining"); n != 1 {
 		t.Errorf("%d records of one drain", n)
 	}
 }

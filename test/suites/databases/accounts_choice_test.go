@@ -48,7 +48,7 @@ func testUnknownDatabaseIsTheUsersError(t *testing.T, f *accountFixture) {
 	if f.name == "pgbouncer" { // its rules list the accounts' databases
 		want = "login rejected"
 	}
-	if got := start(t, cmd).finish(t); !strings.Contains(got, want) || strings.Contains(got, "operator") {
+	if got := start(t, cmd).finish(t); !strings.Contains(got, want) || strings.Contains(got, "administrator") {
 		t.Error(got)
 	}
 }

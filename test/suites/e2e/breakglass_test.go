@@ -29,7 +29,7 @@ func TestBreakGlassKeepsTheReason(t *testing.T) {
 	made, creds := r.CreateSession(t, "alice", time.Hour)
 	conn := mustConnect(t, r.addr, creds)
 	res := r.MustCurfew(t, "kill", "--local", "--subject", "alice", "--reason", "laptop stolen", "--run", r.RunDir())
-	if strings.Contains(res.Stdout, "invalid") || !strings.Contains(res.Stdout, "ended on this host for alice,") {
+	if strings.Contains(res.Stdout, "invalid") || !strings.Contains(res.Stdout, "ended for alice on this host ") {
 		t.Errorf("the report:\n%s", res.Stdout)
 	}
 	mustAbort(t, conn)

@@ -134,7 +134,8 @@ func TestOnlyALockStopsASecret(t *testing.T) {
 	if resp := program.open("POST /v1/unlock", body); resp.StatusCode != http.StatusForbidden {
 		t.Errorf("a locked program lifts its own lock: %s", resp.Status)
 	}
-	if r.Code != 0 || strings.Contains(r.Stdout+r.Stderr, "nobody") {
+	if r.Code != 0 || strings.Contains(r.Stdout+r.Stderr, "no one") ||
+		strings.Contains(r.Stdout, "didn't match anyone") {
 		t.Errorf("the lock: %+v", r)
 	}
 	program.want(http.StatusForbidden, "GET /v1/me", "")

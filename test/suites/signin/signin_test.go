@@ -51,7 +51,7 @@ func TestSignIn(t *testing.T) {
 	if r := u.Curfew(t, "connect", "echo", "--", "sh", "-c", "exit 7"); r.Code != 7 {
 		t.Errorf("a command's exit code: %+v", r)
 	}
-	if r := u.Curfew(t, "logout"); r.Code != 0 || strings.Contains(r.Stdout, "not confirmed") {
+	if r := u.Curfew(t, "logout"); r.Code != 0 || strings.Contains(r.Stdout, "n't confirm") {
 		t.Errorf("logout: %+v", r)
 	}
 	if r := u.Curfew(t, "connect", "echo", "--", "true"); r.Code != 4 || !strings.Contains(r.Stderr, "you signed out") {

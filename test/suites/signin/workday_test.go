@@ -54,7 +54,7 @@ func withGitea(t *testing.T, callback string) workplace {
 }
 
 // One browser makes two sessions and two extensions, and comes back after a kill and after a sign-out. The table in
-// docs/guides/providers.md has the results.
+// docs/reference/platforms.md has the results.
 func TestWorkdayAtEachProvider(t *testing.T) {
 	kit.Long(t)
 	t.Parallel()

@@ -42,7 +42,7 @@ func TestKillTellsOldClientsWhy(t *testing.T) {
 	twice(t, n)
 	waitConnections(t, n, 3, 1)
 	if out := n.MustCurfew(t, "status").Stdout; !strings.Contains(out, fmt.Sprintf("old process: %d, version ", first)) ||
-		!strings.Contains(out, "relays 3 connections until") {
+		!strings.Contains(out, "relaying 3 connections until") {
 		t.Errorf("status: %s", out)
 	}
 	watcher := r.open(t, "transaction", n, mustUser(t, n, "admin")).(*transaction)

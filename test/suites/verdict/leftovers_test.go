@@ -41,7 +41,7 @@ func TestAStatementBelongsToItsPerson(t *testing.T) {
 		{"--all", 3},
 	} {
 		res := s.front.Curfew(t, strings.Fields("kill "+c.args)...)
-		if res.Code != c.code || strings.Contains(res.Stdout, "alice on shop") != (c.code == 3) {
+		if res.Code != c.code || strings.Contains(res.Stdout, "alice's statement on shop") != (c.code == 3) {
 			t.Errorf("kill %s: want status %d: %+v", c.args, c.code, res)
 		}
 	}
@@ -49,7 +49,7 @@ func TestAStatementBelongsToItsPerson(t *testing.T) {
 	dryRuns := map[string]int{"--connection " + alice.connection: 0, "--subject alice": 0, "--subject bob": 1}
 	for args, code := range dryRuns {
 		res := s.front.Curfew(t, strings.Fields("kill --dry-run "+args)...)
-		if res.Code != code || strings.Contains(res.Stdout, "alice on shop") != (code == 0) {
+		if res.Code != code || strings.Contains(res.Stdout, "alice's statement on shop") != (code == 0) {
 			t.Errorf("a dry run with %s: want status %d: %+v", args, code, res)
 		}
 	}
@@ -75,7 +75,7 @@ func (s *site) removalReportsAlice(t *testing.T, n *harness.Node) {
 		res := s.front.Curfew(t, "cluster", "remove", n.Name)
 		fails := res.Code == 3 && strings.Contains(res.Stderr, "1 statement may still be running on "+n.Name)
 		advises := strings.HasSuffix(res.Stderr, "curfew cluster confirm-stopped "+n.Name+"\n")
-		if !fails || !advises || !strings.Contains(res.Stdout, "alice on shop") {
+		if !fails || !advises || !strings.Contains(res.Stdout, "alice's statement on shop") {
 			t.Errorf("the removal hides the statement: %+v", res)
 		}
 	}
