@@ -69,7 +69,7 @@ func TestHardenedAdministratorLearnsWhatWorks(t *testing.T) {
 	} {
 		out, err := asConfinedRoot("curfew " + command)
 		t.Logf("curfew %s:\n%s", command, out)
-		if err == nil || !strings.Contains(out, "domain sysadm_t") || !strings.Contains(out, "systemd-run --wait") {
+		if err == nil || !strings.Contains(out, "sysadm_t domain") || !strings.Contains(out, "systemd-run --wait") {
 			t.Errorf("curfew %s must fail, and name the cause and the way out: %v", command, err)
 		}
 		if strings.Contains(out, "as root") || strings.Contains(out, "requires root") || strings.Contains(out, " NO ") {

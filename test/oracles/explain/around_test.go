@@ -90,7 +90,7 @@ func TestWaysAroundCurfew(t *testing.T) {
 	expect(t, a.Curfew(t, "explain", "cache"), 0, "only listens on loopback")
 	expect(t, other.Curfew(t, "explain", "cache"), 0, "not checked: its server isn't listening")
 
-	with := doctorOn(t, server, a, `connections to db +note +3 over TCP`, "1 from "+hosts.Addr(2)+` \(quiet for \d`,
+	with := doctorOn(t, server, a, `connections to db +note +3 over TCP`, "1 from "+hosts.Addr(2)+` \(idle for \d`,
 		"1 from user root on this host", "1 from node "+other.Name, `connections to cache\S* +note +none over TCP right now`,
 		`connections to far +note +not checked`, `only way to db +note .* check the firewall`)
 

@@ -65,7 +65,7 @@ func TestQuestionsOfAnOfficer(t *testing.T) {
 	expect(t, ask("db", "--subject", "alice", "--at", "2020-01-01"), 1, "in the past", "curfew audit accesses --service db")
 
 	a.CreateSession(t, "bob", time.Hour, "--group", "dba")
-	expect(t, ask("db", "--subject", "bob", "--source", "::1"), 0, "answer:   allowed", "answer:   refused")
+	expect(t, ask("db", "--subject", "bob", "--source", "::1"), 0, "result:   allowed", "result:   refused")
 	a.MustCurfew(t, "kill", "--subject", "bob")
 	expect(t, ask("db", "--subject", "bob"), 6, "no live session; the last one ended", "claims from the last session")
 	a.MustCurfew(t, "lock", "--group", "dba", "--for", "1h", "--reason", "audit")

@@ -91,7 +91,7 @@ func TestUsersLearnWhyAConnectionHasEnded(t *testing.T) {
 		t.Errorf("another node answers: %s", text)
 	}
 
-	l.expect(l.ssh(server, "-N", "brief"), 255, "connections to brief may not last longer")
+	l.expect(l.ssh(server, "-N", "brief"), 255, "the connection to brief reached its time limit")
 
 	probe.MustWork(t, l.open(ports["echo"]))
 	host.MustCurfew(t, "upgrade")

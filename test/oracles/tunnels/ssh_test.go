@@ -51,7 +51,7 @@ func TestSSHUsersLearnWhyTheyAreRefused(t *testing.T) {
 	}
 	l.expect(l.ssh(server, "box", "echo hello"), 0, "hello")
 	l.expect(l.ssh(server, "ssh://"+plain, "true"), 255, "--bind-address")
-	refused("off", "the upstream of off cannot be reached")
+	refused("off", "the upstream for off is unreachable")
 	site.MustCurfew(t, "kill", "--subject", "alice", "--reason", "laptop stolen")
 	refused("box", "laptop stolen")
 	refused("box", "curfew login") // now without a key

@@ -63,7 +63,7 @@ func TestFailedSSHLoginsLockNobodyOut(t *testing.T) {
 	kit.Eventually(t, "sshd to block", func() bool { return strings.Contains(server.Output(), "activating") })
 	l.expect(ssh("box"), 255, "because of someone's failed logins")
 	l.expect(ssh("ssh://"+port), 255, "because of someone's failed logins")
-	doctorSays(`sshd penalties box +NO +sshd turns away`)
+	doctorSays(`sshd penalties box +NO +sshd is blocking`)
 
 	var shown struct{ Parts []struct{ Content string } }
 	r := site.MustCurfew(t, "authority", "show", "prod", "--config", site.ConfigPath(), "-o", "json")

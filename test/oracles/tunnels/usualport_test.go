@@ -15,7 +15,7 @@ func TestChoiceOfAUsualPortGetsAWarning(t *testing.T) {
 	l := newLaptop(t, newSite(t, service("echo", peers.StartEcho(t)), ""), nil)
 	l.up()
 
-	l.mustRun("curfew up --port echo=1521 2>&1 | grep 'usual port of Oracle'")
+	l.mustRun("curfew up --port echo=1521 2>&1 | grep 'default port for Oracle'")
 	l.mustRun("curfew up --port echo=11521 >out 2>&1 && ! grep 'usual port' out")
 
 	connect := l.start(l.curfew("connect", "echo", "--listen", "127.0.0.1:1433"))

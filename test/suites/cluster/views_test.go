@@ -66,7 +66,7 @@ func TestViewsShowAFullTableAndRulesThatDiffer(t *testing.T) {
 	gateway, other := r.nodes[0], r.nodes[1]
 
 	gateway.CreateSession(t, "alice", time.Hour)
-	other.shows(t, "status", "sessions: the limit of 1 is reached")
+	other.shows(t, "status", "sessions: the limit of 1 has been reached")
 
 	other.editConfig(t, "allow: 'true'", "allow: 'false'")
 	other.MustCurfew(t, "reload")

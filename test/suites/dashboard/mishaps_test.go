@@ -88,19 +88,19 @@ func (d *desk) testNamesakes(t *testing.T) {
 	d.Do(t, chromedp.KeyEvent(kb.Escape))
 
 	d.previewLock(t, "subject", "jsmith")
-	d.Shows(t, "#lock", "2 sessions of 2 users", "jane@example.com", "john@example.com", "To lock only one")
+	d.Shows(t, "#lock", "2 sessions for 2 users", "jane@example.com", "john@example.com", "To lock only one")
 	d.pictures(t, "lock-namesakes")
 	d.previewLock(t, "subject", "john@example.com")
-	d.Shows(t, "#lock", "1 session of 1 user:", "00u2")
+	d.Shows(t, "#lock", "1 session for 1 user:", "00u2")
 }
 
 func (d *desk) testLockPreview(t *testing.T) {
 	d.previewLock(t, "group", "security")
-	d.Shows(t, "#lock", "1 session of 1 user:", "This includes you")
+	d.Shows(t, "#lock", "1 session for 1 user:", "This includes you")
 	d.pictures(t, "lock-own-group")
 
 	d.previewLock(t, "group", "dba")
-	d.Shows(t, "#lock", "2 sessions of 2 users:")
+	d.Shows(t, "#lock", "2 sessions for 2 users:")
 	d.Holds(t, `!document.getElementById("lock").innerText.includes("includes you")`)
 	d.previewLock(t, "group", "misspelled")
 	d.Shows(t, "#lock", "Nobody in this group is signed in")

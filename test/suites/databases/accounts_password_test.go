@@ -96,7 +96,7 @@ func checkStoredPasswords(t *testing.T, f *fixture) {
 			}
 		}
 		wantDisabled()
-		a.wantFindings(t, map[string]string{"late/" + users[0].name: "^the account .* is disabled.*correct " + lateFile})
+		a.wantFindings(t, map[string]string{"late/" + users[0].name: "^the .* account on .* is disabled.*fix " + lateFile})
 		if res := a.Curfew(t, "config", "check", a.ConfigPath()); res.Code != 0 || !strings.Contains(res.Stderr, "is empty") {
 			t.Errorf("config check: %+v", res)
 		}

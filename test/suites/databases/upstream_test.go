@@ -172,7 +172,7 @@ func testDownOrFull(t *testing.T, f *fixture) {
 		_, _ = io.WriteString(c, answer.bytes)
 	})}
 	a := f.startAgent(t, harness.Config{}, down, full)
-	for s, want := range map[service]string{down: "the upstream of down cannot be reached", full: answer.text} {
+	for s, want := range map[service]string{down: "the upstream for down is unreachable", full: answer.text} {
 		for _, way := range []way{ownPort, localPort} {
 			c := a.newClient(t, cell{way, s})
 			for range 10 { // the server's answer races with the client's request

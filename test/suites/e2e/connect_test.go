@@ -63,7 +63,7 @@ func TestUserReadsThatAServiceIsDownOrFull(t *testing.T) {
 		sendText("x")(t, strings.Fields(rest)[0])
 		harness.WaitText(t, want, up.Output)
 	}
-	check("down", "the upstream of down cannot be reached")
+	check("down", "the upstream for down is unreachable")
 	mustConnect(t, small, m.Credentials(t))
 	check("small", "small has too many connections")
 	mustConnect(t, large, m.Credentials(t))
