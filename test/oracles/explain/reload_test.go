@@ -160,7 +160,7 @@ func TestRemovedProvider(t *testing.T) {
 
 	u := sso.SignedIn(t, a, "alice")
 	open := kit.Must(u.DialService(t, "echo", "before"))(t)
-	expect(t, u.Curfew(t, "explain", "echo", "--subject", "alice", "--agent", gateway), 0, "alice may connect")
+	expect(t, u.Curfew(t, "explain", "echo", "--subject", "alice", "--agent", gateway), 0, "alice can connect")
 	expect(t, reload(t, a, "--dry-run"), 0, "would close: nothing")
 
 	for _, config.Extra = range []string{strings.Replace(config.Extra, "name: corp", "name: renamed", 1), ""} {

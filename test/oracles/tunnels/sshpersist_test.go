@@ -37,7 +37,7 @@ func TestEachShellOfAControlMasterGetsTheWarningAndTheReason(t *testing.T) {
 	rule := fmt.Sprintf(`allow: 'now < timestamp(%q)'`, time.Now().Add(8*time.Minute).Format(time.RFC3339))
 	site.Reconfigure(t, "allow: 'true'", rule)
 	l.expect(l.curfew("extend"), 0, "") // the tunnel then asks for its ends at once
-	shows("your access to box ends in", shells...)
+	shows("your access to box expires in", shells...)
 
 	site.MustCurfew(t, "kill", "--subject", "alice", "--reason", "laptop stolen")
 	shows("laptop stolen", shells...)

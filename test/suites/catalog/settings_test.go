@@ -26,7 +26,7 @@ func TestDifferentSettingsAreReported(t *testing.T) {
 	a := first(t, echo(t))
 	b := join(t, a.Agent, echo(t), "sessions: {absolute_timeout: 5m}\n")
 	b.change(t, "'true'", "'false'")
-	for _, want := range []string{`the section "sessions" differs`, "the rule for service echo differs"} {
+	for _, want := range []string{`the "sessions" section differs`, "the rule for service echo differs"} {
 		shows(t, a.Agent, want, "nodes")
 		shows(t, a.Agent, want, "status")
 	}

@@ -116,7 +116,7 @@ func (r *rig) waitSessions(t *testing.T, want int) {
 	}
 }
 
-var killSummary = regexp.MustCompile(` for .*: (\d+) sessions and (\d+) connections ended on \d+ nodes in .*\n\z`)
+var killSummary = regexp.MustCompile(`(\d+) sessions and (\d+) connections ended for .* on \d+ nodes in .*\n\z`)
 
 // checkKillReport checks the output of kill --verbose: the verdict counts the connections of all nodes, and each node has
 // verified its part. A connection counts as gone if the periodic sweep has destroyed it first.

@@ -78,7 +78,7 @@ func TestBothSidesReportASecondCluster(t *testing.T) {
 	first.rebuild(t)
 	first.Found(t) // by mistake
 
-	first.awaitStatus(t, `problem: +cluster: unverified.*\n +hint: first check`)
+	first.awaitStatus(t, `problem: +cluster: unverified.*\n +hint: an outsider .* first check`)
 	oldID := other.awaitStatus(t, secondCluster+`.*\n.*old ID (\w+)`)
 	_, alice := first.CreateSession(t, "alice", time.Hour)
 

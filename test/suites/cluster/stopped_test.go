@@ -142,7 +142,7 @@ func TestOrdersPassOverAStoppedNode(t *testing.T) {
 		{"audit", "--action", "kill"}, {"audit", "--action", "lock"},
 	} {
 		res := first.Curfew(t, args...)
-		if res.Code != 0 && args[0] != "audit" || !strings.Contains(res.Stdout, "passed") ||
+		if res.Code != 0 && args[0] != "audit" || !strings.Contains(res.Stdout, "skipped") ||
 			!strings.Contains(res.Stdout, off.Name) {
 			t.Errorf("curfew %v: %+v", args, res)
 		}

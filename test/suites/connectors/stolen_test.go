@@ -136,7 +136,7 @@ func TestATokenGivesOnlyItsNamesAndLabels(t *testing.T) {
 		t.Errorf("the connectors of the token go on: %+v", w)
 	}
 	failsWith(t, web2, "was removed")
-	m.WaitOutput(t, "No connector wbe1 is listed", "cluster", "remove", "--connector", "wbe1")
+	m.WaitOutput(t, "No connector named wbe1 is listed", "cluster", "remove", "--connector", "wbe1")
 }
 
 func TestRemovalEndsAConnectorEverywhere(t *testing.T) {

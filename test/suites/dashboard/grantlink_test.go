@@ -84,7 +84,7 @@ func TestGrantFromALinkInARefusal(t *testing.T) {
 	carol.Holds(t, "location.hash === '#grants'")
 
 	alice.Visit(t, d.Site("wiki", "/admin/users?secret=1"))
-	alice.Await(t, barText, "Your grant prod ends in ")
+	alice.Await(t, barText, "Your prod grant expires in ")
 	alice.Screenshot(t, "phone-grant-ends", "light")
 	sso.MustAudit(t, d.Agent, "request", `wiki .*via grant prod \(\w+\): GET /admin/users\n`)
 

@@ -186,7 +186,7 @@ func testPersonIsNamed(t *testing.T, f *accountFixture) {
 	}
 	if f.protocol == "mysql" { // only the trail leads from the server's log to the person, so it must not sum up
 		id := c.mustRun(t, "SELECT connection_id()")
-		harness.WaitText(t, " "+id+" at", func() string { return c.agent.MustCurfew(t, "audit", "--session", c.session).Stdout })
+		harness.WaitText(t, "server connection "+id+"\n", func() string { return c.agent.MustCurfew(t, "audit", "--session", c.session).Stdout })
 	}
 	if statement := personAtServer[f.name]; statement != "" {
 		for _, c := range f.interns {

@@ -103,7 +103,7 @@ var story = []string{
 	"alice  clock", // a row of the report
 	"1 session and 4 connections ended on 3 nodes",
 	"Access may not be fully terminated",
-	"exits with 3",
+	"exits with code 3",
 	"closed with code 1008",
 	`an administrator terminated it (killed): "laptop stolen"`,
 	"all nodes refuse",

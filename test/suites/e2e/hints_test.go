@@ -40,7 +40,7 @@ func TestPastedHints(t *testing.T) {
 		t.Fatalf("not locked: %+v", res)
 	}
 	paste(r.Curfew(t, "kill", "--socket", r.Socket, "--subject", "nobody").Stderr, "list them with")
-	paste(locked, "to lift the lock")
+	paste(locked, "to lift the lock, run")
 	_, credentials := r.CreateSession(t, subject, time.Hour)
 	open := mustConnect(t, r.addr, credentials)
 

@@ -80,7 +80,7 @@ func TestClientPassesNodesThatCannotServe(t *testing.T) {
 
 	gateway.Stop(t)
 	f.says(t, "host 1", "connect", "--stdio", "any")
-	f.says(t, "does not answer", "connect", "--stdio", "own") // and not the other host
+	f.says(t, "no response from", "connect", "--stdio", "own") // and not the other host
 	f.says(t, "signed out", "logout")
 	if live, err := host.Control.Sessions(t.Context(), "", false); err != nil || len(live) > 0 {
 		t.Errorf("sessions after the logout: %v, %v", live, err)

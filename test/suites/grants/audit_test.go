@@ -41,13 +41,13 @@ func (o *office) testReloadNamesHolders(t *testing.T) {
 
 	o.gateway.Edit(t, declared, strings.Replace(declared, "4h", "5m", 1))
 	mustContain(t, o.gateway.MustCurfew(t, "reload", "--dry-run").Stdout,
-		`prod is shortened, but its holder "alice" keeps it`, "curfew revoke "+id)
+		`prod was shortened, but its holder "alice" keeps it`, "curfew revoke "+id)
 
 	o.gateway.Edit(t, strings.Replace(declared, "4h", "5m", 1), "")
 	note := o.gateway.MustCurfew(t, "reload").Stdout
-	mustContain(t, note, `prod is removed, but its holder "alice" keeps it`)
+	mustContain(t, note, `prod was removed, but its holder "alice" keeps it`)
 
-	_, printed, _ := strings.Cut(note, "to revoke it, run: curfew ")
+	_, printed, _ := strings.Cut(note, "to revoke it: curfew ")
 	printed, _, _ = strings.Cut(printed, "\n")
 	mustContain(t, harness.NewLaptop(t).MustCurfew(t, strings.Fields(printed)...).Stdout, "prod of alice")
 }

@@ -53,7 +53,7 @@ func (o *office) testRevokeAfterAnExtension(t *testing.T) {
 			o.gateway.MustCurfew(t, "audit", "--action", "revoke", "--limit", "2", "-o", "json")).Records
 	}
 
-	mustContain(t, revoke(t, o.gateway, ticket), "nothing to terminate", "access continues", "curfew revoke "+first)
+	mustContain(t, revoke(t, o.gateway, ticket), "nothing to terminate", "another grant still allows access", "curfew revoke "+first)
 	byID := records()
 	record := byID[len(byID)-1]
 	mustContain(t, record.Message, "access continues", first)

@@ -48,7 +48,7 @@ func TestSAMLProviderWithOnlyPOST(t *testing.T) {
 	alice.MustLogin(t)
 	link := sso.LogoutLink.FindString(alice.Curfew(t, "logout", "--provider", "--no-browser").Stdout)
 	page, err := alice.Browser.Walk(t.Context(), link, nil)
-	if err != nil || !strings.Contains(page.Body, "you're signed out of Curfew and your identity provider") {
+	if err != nil || !strings.Contains(page.Body, "signed out of Curfew and your identity provider") {
 		t.Errorf("%v, %+v", err, page)
 	}
 }

@@ -65,7 +65,7 @@ func testSAMLRequire(t *testing.T, alice *sso.User) {
 	if _, err := alice.DialService(t, "recent", "ping"); err != nil {
 		t.Error(err)
 	}
-	if r := alice.Login(t, "--service", "strong"); r.Code == 0 || !strings.Contains(r.Stderr, "not as strong asks") {
+	if r := alice.Login(t, "--service", "strong"); r.Code == 0 || !strings.Contains(r.Stderr, "not the way strong requires") {
 		t.Errorf("login for another context: %+v", r)
 	}
 	if _, err := alice.DialService(t, "strong", "ping"); !probe.IsEnd(t, err) {

@@ -57,7 +57,7 @@ func TestASessionWithoutItsRefreshTokenEnds(t *testing.T) {
 
 	// Nothing shows yet that this provider issues refresh tokens.
 	alice := optOut("alice")
-	sso.WaitForText(t, "1 session is not revalidated", func() harness.Result { return d.Agent.Curfew(t, "status") })
+	sso.WaitForText(t, "1 session is not being revalidated", func() harness.Result { return d.Agent.Curfew(t, "status") })
 
 	bob := sso.SignedIn(t, d.Agent, "bob")
 	mustEnd(alice)

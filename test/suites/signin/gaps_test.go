@@ -45,7 +45,7 @@ func TestRefusedScope(t *testing.T) {
 		t.Errorf("%d passwords", alice.Browser.Passwords)
 	}
 	for _, command := range []string{"status", "doctor"} {
-		if r := d.Agent.Curfew(t, command); !strings.Contains(r.Stdout, "1 session is not revalidated") {
+		if r := d.Agent.Curfew(t, command); !strings.Contains(r.Stdout, "1 session is not being revalidated") {
 			t.Errorf("%s: %+v", command, r)
 		}
 	}

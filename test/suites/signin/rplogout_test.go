@@ -26,7 +26,7 @@ func TestSignOutAtTheProvider(t *testing.T) {
 			t.Fatalf("logout: %+v", r)
 		}
 		page, err := s.alice.Browser.Walk(t.Context(), link, nil)
-		if err != nil || page.Status != http.StatusOK || !strings.Contains(page.Body, "you're signed out of Curfew and your identity provider") {
+		if err != nil || page.Status != http.StatusOK || !strings.Contains(page.Body, "signed out of Curfew and your identity provider") {
 			t.Fatalf("%v, %+v", err, page)
 		}
 		last = page
