@@ -9,4 +9,7 @@
 //
 // Load, Objects, Destroyer, and Pinned require privileges and run in the enforcer process. Tagger runs in the
 // unprivileged proxy process. Linux only.
+//
+// To terminate the proxy's cgroup, the package freezes it and kills its processes one by one. It avoids cgroup.kill,
+// which since Linux 6.14 also kills processes that start in the cgroup later.
 package bpf

@@ -4,6 +4,9 @@
 // hashicorp/memberlist, and keeps looking for missing nodes.
 //
 // It doesn't interpret messages. Package gossip/mesh carries them between nodes and verifies node names.
+//
+// Wakeups are the main cost of an idle agent, so gossip pauses when there's nothing new to send. For the same reason,
+// the agent's heartbeats use raw system calls.
 package gossip
 
 import (

@@ -19,7 +19,7 @@ SOURCE_DATE_EPOCH=$(git log -1 --format=%ct)
 # The manual, and the files that it links to. They keep their paths, because links and messages name them.
 manual=(
 	README.md CHANGELOG.md SECURITY.md CONTRIBUTING.md test/README.md docs
-	packaging/{alerts.yaml,ansible,curfew.service,needrestart.conf,helm,kubernetes/curfew.yaml}
+	packaging/{alerts.yaml,ansible,curfew.service,needrestart.conf,helm,kubernetes}
 )
 
 # The pages in the users' archives.

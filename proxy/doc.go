@@ -42,4 +42,28 @@
 //	lostreset.go                          resends a reset that the gate dropped
 //	tls13.go, stdtls.go, nestedtls.go     legs with TLS: our own record layer, or crypto/tls
 //	chunk.go                              buffers
+//
+// # Design decisions
+//
+//   - Deadlines aren't enforced with TCP timers, because a short user timeout would close healthy connections whose
+//     peer isn't reading, such as "psql | less". For the same reason, the proxy enforces pause_timeout itself.
+//   - The proxy process opens its own listeners, because the BPF program that ties sockets to sessions only runs for
+//     sockets created in the proxy's cgroup.
+//   - Fast streams are read in 512 KiB chunks to reduce wakeups. A stalled peer holds on to its chunk, so at most 32
+//     are in use, and other streams get 128 KiB.
+//   - After crypto/tls performs the handshake, tls13.go encrypts TLS 1.3 records itself, so an idle connection needs
+//     neither a buffer nor a goroutine.
+//   - Keep-alives aren't real TLS records, because crypto/tls rejects more than 16 consecutive records without payload,
+//     including key updates. Instead, the proxy inserts a filler between two records, and clients and connectors that
+//     requested fillers through ALPN strip it below TLS without replying. The peer must first respond to a TCP probe,
+//     because a filler lost during a network outage would delay payload for up to two minutes afterward (fillers.go).
+//   - A busy relay loop bypasses Go's scheduler so that each event wakes only one thread (poller.go), which is why
+//     GOMAXPROCS is twice the number of CPUs. A fast stream also keeps its loop busy, so the loop yields the CPU every
+//     256 KiB to keep kills from waiting behind payload.
+//   - A truncated stream must not look complete. In the middle of a message, the client gets a TLS alert or a reset,
+//     and if a client disconnects without close_notify, as redis-cli does, the upstream gets a reset.
+//   - A busy MariaDB only gets close_notify if the user's application sent one, because it would mistake the unread
+//     alert for a live client (bareend.go).
+//   - A peer's reset is only forwarded after its last bytes (reset.go), but terminating a session never waits for that.
+//   - A panic in protocol code only closes that connection, with the reason internal-error.
 package proxy

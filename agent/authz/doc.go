@@ -35,4 +35,7 @@
 //	checklist.go   lists the conditions behind that result
 //	conditions.go  splits a rule into its conditions
 //	sweep.go       what a new policy terminates or would terminate
+//
+// A rule about requests is evaluated twice: once for the connection, which is only refused if the result is definitely
+// false, and again for each request.
 package authz

@@ -17,4 +17,13 @@
 // exits before reporting the loss. It can also stay open if the program resets its connection during an outage, either
 // on macOS and Windows or before the client notices the outage. The operating system may close a paused tunnel sooner:
 // Linux does after about 15 minutes if it has data but no route, and other systems do if data was in flight.
+//
+// # Design decisions
+//
+//   - A tunnel uses one goroutine per direction rather than an event loop. It waits with 1 KiB buffers and borrows
+//     large ones while data is flowing. It feeds crypto/tls one record at a time, because that package's buffer never
+//     shrinks (records.go).
+//   - A local port reads ahead as little as possible, because buffered data survives a kill. It sets TCP_NOTSENT_LOWAT
+//     and reads one record at a time until the application proves to be fast. It doesn't limit the tunnel's receive
+//     buffer, which distant users need for throughput.
 package client

@@ -1,6 +1,6 @@
 # SPDX-License-Identifier: Apache-2.0
 #
-# Runs an agent on each node of a Kubernetes cluster (1.30 or newer); see docs/guides/kubernetes.md. Change the image and the configuration first.
+# Runs an agent on each node of a Kubernetes cluster (1.30 or newer); see README.md. Change the image and the configuration first.
 #
 #	kubectl apply -f curfew.yaml
 

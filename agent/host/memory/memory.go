@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
 // Package memory tunes Go's garbage collector for the proxy process and makes it overwrite tokens that are no longer in
-// use.
+// use. The settings for that disable asynchronous preemption, so a long loop without function calls delays the collector.
 package memory
 
 import (

@@ -12,7 +12,7 @@ import (
 
 var (
 	link      = regexp.MustCompile(`\]\(([^)\s]+)\)`)
-	namedPage = regexp.MustCompile(`\b(docs/[\w/-]+\.md)(?:#([\w-]+))?`)
+	namedPage = regexp.MustCompile(`\b(docs/[\w/-]+\.md|CHANGELOG\.md)(?:#([\w-]+))?`)
 	heading   = regexp.MustCompile(`(?m)^#+ (.+)$`)
 	dropped   = regexp.MustCompile(`[^a-z0-9 _-]`)
 )
@@ -23,8 +23,8 @@ func TestLinks(t *testing.T) {
 	if err != nil || len(documents) == 0 {
 		t.Fatalf("no documents: %v", err)
 	}
-	for _, name := range []string{"README.md", "docs/README.md", "CONTRIBUTING.md", "SECURITY.md", "test/README.md",
-		"test/rules/compat/README.md"} {
+	for _, name := range []string{"README.md", "docs/README.md", "CHANGELOG.md", "CONTRIBUTING.md", "SECURITY.md",
+		"packaging/ansible/README.md", "packaging/kubernetes/README.md", "test/README.md", "test/rules/compat/README.md"} {
 		documents = append(documents, filepath.Join("../../..", name))
 	}
 	for _, path := range documents {
