@@ -347,7 +347,7 @@ func TestSetRequires(t *testing.T) {
 	}{
 		{"all there", Rule{Allow: `true`, Require: session.Requirement{ACR: []string{"urn:mfa"}, AMR: []string{"otp"}, MaxAge: 15 * time.Minute}}, "", "", ""},
 		{"acr", Rule{Allow: `true`, Require: session.Requirement{ACR: []string{"urn:phr"}}}, session.ReasonStepUp, session.ReasonStepUp, `acr is "urn:mfa"`},
-		{"amr", Rule{Allow: `true`, Require: session.Requirement{AMR: []string{"hwk"}}}, session.ReasonStepUp, session.ReasonStepUp, "amr lacks hwk"},
+		{"amr", Rule{Allow: `true`, Require: session.Requirement{AMR: []string{"hwk"}}}, session.ReasonStepUp, session.ReasonStepUp, "amr doesn't include hwk"},
 		{"too old to begin", Rule{Allow: `true`, Require: session.Requirement{MaxAge: 5 * time.Minute}}, session.ReasonStepUp, "", "10m0s ago"},
 		{"who may not is not asked for more", Rule{Allow: `false`, Require: session.Requirement{ACR: []string{"urn:phr"}}}, session.ReasonDenied, session.ReasonDenied, "does not allow"},
 	} {

@@ -1,4 +1,4 @@
-# An example of a site with three members. See docs/guides/small-company.md.
+# An example site with three nodes. See docs/guides/small-company.md.
 ---
 all:
   vars:
@@ -32,12 +32,12 @@ curfew_members:
           protocol: postgres
           upstream: 10.0.0.5:5432
           allow: '"dba" in identity.groups'
-        - name: ssh # the sshd of each connector
+        - name: ssh # each connector's sshd
           protocol: ssh
           connectors: {}
           upstream: 127.0.0.1:22
           allow: '"ops" in identity.groups'
-        - name: emergency # each member's own sshd, also while the member has no majority
+        - name: emergency # each node's own sshd, even if the node loses its majority
           protocol: ssh
           local: true
           partition: available

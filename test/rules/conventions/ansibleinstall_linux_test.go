@@ -71,7 +71,7 @@ for number in 2 1; do
 	cp rpmbuild/RPMS/noarch/curfew-$number-1.noarch.rpm /var/cache/curfew/curfew.rpm
 	ansible-playbook -i host, play.yml && echo "accepted $number"
 done`)
-	if !strings.Contains(out, "accepted 2") || !strings.Contains(out, "A later version is already installed: 2-1") {
+	if !strings.Contains(out, "accepted 2") || !strings.Contains(out, "A newer version is already installed: 2-1") {
 		t.Error(out)
 	}
 }

@@ -53,7 +53,7 @@ func TestAnsibleRoleKeepsValuesOrStops(t *testing.T) {
 
 	for host, key := range map[string]string{"octal": "client_id", "dotted": "a list", "norway": "name", "rack": "rack"} {
 		_, missing := os.Stat(filepath.Join(c.dir, host+".out"))
-		if missing == nil || !strings.Contains(out, "put quotes around the values of: "+key+".") {
+		if missing == nil || !strings.Contains(out, "quote the values of: "+key+".") {
 			t.Errorf("the role didn't stop %s because of %s", host, key)
 		}
 	}

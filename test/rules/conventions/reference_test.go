@@ -19,7 +19,7 @@ var documented = []struct {
 }{
 	{"path", "agent", `\b[pP]ath[A-Z]\w* += (?:path\w+ \+ )?"([^"]+)"`, "reference/api.md reference/openapi.json", "[`\"][^`\"\n]*NAME"},
 	{"SCIM route", "agent/kill/scim", `" \+ base \+ "([^"]+)"`, "reference/api.md", "/NAME`"},
-	{"TLV", "proxy", `\btlv\w+ += (0x\w+)`, "guides/production.md", "\n\\| `NAME` \\|"},
+	{"TLV", "proxy", `\btlv\w+ += (0x\w+)`, "reference/protocols.md", "\n\\| `NAME` \\|"},
 }
 
 func TestReferencePagesAreComplete(t *testing.T) {
