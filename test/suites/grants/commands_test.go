@@ -27,7 +27,7 @@ func (o *office) testCommandInARefusal(t *testing.T) {
 	mustContain(t, refusal, "closed until you have the grant prod", o.hint())
 	_, printed, _ := strings.Cut(refusal, ": curfew ")
 	given := o.carol.Curfew(t, strings.Fields(printed)...)
-	undo := regexp.MustCompile(`revoke .*`).FindString(given.Stdout)
+	undo := strings.TrimPrefix(regexp.MustCompile(`curfew revoke .*`).FindString(given.Stdout), "curfew ")
 	if given.Code != 0 || undo == "" {
 		t.Fatalf("curfew %s: %+v", printed, given)
 	}
