@@ -40,7 +40,7 @@ func waitForRecord(t *testing.T, a *harness.Agent, text string) {
 func TestTypoInARule(t *testing.T) {
 	t.Parallel()
 	a, l, service := startWithConnection(t)
-	expect(t, reload(t, a, "--dry-run"), 0, "would close: nothing", "of 1 signed-in user: nobody")
+	expect(t, reload(t, a, "--dry-run"), 0, "would close: nothing", "of 1 signed-in user: no one")
 
 	a.Configure(t, harness.Config{Services: service + ", protokol: tcp}"})
 	expect(t, reload(t, a, "--dry-run"), 1, `did you mean "protocol"?`)
@@ -51,7 +51,7 @@ func TestTypoInARule(t *testing.T) {
 		t.Errorf("the dry run had an effect:\n%s", trail)
 	}
 
-	expect(t, reload(t, a), 0, "changed: services\ncut: 1 connection\n", l.LocalAddr().String())
+	expect(t, reload(t, a), 0, "changed: services\nclosed: 1 connection\n", l.LocalAddr().String())
 	waitForRecord(t, a, "the reload terminated 1 connection (db: alice)")
 	expect(t, a.Curfew(t, "audit"), 0, "changed")
 	probe.MustBeCut(t, l)
@@ -72,7 +72,7 @@ func TestDryRunNamesPeopleWithoutConnections(t *testing.T) {
 	expect(t, reload(t, a, "--dry-run"), 0, "would close: nothing", "loses   alice\n", "gains   bob\n")
 
 	a.Configure(t, config(`ip(source).isLoopback()`))
-	expect(t, reload(t, a, "--dry-run"), 0, "may lose  alice\n", "may gain  bob\n", "depends on the source address")
+	expect(t, reload(t, a, "--dry-run"), 0, "may lose  alice\n", "may gain  bob\n", "depends on the address")
 }
 
 func TestSlowEngineDoesNotHoldUpAReload(t *testing.T) {
@@ -116,7 +116,7 @@ func TestTypoInTheURLOfAnEngine(t *testing.T) {
 	expect(t, reload(t, a, "--dry-run"), 0, "would close: nothing")
 
 	a.Configure(t, config(fmt.Sprintf("http://127.0.0.1:%d/v1/data/allow", peers.FreePort(t))))
-	want := []string{"not known yet: 1 connection", "closes after the 5m grace period", "connection refused",
+	want := []string{"not known yet: 1 connection", "closes after the 5m0s grace period", "connection refused",
 		"db refuses new connections", "unused refuses new connections"}
 	expect(t, reload(t, a, "--dry-run"), 3, want...)
 	expect(t, reload(t, a), 0, want...)

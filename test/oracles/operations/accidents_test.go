@@ -5,6 +5,7 @@ package operations
 import (
 	"context"
 	"errors"
+	"regexp"
 	"slices"
 	"strings"
 	"time"
@@ -34,7 +35,7 @@ func (s *site) pauseHost() {
 			isNamed := strings.Contains(r.text(), paused.name)
 			s.require("a report names a silent node", unless(r.code == 3 && isNamed, "%s", r))
 		}
-		witness.awaitProblem("no response from " + paused.name)
+		witness.awaitProblem("no (response|answer) from " + regexp.QuoteMeta(paused.name))
 	}
 
 	<-over

@@ -17,10 +17,11 @@ type remedy struct {
 	follow func(n *node, p problem, words string)
 }
 
+// remedies also has the words of the last release, which a site runs until its upgrade.
 var remedies = []remedy{
-	{regexp.MustCompile(`free up (?:disk )?space`), makeRoom},
+	{regexp.MustCompile(`free up (?:disk )?space|make room`), makeRoom},
 	{regexp.MustCompile(`\b[Ss]tart\b`), startNamedHosts},
-	{regexp.MustCompile(`put the new one in cluster.advertise and url`), writeNewAddress},
+	{regexp.MustCompile(`(?:put the new one in|write the new one into) cluster.advertise and url`), writeNewAddress},
 	{regexp.MustCompile(`curfew cluster remove [\w.-]+`), removeLostNode},
 	{regexp.MustCompile(`curfew cluster confirm-stopped [\w.-]+`), confirmStopped},
 	{regexp.MustCompile(`curfew cluster promote NODE`), promoteOldestMember},
@@ -98,12 +99,14 @@ func (n *node) followHint(p problem, followed map[string]bool) {
 	}
 }
 
-// awaitProblem waits until a node reports a problem with these words, and returns it.
+// awaitProblem waits until a node reports a problem that matches an expression, and returns it. The expression must
+// also match the words of the last release.
 func (n *node) awaitProblem(words string) (found problem) {
+	pattern := regexp.MustCompile(words)
 	n.site.await("a node reports its trouble", func() error {
 		st, err := n.status()
 		for _, found = range st.Problems {
-			if strings.Contains(found.About+": "+found.Text, words) {
+			if pattern.MatchString(found.About + ": " + found.Text) {
 				return nil
 			}
 		}

@@ -5,6 +5,7 @@ package operations
 import (
 	"encoding/json"
 	"fmt"
+	"regexp"
 	"slices"
 	"strings"
 )
@@ -50,7 +51,7 @@ func (n *node) join() (service string) {
 	n.startLine = s.find(printed, `curfew agent .*`)
 	n.start()
 	s.await("a new node becomes ready", func() error { return n.run("curfew status").err() })
-	return s.find(printed, `Users can access (\S+)`)
+	return s.find(printed, `Users (?:can access|get) (\S+)`)
 }
 
 func (s *site) addGateway() { s.nodes[1].becomeGateway() }
@@ -153,7 +154,7 @@ func (n *node) asMember() *member {
 func (s *site) lose(n *node) {
 	s.lost = n.asMember()
 	n.losePower()
-	s.first().awaitProblem("no response from " + n.name)
+	s.first().awaitProblem("no (response|answer) from " + regexp.QuoteMeta(n.name))
 }
 
 func (s *site) loseMember() { s.lose(s.dropMember()) }

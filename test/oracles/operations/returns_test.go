@@ -16,7 +16,7 @@ func (n *node) found() {
 	if n.site.outdated { // that release founds a cluster without waiting
 		return
 	}
-	n.must(n.site.find(n.awaitProblem("waiting to join").Hint, "curfew cluster init"))
+	n.must(n.site.find(n.awaitProblem("(waiting|waits) to join").Hint, "curfew cluster init"))
 }
 
 // wipeFirst rebuilds the first host from configuration management: it has the same files, and no state.
@@ -42,7 +42,7 @@ func (s *site) wipeFirst() {
 // rebuildFirst is for a site that has followed the guide.
 func (s *site) rebuildFirst() {
 	s.wipeFirst()
-	p := s.first().awaitProblem("waiting to join")
+	p := s.first().awaitProblem("(waiting|waits) to join")
 	s.require("a rebuilt node serves nobody", unless(!s.first().mustStatus().Ready, "it is ready"))
 	s.rejoinFirst(p)
 }
@@ -90,7 +90,7 @@ func (s *site) returnLate() {
 		return
 	}
 
-	p := n.awaitProblem("certificate expired")
+	p := n.awaitProblem("certificate (has )?expired")
 	s.await("an expired certificate is one problem", func() error {
 		all := n.mustStatus().Problems
 		return unless(len(all) == 1, "%q", all)

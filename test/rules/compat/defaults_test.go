@@ -116,7 +116,7 @@ func TestNodesOfThisTreeCompareTheValuesInEffect(t *testing.T) {
 		t.Errorf("with the defaults written out: %q", list)
 	}
 	list := strings.Join(write("sessions: {idle_counts: client}\n", "", c.Nodes[1]), "\n")
-	kit.Check(t, errors.Join(contains(list, `"sessions" differs`), contains(list, "service echo differs")))
+	kit.Check(t, errors.Join(contains(list, `"sessions" section differs`), contains(list, "service echo differs")))
 }
 
 // fileWriter returns a function that adds top-level keys and a web application with more keys to the original files of

@@ -97,7 +97,7 @@ func TestNewerAPIIsRefused(t *testing.T) {
 func TestNewerJoinTokenIsRefused(t *testing.T) {
 	kit.Long(t)
 	_, err := pki.ParseToken("curfew-join-2.e30")
-	kit.Check(t, contains(fmt.Sprint(err), "version 2 is from a newer Curfew"))
+	kit.Check(t, contains(fmt.Sprint(err), "from a newer Curfew (token version 2)"))
 }
 
 func TestNewerMessagesOfUpAreRefused(t *testing.T) {
@@ -110,7 +110,7 @@ func TestNewerMessagesOfUpAreRefused(t *testing.T) {
 	conn := kit.Must(net.Dial("unix", socket))(t)
 	defer conn.Close()
 	kit.Must(fmt.Fprintln(conn, "describe-2"))(t)
-	kit.Check(t, contains(string(kit.Must(io.ReadAll(conn))(t)), "newer Curfew"))
+	kit.Check(t, contains(string(kit.Must(io.ReadAll(conn))(t)), "too old to support this request"))
 
 	kit.Check(t, os.Remove(socket))
 	peers.Serve(t, kit.Must(net.Listen("unix", socket))(t), func(c net.Conn) {

@@ -101,7 +101,7 @@ var story = []string{
 
 	`$ curfew kill --subject alice --reason "laptop stolen"`,
 	"alice  clock", // a row of the report
-	"1 session and 4 connections ended on 3 nodes",
+	"1 session and 4 connections ended for alice on 3 nodes",
 	"Access may not be fully terminated",
 	"exits with code 3",
 	"closed with code 1008",
@@ -128,7 +128,8 @@ func TestDemoRunsWithoutTheKernel(t *testing.T) {
 
 		lines := strings.Split(strings.TrimSpace(out), "\n")
 		for _, line := range []string{lines[0], lines[len(lines)-1]} {
-			if !strings.Contains(line, "skipped kernel enforcement") || !strings.Contains(line, "requires root") {
+			if !strings.Contains(line, "This run skip") || !strings.Contains(line, "kernel enforcement") ||
+				!strings.Contains(line, "requires root") {
 				t.Errorf("%q does not say what is left out, and what that needs", line)
 			}
 		}

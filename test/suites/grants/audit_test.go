@@ -49,5 +49,5 @@ func (o *office) testReloadNamesHolders(t *testing.T) {
 
 	_, printed, _ := strings.Cut(note, "to revoke it: curfew ")
 	printed, _, _ = strings.Cut(printed, "\n")
-	mustContain(t, harness.NewLaptop(t).MustCurfew(t, strings.Fields(printed)...).Stdout, "prod of alice")
+	mustContain(t, harness.NewLaptop(t).MustCurfew(t, strings.Fields(printed)...).Stdout, "alice's prod grant")
 }

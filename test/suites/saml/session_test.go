@@ -113,6 +113,6 @@ func testSAMLReload(t *testing.T, alice *sso.User, cfg harness.Config) {
 		t.Errorf("status: %+v", r)
 	}
 	for _, command := range []string{"status", "doctor"} {
-		sso.WaitForText(t, "missing.php answered 404", func() harness.Result { return alice.Agent.Curfew(t, command) })
+		sso.WaitForText(t, "missing.php responded with 404", func() harness.Result { return alice.Agent.Curfew(t, command) })
 	}
 }

@@ -27,7 +27,7 @@ func TestARevocationReportsTheStatementsOfARemovedNode(t *testing.T) {
 
 	mustReport := func(when string) {
 		res := s.front.Curfew(t, "revoke", given.Grant.ID, "--wait", harness.Timeout.String())
-		if res.Code != 3 || !strings.Contains(res.Stdout, "alice on shop") {
+		if res.Code != 3 || !strings.Contains(res.Stdout, "alice's statement on shop") {
 			t.Errorf("%s: %+v", when, res)
 		}
 	}

@@ -171,7 +171,11 @@ func TestAFailedDiskOfTheNodeThatTakesTheOrder(t *testing.T) {
 
 	for _, o := range orders {
 		if u := users[o.name]; u != nil {
-			if got := o.send(t, u); got.status != o.failure || !strings.Contains(got.text, "not stored") {
+			want := "not stored"
+			if o.name == "logout" {
+				want = "wasn't stored"
+			}
+			if got := o.send(t, u); got.status != o.failure || !strings.Contains(got.text, want) {
 				t.Errorf("%s: %+v", o.name, got)
 			}
 		}

@@ -99,7 +99,8 @@ func askByDeactivation(t *testing.T, u *user) (found finding, _ any) {
 	says := func(text string) bool {
 		return got.status == http.StatusServiceUnavailable && strings.Contains(got.text, text)
 	}
-	found.shown = says("1 statement may still be running on " + u.back.Name)
+	found.shown = says("1 statement may still be running on "+u.back.Name) ||
+		says("1 statement may still run on "+u.back.Name) // in the words of the last release
 	found.missing = says("no response from "+u.back.Name) || says("unreachable nodes: "+u.back.Name) // after its lease
 	return found, got
 }

@@ -30,7 +30,7 @@ func TestAnAdministratorClearsAStatement(t *testing.T) {
 		{"clear-statement " + alice.connection, 2, "--reason"},
 		{"clear-statement 7 --reason typo", 1, "no statement found for connection 7"},
 		{"kill --subject alice", 3, "clear-statement " + alice.connection},
-		{"clear-statement --reason only-sleeps " + alice.connection, 0, "cleared: alice on shop"},
+		{"clear-statement --reason only-sleeps " + alice.connection, 0, "cleared: alice's statement on shop"},
 		{"kill --subject alice", 0, "no live sessions or running statements"},
 	} {
 		res := s.front.Curfew(t, strings.Fields(step.command)...)
