@@ -66,7 +66,7 @@ func (b *Tab) PressInRow(t *testing.T, label string) {
 		button.click();
 		return true;
 	})(document.querySelector(%q))`
-	b.Holds(t, fmt.Sprintf(press, ":is(button, a)[aria-label='"+label+"']"))
+	b.Holds(t, fmt.Sprintf(press, `:is(button, a)[aria-label="`+label+`"]`))
 }
 
 // Shows waits for texts in an element. It finds and reads the element in one step, like PressInRow.

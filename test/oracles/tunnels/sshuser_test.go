@@ -42,7 +42,7 @@ func TestSSHTakesTheUserFromHerOwnSettings(t *testing.T) {
 		"scp -F .ssh/config prod:/etc/passwd a",
 		"rsync -e '" + ssh + "' prod:/etc/passwd b",
 		"git -c core.sshCommand='" + ssh + `' ls-remote "prod:$PWD/r"`,
-		"curfew ssh-config --install >out 2>&1 && ! grep 'come first' out",
+		"curfew ssh-config --install >out 2>&1 && ! grep 'take precedence' out",
 	} {
 		try(include+root, asNobody+line)
 	}
@@ -61,7 +61,7 @@ func TestSSHTakesTheUserFromHerOwnSettings(t *testing.T) {
 
 	// With one account, Curfew's User comes first.
 	s.site.Reconfigure(t, "daemon, allow: 'true'", "daemon, allow: 'false'")
-	try(include+root, "curfew ssh-config --install 2>&1 | grep 'come first'")
+	try(include+root, "curfew ssh-config --install 2>&1 | grep 'take precedence'")
 	try(include+"Host *\nUser bin\n", asNobody+ssh+"-G prod | grep -x 'user root'")
 	try(include+root, asNobody+ssh+"-l nobody "+ownKeys)
 }

@@ -56,7 +56,7 @@ func TestSSHStartsWithItsStoredAccounts(t *testing.T) {
 	s.expectConnections(1, "curfew ssh-certificate --prepare prod")
 
 	// A new account works at once, and a lost one leaves ssh to the user's own keys at once.
-	const certified = "ssh -GF config bin@prod 2>&1 | grep -e ^certificatefile -e 'may not'"
+	const certified = "ssh -GF config bin@prod 2>&1 | grep -e ^certificatefile -e 'allowed to use'"
 	s.site.Reconfigure(t, "bin, allow: 'false'", "bin, allow: 'true'")
 	s.expect(s.sh(certified), 0, "certificatefile")
 	s.site.Reconfigure(t, "bin, allow: 'true'", "bin, allow: 'false'")

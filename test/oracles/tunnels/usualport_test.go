@@ -16,7 +16,7 @@ func TestChoiceOfAUsualPortGetsAWarning(t *testing.T) {
 	l.up()
 
 	l.mustRun("curfew up --port echo=1521 2>&1 | grep 'default port for Oracle'")
-	l.mustRun("curfew up --port echo=11521 >out 2>&1 && ! grep 'usual port' out")
+	l.mustRun("curfew up --port echo=11521 >out 2>&1 && ! grep 'default port' out")
 
 	connect := l.start(l.curfew("connect", "echo", "--listen", "127.0.0.1:1433"))
 	l.awaitOutput(connect, "default port for SQL Server", kit.Patience)

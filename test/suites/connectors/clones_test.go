@@ -68,7 +68,7 @@ func TestACloneGetsNoConnectionOfItsOriginal(t *testing.T) {
 
 	t.Log("that clone does not take over when the original stops")
 	stop(t, original)
-	m.WaitOutput(t, "away, seen", "connectors", "web1")
+	m.WaitOutput(t, "away, last seen", "connectors", "web1")
 	if strings.Contains(twin.Output(), "msg=connected") {
 		t.Errorf("the clone says: %s", twin.Output())
 	}
@@ -131,7 +131,7 @@ func TestARebuiltHostGetsItsNameBack(t *testing.T) {
 	kit.Check(t, second.try("echo.web1"))
 
 	stop(t, old)
-	first.WaitOutput(t, "away, seen", "connectors")
+	first.WaitOutput(t, "away, last seen", "connectors")
 	failsWith(t, host(first.ConnectorToken(t, "web*", "--label", "env=prod")), "belongs to another host")
 	failsWith(t, host(first.ConnectorToken(t, "web*", "--label", "env=dev", "--replace")), "has different labels")
 

@@ -135,7 +135,7 @@ func TestUsersReadThatAConnectorIsAway(t *testing.T) {
 	}
 	stop(t, c)
 	m.lists("cache.a(away) wiki.a(away)")
-	m.WaitOutput(t, "away, seen", "connectors")
+	m.WaitOutput(t, "away, last seen", "connectors")
 	conn := kit.Must(m.dial(m.alice, "cache.a"))(t)
 	fmt.Fprint(conn, "PING\r\n")
 	line, _ := bufio.NewReader(conn).ReadString('\n')

@@ -136,7 +136,7 @@ func TestARepeatedWithdrawalReportsStatements(t *testing.T) {
 
 	for range 2 {
 		r := m.Curfew(t, "cluster", "withdraw", "--remove", stolen.Token)
-		if r.Code != 3 || !strings.Contains(r.Stdout, "alice on db.a") {
+		if r.Code != 3 || !strings.Contains(r.Stdout, "alice's statement on db.a") {
 			t.Errorf("the withdrawal hides the statement: %+v", r)
 		}
 	}

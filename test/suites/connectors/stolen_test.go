@@ -123,7 +123,7 @@ func TestATokenGivesOnlyItsNamesAndLabels(t *testing.T) {
 	}
 	forged := kit.Must(dialout.ParseToken(fleet))(t)
 	forged.Grant.Labels["env"] = "prod"
-	failsWith(t, join(forged.Text(), "web4"), "damaged")
+	failsWith(t, join(forged.Text(), "web4"), "corrupt")
 
 	m.WaitOutput(t, "or the ID of one", "cluster", "withdraw", strings.Repeat("0", 32))
 	m.MustCurfew(t, "cluster", "withdraw", forged.Grant.ID)

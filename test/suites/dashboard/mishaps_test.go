@@ -56,8 +56,8 @@ func (d *desk) testScrolling(t *testing.T) {
 		"sessions": "Kill the session for ann", "connections": "Close ann's connection to orders-db", "locks": "Unlock gone",
 	} {
 		d.open(t, view)
-		d.Holds(t, fmt.Sprintf(`(b => (b.focus(), b.click(), true))(document.querySelector(".view:not([hidden]) [aria-label='%s']"))`,
-			button))
+		d.Holds(t, fmt.Sprintf(`(b => (b.focus(), b.click(), true))(document.querySelector(%q))`,
+			`.view:not([hidden]) [aria-label="`+button+`"]`))
 		d.Do(t, chromedp.KeyEvent(kb.Escape))
 		d.Holds(t, fmt.Sprintf(`(window.pressed = document.activeElement).ariaLabel == %q`, button))
 		bottom := d.Eval(t, `(document.body.style.paddingBottom = "200vh", scrollTo(0, 1e6), scrollY)`) // as in a long list

@@ -231,7 +231,7 @@ func (o *office) testExplanation(t *testing.T) {
 	o.submit(t, "explain-service", "orders-db", "explain-subject", "mallory", "explain-source", "10.1.2.3", "explain-at", later)
 	o.Shows(t, "#explain-outcome", "mallory can't connect to orders-db from 10.1.2.3 at ")
 	o.Shows(t, "#explanation h3", o.first.Name+", "+o.second.Name)
-	o.Shows(t, "#explanation .refuses", "contractors", "refuses", "identity.groups = ")
+	o.Shows(t, "#explanation .refuses", "contractors", "denies access", "identity.groups = ")
 	o.Shows(t, "#explanation", "Direct access on "+o.first.Name, "only listens on loopback")
 	o.look(t, "explain")
 

@@ -43,7 +43,7 @@ func testToken(t *testing.T, c *cluster) {
 		}
 	}
 
-	expect("the agent has no token for the kube cluster", "this disables the service kube")
+	expect("the agent has no token for the kube cluster", "this disables the kube service")
 
 	first := c.newAccount(t, "first", anybody...)
 	project(t, dir, first)
