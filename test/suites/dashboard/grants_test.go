@@ -77,7 +77,7 @@ admins: [{allow: 'identity.subject == "nobody"', roles: [view]}]
 	o.Size(t, 1320, 960)
 
 	o.Do(t, chromedp.Click(chromedp.CSS("#revoke-all")), confirm)
-	o.Shows(t, ".result.warn", "nothing to terminate", "access continues")
+	o.Shows(t, ".result.warn", "nothing to terminate", "another grant still allows access")
 	o.Shows(t, "#grants tr:first-child", "longer")
 	probe.MustWork(t, c)
 
