@@ -61,7 +61,7 @@ func TestPsqlAtTheEndOfItsTime(t *testing.T) {
 	end := time.Now().Add(15 * time.Second)
 	d.Config.Services = service(until(end), ", absolute_timeout: 1s")
 	d.Agent.Configure(t, d.Config)
-	mustShow(t, d.Agent.MustCurfew(t, "reload").Stdout, kit.ManualBlocks(t, timeoutsGuide, "Timeouts", "text")[0])
+	mustShow(t, d.Agent.MustCurfew(t, "reload").Stdout, kit.ManualBlocks(t, timeoutsGuide, "Configure timeouts", "text")[0])
 
 	select {
 	case <-psql.Exited():

@@ -157,7 +157,7 @@ func TestExpiredCertificateIsOneProblem(t *testing.T) {
 	if res := late.Curfew(t, "status"); strings.Count(res.Stdout, "problem:") != 1 {
 		t.Errorf("not one problem: %+v", res)
 	}
-	late.saysNothingOf(t, "start_alone|cluster reset|no authority")
+	late.saysNothingOf(t, "start_alone|cluster reset|no authority|any authority")
 	authority.saysNothingOf(t, secondCluster)
 
 	late.rejoinAt(t, authority)

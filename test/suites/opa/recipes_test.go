@@ -79,7 +79,7 @@ func TestOnCall(t *testing.T) {
 
 	w.engine.Stop()
 	kit.Eventually(t, "the problem in the status", func() bool {
-		return strings.Contains(w.agent.Curfew(t, "status").Stdout, "policy engine for slow")
+		return strings.Contains(w.agent.Curfew(t, "status").Stdout, "policy engine of slow")
 	})
 	if err := probe.Echo(bob); err != nil {
 		t.Errorf("during the outage: %v", err)
