@@ -30,7 +30,7 @@ var (
 	offered = regexp.MustCompile("(?m)(?:^ *|[`\">]|(?:[:;&]|\\b(?:[Rr]un|with|use|see|try|then|sudo)) )" +
 		`(curfew [a-z](?: "[^"]*"|'[^']*'|[^;,&#<)\n"'` + "`])*)")
 	// mention matches the texts that name a command or the program, but offer nothing to paste.
-	mention = regexp.MustCompile(`^curfew (up (runs|has|does) |\w+ (shows|lists|will) |checks |tries |login yourself|` +
+	mention = regexp.MustCompile(`^curfew (up (is|exited|runs|has|does)\b|\w+ (shows|lists|will|won)\b|checks |tries |login yourself|` +
 		`(browser|binding|application|session|host|stream|client|bar|removal)\b|connect( --agent VALUE)?$)`)
 	// safeValue matches the expressions that may go into a command: quoted ones, IDs, durations and names of services.
 	safeValue = regexp.MustCompile(`^(shell\.(Quote|Args)|quoteForMatch|shorten)\(|\.Short\(\)$|` +

@@ -18,8 +18,8 @@ func TestLogoutSaysWhatTheProviderDid(t *testing.T) {
 		want string // beside that the user is signed out
 	}{
 		{api.LoggedOut{Revoked: true}, ""},
-		{api.LoggedOut{}, "the identity provider has not revoked its tokens yet; the agent tries again\n"},
-		{api.LoggedOut{Irrevocable: true}, "the identity provider cannot revoke its tokens; the agent has wiped them\n"},
+		{api.LoggedOut{}, "the identity provider hasn't revoked its tokens yet; the agent will retry\n"},
+		{api.LoggedOut{Irrevocable: true}, "the identity provider can't revoke its tokens, so the agent wiped them\n"},
 	} {
 		s.loggedOut = tc.said
 		var out, errOut bytes.Buffer

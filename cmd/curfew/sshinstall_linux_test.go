@@ -61,7 +61,7 @@ func TestSignInsKeepTheInstalledFileCurrent(t *testing.T) {
 
 	curfew("login --device --accept-new "+other.URL, 0, "signed in")
 	curfew("login --device --accept-new "+s.URL, 0, "signed in")
-	curfew("ssh-config --dry-run", 2, "needs --install")
+	curfew("ssh-config --dry-run", 2, "requires --install")
 	curfew("ssh-config --install --dry-run -o json", 0, `"action": "add_include"`)
 	unchanged()
 	if _, err := os.Stat(filepath.Join(os.Getenv("HOME"), "curfew", "ssh-names.json")); err == nil {

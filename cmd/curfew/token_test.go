@@ -76,13 +76,13 @@ func TestMachinesCommands(t *testing.T) {
 		{"login --token-env CURFEW_TEST_NOTHING", 1, "", "is not set"},
 		{"login --token-file x --token-env y", 2, "", "token-env"},
 		{"login --token-file x --provider y", 2, "", "provider"},
-		{"login --token-env x --watch", 2, "", "--watch needs --token-file"},
-		{"login --machine x", 2, "", "--machine needs"},
-		{"connect db --machine x", 2, "", "--machine needs"},
+		{"login --token-env x --watch", 2, "", "--watch requires --token-file"},
+		{"login --machine x", 2, "", "--machine requires"},
+		{"connect db --machine x", 2, "", "--machine requires"},
 		{"connect db --token-file " + bad + " -- true", 1, "", "has expired"},
 		{"connect db --token-file " + file + " -- true", 0, "", ""},
 		{"connect db --token-file " + file + " -- false", 1, "", "status 1"},
-		{"connect cache --token-file " + file + " -- true", 1, "", "you may use: db"},
+		{"connect cache --token-file " + file + " -- true", 1, "", "available services: db"},
 		{"status", 0, "\ndb ", ""},
 	} {
 		var out, errOut bytes.Buffer

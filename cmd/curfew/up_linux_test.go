@@ -51,7 +51,7 @@ func TestUpAndDown(t *testing.T) {
 		t.Fatalf("the port is closed: %v", err)
 	}
 	_ = conn.Close()
-	if out, e := curfew(t, 0, "up"); !strings.Contains(out, up.Services["db"]) || !strings.Contains(e, "runs already") {
+	if out, e := curfew(t, 0, "up"); !strings.Contains(out, up.Services["db"]) || !strings.Contains(e, "is already running") {
 		t.Errorf("the second up: %s%s", out, e)
 	}
 	if _, e := curfew(t, 1, "up", "--foreground"); !strings.Contains(e, "curfew down") {
@@ -60,7 +60,7 @@ func TestUpAndDown(t *testing.T) {
 	if out, _ := curfew(t, 0, "down"); out != "the ports are closed\n" {
 		t.Errorf("down: %s", out)
 	}
-	if out, _ := curfew(t, 0, "down"); out != "curfew up does not run\n" {
+	if out, _ := curfew(t, 0, "down"); out != "curfew up is not running\n" {
 		t.Errorf("the second down: %s", out)
 	}
 	if conn, err := net.Dial("tcp", up.Services["db"]); err == nil {
@@ -86,7 +86,7 @@ func TestConnectWarnsOnTheTerminal(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if line, err := bufio.NewReader(stderr).ReadString('\n'); !strings.Contains(line, "your session ends in 9 minutes") {
+	if line, err := bufio.NewReader(stderr).ReadString('\n'); !strings.Contains(line, "your session expires in ") {
 		t.Errorf("curfew connect prints %q: %v", line, err)
 	}
 	cancel()

@@ -247,7 +247,7 @@ func TestBothPeopleLearnThatTheyShareAnAddress(t *testing.T) {
 	}
 	for _, who := range []session.Session{alice, signIn(2, "bob")} {
 		if notice := r.NoticeFor(who); !strings.Contains(notice, "10.0.0.7 is not allowed on plain listeners: "+
-			"several people") {
+			"several users") {
 			t.Errorf("%s is told %q", who.Identity.Subject, notice)
 		}
 	}

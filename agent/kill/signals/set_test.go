@@ -71,10 +71,10 @@ func TestSETs(t *testing.T) {
 		{"event is text", set("events", object{revoked: "x"}), codeRequest, "event"},
 		{"event is null", set("events", object{revoked: nil}), codeRequest, "event"},
 		{"many events", set("events", object{"a": object{}, "b": object{}, "c": object{}, "d": object{}, "e": object{}, "f": object{}, "g": object{}, "h": object{}, "i": object{}}), codeRequest, "9 events"},
-		{"ISS beside iss", set("ISS", "x"), codeRequest, "same but for case"},
-		{"JTI beside jti", set("JTI", "x"), codeRequest, "same but for case"},
-		{"event in two cases", set("events", object{revoked: object{}, strings.ToUpper(revoked): object{}}), codeRequest, "same but for case"},
-		{"member of an event in two cases", set("events", object{revoked: object{"subject": 1, "Subject": 2}}), codeRequest, "same but for case"},
+		{"ISS beside iss", set("ISS", "x"), codeRequest, "differ only in case"},
+		{"JTI beside jti", set("JTI", "x"), codeRequest, "differ only in case"},
+		{"event in two cases", set("events", object{revoked: object{}, strings.ToUpper(revoked): object{}}), codeRequest, "differ only in case"},
+		{"member of an event in two cases", set("events", object{revoked: object{"subject": 1, "Subject": 2}}), codeRequest, "differ only in case"},
 		{"too long", set("x", strings.Repeat("a", jose.MaxToken)), codeRequest, "longer"},
 	} {
 		t.Run(tc.name, func(t *testing.T) {

@@ -35,7 +35,7 @@ var subjectCases = []struct {
 	{"long subject", issSub(provider, strings.Repeat("a", 256)), []string{"!sub is missing"}},
 	{"number as subject", object{"format": "iss_sub", "iss": provider, "sub": 1}, []string{"!not a string"}},
 	{"SUB only", object{"format": "iss_sub", "iss": provider, "SUB": "alice"}, []string{"!sub is missing"}},
-	{"SUB beside sub", object{"format": "iss_sub", "iss": provider, "SUB": "a", "sub": "b"}, []string{"!same but for case"}},
+	{"SUB beside sub", object{"format": "iss_sub", "iss": provider, "SUB": "a", "sub": "b"}, []string{"!differ only in case"}},
 	{"e-mail address", email("a@x.example"), []string{"email a@x.example at " + provider, "email a@x.example at " + other}},
 	{"no e-mail address", object{"format": "email"}, []string{"!email is missing"}},
 	{"opaque", opaque("s1"), []string{"sid s1 at " + provider, "sid s1 at " + other}},

@@ -16,17 +16,17 @@ func TestConfigurationOfGrants(t *testing.T) {
 	const prod = "grants: [{name: prod, max: 30d}]\n"
 	for text, want := range map[string]string{
 		prod:                               "",
-		"":                                 `nobody can get the grant "prod"`,
-		"grants: [{name: prdo, max: 1h}]":  "grants[0].name: no rule reads this grant",
+		"":                                 `no one can get the "prod" grant`,
+		"grants: [{name: prdo, max: 1h}]":  "grants[0].name: no rule refers to this grant",
 		"grants: [{name: prod}]":           "grants[0].max: is missing",
 		"grants: [{name: prod, max: 31d}]": "between 1s and 30d",
 		"grants: [{name: 'a:b', max: 1h}]": "not a valid name",
-		"grants: [{name: prod, max: 1h}, {name: prod, max: 2h}]":        "a second grant",
-		`grants: [{name: prod, max: 1h, take: '"prod" in grants'}]`:     "grants[0].take: only the rules of services",
-		`grants: [{name: prod, max: 1h, give: 'size(.grants) > 0'}]`:    "grants[0].give: only the rules of services",
+		"grants: [{name: prod, max: 1h}, {name: prod, max: 2h}]":        "duplicate grant name",
+		`grants: [{name: prod, max: 1h, take: '"prod" in grants'}]`:     "grants[0].take: only service and account rules",
+		`grants: [{name: prod, max: 1h, give: 'size(.grants) > 0'}]`:    "grants[0].give: only service and account rules",
 		"grants:\n  - name: prod\n    give: \"dba\" in identity.groups": "quote the whole expression: give: '",
 
-		prod + `admins: [{roles: [view], allow: '"prod" in grants'}]`:                                   "admins[0].allow: only the rules of services",
+		prod + `admins: [{roles: [view], allow: '"prod" in grants'}]`:                                   "admins[0].allow: only service and account rules",
 		prod + `admins: [{roles: [view], allow: 'identity.groups.exists(grants, grants == "grants")'}]`: "",
 	} {
 		path := filepath.Join(t.TempDir(), "curfew.yaml")

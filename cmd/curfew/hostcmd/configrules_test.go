@@ -86,7 +86,7 @@ func TestHintForARuleWorks(t *testing.T) {
 
 func TestHintForAuthenticatedNamesTrue(t *testing.T) {
 	problems, _ := checkText(t, oneService+"  allow: authenticated\n")
-	if len(problems) != 1 || !strings.Contains(problems[0].Hint, "true allows everybody who has signed in") {
+	if len(problems) != 1 || !strings.Contains(problems[0].Hint, "true allows everyone who is signed in") {
 		t.Errorf("have %v", problems)
 	}
 }
@@ -117,8 +117,8 @@ func TestRulesThatUsersCanPassAreRefused(t *testing.T) {
 		{"", `'!("contractors" in identity.groups)'`, "excludes a group"},
 		{corp + partner, `'!("contractors" in identity.groups)'`, "excludes a group"},
 		{corp, `identity.name == "Alice"`, "a name that users can change"},
-		{corp + partner, `'"dba" in identity.groups'`, "without the issuer"},
-		{gitlab, `true`, "anybody who registers at https://gitlab.com"},
+		{corp + partner, `'"dba" in identity.groups'`, "but not the issuer"},
+		{gitlab, `true`, "anyone who registers at https://gitlab.com"},
 	} {
 		for _, place := range placesOfRules {
 			if tc.rule == "true" && strings.Contains(place.text, "allow: true") {
@@ -226,10 +226,10 @@ func TestAnotherConditionMakesARuleSafe(t *testing.T) {
 
 func TestHintForAURLAsUpstream(t *testing.T) {
 	for upstream, want := range map[string]string{
-		"https://wiki.internal":       "write wiki.internal:443, and give the service protocol: http and upstream_tls: {}",
-		"http://[::1]:3000/wiki":      "write '[::1]:3000', and give the service protocol: http in",
-		"postgres://me:geheim@db/app": "write db:5432, and give the service protocol: postgres in",
-		"tcp://db:9000":               "write db:9000",
+		"https://wiki.internal":       "use wiki.internal:443, and add protocol: http and upstream_tls: {}",
+		"http://[::1]:3000/wiki":      "use '[::1]:3000', and add protocol: http to",
+		"postgres://me:geheim@db/app": "use db:5432, and add protocol: postgres to",
+		"tcp://db:9000":               "use db:9000",
 	} {
 		problems, _ := checkText(t, "services:\n- name: app\n  allow: true\n  upstream: "+upstream)
 		if len(problems) != 1 || !strings.HasPrefix(problems[0].Hint, want) {

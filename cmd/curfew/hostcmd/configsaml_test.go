@@ -47,7 +47,7 @@ func TestCheckRefusesSAMLFilesThatStopAnAgent(t *testing.T) {
 		{metadata, pair, ""},
 		{"<html><body>Sign in</body></html>", pair, "metadata_file: "},
 		{"", pair, "metadata_file: "},
-		{strings.Replace(metadata, `"idp"`, `"other"`, 1), pair, `there is no entity "idp"`},
+		{strings.Replace(metadata, `"idp"`, `"other"`, 1), pair, `no entity matches the configured issuer "idp"`},
 		{metadata, string(curve.Full()) + string(curve.Key), "is not an RSA key"},
 	} {
 		dir := t.TempDir()

@@ -14,7 +14,7 @@ import (
 func TestDoctorSuggestsUserspaceOnlyIfTheGateIsMissing(t *testing.T) {
 	for advice, want := range map[string]bool{
 		"needs Linux 5.19": true,
-		"the host is too busy for this test, or a firewall drops loopback packets: check both, and try again": false,
+		"either the host is too busy for this test or a firewall is dropping loopback packets: check both, then try again": false,
 	} {
 		err, ok := errors.AsType[*cli.Hinted](judgeHost([]agent.Finding{{Name: "gate", Hint: advice}}, false))
 		if !ok || strings.Contains(err.Hint, "userspace") != want {

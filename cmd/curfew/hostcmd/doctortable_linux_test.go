@@ -37,24 +37,24 @@ func TestDoctorGroupsIdenticalResultsButNoProblems(t *testing.T) {
 		t.Fatal(err)
 	}
 
-	const want = `WHAT                                     WORKS  DETAIL                            HINT
-gate                                     yes    -                                 -
-upstream of s0, s1 and 6 more            yes    10.0.0.1:5000 (addresses differ)  -
-encryption s0, s1 and 7 more             yes    unencrypted                       turn on TLS
-upstream of s2                           NO     refused                           start it
-upstream of s5                           NO     refused                           start it
-upstream of s8                           NO     refused                           start it
-encryption s9                            yes    TLS                               -
-encryption s10                           yes    TLS                               -
-upstream of s11                          NO     refused                           start it
-encryption s11                           yes    TLS                               -
-direct connections to s0, s1 and 6 more  note   none                              -
-direct connections to s2                 note   1 from 10.0.0.9                   block it
-direct connections to s5                 note   1 from 10.0.0.9                   block it
-direct connections to s8                 note   1 from 10.0.0.9                   block it
-direct connections to s11                note   1 from 10.0.0.9                   block it
+	const want = `WHAT                                      WORKS  DETAIL                            HINT
+gate                                      yes    -                                 -
+upstream of s0, s1, and 6 more            yes    10.0.0.1:5000 (addresses differ)  -
+encryption s0, s1, and 7 more             yes    unencrypted                       turn on TLS
+upstream of s2                            NO     refused                           start it
+upstream of s5                            NO     refused                           start it
+upstream of s8                            NO     refused                           start it
+encryption s9                             yes    TLS                               -
+encryption s10                            yes    TLS                               -
+upstream of s11                           NO     refused                           start it
+encryption s11                            yes    TLS                               -
+direct connections to s0, s1, and 6 more  note   none                              -
+direct connections to s2                  note   1 from 10.0.0.9                   block it
+direct connections to s5                  note   1 from 10.0.0.9                   block it
+direct connections to s8                  note   1 from 10.0.0.9                   block it
+direct connections to s11                 note   1 from 10.0.0.9                   block it
 
-encryption s0, s1 and 7 more:
+encryption s0, s1, and 7 more:
   s0, s1, s2, s3, s4, s5, s6, s7, s8
 `
 	if out.String() != want {

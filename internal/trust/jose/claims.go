@@ -49,7 +49,7 @@ func ParseClaims(payload []byte) (Claims, error) {
 		}
 		n := name.(string) // the decoder admits nothing else here
 		if other, dup := folded[fold(n)]; dup {
-			return nil, fmt.Errorf("claims %q and %q differ only in case", other, n)
+			return nil, fmt.Errorf("claims %q and %q are duplicates or differ only in case", other, n)
 		}
 		folded[fold(n)], all[n] = n, value
 	}
