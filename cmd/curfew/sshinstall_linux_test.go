@@ -67,7 +67,7 @@ func TestSignInsKeepTheInstalledFileCurrent(t *testing.T) {
 	if _, err := os.Stat(filepath.Join(os.Getenv("HOME"), "curfew", "ssh-names.json")); err == nil {
 		t.Error("a dry run has claimed names")
 	}
-	curfew("ssh-config --install", 0, "earlier output of curfew ssh-config, around line 5")
+	curfew("ssh-config --install", 0, "old output from curfew ssh-config, around line 5")
 	curfew("ssh-config --install", 0, "is up to date")
 
 	files, _ := filepath.Glob(filepath.Join(filepath.Dir(config), "curfew", "*"))
