@@ -25,7 +25,7 @@ func TestHintsLeadOutOfAPowerCut(t *testing.T) {
 	}{
 		{"h2", "start them", func(f *fleet) { f.start(f.hosts[2]) }},
 		{"h4", "permanently lost, run: curfew cluster remove", removeLostAt(3)},
-		{"h5", "h5, and run on that node: curfew cluster remove", removeLostAt(4)},
+		{"h5", "h5 and run this on that node: curfew cluster remove", removeLostAt(4)},
 		{"h2", "curfew cluster reset", func(f *fleet) {
 			f.must(f.hosts[3].Change(f.t.Context(), api.ClusterChange{Reset: true}, api.Caller{}))
 		}},
