@@ -81,7 +81,7 @@ func (n *Node) describeRevocation(r pki.Removal) string {
 	case dialout.GenerationOf(r) != 0:
 		return fmt.Sprintf("connector %s was removed by %s", r.Name, r.By)
 	case dialout.IsTokenID(n.cfg.Identity.Cluster(), r.Node):
-		return fmt.Sprintf("token %s was revoked by %s", r.Node, r.By)
+		return fmt.Sprintf("token %s was withdrawn by %s", r.Node, r.By)
 	}
 	return ""
 }

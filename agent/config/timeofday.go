@@ -26,7 +26,7 @@ func (s *Sessions) NextEnd(now time.Time) time.Time {
 
 func (s *Sessions) timeOfDay() (clock time.Time, zone *time.Location, err error) {
 	if clock, err = time.Parse("15:04", s.EndsAt); err != nil {
-		return clock, nil, fmt.Errorf("%q is not a valid time, such as 19:00", s.EndsAt)
+		return clock, nil, fmt.Errorf("%q is not a valid time; use a time such as 19:00", s.EndsAt)
 	}
 	if zone, err = time.LoadLocation(s.TimeZone); err != nil || s.TimeZone == "" || s.TimeZone == "Local" {
 		return clock, nil, errTimeZone

@@ -82,7 +82,7 @@ func TestSignInsKeepTheInstalledFileCurrent(t *testing.T) {
 	if err := os.WriteFile(names, []byte("damaged"), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	curfew("login --device", 0, "your SSH settings were not updated")
+	curfew("login --device", 0, "couldn't update your SSH settings")
 	_ = os.Remove(names) // the next command fails otherwise
 
 	curfew("ssh-config --install --agent "+other.URL, 0, "wrote")
@@ -95,7 +95,7 @@ func TestSignInsKeepTheInstalledFileCurrent(t *testing.T) {
 	if err := os.Chmod(config, 0o444); err != nil {
 		t.Fatal(err)
 	}
-	curfew("ssh-config --install --agent "+s.URL, 1, "that file: Include curfew/*.conf")
+	curfew("ssh-config --install --agent "+s.URL, 1, "its first line: Include curfew/*.conf")
 	curfew("logout", 0, "signed out")
 	curfew("ssh-config --remove", 0, "deleted")
 	unchanged()

@@ -41,7 +41,7 @@ func checkDates(addr Address, chain []*x509.Certificate, opts x509.VerifyOptions
 				c.NotBefore.UTC().Format(layout)
 			hint = "this computer's clock is probably behind, so fix it; if the time is correct, contact your administrator"
 		case now.After(c.NotAfter):
-			problem = "has expired according to this computer's clock: it's valid until " + c.NotAfter.UTC().Format(layout)
+			problem = "has expired according to this computer's clock: it was valid until " + c.NotAfter.UTC().Format(layout)
 			hint = "if the clock is ahead, fix it; otherwise, tell your administrator that the certificate has expired"
 		default:
 			continue

@@ -97,7 +97,7 @@ func (k *Keeper) remember(v view, h history) history {
 	}
 
 	for _, warning := range k.warnings(v, h.Now, v.gateway) {
-		k.cfg.Log.Warn("the main port changed", "warning", warning.Text, "hint", warning.Hint)
+		k.cfg.Log.Warn("the main port's certificate or address changed", "warning", warning.Text, "hint", warning.Hint)
 		h.Before = h.Now
 		h.Changed = v.at
 	}
