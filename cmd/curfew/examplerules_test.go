@@ -29,7 +29,7 @@ func TestExampleRulesRefuseAUserWithoutGroups(t *testing.T) {
 	}
 
 	var paths []string
-	for _, pattern := range []string{"README.md", "docs/*/*.md", "packaging/*.yaml", "packaging/*/*.yaml"} {
+	for _, pattern := range []string{"README.md", "docs/*/*.md", "packaging/*/*.md", "packaging/*.yaml", "packaging/*/*.yaml"} {
 		found, _ := filepath.Glob("../../" + pattern) // the pattern is valid
 		paths = append(paths, found...)
 	}

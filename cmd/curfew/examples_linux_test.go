@@ -27,7 +27,8 @@ func TestExamplesAreValidCommands(t *testing.T) {
 	if err != nil || len(documents) == 0 {
 		t.Fatal("no documents", err)
 	}
-	for _, path := range append(documents, "../../README.md") {
+	for _, path := range append(documents, "../../README.md", "../../packaging/ansible/README.md",
+		"../../packaging/kubernetes/README.md") {
 		text, err := os.ReadFile(path)
 		if err != nil {
 			t.Fatal(err)
