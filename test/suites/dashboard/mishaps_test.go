@@ -103,7 +103,7 @@ func (d *desk) testLockPreview(t *testing.T) {
 	d.Shows(t, "#lock", "2 sessions for 2 users:")
 	d.Holds(t, `!document.getElementById("lock").innerText.includes("includes you")`)
 	d.previewLock(t, "group", "misspelled")
-	d.Shows(t, "#lock", "Nobody in this group is signed in")
+	d.Shows(t, "#lock", "No one in this group is signed in")
 	if locks, err := d.agent.Control.Locks(t.Context()); err != nil || len(locks) > 1 {
 		t.Errorf("a preview made a lock: %+v, %v", locks, err)
 	}

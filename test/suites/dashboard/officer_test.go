@@ -78,7 +78,7 @@ func TestDashboardForASecurityOfficer(t *testing.T) {
 
 	d.Reconfigure(t, "[view, kill]", "[view]")
 	o.Eval(t, "setTimeout(() => location.reload())")
-	o.Await(t, "document.getElementById('me').textContent", "may view")
+	o.Await(t, "document.getElementById('me').textContent", "roles: view")
 	o.open(t, "drill")
 	o.Shows(t, "#drill-role", "requires the kill role")
 	o.Holds(t, `document.getElementById("drill-run").hidden`)

@@ -91,7 +91,7 @@ func checkStoredPasswords(t *testing.T, f *fixture) {
 		wantDisabled := func() {
 			t.Helper()
 			c.wantRefusal(t, "is disabled because its password_file can't be used")
-			if status := a.Curfew(t, "status"); !strings.Contains(status.Stdout, "this disables the account") {
+			if status := a.Curfew(t, "status"); !strings.Contains(status.Stdout, "this disables the "+users[0].name+" account") {
 				t.Errorf("status: %+v", status)
 			}
 		}
@@ -141,7 +141,7 @@ func checkStoredPasswords(t *testing.T, f *fixture) {
 		if status := a.Curfew(t, "status"); !strings.Contains(status.Stdout, "the last login failed for "+name) {
 			t.Errorf("status: %+v", status)
 		}
-		findings := map[string]string{"tls/" + name: "", "wrong/" + name: "refuses"}
+		findings := map[string]string{"tls/" + name: "", "wrong/" + name: "refused"}
 		if f.protocol == "redis" {
 			findings["tls/default"] = "CONFIG"
 		}
