@@ -91,7 +91,7 @@ func TestBadProgramsChangeNothing(t *testing.T) {
 		{good[:len(good)/10], rundir.Unchanged, "failed to run"},
 		{script(t, n, "true", "echo broken library >&2; exit 127"), rundir.Unchanged, "status 127: broken library"},
 		{script(t, n, "true", "exit 0"), rundir.Unchanged, "is it Curfew?"},
-		{script(t, n, "true", "exec sleep 100"), rundir.Unchanged, "hangs"},
+		{script(t, n, "true", "exec sleep 100"), rundir.Unchanged, "is hung"},
 		{script(t, n, "true", `echo '{"Version": 99}'; exit`), rundir.Incompatible, "handover version 99"},
 		{script(t, n, "true", "echo 'error: unknown flag' >&2; exit 2"), rundir.Incompatible, "too old"},
 		{script(t, n, isProxy, "kill -9 $$"), rundir.Unchanged, "the new proxy process: exited: signal: killed"},
