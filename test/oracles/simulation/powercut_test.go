@@ -45,8 +45,8 @@ func TestHintsLeadOutOfAPowerCut(t *testing.T) {
 				f.start(f.hosts[3:]...)
 				time.Sleep(10 * time.Second)
 
-				want := "1 of these nodes: h1 (authority), h2, h3"
-				want = strings.Replace(want, c.promoted, c.promoted+" (authority)", 1)
+				want := "1 of these nodes: h1 (authority node), h2, h3"
+				want = strings.Replace(want, c.promoted, c.promoted+" (authority node)", 1)
 				p := f.hosts[3].Nodes().CatchingUp
 				if p == nil || !strings.HasSuffix(p.Text, want) || !strings.Contains(p.Hint, c.hint) {
 					f.t.Fatalf("the problem is %#v", p)
