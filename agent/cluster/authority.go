@@ -227,9 +227,9 @@ func (n *Node) describeIDs(ids []roster.ID) string {
 	answered := n.statuses()
 	list := make([]string, len(ids))
 	for i, id := range ids {
-		state := "is unreachable"
+		state := "unreachable"
 		if _, ok := answered[id]; ok {
-			state = "runs"
+			state = "running"
 		}
 		list[i] = string(id) + " (" + state + ")"
 	}

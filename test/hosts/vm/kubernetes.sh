@@ -7,7 +7,7 @@
 set -euo pipefail
 cd "$(dirname "$0")/../../.."
 repository=$PWD guide=$PWD/docs/guides/kubernetes.md tools=/opt/curfew-test-kubernetes/bin
-kubectl_guide=$PWD/docs/guides/kubectl.md
+kubectl_guide=$PWD/docs/guides/kubectl.md manifest_guide=$PWD/packaging/kubernetes/README.md
 release=324844d4 # the one that this tree must upgrade
 
 # build_images writes the image of the release as version 1.0, that of this tree as 1.1, and the image that holds the
@@ -303,7 +303,7 @@ test_daemonset() {
 	kubectl create -f - <<<'{"apiVersion": "v1", "kind": "Node",
 		"metadata": {"name": "windows", "labels": {"kubernetes.io/os": "windows"}}}'
 	fill_in <packaging/kubernetes/curfew.yaml | sed -E 's/#(metrics)/\1/' >curfew.yaml
-	play daemonset
+	guide=$manifest_guide play daemonset
 	pod=$(pod_on node3)
 	eventually authorities "$pod" 1.1.0 2
 	curl -fsS "http://${host}3:9464/metrics" | grep -c ^curfew_
@@ -313,7 +313,7 @@ test_daemonset() {
 	eventually kubectl -n curfew wait --for 'jsonpath={.status.phase}=Running' pods --field-selector spec.nodeName=node3
 	pod=$(pod_on node3)
 	eventually at "$pod" sessions
-	play remove "s|POD|$pod|; s/node2/$lost/"
+	guide=$manifest_guide play remove "s|POD|$pod|; s/node2/$lost/"
 	eventually kubectl -n curfew wait --for condition=Ready "$pod"
 	expect "the fingerprint" "$(fingerprint "$pod")" "$known"
 }
@@ -338,6 +338,7 @@ test_uninstall
 test_upgrade
 test_uninstall '/helm -n curfew/d'
 test_daemonset
-expect "the blocks that were played" "$(sort -u "$work/played")" "$(sed -n 's/^```sh //p' "$guide" | sort)"
+expect "the blocks that were played" "$(sort -u "$work/played")" \
+	"$(sed -n 's/^```sh //p' "$guide" "$manifest_guide" | sort)"
 trap - EXIT
 say passed

@@ -237,7 +237,7 @@ func TestNameOfARunningMemberIsRefused(t *testing.T) {
 		t.Fatal(err)
 	}
 	self := info.Nodes[slices.IndexFunc(info.Nodes, func(n api.NodeInfo) bool { return n.Self })]
-	if !strings.Contains(r.Stderr, self.ID+" (runs)") || !strings.Contains(r.Stderr, " (is unreachable)") {
+	if !strings.Contains(r.Stderr, self.ID+" (running)") || !strings.Contains(r.Stderr, " (unreachable)") {
 		t.Errorf("cluster remove does not tell the namesakes apart: %+v", r)
 	}
 }
