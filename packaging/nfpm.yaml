@@ -45,8 +45,8 @@ contents:
   - {src: dist/manuals/doc, dst: /usr/share/doc/curfew, type: tree}
   - {src: packaging/alerts.yaml, dst: /usr/share/doc/curfew/alerts.yaml, file_info: {mode: 0o644}}
   - {src: packaging/copyright, dst: /usr/share/doc/curfew/copyright, file_info: {mode: 0o644}}
-  - {src: "LICENSES/*.txt", dst: /usr/share/doc/curfew/licences/, file_info: {mode: 0o644}}
-  - {src: dist/manuals/libraries.txt, dst: /usr/share/doc/curfew/licences/libraries.txt}
+  - {src: "LICENSES/*.txt", dst: /usr/share/doc/curfew/licenses/, file_info: {mode: 0o644}}
+  - {src: dist/manuals/libraries.txt, dst: /usr/share/doc/curfew/licenses/libraries.txt}
 
 overrides:
   deb:

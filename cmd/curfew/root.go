@@ -28,6 +28,9 @@ func (a *app) newRootCmd() *cobra.Command {
 		Long: `Curfew puts identity in front of any TCP service and closes every connection the
 moment its session ends.
 
+Paths that start with docs/ refer to the manual, which the packages install in
+/usr/share/doc/curfew.
+
 The exit code is one of:
   0  success
   1  error

@@ -32,8 +32,8 @@ func (cfg *LoginConfig) adviseRemoteShell(ctx context.Context, agent *Agent, sta
 		started.ExpiresIn.Duration().Round(time.Second))
 	if !hasDevice || cfg.service != "" {
 		listener, _ := url.Parse(lb.url()) // the listener has made it
-		fmt.Fprintf(cfg.Progress, "first run this on that computer: ssh -N -L %s:%s THIS-HOST\nThe agent doesn't "+
-			"support --device for this sign-in.\n", listener.Port(), listener.Host)
+		fmt.Fprintf(cfg.Progress, "first run this on that computer: ssh -N -L %s:%s THIS-HOST\n"+
+			"(The --device option isn't available for this sign-in.)\n", listener.Port(), listener.Host)
 		return
 	}
 

@@ -33,9 +33,9 @@ func (a *app) newSessionsCreateCmd() *cobra.Command {
 		Long: `Create a session without a sign-in, for machines or for when the provider is
 down. The agent only receives the hash of the new key.
 
-The command writes the same files to the directory as curfew login does; see
-docs/reference/client.md. The audit log records which administrator created the
-session.
+The command writes a key and certificates to the directory, for programs that
+connect directly with mutual TLS; see docs/reference/client.md. The audit log
+records which administrator created the session.
 
 With --out -, the files are written to standard output as a tar archive, and
 everything else goes to standard error. Use this to copy them out of a

@@ -51,8 +51,11 @@ type Text struct {
 func Of(service string, reason session.Reason, why error) Text {
 	if ended, ok := errors.AsType[*session.EndedError](why); ok {
 		hint := `Sign in again with "` + phrase.Login + `".`
-		if ended.End.Reason == session.ReasonIdle {
+		switch ended.End.Reason {
+		case session.ReasonIdle:
 			hint += ` Run long jobs with "curfew connect --keep-active SERVICE -- COMMAND".`
+		case session.ReasonLocked:
+			hint = `Ask an administrator to lift the lock, then run "` + phrase.Login + `".`
 		}
 		return Text{CertificateRevoked, api.CodeSessionEnded, phrase.SessionEnded + ": " + ended.End.Explain(), hint}
 	}

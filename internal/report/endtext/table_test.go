@@ -65,3 +65,10 @@ func TestOnlyAnOperatorsMessageIsQuoted(t *testing.T) {
 		}
 	}
 }
+
+func TestALockedUserIsToldToAskAnAdministrator(t *testing.T) {
+	got := Of("db", session.ReasonLocked, &session.EndedError{End: session.End{Reason: session.ReasonLocked}})
+	if !strings.HasPrefix(got.Hint, "Ask an administrator to lift the lock") {
+		t.Errorf("the hint is %q", got.Hint)
+	}
+}
