@@ -179,7 +179,7 @@ func (k Kill) wordsForNothing(w VerdictText, verdict api.Verdict) VerdictText {
 		w = claimOver(w, "no live sessions or running statements"+onlyMember, verdict)
 
 	default:
-		w.Done = "That session had already ended, and no statements are running for its user" + scope
+		w.Done = "That session had already ended, and no statements are running" + scope
 		w.After = mayHaveCommitted
 	}
 
