@@ -179,7 +179,7 @@ func TestPostgres(t *testing.T) {
 				"requires TLS with a client certificate"},
 			{"stranger", stranger.run("pg", "select 1", "sslmode=require"), "no session for this client key"},
 			{"stranger, 1.2", stranger.run("pg12", "select 1", "sslmode=require", "ssl_max_protocol_version=TLSv1.2"), "no session for this client key"},
-			{"ended", newPsql(t, r, former).run("pg", "select 1", "sslmode=require"), `an operator ended it (killed): "laptop stolen"`},
+			{"ended", newPsql(t, r, former).run("pg", "select 1", "sslmode=require"), `an administrator terminated it (killed): "laptop stolen"`},
 		} {
 			if !strings.Contains(test.got, test.want) {
 				t.Errorf("%s: psql says %q, want %q", test.name, test.got, test.want)
