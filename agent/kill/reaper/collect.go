@@ -87,12 +87,12 @@ func (k *Keeper) keepEmptyLocked(logins []uint64) (err error) {
 
 // isObsolete is for a login as it was before a pass that has found none of its processes.
 func (k *Keeper) isObsolete(before procmark.Login) bool {
+	outcome, begun := k.reaper.Outcome(before.ID) // first, so that the record is at least as recent as the outcome
 	l, _, err := k.kernel.Login(before.ID)
 	if err != nil || l.Forks != before.Forks { // the pass may have missed a process
 		return false
 	}
 
-	outcome, begun := k.reaper.Outcome(l.ID)
 	switch {
 	case !begun:
 		return l.Lost == 0 // otherwise the next kill must say so
