@@ -83,8 +83,7 @@ func (k *Keeper) Abandon(services []string) error {
 
 func (k *Keeper) deleteLocked(login uint64) error {
 	delete(k.deadlines, login)
-	k.reaper.Forget(login)
-	return k.kernel.Delete(login)
+	return k.reaper.Delete(login)
 }
 
 // claim ties the other end of the connection fd to a login, and returns that. It makes a new login unless the request

@@ -46,20 +46,9 @@ type Unmarked struct {
 
 // List returns all logins with their outcomes, and perhaps with the running processes.
 func (r *Reaper) List(withRunning bool) ([]Status, error) {
-	logins, err := r.kernel.Logins()
-	if err != nil {
-		return nil, err
-	}
-
-	all := make([]Status, len(logins))
-	for i, l := range logins {
-		all[i].Login = l
-		if outcome, begun := r.Outcome(l.ID); begun {
-			all[i].Outcome = &outcome
-		}
-	}
-	if !withRunning || len(all) == 0 {
-		return all, nil
+	logins, all, err := r.records()
+	if err != nil || !withRunning || len(all) == 0 {
+		return all, err
 	}
 
 	processes, err := r.kernel.Survey()
@@ -74,6 +63,27 @@ func (r *Reaper) List(withRunning bool) ([]Status, error) {
 		}
 	}
 	return all, err
+}
+
+// records reads the logins and their outcomes between two passes. Otherwise, a finished outcome could be paired with an
+// older record, which lacks the marks that were lost in the meantime.
+func (r *Reaper) records() ([]procmark.Login, []Status, error) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+
+	logins, err := r.kernel.Logins()
+	if err != nil {
+		return nil, nil, err
+	}
+
+	all := make([]Status, len(logins))
+	for i, l := range logins {
+		all[i].Login = l
+		if e := r.endings[l.ID]; e != nil {
+			all[i].Outcome = new(e.outcome())
+		}
+	}
+	return logins, all, nil
 }
 
 func (r *Reaper) addRunning(s *Status, processes []procmark.Process) {

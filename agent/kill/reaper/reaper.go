@@ -127,12 +127,13 @@ func (r *Reaper) Outcome(login uint64) (o Outcome, begun bool) {
 	return e.outcome(), true
 }
 
-// Forget drops the outcome of a login.
-func (r *Reaper) Forget(login uint64) {
+// Delete deletes the record of a login, along with its outcome.
+func (r *Reaper) Delete(login uint64) error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 
 	delete(r.endings, login)
+	return r.kernel.Delete(login)
 }
 
 // Wait makes passes until these logins are done or stuck, or until ctx is done. It makes at least one.

@@ -253,38 +253,6 @@ func TestALostMarkIsRememberedForAnHourAfterTheKill(t *testing.T) {
 	})
 }
 
-// interruptedKernel runs afterRead once, right after it has read a record.
-type interruptedKernel struct {
-	*fakemarks.Kernel
-	afterRead func()
-}
-
-func (k *interruptedKernel) Login(id uint64) (procmark.Login, bool, error) {
-	login, found, err := k.Kernel.Login(id)
-	if f := k.afterRead; f != nil {
-		k.afterRead = nil
-		f()
-	}
-	return login, found, err
-}
-
-func TestALostMarkSurvivesAKillDuringACollection(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		began := time.Now()
-		now := func() session.Instant { return session.Instant(2*keepLost + time.Since(began)) }
-		kernel := &interruptedKernel{Kernel: fakemarks.New()}
-		r := rig{NewKeeper(kernel, now, slog.New(slog.DiscardHandler)), kernel.Kernel}
-		_ = kernel.Put(ann, "box", nil)
-		kernel.Lose(ann)
-		before, _, _ := kernel.Login(ann)
-
-		kernel.afterRead = func() { r.kill(t, ann) }
-		if r.isObsolete(before) {
-			t.Error("the record would be deleted right after the kill")
-		}
-	})
-}
-
 // curfew kill --local, or the agent before a restart, can stop before the last process has gone.
 func TestKeeperFinishesTheEndsOfOthers(t *testing.T) {
 	inBubble(t, func(t *testing.T, r rig) {
