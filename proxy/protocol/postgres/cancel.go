@@ -266,9 +266,11 @@ func (c *cancellation) request(ctx context.Context, s wire.Server, rounds int) e
 		if s.Ended(max(reactionTimeout, time.Since(began))) {
 			return nil
 		}
-
-		c.stubborn.Store(true) // already now, because the last round can end after the kill's report
 	}
+
+	// Not after the first round: a busy server can miss that one, and a reset would hide its answer for good. A kill
+	// waits for the cancels that are under way, so the reset still comes before its report.
+	c.stubborn.Store(true)
 	return errNotShown
 }
 

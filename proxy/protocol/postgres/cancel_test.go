@@ -41,15 +41,18 @@ func (stubbornServer) NoteSending() {}
 
 func (stubbornServer) TLS() wire.TLSPolicy { return wire.TLSPolicy{} }
 
-// A kill can report between two requests, and must then reset the connection.
-func TestOneIgnoredCancelEndsTheListening(t *testing.T) {
+// A busy server can answer the first request late. After a reset, its statement would be reported for an hour.
+func TestListeningEndsOnlyAfterTheLastCancel(t *testing.T) {
 	tracker := new(tracker)
 	c := cancellation{backend: wire.Backend{Key: make([]byte, minKey)}, stubborn: &tracker.stubborn, owesAnswer: true}
 
 	var awaitable []bool
 	server := stubbornServer{onDial: func() { awaitable = append(awaitable, tracker.Awaitable(false)) }}
-	if err := c.request(t.Context(), server, 2); err != errNotShown || !slices.Equal(awaitable, []bool{true, false}) {
+	if err := c.request(t.Context(), server, 2); err != errNotShown || !slices.Equal(awaitable, []bool{true, true}) {
 		t.Errorf("awaitable before each request: %v; %v", awaitable, err)
+	}
+	if tracker.Awaitable(false) {
+		t.Error("the connection of a statement that catches cancels would not be reset")
 	}
 }
 

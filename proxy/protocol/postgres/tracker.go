@@ -34,7 +34,7 @@ type tracker struct {
 	inTransaction bool // also in one that has failed, or that waits for its Sync
 	locksByName   bool // the client has asked for an advisory lock, which can outlast a transaction
 
-	// stubborn says that the statement has outlasted a cancel request. The cancel sets it.
+	// stubborn says that the statement has outlasted its cancel requests. The cancel sets it.
 	stubborn atomic.Bool
 
 	clientLeft  int      // bytes of the client's present message to come

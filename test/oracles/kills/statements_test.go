@@ -122,8 +122,9 @@ func (s *databaseSite) playRound(seed uint64, setScene func(*round) (send func()
 		}
 		if len(r.faults) > 0 {
 			s.counts[countFailed]++
-			s.t.Errorf("-run Statements -seed %d -duration 1ns:\n%s\n=> %s",
-				seed, strings.Join(r.story, "\n"), strings.Join(r.faults, "\n=> "))
+			// The summary of a failed run only has the first lines.
+			s.t.Errorf("-run Statements -seed %d -duration 1ns: %s\n%s\n=> %s",
+				seed, r.faults[0], strings.Join(r.story, "\n"), strings.Join(r.faults, "\n=> "))
 		}
 	}()
 
