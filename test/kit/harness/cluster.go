@@ -53,6 +53,10 @@ type ClusterConfig struct {
 	IPv6     bool                              // the nodes talk to each other in IPv6
 }
 
+// ServesWhileCutOff is a value for ClusterConfig.Service. Use it if a test with three or more nodes expects a node that
+// is cut off to keep serving, or kills to keep waiting for it. By default, both only last for some seconds.
+const ServesWhileCutOff = ", partition: available"
+
 // StartCluster starts a cluster and waits until every node sees all others. The end of the test stops it.
 func StartCluster(t testing.TB, c ClusterConfig) *Cluster {
 	t.Helper()

@@ -135,7 +135,7 @@ func TestNodesFailDuringAKill(t *testing.T) {
 // with 3. So does a repeated kill of a session: the first one may not have reached the node.
 func TestKillThatFindsNothingNamesSilentNodes(t *testing.T) {
 	t.Parallel()
-	r := newRig(t, harness.ClusterConfig{Nodes: 3})
+	r := newRig(t, harness.ClusterConfig{Nodes: 3, Service: harness.ServesWhileCutOff})
 	lost := r.nodes[2]
 	if res := r.nodes[0].Curfew(t, "kill", "--subject", "alice", patiently); res.Code != 1 {
 		t.Errorf("all nodes answer: status %d, want 1:\n%s", res.Code, res.Stderr)
@@ -261,7 +261,7 @@ var cut = flag.Duration("cut", 10*time.Second, "how long TestPartition disconnec
 // A session that starts at a disconnected node ends when the network is back, because the others have killed its subject.
 func TestPartition(t *testing.T) {
 	t.Parallel()
-	r := newRig(t, harness.ClusterConfig{Nodes: 5})
+	r := newRig(t, harness.ClusterConfig{Nodes: 5, Service: harness.ServesWhileCutOff})
 	_, creds := r.nodes[0].CreateSession(t, "alice", time.Hour)
 	streams := r.openAll(t, creds, 0)
 	lost := r.nodes[4]

@@ -49,7 +49,9 @@ func newOffice(t *testing.T) *office {
 	o.provider = oidc.Start(t, oidc.Options{Clients: []oidc.Client{oidc.WebClient("curfew", "s3cret", callbacks...).WithDevice()},
 		Users: map[string]oidc.Claims{frankSubject: {"name": "Frank Fox", "preferred_username": "ffox",
 			"email": "Frank.Fox@example.com"}}})
-	services := fmt.Sprintf("  - {name: echo, upstream: %q, allow: 'true'}\n", peers.StartEcho(t)) +
+
+	// The thief's best case: a node that is cut off keeps serving. By default, it would stop after ten seconds.
+	services := fmt.Sprintf("  - {name: echo, upstream: %q, allow: 'true', partition: available}\n", peers.StartEcho(t)) +
 		fmt.Sprintf("  - {name: notes, protocol: http, host: notes.curfew.test, upstream: %q, allow: 'true'}\n",
 			sso.StartNotes(t).Addr)
 	for i, gateway := range gateways {

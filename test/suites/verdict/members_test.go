@@ -30,6 +30,7 @@ var (
 type member struct {
 	name    string
 	release string                  // its commit; empty: this tree
+	service string                  // see harness.ClusterConfig
 	fault   func(*testing.T, *site) // happens after the planting
 	rebuild func(*testing.T, *site) // ends the first agent of its host, before the planting
 	asks    bool                    // it also takes each question itself
@@ -46,7 +47,10 @@ var members = []member{
 		except: map[string]finding{"explain": missing, "audit": missing, "drill": missing,
 			"sessions": nothing, "connections": nothing},
 	},
-	{name: "cut off", fault: func(t *testing.T, s *site) { kit.Check(t, netfault.Cut(s.Net, 1)) }, usually: missing},
+	{
+		name: "cut off", service: harness.ServesWhileCutOff, usually: missing,
+		fault: func(t *testing.T, s *site) { kit.Check(t, netfault.Cut(s.Net, 1)) },
+	},
 	{
 		name: "removed", fault: removeBack, usually: shown, // it has reported its statements, and serves nobody
 		except: map[string]finding{"audit": missing, "drill": missing, "kill-connection": missing,
@@ -94,7 +98,7 @@ func TestEachQuestionAtEachMember(t *testing.T) {
 }
 
 func (m member) start(t *testing.T) *site {
-	c := harness.ClusterConfig{Nodes: 3, Services: shop}
+	c := harness.ClusterConfig{Nodes: 3, Service: m.service, Services: shop}
 	if m.release != "" {
 		c.Programs = []string{harness.Program(t), filepath.Join(released.Source(t, m.release), "curfew"), harness.Program(t)}
 	}

@@ -93,7 +93,8 @@ var problems = []problem{
 	},
 	{
 		kind: api.ProblemNodeSilent, text: "no response from ", forUsers: "hasn't confirmed",
-		cause: func(t *testing.T, s *site) { kit.Check(t, netfault.Cut(s.Net, 1)) },
+		cause:     func(t *testing.T, s *site) { kit.Check(t, netfault.Cut(s.Net, 1)) },
+		configure: func(_ *testing.T, c *harness.ClusterConfig) { c.Service = harness.ServesWhileCutOff },
 	},
 	{
 		kind: api.ProblemNotStored, text: "not stored on ", forUsers: "wasn't stored",
