@@ -24,16 +24,16 @@ func TestList(t *testing.T) {
 			time.Sleep(time.Second)
 			return s
 		}
-		add("alice", 3*time.Hour, 0, "DBA")
+		add("alice", 3*time.Hour, 0, "Billing") // searches also match IDs, so each text has a letter that no ID has
 		bob := add("bob", time.Hour, 0)
 		add("carol", 4*time.Hour, 10*time.Minute)
-		dave := add("dave", 2*time.Hour, 0)
+		dora := add("dora", 2*time.Hour, 0)
 		c := NewConnection(bob.ID)
 		c.Service, c.Source = "Orders", netip.MustParseAddrPort("10.1.2.3:4")
 		if _, _, err := h.Attach(c); err != nil {
 			t.Fatal(err)
 		}
-		if _, err := h.End(dave.ID, End{Reason: ReasonKilled}); err != nil {
+		if _, err := h.End(dora.ID, End{Reason: ReasonKilled}); err != nil {
 			t.Fatal(err)
 		}
 		for _, tc := range []struct {
@@ -42,16 +42,16 @@ func TestList(t *testing.T) {
 			total int
 		}{
 			{List{}, "[carol bob alice]", 3},
-			{List{Ended: true}, "[dave carol bob alice]", 4},
+			{List{Ended: true}, "[dora carol bob alice]", 4},
 			{List{Soonest: true}, "[carol bob alice]", 3},
 			{List{Soonest: true, Limit: 1}, "[carol]", 3},
 			{List{Limit: 2}, "[carol bob]", 3},
 			{List{Subject: "alice"}, "[alice]", 1},
-			{List{Text: "dba"}, "[alice]", 1},
+			{List{Text: "bill"}, "[alice]", 1},
 			{List{Text: "order"}, "[bob]", 1},
 			{List{Text: "10.1.2"}, "[bob]", 1},
 			{List{Text: bob.ID.String()}, "[bob]", 1},
-			{List{Text: "dave"}, "[]", 0},
+			{List{Text: "dora"}, "[]", 0},
 		} {
 			var got []string
 			first, total := h.List(tc.list)
