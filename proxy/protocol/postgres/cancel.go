@@ -246,9 +246,10 @@ func (s readyLogin) AwaitTurn(ctx context.Context) {
 // request sends cancel requests until the server shows the end of the statements.
 func (c *cancellation) request(ctx context.Context, s wire.Server, rounds int) error {
 	s.AwaitTurn(ctx)
-	for range rounds {
+	for round := range rounds {
 		began := time.Now()
 		if err := sendCancel(ctx, s, c.backend); err != nil {
+			c.stubborn.Store(round > 0) // it has ignored all the requests that it will get
 			return err
 		}
 		if c.lost {
@@ -268,8 +269,7 @@ func (c *cancellation) request(ctx context.Context, s wire.Server, rounds int) e
 		}
 	}
 
-	// Not after the first round: a busy server can miss that one, and a reset would hide its answer for good. A kill
-	// waits for the cancels that are under way, so the reset still comes before its report.
+	// Not after the first round: a busy server can miss that one, and a reset would hide its answer.
 	c.stubborn.Store(true)
 	return errNotShown
 }

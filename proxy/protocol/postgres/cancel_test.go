@@ -56,6 +56,32 @@ func TestListeningEndsOnlyAfterTheLastCancel(t *testing.T) {
 	}
 }
 
+// fullServer takes one cancel request, and then no more connections.
+type fullServer struct {
+	stubbornServer
+	dials *int
+}
+
+func (s fullServer) Dial(ctx context.Context) (wire.Conn, error) {
+	*s.dials++
+	if *s.dials > 1 {
+		return nil, context.DeadlineExceeded
+	}
+	return s.stubbornServer.Dial(ctx)
+}
+
+func TestListeningEndsIfAnIgnoredCancelCannotBeRepeated(t *testing.T) {
+	for earlierDials, wantAwaitable := range []bool{false, true} { // in the second case, no request was delivered
+		tracker := new(tracker)
+		c := cancellation{backend: wire.Backend{Key: make([]byte, minKey)}, stubborn: &tracker.stubborn, owesAnswer: true}
+
+		err := c.request(t.Context(), fullServer{stubbornServer{onDial: func() {}}, &earlierDials}, maxCancelRounds)
+		if err == nil || tracker.Awaitable(false) != wantAwaitable {
+			t.Errorf("got %v; want awaitable: %t", err, wantAwaitable)
+		}
+	}
+}
+
 func TestLoginOfCancelAs(t *testing.T) {
 	ok := message('R', "\x00\x00\x00\x00")
 	for name, c := range map[string]struct {
