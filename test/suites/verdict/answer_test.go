@@ -24,7 +24,7 @@ func mustMatch(t *testing.T, res harness.Result, code int, want string) {
 
 func TestTheAnswerOfThreeNodes(t *testing.T) {
 	t.Parallel()
-	s := startSite(t, harness.ClusterConfig{Nodes: 3, Service: harness.ServesWhileCutOff})
+	s := startSite(t, harness.ClusterConfig{Nodes: 3})
 	alice := s.signIn(t, "alice")
 	for _, n := range s.Nodes {
 		alice.connect(t, n)
