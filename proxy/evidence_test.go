@@ -17,13 +17,19 @@ import (
 )
 
 // closingRig has an upstream without a login that ignores cancel requests. It closes the connection at the query
-// "close", and otherwise at the end of its stream. Before that, it answers the query "finish".
-func closingRig(t *testing.T) (*rig, *statements.List) {
+// "close", and otherwise at the end of its stream. Before that, it answers the query "finish". With slowCancels, a
+// cancel request is confirmed only after that close.
+func closingRig(t *testing.T, slowCancels bool) (*rig, *statements.List) {
+	closed := make(chan struct{})
 	address := upstream(t, func(c *net.TCPConn) {
 		request := make([]byte, 100)
 		if n, _ := c.Read(request); string(request[:n]) != pgStartup {
+			if slowCancels {
+				<-closed
+			}
 			return
 		}
+		defer close(closed)
 		_, _ = io.WriteString(c, pgWelcome)
 
 		n, _ := c.Read(request)
@@ -38,9 +44,21 @@ func closingRig(t *testing.T) (*rig, *statements.List) {
 
 	r := newRig(t, func(r *rig, c *Config) {
 		c.Services = []Service{{Name: "db", Protocol: ProtocolPostgres, TLS12: true, Listen: []string{r.addr("db")},
-			Upstream: Upstream{Address: address}}}
+			Upstream: Upstream{Address: address, Timeout: time.Minute}}}
 	})
 	return r, r.proxy.cfg.Statements
+}
+
+// expectListed checks the list once the only connection and its cancel have ended.
+func (r *rig) expectListed(list *statements.List, mayRun, notVisible int) {
+	r.t.Helper()
+	kit.Eventually(r.t, "the end of the connection", func() bool { return r.proxy.Connections() == 0 })
+
+	running, _ := list.Summary()
+	hidden := list.NotVisible(func(*session.Session, api.RunningStatement) bool { return true })
+	if running != mayRun || len(hidden) != notVisible {
+		r.t.Errorf("%d statements may still run, and %d are not visible", running, len(hidden))
+	}
 }
 
 // A balancer or a pooler closes connections whose statements go on: at its timeout, or because the client has.
@@ -48,7 +66,7 @@ func TestOnlyAnAnswerEndsAStatement(t *testing.T) {
 	for query, notVisible := range map[string]int{"finish": 0, "close": 1, "close after the client": 1} {
 		for relay, version := range tlsVersions {
 			t.Run(query+"/"+relay, func(t *testing.T) {
-				r, list := closingRig(t)
+				r, list := closingRig(t, false)
 				conn := r.dialVersion("db", version)
 				pgLogIn(t, conn)
 				_, _ = io.WriteString(conn, pgMessage('Q', query))
@@ -58,15 +76,7 @@ func TestOnlyAnAnswerEndsAStatement(t *testing.T) {
 				_, _ = io.Copy(io.Discard, conn)
 				conn.Close()
 
-				kit.Eventually(t, "the end of the connection", func() bool {
-					_, _, released := r.events()
-					return len(released) == 1
-				})
-				mayRun, _ := list.Summary()
-				got := list.NotVisible(func(*session.Session, api.RunningStatement) bool { return true })
-				if mayRun != 0 || len(got) != notVisible {
-					t.Errorf("%d statements may still run, and %d are not visible", mayRun, len(got))
-				}
+				r.expectListed(list, 0, notVisible)
 			})
 		}
 	}
@@ -74,15 +84,28 @@ func TestOnlyAnAnswerEndsAStatement(t *testing.T) {
 
 // The statement has outlasted its cancel, and the close only answers the proxy's own.
 func TestABalancerThatClosesAfterAKillShowsNothing(t *testing.T) {
-	r, _ := closingRig(t)
-	conn := r.dial("db")
-	pgLogIn(t, conn)
-	_, _ = io.WriteString(conn, pgMessage('Q', "stubborn"))
+	for name, c := range map[string]struct {
+		request     string
+		slowCancels bool
+	}{
+		"query":             {pgMessage('Q', "stubborn"), false},
+		"slow cancels":      {pgMessage('Q', "stubborn"), true},
+		"Execute and Flush": {pgMessage('B', "\x00") + pgMessage('E', "") + "H\x00\x00\x00\x04", false},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			r, list := closingRig(t, c.slowCancels)
+			conn := r.dial("db")
+			pgLogIn(t, conn)
+			_, _ = io.WriteString(conn, c.request)
 
-	_, relayed, _ := r.events()
-	kit.Eventually(t, "the statement", relayed[0].Connection.Activity.Pending)
-	if got := r.kill(); got.MayRun != 1 {
-		t.Errorf("%+v", got)
+			_, relayed, _ := r.events()
+			kit.Eventually(t, "the statement", relayed[0].Connection.Activity.Pending)
+			if got := r.kill(); got.MayRun != 1 {
+				t.Errorf("%+v", got)
+			}
+			r.expectListed(list, 1, 0)
+		})
 	}
 }
 

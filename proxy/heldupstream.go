@@ -252,9 +252,9 @@ func (h *heldUpstream) CloseWrite() {
 	})
 }
 
-// hangUp is CloseWrite for a statement that has outlasted its cancel. A server notices that at its next check, if at
-// all. An upstream that closes at once is a balancer, and has not done so by itself. HangUp returns false if the stream
-// has ended before.
+// hangUp is CloseWrite for a statement that has outlasted its cancel, or the wait for it. A server notices that at its
+// next check, if at all. An upstream that closes at once is a balancer, and has not done so by itself. HangUp returns
+// false if the stream has ended before.
 func (h *heldUpstream) hangUp() (first bool) {
 	h.use(func(fd int) {
 		info, err := unix.GetsockoptTCPInfo(fd, unix.IPPROTO_TCP, unix.TCP_INFO)

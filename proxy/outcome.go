@@ -81,9 +81,9 @@ func (r *relay) findOutcome(listening, patient context.Context) {
 
 	if _, err := x.outcome(); mayRun(err) {
 		r.listOutcome(0, err)
-		if !r.awaitServer(patient) && r.isWorthListening() && listening.Err() == nil {
+		if !r.awaitServer(patient, x.server.CloseWrite) && r.isWorthListening() && listening.Err() == nil {
 			x.report(0, err)
-			r.awaitServer(listening)
+			r.awaitServer(listening, func() { x.server.hangUp() })
 			x.server.Disconnect()
 			x.awaitCancel() // only the cancel knows whether it was the cause of an answer
 		}
@@ -150,14 +150,14 @@ func (x *cancelWork) awaitCancel() {
 
 // awaitServer ends the stream to the server, which makes some servers stop. It then waits until the connection can show
 // nothing more. It returns false if ctx is done first.
-func (r *relay) awaitServer(ctx context.Context) bool {
+func (r *relay) awaitServer(ctx context.Context, endStream func()) bool {
 	x := &r.cancellation
 	backend := r.talk.backend()
 	pooled := backend != nil && backend.Pooled
 
 	for tried := x.tried; ctx.Err() == nil; {
 		if tried == nil || !pooled { // a pooler ignores the cancel of a client that has gone
-			x.server.CloseWrite()
+			endStream()
 		}
 
 		select {

@@ -163,12 +163,12 @@ type cancellation struct {
 	lost       bool
 	incomplete bool // the only statement waits for more from the client, so it cannot commit
 	lastSent   bool // no statement was complete before the client's last bytes
-	owesAnswer bool // without a Sync, the server can keep the answer to itself
+	owesAnswer bool // without a Sync or a Flush, the server can keep the answer to itself
 }
 
 func (t *tracker) cancellation(n int) *cancellation {
 	c := &cancellation{logins: t.logins, stubborn: &t.stubborn,
-		lost: t.lost, lastSent: !t.trailing, owesAnswer: t.barrier != 0}
+		lost: t.lost, lastSent: !t.trailing, owesAnswer: t.barrier != 0 || t.flushed}
 	c.backend, _ = t.Backend()
 	c.incomplete = t.copy == copyIn || n == 1 && t.clientLeft > 0 && t.inStatement
 	return c

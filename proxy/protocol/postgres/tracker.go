@@ -52,7 +52,7 @@ type tracker struct {
 	work      bool // the unanswered messages are more than keep-alives
 	copy      copyMode
 	earlyEnds int  // of COPYs whose data the server has not asked for yet
-	flushed   bool // the client has asked for the answers with Flush
+	flushed   bool // the client has asked for the answers with a Flush, after its last Execute
 
 	// A COPY ignores the Syncs that it reads. If it fails first, the server answers them after all.
 	syncInCopy bool // such a Sync was sent on this connection
@@ -189,7 +189,7 @@ func (t *tracker) request(typ byte) {
 	case 'E':
 		t.extended++
 		t.executes++
-		t.unanswered = true
+		t.unanswered, t.flushed = true, false
 	case 'P', 'B', 'D', 'C': // also Describe and Close
 		t.flushed = t.flushed && t.extended > 0
 		t.extended++
