@@ -122,7 +122,7 @@ const (
 	upgradePatience = 3 * time.Second
 )
 
-// patientNetwork repeats the requests that a member has not served because of its upgrade.
+// patientNetwork repeats the requests that a member refused or cut off because of its upgrade.
 type patientNetwork struct {
 	*gossip.Cluster
 	members *roster.Roster
@@ -136,7 +136,7 @@ func (n patientNetwork) Request(ctx context.Context, to string, data []byte) ([]
 		if refusal, ok := errors.AsType[*gossip.RefusedError](err); ok {
 			upgrading = refusal.Text == errWithdrawn.Error()
 		} else { // the next attempts can fail in any way
-			upgrading = err != nil && (upgrading || mesh.PeerClosed(err))
+			upgrading = err != nil && (upgrading || mesh.Interrupted(err))
 		}
 		if !upgrading || ctx.Err() != nil || time.Now().After(until) || !alive() {
 			return reply, err

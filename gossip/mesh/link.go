@@ -288,6 +288,10 @@ func (l *link) refuseFor(err error) {
 		l.close(codeDuplicate, err.Error())
 		return
 	}
+	if l.mesh.ctx.Err() != nil {
+		l.close(codeClosing, "closing")
+		return
+	}
 	l.close(codeRefused, "refused")
 }
 

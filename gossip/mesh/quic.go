@@ -36,19 +36,6 @@ const (
 	udpPayload = 1200
 )
 
-var errEndedAtOnce = errors.New("closed immediately")
-
-// PeerClosed reports whether an error of Dial or of a stream shows that the peer was closing its mesh.
-func PeerClosed(err error) bool {
-	if closed, ok := errors.AsType[*quic.ApplicationError](err); ok {
-		return closed.Remote && closed.ErrorCode == codeClosing
-	}
-	if e, ok := errors.AsType[*quic.TransportError](err); ok { // in the handshake
-		return e.Remote && (e.ErrorCode == quic.ConnectionRefused || e.ErrorCode == quic.ApplicationErrorErrorCode)
-	}
-	return errors.Is(err, errEndedAtOnce)
-}
-
 // Codes with which connections are closed.
 const (
 	codeClosing quic.ApplicationErrorCode = iota
