@@ -55,12 +55,6 @@ func (p *Proxy) countLocked(service string) *atomic.Int64 {
 	return p.counts[service]
 }
 
-// IsDatabase reports whether connections to a service can have statements.
-func (p *Proxy) IsDatabase(service string) bool {
-	s := p.routes.Load().services[service]
-	return s != nil && s.newHandler != nil
-}
-
 // CancelAccount is the account with which statements are cancelled at the upstream of a service.
 type CancelAccount struct {
 	Service, Upstream, User, Password string

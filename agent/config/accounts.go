@@ -9,7 +9,6 @@ import (
 	"os"
 	"path/filepath"
 	"reflect"
-	"slices"
 
 	"github.com/curfew-proxy/curfew/internal/service/servicename"
 	"github.com/curfew-proxy/curfew/internal/trust/authority"
@@ -105,7 +104,7 @@ func (d *document) checkAccounts(key string, s *Service) {
 
 // checkWayToAccounts refuses the settings with which the agent cannot log in, or cannot do so safely.
 func (d *document) checkWayToAccounts(key string, s *Service) {
-	database := slices.Contains([]string{ProtocolPostgres, ProtocolMySQL, ProtocolRedis}, s.Protocol)
+	database := IsDatabase(s.Protocol)
 	switch {
 	case !database && s.Protocol != ProtocolSSH:
 		d.wrongKey(key+".accounts", "the agent cannot log in with protocol: "+s.Protocol,

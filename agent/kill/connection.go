@@ -95,7 +95,7 @@ func (x *Executor) cutConnection(ctx context.Context, req api.KillRequest) *api.
 	if c == nil {
 		return nil
 	}
-	described := api.KilledConnection{ConnectionInfo: DescribeConnection(x.Clock, s, c), Outcome: api.OutcomeMatched}
+	described := x.describeKilled(s, c, api.OutcomeMatched)
 	if req.DryRun {
 		return &api.KillResult{Connections: []api.KilledConnection{described}}
 	}

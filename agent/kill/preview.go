@@ -35,8 +35,7 @@ func (r *run) preview(ctx context.Context) Result {
 		}
 		result.Sessions = append(result.Sessions, id)
 		for _, c := range conns {
-			matched := api.KilledConnection{ConnectionInfo: DescribeConnection(r.Clock, s, c), Outcome: api.OutcomeMatched}
-			result.Connections = append(result.Connections, matched)
+			result.Connections = append(result.Connections, r.describeKilled(s, c, api.OutcomeMatched))
 		}
 	}
 

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/curfew-proxy/curfew/agent/api"
+	"github.com/curfew-proxy/curfew/agent/config"
 	"github.com/curfew-proxy/curfew/agent/kill/terminator"
 	"github.com/curfew-proxy/curfew/internal/session"
 )
@@ -206,7 +207,12 @@ func (x *Executor) add(result *api.KillResult, out *terminator.Outcome) {
 	result.StatementsCancelled += out.Statements.Cancelled
 	result.StatementsMayRun += out.Statements.MayRun
 	for c, outcome := range out.Connections {
-		result.Connections = append(result.Connections,
-			api.KilledConnection{ConnectionInfo: DescribeConnection(x.Clock, out.Ending.Session, c), Outcome: outcome})
+		result.Connections = append(result.Connections, x.describeKilled(out.Ending.Session, c, outcome))
 	}
+}
+
+func (x *Executor) describeKilled(s session.Session, c *session.Connection, outcome string) api.KilledConnection {
+	now := x.Settings.Load().ServiceOf(c.Service)
+	return api.KilledConnection{ConnectionInfo: DescribeConnection(x.Clock, s, c), Outcome: outcome,
+		OpenedAsTCP: !c.Database && now != nil && config.IsDatabase(now.Protocol)}
 }

@@ -19,7 +19,11 @@ func (r *run) cutTCPServices() (names []string) {
 	connections := slices.Concat(r.result.Connections, r.result.OtherConnections)
 	listed := map[string]bool{}
 	for _, c := range connections {
-		listed[servicename.Key(c.Service)] = true
+		key := servicename.Key(c.Service)
+		listed[key] = true
+		if c.OpenedAsTCP {
+			names = append(names, servicename.Plain(key))
+		}
 	}
 
 	// Other nodes list only their first connections. The rest may have led to any of their services.

@@ -43,8 +43,8 @@ func newStandIn(r *relay, m *connection) *standIn {
 	v.Accounts = m.Accounts
 	v.Grants = m.Grants
 	v.Tunnel = m.Tunnel
-	v.Database = m.Database || r.owner.proxy.IsDatabase(m.Service) // an upgrade can change the protocol
-	if v.Activity.Both = m.Both; m.Cancels {                       // the others are browsers, whose payload says nothing
+	v.Database = m.Database
+	if v.Activity.Both = m.Both; m.Cancels { // the others are browsers, whose payload says nothing
 		v.Activity.LastPayload = func(leg session.Leg) session.Instant {
 			return session.Instant(c.payload[leg-session.ClientLeg].Load())
 		}

@@ -278,9 +278,7 @@ func (c *Catalog) ServedBy(node string) (names []string) {
 
 // HasDatabases reports whether a member relays a database protocol, also through connectors.
 func (c *Catalog) HasDatabases(id roster.ID) bool {
-	isDatabase := func(s Service) bool {
-		return slices.Contains([]string{config.ProtocolPostgres, config.ProtocolMySQL, config.ProtocolRedis}, s.Protocol)
-	}
+	isDatabase := func(s Service) bool { return config.IsDatabase(s.Protocol) }
 	m := c.byID[string(id)]
 	return m != nil && m.Offer != nil && slices.ContainsFunc(slices.Concat(m.Services, m.ForConnectors), isDatabase)
 }
