@@ -137,6 +137,7 @@ func (s *site) judgeMoment(n *node, at time.Time, only *user) {
 	for _, notice := range list.Notices {
 		// The record of a gap can come an hour after the disk was full.
 		hasCause := at.Before(s.book.troubledUntil) || (notice.Kind == "gap" && slices.Contains(s.history, "full-disk"))
+		hasCause = hasCause || (notice.Kind == "unknown-person" && only != nil && only.hasUnseenName(n))
 		s.expect("ordinary use gives no warning", unless(hasCause, "%s", list.printed))
 	}
 	if len(list.Notices) > 0 {

@@ -36,6 +36,12 @@ func (s *site) renamePeople() {
 	}
 }
 
+// hasUnseenName reports whether the user was renamed, and no revalidation has brought the new name. That happens after
+// a standalone agent reboots, because it loses the provider's tokens.
+func (u *user) hasUnseenName(n *node) bool {
+	return strings.HasSuffix(u.name, "-x") && !strings.Contains(n.run("curfew sessions").stdout, u.name)
+}
+
 // backUp follows docs/guides/recovery.md. The backup has the live session of the visitor, who is killed next.
 func (s *site) backUp() {
 	gw := s.first()
