@@ -130,13 +130,19 @@ type patientNetwork struct {
 
 func (n patientNetwork) Request(ctx context.Context, to string, data []byte) ([]byte, error) {
 	alive := func() bool { return slices.Contains(roster.IDs(n.members.Reachable()), to) } // also if its link is down
-	until, upgrading := time.Now().Add(upgradePatience), false
+	return repeatDuringUpgrade(ctx, alive, func() ([]byte, error) { return n.Cluster.Request(ctx, to, data) })
+}
+
+func repeatDuringUpgrade(ctx context.Context, alive func() bool, request func() ([]byte, error)) ([]byte, error) {
+	var until time.Time // set at the first sign of an upgrade, which is most likely to cut off a slow request
 	for ; ; time.Sleep(upgradePause) {
-		reply, err := n.Cluster.Request(ctx, to, data)
+		reply, err := request()
+		upgrading := err != nil && (!until.IsZero() || mesh.Interrupted(err)) // the next attempts can fail in any way
 		if refusal, ok := errors.AsType[*gossip.RefusedError](err); ok {
 			upgrading = refusal.Text == errWithdrawn.Error()
-		} else { // the next attempts can fail in any way
-			upgrading = err != nil && (upgrading || mesh.Interrupted(err))
+		}
+		if until.IsZero() {
+			until = time.Now().Add(upgradePatience)
 		}
 		if !upgrading || ctx.Err() != nil || time.Now().After(until) || !alive() {
 			return reply, err
