@@ -83,6 +83,7 @@ func (r *relay) findOutcome(listening, patient context.Context) {
 		r.listOutcome(0, err)
 		if !r.awaitServer(patient, x.server.CloseWrite) && r.isWorthListening() && listening.Err() == nil {
 			x.report(0, err)
+			// Don't wait for a slow cancel: until the stream ends, the server's own check can't prevent a commit.
 			r.awaitServer(listening, func() { x.server.hangUp() })
 			x.server.Disconnect()
 			x.awaitCancel() // only the cancel knows whether it was the cause of an answer
