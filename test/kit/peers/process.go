@@ -135,12 +135,17 @@ func (p *Process) Output() string {
 // Exited returns a channel that is closed when the process has exited.
 func (p *Process) Exited() <-chan struct{} { return p.done }
 
-// WaitDial waits until addr accepts connections. The test fails if the process exits first.
+// WaitDial waits until addr, a TCP address or the path of a Unix socket, accepts connections. The test fails if the
+// process exits first.
 func (p *Process) WaitDial(t testing.TB, addr string) {
 	t.Helper()
+	network := "tcp"
+	if strings.HasPrefix(addr, "/") {
+		network = "unix"
+	}
 	deadline := time.Now().Add(timeout)
 	for time.Now().Before(deadline) {
-		conn, err := net.DialTimeout("tcp", addr, time.Second)
+		conn, err := net.DialTimeout(network, addr, time.Second)
 		if err == nil {
 			conn.Close()
 			return

@@ -90,18 +90,23 @@ func (f mysqlFlavor) start(t testing.TB, s *Trusting, parts Parts) {
 			"--defaults-file=" + s.dir.write(t, "my.cnf", f.settings), "--user=mysql",
 			"--bind-address=127.0.0.1," + remote, "--innodb-lock-wait-timeout=600"},
 		mysqldArgs(t, s.dir, port, users), f.args)...))
-	p.WaitDial(t, s.Addr)
+	socket := s.dir.file("s")
+	awaitStart := func() {
+		p.WaitDial(t, s.Addr)
+		p.WaitDial(t, socket) // the server opens it after its ports
+	}
+	awaitStart()
 	s.Crash = func() {
 		_ = p.Process.Kill() // it may have exited
 		<-p.Exited()
 
 		s.dir.write(t, "users.sql", "")
 		p = Start(t, exec.Command(p.Path, p.Args[1:]...))
-		p.WaitDial(t, s.Addr)
+		awaitStart()
 	}
 
 	client := Find(t, f.client)
-	root := []string{"--no-defaults", "--socket=" + s.dir.file("s"), "--user=root"}
+	root := []string{"--no-defaults", "--socket=" + socket, "--user=root"}
 	run := func(t testing.TB, sql string) { s.dir.run(t, client, append(root, "--execute="+sql)...) }
 	s.reload = func(t testing.TB) { run(t, f.reloadTLS) }
 	run(t, f.strictPolicy)
