@@ -346,13 +346,18 @@ func TestRunSaysWhyTheSessionEnded(t *testing.T) {
 func TestTunnelSaysThatPolicyNoLongerAllowsTheService(t *testing.T) {
 	a, _ := newFakeAgent(t, "127.0.0.1:0")
 	tunnel, _ := openTunnel(t, a)
+	// The client asks about the service while it connects. Output shows that it has the answer.
+	received, out := io.Pipe()
+	defer out.Close()
 	a.serve = func(c *tls.Conn) {
+		_, _ = io.WriteString(c, "x")
+		_, _ = received.Read(make([]byte, 1))
 		a.mu.Lock()
 		a.denied = true
 		a.mu.Unlock()
 		a.reset()
 	}
-	err := connectStdio(t, tunnel, blocked(t), io.Discard)
+	err := connectStdio(t, tunnel, blocked(t), out)
 	if err == nil || err.Error() != "policy no longer allows access to db" {
 		t.Errorf("Stdio = %v", err)
 	}
