@@ -133,8 +133,10 @@ func (n patientNetwork) Request(ctx context.Context, to string, data []byte) ([]
 	return repeatDuringUpgrade(ctx, alive, func() ([]byte, error) { return n.Cluster.Request(ctx, to, data) })
 }
 
+// repeatDuringUpgrade calls request again if it fails with a sign of an upgrade. The patience counts from that failure,
+// because slow requests are the most likely to be cut off.
 func repeatDuringUpgrade(ctx context.Context, alive func() bool, request func() ([]byte, error)) ([]byte, error) {
-	var until time.Time // set at the first sign of an upgrade, which is most likely to cut off a slow request
+	var until time.Time // zero during the first attempt
 	for ; ; time.Sleep(upgradePause) {
 		reply, err := request()
 		upgrading := err != nil && (!until.IsZero() || mesh.Interrupted(err)) // the next attempts can fail in any way
