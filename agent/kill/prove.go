@@ -212,7 +212,10 @@ func (x *Executor) add(result *api.KillResult, out *terminator.Outcome) {
 }
 
 func (x *Executor) describeKilled(s session.Session, c *session.Connection, outcome string) api.KilledConnection {
-	now := x.Settings.Load().ServiceOf(c.Service)
-	return api.KilledConnection{ConnectionInfo: DescribeConnection(x.Clock, s, c), Outcome: outcome,
-		OpenedAsTCP: !c.Database && now != nil && config.IsDatabase(now.Protocol)}
+	killed := api.KilledConnection{ConnectionInfo: DescribeConnection(x.Clock, s, c), Outcome: outcome}
+	if !c.Database {
+		service := x.Settings.Load().ServiceOf(c.Service)
+		killed.OpenedAsTCP = service != nil && config.IsDatabase(service.Protocol)
+	}
+	return killed
 }
