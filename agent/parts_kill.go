@@ -33,8 +33,15 @@ import (
 // setUpTerminator makes the parts that end connections, statements and processes.
 func (p *proxyProcess) setUpTerminator() {
 	p.processPolicies.Store(new(processPolicies(p.initial.Config)))
+	p.ledger = logins.NewLedger(logins.LedgerConfig{
+		Dir: filepath.Join(p.initial.State, "logins"), BootID: p.bootID, Clock: p.clock, Log: p.log, Connectors: p.hub,
+		IsAbandoned: func(service string) bool {
+			s := p.config.Load().ServiceOf(service)
+			return s != nil && s.Processes == ""
+		},
+	})
 	p.logins = logins.New(logins.Config{
-		Table: p.table, Clock: p.clock, Log: p.log, Keeper: reaper.NewClient(p.initial.Run),
+		Table: p.table, Clock: p.clock, Log: p.log, Keeper: reaper.NewClient(p.initial.Run), Ledger: p.ledger,
 		Policies: func() map[string]logins.Policy { return *p.processPolicies.Load() },
 		Informed: func() bool { return p.cluster.Ready() == nil },
 		Ended:    p.audit.ProcessesEnded,

@@ -123,6 +123,7 @@ type sessionParts struct {
 	auditSearch *search.Searcher
 	participant *drill.Participant
 	logins      *logins.Tracker
+	ledger      *logins.Ledger
 	statements  statementHooks
 	terminator  *terminator.Terminator
 	orders      *kill.Executor

@@ -91,7 +91,7 @@ func (p *proxyProcess) run() error {
 	p.recordFirstConfig() // before it admits anybody
 	t.deciding = t.start(p.forward.Run, p.authorizer.Run, p.reviewAdopted, p.runTokens, p.wiper.Run, p.signIn.Run,
 		p.orders.Run, p.logins.Run, p.revoker.Run, p.signals.Run, p.scim.Run, p.hub.Run, p.reloads, p.publishHealth,
-		p.auditSearch.Run, p.watchPauses, p.sshAccounts.Records.Run,
+		p.ledger.Run, p.auditSearch.Run, p.watchPauses, p.sshAccounts.Records.Run,
 		func(ctx context.Context) error { return p.fleet.EndRetired(ctx, p.revoker) },
 		p.fleet.RunSuccession,
 		func(ctx context.Context) error {

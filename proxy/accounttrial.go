@@ -83,7 +83,7 @@ func (p *Proxy) DialUpstream(ctx context.Context, service string) (net.Conn, err
 
 // dialForTrial opens a connection whose PROXY header names the proxy as the client.
 func (p *Proxy) dialForTrial(ctx context.Context, s *service) (wire.Conn, error) {
-	l, err := p.dialUpstream(ctx, s, nil, leaveReserve)
+	l, err := p.dialUpstream(ctx, s, nil, "", leaveReserve)
 	if err != nil {
 		return nil, err
 	}

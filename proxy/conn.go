@@ -256,6 +256,9 @@ func (c *conn) register() (func(session.Reason, error), error) {
 	c.record.ID, c.record.Service, c.record.Source = c.id, c.service.Name, c.source
 	c.record.Opened, c.record.Since, c.record.Accounts = clock.Wall(), c.since, c.accountsInUse()
 	c.record.Tunnel = c.tunnelID
+	if c.route != nil {
+		c.record.Login = c.route.Login
+	}
 	if c.record.Relay = c.relay; c.relay == nil {
 		c.record.Relay, c.record.Activity.LastPayload = c, c.lastPayload
 		c.record.EachSocket = c.eachSocket

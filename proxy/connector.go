@@ -40,10 +40,16 @@ type ConnectorDial struct {
 	Pause               time.Duration  // see Service.PauseTimeout
 	Database            bool           // the proxy follows its statements
 	Passthrough         bool           // a reset of the server arrives as an end of its stream
+	// Login is the same for all of a session's connections to a service with Service.TracksLogins. Otherwise it is empty.
+	Login       string
+	SpareShared bool // as in Service
 }
 
 // ConnectorRoute says which of the connectors with one name has reached which server.
-type ConnectorRoute struct{ Instance, Server string }
+type ConnectorRoute struct {
+	Instance, Server string
+	Login            session.ConnectorLogin `json:"-"`
+}
 
 // spareProbes notice a connector that has lost power within 40 s. Its own probes come first, so there are none at rest.
 var spareProbes = net.KeepAliveConfig{Enable: true, Idle: 25 * time.Second, Interval: 5 * time.Second, Count: 3}
@@ -115,11 +121,12 @@ func (p *Proxy) ResumeConnector(ctx context.Context, tcp *net.TCPConn) (net.Conn
 	return connectorLink(conn, in, keys)
 }
 
-// dialConnector is dialUpstream for the service of a connector.
-func (p *Proxy) dialConnector(ctx context.Context, s *service, route ConnectorRoute) (*link, error) {
+// dialConnector is dialUpstream for the service of a connector. Login is as in ConnectorDial.
+func (p *Proxy) dialConnector(ctx context.Context, s *service, route ConnectorRoute, login string) (*link, error) {
 	needsResets := s.Protocol == ProtocolPostgres || s.Protocol == ProtocolMySQL // see closedByUpstream
 	conn, route, err := p.cfg.Connectors.Dial(ctx, ConnectorDial{Connector: s.connector, Upstream: s.Upstream.Address,
-		Route: route, Pause: s.PauseTimeout, Database: s.newHandler != nil, Passthrough: needsResets})
+		Route: route, Pause: s.PauseTimeout, Database: s.newHandler != nil, Passthrough: needsResets,
+		Login: login, SpareShared: s.SpareShared})
 	if err != nil {
 		return nil, err
 	}

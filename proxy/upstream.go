@@ -22,13 +22,15 @@ func (c *conn) dial() (*link, error) {
 }
 
 // dialUpstream returns a link to the upstream of a service, without TLS and with the deadline of ctx. If same is not
-// nil, it leads to the server of that connection: a name could lead to another one. Control is as for dialTCP.
-func (p *Proxy) dialUpstream(ctx context.Context, s *service, same *conn, control dialControl) (l *link, err error) {
+// nil, it leads to the server of that connection: a name could lead to another one. Login is as in ConnectorDial,
+// and control as for dialTCP.
+func (p *Proxy) dialUpstream(ctx context.Context, s *service, same *conn, login string,
+	control dialControl) (l *link, err error) {
 	switch {
 	case s.connector != "" && same != nil:
-		l, err = p.dialConnector(ctx, s, *same.route)
+		l, err = p.dialConnector(ctx, s, *same.route, "")
 	case s.connector != "":
-		l, err = p.dialConnector(ctx, s, ConnectorRoute{})
+		l, err = p.dialConnector(ctx, s, ConnectorRoute{}, login)
 	case same != nil:
 		l, err = dialDirect(ctx, same.server.String(), control)
 	default:
@@ -54,7 +56,7 @@ func dialDirect(ctx context.Context, address string, control dialControl) (*link
 // dialAside opens a connection of the proxy's own for c, which the end of c does not touch. Same is as for dialUpstream.
 // The owner is for the PROXY header, and may be nil.
 func (c *conn) dialAside(ctx context.Context, s *service, same *conn, o *owner) (wire.Conn, error) {
-	l, err := c.proxy.dialUpstream(ctx, s, same, nil) // a cancel is part of a kill, and may use the reserve
+	l, err := c.proxy.dialUpstream(ctx, s, same, "", nil) // a cancel is part of a kill, and may use the reserve
 	if err != nil {
 		return nil, err
 	}
@@ -69,7 +71,12 @@ func (c *conn) dialAside(ctx context.Context, s *service, same *conn, o *owner) 
 
 // connect opens the connection to the upstream, and sends the PROXY header. The link has the deadline of ctx.
 func (c *conn) connect(ctx context.Context) (*link, error) {
-	l, err := c.proxy.dialUpstream(ctx, c.service, nil, leaveReserve)
+	var login string
+	if c.service.TracksLogins {
+		login = c.session.ID.String() + " " + c.service.Name
+	}
+
+	l, err := c.proxy.dialUpstream(ctx, c.service, nil, login, leaveReserve)
 	if errors.Is(err, quota.ErrReserved) {
 		return nil, session.Refuse(session.ReasonTooMany, quota.ErrReserved)
 	}

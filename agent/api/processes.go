@@ -3,22 +3,24 @@
 package api
 
 import (
+	"cmp"
 	"strings"
 	"time"
 
+	"github.com/curfew-proxy/curfew/internal/service/servicename"
 	"github.com/curfew-proxy/curfew/internal/session"
 	"github.com/curfew-proxy/curfew/internal/util/listing"
 )
 
-// Process describes a process that someone started through an SSH service on a node's own host. Arguments are omitted
-// because they can contain secrets.
+// Process describes a process that someone started through an SSH service on a node's own host or on a connector's.
+// Arguments are omitted because they can contain secrets.
 type Process struct {
-	Node    string     `json:"node,omitempty"`
-	Session session.ID `json:"session"` // the session may have ended long ago
-	User    string     `json:"user"`    // the user's display name
+	Node    string     `json:"node,omitempty"` // the node that carried the login
+	Session session.ID `json:"session"`        // the session may have ended long ago
+	User    string     `json:"user"`           // the user's display name
 	Issuer  string     `json:"issuer"`
 	Subject string     `json:"subject"`
-	Service string     `json:"service"`
+	Service string     `json:"service"` // SERVICE.CONNECTOR if the process is on a connector's host
 
 	PID int `json:"pid"`
 	// Program is the process name according to the kernel. It's at most 15 bytes long, and the process can change it.
@@ -36,6 +38,9 @@ type Process struct {
 	// Scope is the systemd unit for SharedScope. A container's unit has the container ID in its name.
 	Scope string `json:"scope,omitempty"`
 }
+
+// Host returns the connector or the node on whose host the process runs.
+func (p Process) Host() string { return cmp.Or(servicename.Host(p.Service), p.Node) }
 
 // Values of Process.Shared.
 const (
@@ -56,10 +61,12 @@ type ProcessCounts struct {
 	// Lost counts the processes that the kernel couldn't tag when they started. There's no way to tell whether they're
 	// still running.
 	Lost int `json:"lost"`
-	// Error says why the node couldn't inspect its processes.
+	// Error says why the node couldn't inspect its processes, or those on its connectors' hosts.
 	Error string `json:"error,omitempty"`
 	// Unseen means that the request skipped a node that tracks processes. The node will kill them when it recovers.
 	Unseen bool `json:"unseen,omitempty"`
+	// UnseenOn describes connectors' hosts where processes may keep running because a connector or a node is gone.
+	UnseenOn string `json:"unseen_on,omitempty"`
 
 	// Shared counts the processes in Ended and Left that other users probably depended on.
 	Shared int `json:"shared,omitempty"`
@@ -81,9 +88,8 @@ func (c ProcessCounts) Plus(other ProcessCounts) ProcessCounts {
 	c.Spared += other.Spared
 	c.GoOn += other.GoOn
 	c.Unseen = c.Unseen || other.Unseen
-	if c.Error == "" {
-		c.Error = other.Error
-	}
+	c.UnseenOn = cmp.Or(c.UnseenOn, other.UnseenOn)
+	c.Error = cmp.Or(c.Error, other.Error)
 	return c
 }
 
@@ -115,7 +121,7 @@ type ProcessList struct {
 	Processes []Process `json:"processes"`
 	Total     int       `json:"total"`          // the number of matching processes on the nodes that responded
 	Lost      int       `json:"lost,omitempty"` // as in ProcessCounts
-	// Silent lists the nodes that track processes but didn't respond, including stopped nodes.
+	// Silent lists the nodes that track processes but didn't respond, including stopped nodes, and such connectors.
 	Silent []string `json:"silent_nodes,omitempty"`
 	// Tracked and Untracked list the SSH services with and without the "processes" setting.
 	Tracked   []string `json:"tracked_services,omitempty"`
@@ -140,7 +146,8 @@ func judgeProcesses(node KilledNode) (problems []OrderProblem) {
 	if p.Error != "" {
 		text := "processes were not checked" + node.on() + ": " + strings.ReplaceAll(p.Error, "\n", "; ")
 		unchecked := ProblemProcessLeft.about(node.Name, text)
-		unchecked.Hint = "run the kill again, or run it on that host with --local; see: curfew doctor"
+		unchecked.Hint = "run the kill again, or run it on that host with --local; a connector's host kills them when it " +
+			"responds, and only supports --local with --all; see: curfew doctor"
 		problems = append(problems, unchecked)
 	}
 	if p.Lost > 0 {
@@ -153,6 +160,11 @@ func judgeProcesses(node KilledNode) (problems []OrderProblem) {
 	}
 	if p.Unseen {
 		problems = append(problems, ProblemProcessesUnseen.at(node.Name))
+	}
+	if p.UnseenOn != "" {
+		unseen := ProblemProcessesUnseen.about(node.Name, "processes may still be running on "+p.UnseenOn)
+		unseen.Hint = "to kill all users' tracked processes on such a host, run this there: curfew kill --local --all"
+		problems = append(problems, unseen)
 	}
 	return problems
 }

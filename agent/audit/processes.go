@@ -65,6 +65,7 @@ func (r *Recorder) Kept(s *session.Session, service string, req api.KeepRequest,
 // always fits.
 func addProcesses(record *api.AuditRecord, p api.AuditedProcesses, size int) {
 	p.Error = listing.Excerpt(p.Error, maxProblemText)
+	p.UnseenOn = listing.Excerpt(p.UnseenOn, maxProblemText)
 	record.Processes = &api.AuditedProcesses{ProcessCounts: p.ProcessCounts, Survivors: someSurvivors(p.Survivors, size/3)}
 	free := size - sizeOf(record) - len(`,"list":[]`)
 
@@ -117,7 +118,7 @@ func tellingFirst(list []api.Process) []api.Process {
 	programs := map[program]bool{}
 	for _, p := range list {
 		who := person{p.Issuer, p.Subject}
-		what := program{who, p.Node, p.Program, p.UnixUser}
+		what := program{who, p.Host(), p.Program, p.UnixUser}
 
 		switch {
 		case p.Outcome == api.OutcomeLeft:

@@ -59,7 +59,7 @@ func (s sessions) Resolve(session.Match) (_, _ []session.Identity) { return s.kn
 // newTest is New with defaults that know no session and tell nobody.
 func newTest(c Config) *Recorder {
 	c.Sessions = cmp.Or[Sessions](c.Sessions, sessions{})
-	c.Used = func(*session.Identity, string) {}
+	c.Used = func(*session.Identity, *session.Connection) {}
 	if c.Publish == nil {
 		c.Publish = func(api.Event) {}
 	}

@@ -8,6 +8,7 @@ import (
 	"os"
 	"path/filepath"
 	"reflect"
+	"slices"
 	"strings"
 
 	"github.com/curfew-proxy/curfew/internal/tunnel/dialout"
@@ -20,6 +21,18 @@ type Connector struct {
 	Join  string   `yaml:"join"`  // a token
 	Name  string   `yaml:"name"`  // for a token with a pattern
 	Allow []string `yaml:"allow"` // the upstreams that members may ask for
+	// Processes is ProcessesRequired or ProcessesNever. If it's empty, the host tracks processes if it can.
+	Processes string `yaml:"processes" oneof:"true|never"`
+}
+
+// ProcessesRequired is the value of Connector.Processes that refuses logins whose processes can't be tracked.
+const ProcessesRequired = "true"
+
+// TracksProcesses reports whether the connector's host should track processes. By default, it does if the connector
+// serves the host's own sshd.
+func (c Connector) TracksProcesses() bool {
+	isOwnSSHD := func(upstream string) bool { return UsualProtocol(upstream) == ProtocolSSH && IsOnThisHost(upstream) }
+	return c.Processes == ProcessesRequired || c.Processes == "" && slices.ContainsFunc(c.Allow, isOwnSSHD)
 }
 
 // LoadConnector reads and checks the file of a connector. Its error is Problems.
@@ -38,6 +51,10 @@ func LoadConnector(path string) (c Connector, err error) {
 	c.Name = strings.ToLower(c.Name)
 	if err := dialout.CheckName(c.Name); c.Name != "" && err != nil {
 		d.wrong("name", err.Error(), "for example, web17")
+	}
+	if !slices.Contains([]string{"", ProcessesRequired, ProcessesNever}, c.Processes) {
+		d.wrong("processes", fmt.Sprintf("expected true or never, got %q", c.Processes),
+			"use never to turn off tracking, or delete this line to track processes where possible")
 	}
 	for i, upstream := range c.Allow {
 		d.checkUpstream(fmt.Sprintf("allow[%d]", i), upstream, "22", true)

@@ -12,18 +12,29 @@ import (
 	"strings"
 
 	"github.com/curfew-proxy/curfew/internal/service/servicename"
+	"github.com/curfew-proxy/curfew/internal/tunnel/dialout"
 )
 
-// chooseProcesses turns on tracking for each sshd on this host whose service doesn't say otherwise. It leaves out the
-// cases that checkProcesses refuses, because a default must not keep a file from loading.
+// TracksHere reports whether the agent tracks the service's processes on its own host.
+func (s *Service) TracksHere() bool { return s.Processes != "" && s.Connectors == nil }
+
+// TracksOnConnectors reports whether the agent asks connectors to track the service's processes on their hosts.
+func (s *Service) TracksOnConnectors() bool { return s.Processes != "" && s.Connectors != nil }
+
+// chooseProcesses turns on tracking for each sshd on this host or on a connector's own host, unless its service says
+// otherwise. It leaves out the cases that checkProcesses refuses, because a default must not keep a file from loading.
 func (d *document) chooseProcesses(c *Config) {
 	canTrack := c.Enforcement == EnforceKernel && hasRoomForSockets(c.Run)
 
 	for i := range c.Services {
 		s := &c.Services[i]
 		isOmitted := d.keys[fmt.Sprintf("services[%d].processes", i)] == nil
+		if !isOmitted || s.Protocol != ProtocolSSH {
+			continue
+		}
 
-		if isOmitted && canTrack && s.Protocol == ProtocolSSH && s.Connectors == nil && IsOnThisHost(s.Upstream) {
+		isOnConnector := s.Connectors != nil && servicename.IsLoopback(s.Upstream)
+		if isOnConnector || s.Connectors == nil && canTrack && IsOnThisHost(s.Upstream) {
 			s.Processes = EndOnKill
 			s.ProcessesByDefault = true
 		}
@@ -52,15 +63,16 @@ func (d *document) checkProcesses(c *Config, hooks Hooks) {
 		if isOff {
 			continue
 		}
-		tracked = true
+		tracked = tracked || s.Connectors == nil
 
 		switch {
 		case s.Protocol != ProtocolSSH:
 			d.wrongKey(key+".processes", "only processes that users start over SSH can be killed",
 				"set protocol: ssh if the upstream is OpenSSH on this host, or delete this line")
+		case s.Connectors != nil && dialout.Network(s.Upstream) != "tcp":
+			d.wrongKey(key+".processes", "processes can't be tracked through a Unix socket",
+				"use sshd's TCP port, such as 127.0.0.1:22, or delete this line")
 		case s.Connectors != nil:
-			d.wrongKey(key+".processes", "a connector can't kill processes",
-				"delete this line, or run an agent on that host: see docs/guides/ssh.md")
 		case c.Enforcement == EnforceUserspace:
 			d.wrongKey(key+".processes", "processes are tagged in the kernel, so this doesn't work with "+
 				"enforcement: userspace",

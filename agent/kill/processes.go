@@ -8,6 +8,8 @@ import (
 	"cmp"
 	"context"
 	"slices"
+	"strings"
+	"time"
 
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/agent/cluster/roster"
@@ -16,7 +18,7 @@ import (
 	"github.com/curfew-proxy/curfew/internal/session"
 )
 
-// What people have started through SSH is known only on its own host, as statements are. The same question asks for both.
+// What people have started through SSH is known only to the node that carried it, as statements are. The same question asks for both.
 
 // maxPreviewed limits the sessions that the question of a dry run names.
 const maxPreviewed = 500
@@ -80,7 +82,8 @@ func (x *Executor) wouldEnd(q question, means logins.Filter) logins.Filter {
 }
 
 func validProcesses(r logins.Report) bool {
-	return min(r.Ended, r.Left, r.Lost, r.Shared, r.Spared, r.GoOn) >= 0 && len(r.List) <= api.MaxProcesses
+	return min(r.Ended, r.Left, r.Lost, r.Shared, r.Spared, r.GoOn) >= 0 && len(r.List) <= api.MaxProcesses &&
+		len(r.Silent) <= api.MaxListed
 }
 
 // laterProcesses returns the second answer of a node to one order. That lists again what the order has ended, unless the
@@ -97,6 +100,9 @@ func laterProcesses(first, second logins.Report) logins.Report {
 // addProcesses adds the processes of all nodes to the result.
 func (r *run) addProcesses(all answers) {
 	res := &r.result
+	if r.Kind == Removal {
+		r.addLostLedger()
+	}
 	if r.Kind == Removal || r.Kind == Revocation || r.Params.Connection != 0 {
 		return
 	}
@@ -143,6 +149,22 @@ func (r *run) addProcesses(all answers) {
 	}
 }
 
+// addLostLedger warns if the order has removed a node. Only that node knew whose logins it carried to connectors.
+func (r *run) addLostLedger() {
+	isMeant := func(node roster.Removed) bool { return strings.EqualFold(node.Name, r.Connector) }
+	if len(r.Agent.Catalog().Processes().OnConnectors) == 0 ||
+		!slices.ContainsFunc(r.Fanout.Members.RemovedSince(time.Time{}), isMeant) {
+		return
+	}
+
+	res := &r.result
+	res.Processes.UnseenOn = "connectors' hosts, where kills no longer reach the jobs that users started through " +
+		r.Connector
+	if i := indexOf(res.Nodes, r.self); i >= 0 {
+		res.Nodes[i].Processes = res.Processes
+	}
+}
+
 func hasMember(list []roster.Member, id roster.ID) bool {
 	return slices.ContainsFunc(list, func(m roster.Member) bool { return m.ID == id })
 }
@@ -185,9 +207,10 @@ func (x *Executor) Processes(ctx context.Context, query api.ProcessQuery) (api.P
 	var survivors api.Survivors
 	for r := range x.ask(ctx, members, q) {
 		found := r.Answer.Processes
-		if r.Err != nil || found.Error != "" { // processes outlive a stopped agent
+		if r.Err != nil || found.Error != "" && len(found.Silent) == 0 { // processes outlive a stopped agent
 			list.Silent = append(list.Silent, r.Name)
 		}
+		list.Silent = append(list.Silent, found.Silent...)
 		list.Total += found.Ended
 		list.Lost += found.Lost
 		list.Processes = appendProcesses(list.Processes, r.Name, found.List, api.MaxProcesses)
@@ -198,6 +221,6 @@ func (x *Executor) Processes(ctx context.Context, query api.ProcessQuery) (api.P
 	for i := range list.Processes {
 		list.Processes[i].Outcome = ""
 	}
-	slices.Sort(list.Silent)
+	list.Silent = slices.Compact(slices.Sorted(slices.Values(list.Silent)))
 	return list, nil
 }

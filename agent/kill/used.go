@@ -37,10 +37,13 @@ type usedServices struct {
 }
 
 // NoteUse records that a user has connected to a service of this node.
-func (x *Executor) NoteUse(user *session.Identity, service string) {
+func (x *Executor) NoteUse(user *session.Identity, c *session.Connection) {
 	u := &x.used
 	who := personOf(user)
-	key := servicename.Key(service)
+	key := servicename.Key(c.Service)
+	if c.Login != (session.ConnectorLogin{}) {
+		key = servicename.KeyForTrackedUse(key)
+	}
 	leavesWork := x.leavesWork(key)
 
 	u.mu.Lock()
@@ -141,7 +144,7 @@ func onlySubjects(users []session.Identity) (list []session.Identity) {
 // mayHaveUsed leaves only those services in Untracked and Kubernetes that the people may have used. In doubt, all stay.
 func (r *run) mayHaveUsed(tracking roster.Tracking, all answers) roster.Tracking {
 	users := r.users()
-	if len(tracking.Untracked)+len(tracking.Kubernetes) == 0 || users == nil {
+	if len(tracking.Untracked)+len(tracking.Kubernetes)+len(tracking.OnConnectors) == 0 || users == nil {
 		return tracking
 	}
 
@@ -150,8 +153,9 @@ func (r *run) mayHaveUsed(tracking roster.Tracking, all answers) roster.Tracking
 		return tracking
 	}
 
-	// A removed member has taken its knowledge along. The time of a removal has no fractions of a second.
+	// A removed member has taken its knowledge and its ledger along. The time of a removal has no fractions of a second.
 	if len(r.Fanout.Members.RemovedSince(begun.Add(-time.Second))) > 0 {
+		tracking.Untracked = slices.Compact(slices.Sorted(slices.Values(slices.Concat(tracking.Untracked, tracking.OnConnectors))))
 		return tracking
 	}
 

@@ -15,6 +15,7 @@
 //	spare.go      an idle connection that waits at a node
 //	ready.go      tells a service manager whether it is connected
 //	upstreams.go  the servers that it may reach
+//	logins.go     has the processes of SSH logins tracked and killed
 //	relay.go      one user's connection; resets.go detects when its session ends
 //	memberconn.go copies its payload
 //	stop.go       graceful shutdown
@@ -42,6 +43,8 @@ type Config struct {
 	Allow []string // the upstreams that members may ask for
 	Log   *slog.Logger
 
+	Logins Logins // nil: the host doesn't track processes
+
 	Version string // of the program, which members show to operators
 	Ready   string // the host:port of /readyz; empty: none
 }
@@ -57,6 +60,7 @@ type connector struct {
 	upstreams *upstreams
 	resets    *resets
 	stopper   *stopper
+	logins    Logins
 
 	ctx  context.Context // done when the connector has stopped or failed
 	fail context.CancelCauseFunc
@@ -85,7 +89,7 @@ func run(ctx context.Context, cfg Config) error {
 	defer identity.close()
 	c := &connector{log: cfg.Log, identity: identity, upstreams: newUpstreams(cfg.Allow), stopper: newStopper(),
 		members: map[string]*member{}, warned: map[string]time.Time{}, version: cfg.Version,
-		process: cryptorand.Text()}
+		process: cryptorand.Text(), logins: cfg.Logins}
 	if c.home, err = readHome(identity.dir); err != nil {
 		return err
 	}

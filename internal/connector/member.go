@@ -123,7 +123,8 @@ func (m *member) connect() (*spare, error) {
 
 	s := m.identity.now.Load()
 	listed := m.listed.Load()
-	hello := dialout.Hello{Spare: true, Version: m.version, Process: m.process, Renamed: m.home.isRenamed()}
+	hello := dialout.Hello{Spare: true, Version: m.version, Process: m.process, Renamed: m.home.isRenamed(),
+		Tracks: new(m.tracks())}
 	w, err := s.greet(m.ctx, conn, hello)
 	if err == nil {
 		m.spread.Store(int64(min(max(0, time.Duration(w.Connectors)*dialout.SpreadEach), maxSpread)))

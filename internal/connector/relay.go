@@ -47,7 +47,7 @@ func newRelay(member *tls.Conn, server stream, request dialout.Request) *relay {
 }
 
 // run answers the request, and relays until the end. Its error is one of this host.
-func (r *relay) run(ctx context.Context, resets *resets) error {
+func (r *relay) run(ctx context.Context, resets *resets, isTracked bool) error {
 	defer r.close()
 	defer context.AfterFunc(ctx, r.cut)()
 	for _, tcp := range r.sockets() {
@@ -57,7 +57,8 @@ func (r *relay) run(ctx context.Context, resets *resets) error {
 	defer tcpstate.WatchPause(r.request.Pause, states, r.close)()
 	stop, err := resets.watch(tcpstate.Socket(r.member), r.sessionEnded)
 	defer stop()
-	if err != nil || dialout.Send(r.member, dialout.Answer{Server: r.server.RemoteAddr().String()}) != nil {
+	answer := dialout.Answer{Server: r.server.RemoteAddr().String(), Tracked: isTracked}
+	if err != nil || dialout.Send(r.member, answer) != nil {
 		return err
 	}
 	var other sync.WaitGroup

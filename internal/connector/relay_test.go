@@ -58,7 +58,7 @@ func TestALateFillerDropsNothingOfACompleteAnswer(t *testing.T) {
 	r := newRelay(tls.Client(newMemberConn(toMember), &tls.Config{InsecureSkipVerify: true}), toServer, dialout.Request{})
 	var running sync.WaitGroup
 	t.Cleanup(running.Wait)
-	running.Go(func() { _ = r.run(t.Context(), resets) }) // the member's reads fail, too
+	running.Go(func() { _ = r.run(t.Context(), resets, false) }) // the member's reads fail, too
 	running.Go(func() {
 		_, _ = server.Write(make([]byte, size))
 		_ = server.CloseWrite()

@@ -58,7 +58,7 @@ func (s *spare) wait(until time.Time) error {
 		r, err := s.receive(until)
 		switch {
 		case err != nil:
-		case r.Action == dialout.ActionOpen, r.Action == dialout.ActionHandshake:
+		case r.Action == dialout.ActionOpen, r.Action == dialout.ActionHandshake, r.Action == dialout.ActionLogins:
 			s.work.Go(func() { s.serve(s.conn, r) })
 			return nil
 		case r.Action == dialout.ActionKeepAlive:
@@ -166,16 +166,26 @@ func (m *member) serve(conn *tls.Conn, r dialout.Request) {
 		}
 	}
 	_ = conn.SetDeadline(time.Time{}) // the answer fails, too
+	if r.Action == dialout.ActionLogins {
+		m.reportLogins(conn, r)
+		return
+	}
+
 	ctx, done := m.stopper.begin(m.ctx, r)
 	defer done()
+	until := time.Now().Add(r.Timeout)
 	server, release, err := m.upstreams.dial(ctx, r)
+	var isTracked bool
+	if err == nil {
+		defer release()
+		isTracked, err = m.track(ctx, until, server, r)
+	}
 	if err != nil {
 		m.warn("upstream not reached", err, "member", m.listed.Load().Name)
 		refused := errors.Is(err, syscall.ECONNREFUSED) || errors.Is(err, syscall.ENOENT)
 		_ = dialout.Send(conn, dialout.Answer{Error: err.Error(), Refused: refused}) // nothing follows
 		return
 	}
-	defer release()
 
 	extras := 1
 	if r.Server != "" && m.spares.Load() <= 1 {
@@ -185,7 +195,7 @@ func (m *member) serve(conn *tls.Conn, r dialout.Request) {
 		m.addExtra()
 	}
 
-	if err := newRelay(conn, server, r).run(ctx, m.resets); err != nil {
+	if err := newRelay(conn, server, r).run(ctx, m.resets, isTracked); err != nil {
 		m.warn("connection not relayed", err)
 	}
 }

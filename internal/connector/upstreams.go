@@ -25,6 +25,7 @@ const cancelWindow = time.Minute
 // stream is a TCP or a Unix connection.
 type stream interface {
 	net.Conn
+	syscall.Conn
 	CloseWrite() error
 	File() (*os.File, error)
 }

@@ -47,6 +47,13 @@ type Socket struct {
 	Interface uint32 `json:"interface,omitempty"`
 }
 
+// ConnectorLogin says how a connector's host tracks the processes of an SSH connection. It is zero if there's no
+// connector, or if that host is known not to track them.
+type ConnectorLogin struct {
+	Instance string // tells the connector from its standbys
+	Label    string // empty if the host should have tracked the connection, but didn't
+}
+
 // Connection is one relayed connection: two sockets that belong to a session. A browser's connection can have more
 // upstream sockets: see Upstreams. The exported fields are set before the connection is added to the table, and do not
 // change. The rest is safe for concurrent use.
@@ -60,6 +67,7 @@ type Connection struct {
 	Deadline Instant // the service's own limit on this connection, or zero; see End
 	// Since is when the proxy began to evaluate policy for the connection. It may have missed later changes.
 	Since Instant
+	Login ConnectorLogin
 	Relay Relay // ends the connection from user space; the proxy sets it
 	// PermitGoodbye lets the last message of the proxy through to the client, on the socket fd. The gate in the kernel sets it, or it
 	// is nil.

@@ -78,7 +78,7 @@ func (o *office) start(tookOver bool) {
 		o.recorder.Flush()
 	}
 	o.recorder = audit.New(audit.Config{Trail: o, Log: slog.New(slog.DiscardHandler), Metrics: o.counters,
-		Publish: func(api.Event) {}, Sessions: faketable.Empty(), Used: func(*session.Identity, string) {}})
+		Publish: func(api.Event) {}, Sessions: faketable.Empty(), Used: func(*session.Identity, *session.Connection) {}})
 	o.node.pending = o.recorder.Pending
 
 	if !tookOver {

@@ -185,7 +185,7 @@ func simulateYear(t *testing.T, maxSize int64, used float64) (noRoom int) {
 		o := &office{shares: shares{byUser: map[account]*usage{}, all: w.state.Used,
 			limits: func() (time.Duration, int64) { return defaults.Keep, maxSize }}}
 		o.Recorder = audit.New(audit.Config{Node: "gateway-1", Trail: o, Log: slog.New(slog.DiscardHandler), Metrics: counters,
-			Publish: func(api.Event) {}, Sessions: faketable.Empty(), Used: func(*session.Identity, string) {}})
+			Publish: func(api.Event) {}, Sessions: faketable.Empty(), Used: func(*session.Identity, *session.Connection) {}})
 		var size [classes]float64
 		for hour := range 24 * *simulatedDays {
 			for minute := range 60 {

@@ -95,6 +95,7 @@ type Tracking struct {
 	Nodes []Member // the members with a service that has the setting "processes"
 	// Tracked and Untracked name the SSH services with and without it. Replicas that differ are in both.
 	Tracked, Untracked []string
+	OnConnectors       []string // those of Tracked whose hosts are behind connectors
 	// Kubernetes names the services of Kubernetes clusters. No order ends a pod.
 	Kubernetes []string
 }

@@ -41,7 +41,7 @@ type processTracking struct {
 func trackedServices(c *config.Config) (tracked map[string]reaper.Service, others []string) {
 	tracked = map[string]reaper.Service{}
 	for _, s := range c.Services {
-		if s.Processes != "" {
+		if s.TracksHere() {
 			tracked[s.Key()] = reaper.Service{Upstream: s.Upstream, SpareShared: s.SpareShared}
 		} else {
 			others = append(others, s.Key())
@@ -192,14 +192,16 @@ func (t *processTracking) close() {
 // that those services work untracked and kills name them. It then returns a warning in place of the error.
 func offerOrUntrack(c *config.Config, offer func(*config.Config) error) (warning string, _ error) {
 	err := offer(c)
-	isRequired := func(s config.Service) bool { return s.Processes != "" && !s.ProcessesByDefault }
+	isRequired := func(s config.Service) bool { return s.TracksHere() && !s.ProcessesByDefault }
 	if err == nil || slices.ContainsFunc(c.Services, isRequired) {
 		return "", err
 	}
 
 	for i := range c.Services {
-		c.Services[i].Processes = ""
-		c.Services[i].ProcessesByDefault = false
+		if s := &c.Services[i]; s.TracksHere() {
+			s.Processes = ""
+			s.ProcessesByDefault = false
+		}
 	}
 	return "a kill won't stop processes that users start over SSH: " + err.Error(), nil
 }

@@ -24,6 +24,7 @@ type Connector struct {
 	Name      string    `json:"n"`
 	Holder    string    `json:"h"` // see dialout.Claims
 	AwaySince time.Time `json:"a,omitzero"`
+	Tracks    bool      `json:"p,omitempty"` // its host tracks processes
 	// An offer leaves these two out if the connector before has the same token.
 	Token  string         `json:"t,omitempty"`
 	Labels dialout.Labels `json:"l,omitempty"`

@@ -88,6 +88,9 @@ type Service struct {
 	Authority    string              `json:"authority,omitempty"`  // its fingerprint
 	Connectors   map[string]string   `json:"connectors,omitempty"` // their labels
 	Processes    bool                `json:"processes,omitempty"`  // the member ends what SSH logins have started
+	// ProcessesOnConnectors is Processes for the connectors with Connector.Tracks. Members of release 324844d4 would
+	// take Processes to mean all connectors.
+	ProcessesOnConnectors bool `json:"processes_on_connectors,omitempty"`
 
 	// For web applications, as in identity.Site.
 	Ports          []uint16 `json:"ports,omitempty"`

@@ -13,19 +13,23 @@ import (
 )
 
 // Processes returns what the members have published, also those that are off.
-func (c *Catalog) Processes() roster.Tracking { return c.processes(func(replica) bool { return true }) }
+func (c *Catalog) Processes() roster.Tracking { return c.ProcessesFor(nil) }
 
 // ProcessesFor is Processes, but Untracked and Kubernetes have only the services that some people may have used. Used has
 // the keys of those services, by member. At a member that is not in it, they may have used all.
 func (c *Catalog) ProcessesFor(used map[roster.ID][]string) roster.Tracking {
 	return c.processes(func(r replica) bool {
-		key := r.Name
-		if r.connector != nil {
-			key = servicename.KeyForConnectors(key)
+		keys, knows := used[roster.ID(r.member.ID)]
+		switch {
+		case !knows:
+			return !r.isTracked()
+		case r.connector == nil:
+			return !r.isTracked() && slices.Contains(keys, r.Name)
 		}
 
-		keys, knows := used[roster.ID(r.member.ID)]
-		return !knows || slices.Contains(keys, key)
+		// A login can be from before its host tracked processes, or its service can have stopped tracking since.
+		return slices.Contains(keys, servicename.KeyForConnectors(r.Name)) ||
+			!r.ProcessesOnConnectors && slices.Contains(keys, servicename.KeyForTrackedUse(r.Name))
 	})
 }
 
@@ -82,7 +86,7 @@ func (c *Catalog) TCPServices(id roster.ID) (keys []string) {
 func (c *Catalog) processes(matters func(replica) bool) (p roster.Tracking) {
 	for _, hosts := range c.namesakes { // processes belong to a host, and not to its former IDs
 		for _, m := range hosts {
-			if slices.ContainsFunc(m.Services, func(s Service) bool { return s.Processes }) {
+			if slices.ContainsFunc(m.Services, func(s Service) bool { return s.Processes }) || m.tracksOnConnectors() {
 				p.Nodes = append(p.Nodes, roster.Member{ID: roster.ID(m.ID), Name: m.Name})
 			}
 		}
@@ -91,9 +95,14 @@ func (c *Catalog) processes(matters func(replica) bool) (p roster.Tracking) {
 
 	for _, e := range c.entries {
 		for _, r := range slices.Concat(e.replicas, e.absent) {
+			if r.isTracked() {
+				p.Tracked = append(p.Tracked, r.nameInReports(e.name))
+			}
+			if r.isTracked() && r.connector != nil {
+				p.OnConnectors = append(p.OnConnectors, r.nameInReports(e.name))
+			}
+
 			switch {
-			case r.Processes:
-				p.Tracked = append(p.Tracked, e.name)
 			case r.Protocol == config.ProtocolSSH && matters(r):
 				p.Untracked = append(p.Untracked, r.nameInReports(e.name))
 			case r.Protocol == api.ProtocolKubernetes && matters(r):
@@ -102,11 +111,20 @@ func (c *Catalog) processes(matters func(replica) bool) (p roster.Tracking) {
 		}
 	}
 
-	for _, list := range []*[]string{&p.Tracked, &p.Untracked, &p.Kubernetes} {
+	for _, list := range []*[]string{&p.Tracked, &p.OnConnectors, &p.Untracked, &p.Kubernetes} {
 		slices.Sort(*list)
 		*list = slices.Compact(*list)
 	}
 	return p
+}
+
+func (r replica) isTracked() bool {
+	return r.Processes || r.ProcessesOnConnectors && r.connector != nil && r.connector.Tracks
+}
+
+func (m *Member) tracksOnConnectors() bool {
+	return slices.ContainsFunc(m.ForConnectors, func(s Service) bool { return s.ProcessesOnConnectors }) &&
+		slices.ContainsFunc(m.Connectors, func(k Connector) bool { return k.Tracks })
 }
 
 // nameInReports returns the name of a replica's entry, but one name for all connectors.

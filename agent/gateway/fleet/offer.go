@@ -53,7 +53,8 @@ func offerOf(r *settings.Proxy, initial *settings.Proxy) *catalog.Offer {
 			Listen: s.Listen, PlainListen: s.PlainListen, Upstream: s.Upstream, Allow: s.Allow,
 			Rule: rule, RuleInEffect: inEffect,
 			Ports: portsOf(initial, s), TrustedOrigins: s.TrustedOrigins, ReplicaGroup: s.ReplicaGroup,
-			AccountRules: authz.AccountRulesOf(s), Authority: r.Authorities[s.Key()], Processes: s.Processes != ""})
+			AccountRules: authz.AccountRulesOf(s), Authority: r.Authorities[s.Key()], Processes: s.TracksHere(),
+			ProcessesOnConnectors: s.TracksOnConnectors()})
 	}
 	return o
 }

@@ -63,7 +63,7 @@ func (h *Hub) Accept(conn net.Conn, leaf *x509.Certificate, source netip.AddrPor
 	if err := errors.Join(err, dialout.Send(conn, w)); err != nil || hello.Join != nil || !hello.Spare {
 		return nil, err
 	}
-	s := &spare{Conn: conn, process: processOf(hello, leaf), expires: leaf.NotAfter, news: news}
+	s := &spare{Conn: conn, process: processOf(hello, leaf), expires: leaf.NotAfter, news: news, tracks: hello.Tracks}
 	s.probes = newProbes(w.ProbeEvery)
 	s.origin = dialout.Origin{Version: hello.Version, Address: source.Addr()}.Clean()
 	return func() { h.keep(claims, s, source) }, nil

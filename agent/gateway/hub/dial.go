@@ -37,7 +37,8 @@ func (h *Hub) Dial(ctx context.Context, d proxy.ConnectorDial) (net.Conn, proxy.
 		})
 		conn, answer, err := h.open(ctx, s.Conn, callback, d, hasStandIn)
 		if conn != nil {
-			return conn, proxy.ConnectorRoute{Instance: s.Instance, Server: answer.Server}, nil
+			login := h.loginOf(d, s.Instance, answer)
+			return conn, proxy.ConnectorRoute{Instance: s.Instance, Server: answer.Server, Login: login}, nil
 		}
 		switch {
 		case err == nil && !hasStandIn && answer.Refused:
@@ -80,7 +81,7 @@ func (h *Hub) open(ctx context.Context, conn net.Conn, c *callback, d proxy.Conn
 	// The connector gives up first, so that a silent upstream does not look like a silent connector.
 	r := dialout.Request{Action: dialout.ActionOpen, Upstream: d.Upstream, Server: d.Route.Server,
 		Timeout: timeout * 4 / 5, Pause: d.Pause, Database: d.Database, Passthrough: d.Passthrough,
-		AwaitsClose: !d.Database}
+		AwaitsClose: !d.Database, Login: h.labelOf(d), SpareShared: d.SpareShared}
 	if c != nil {
 		if conn, err = h.callBack(ctx, c, r); err != nil {
 			return nil, a, err

@@ -9,6 +9,7 @@
 //	probes.go    finds the spares whose connector is lost
 //	dial.go      turns a spare into an upstream connection
 //	callback.go  gets such a connection without using up a spare
+//	logins.go    asks connectors about the processes of SSH logins
 //	copies.go    refuses a second connector with the same key
 //	roster.go    the connectors known to this node
 //	origins.go   their versions and addresses
@@ -89,6 +90,7 @@ type Hub struct {
 	hosts        map[string]*host         // by name
 	spares       int                      // of all hosts
 	dirty        bool                     // the roster is not published
+	isLoaded     bool                     // Load has read it
 	published    time.Time                // when it last was
 	cluster      string                   // to which the hosts belong
 	removals     map[string]pki.Removal   // the last one of each name

@@ -38,6 +38,7 @@ type entry struct {
 	AwaySince   time.Time      `json:"away_since,omitzero"`
 	OtherTokens []string       `json:"other_tokens,omitempty"` // of stand-ins
 	Origin      dialout.Origin `json:"origin,omitzero"`
+	Tracks      bool           `json:"tracks,omitempty"` // its host tracks processes
 }
 
 // stored is the content of rosterFile.
@@ -72,6 +73,7 @@ func (h *Hub) Load() {
 	expected := time.Now().Add(afterStart + time.Duration(len(file.Connectors))*dialout.SpreadEach)
 	h.mu.Lock()
 	h.cluster, h.dirty = file.Cluster, len(file.Connectors) > 0
+	h.isLoaded = true
 	for _, e := range file.Connectors {
 		h.hosts[e.Name] = &host{entry: e}
 		if e.AwaySince.IsZero() {
@@ -160,6 +162,9 @@ func (h *Hub) sweep() int {
 		} else if !away && len(host.spares) == 0 && time.Now().After(host.expected) {
 			host.AwaySince, h.dirty = now, true
 		}
+		if host.updateTracks() {
+			h.dirty = true
+		}
 	}
 	h.updateOriginsLocked()
 	file, dirty, left := stored{Cluster: cluster}, h.dirty, len(h.hosts)
@@ -191,7 +196,7 @@ func (h *Hub) publish(file stored, lost bool) {
 	roster := make([]catalog.Connector, len(file.Connectors))
 	for i, e := range file.Connectors {
 		roster[i] = catalog.Connector{Name: e.Name, Labels: e.Labels, Token: e.Token, Holder: e.Holder,
-			AwaySince: e.AwaySince.Truncate(time.Second), Origin: e.Origin}
+			AwaySince: e.AwaySince.Truncate(time.Second), Origin: e.Origin, Tracks: e.Tracks}
 	}
 	h.agent.PublishConnectors(roster, lost)
 	body, _ := json.Marshal(file) // strings and numbers: never fails

@@ -42,6 +42,7 @@ type spare struct {
 	news    int64      // Hub.news before its Welcome
 	read    chan error // gets the result of that reader
 	origin  dialout.Origin
+	tracks  *bool // see dialout.Hello.Tracks
 
 	lost   chan struct{} // closed if it ends while it waits
 	probes probes        // Hub.mu guards it

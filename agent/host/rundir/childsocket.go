@@ -34,15 +34,22 @@ func ListenForChild(network, path string, uid, gid uint32) (*net.UnixListener, e
 
 // IsChild reports whether this process has started the peer. Another agent on the host can have the same user.
 func IsChild(conn *net.UnixConn) bool {
+	peer := PeerOf(conn)
+	return peer != nil &&
+		unix.Waitid(unix.P_PID, int(peer.Pid), new(unix.Siginfo), unix.WEXITED|unix.WNOHANG|unix.WNOWAIT, nil) == nil
+}
+
+// PeerOf returns the process that opened a connection, or nil.
+func PeerOf(conn *net.UnixConn) *unix.Ucred {
 	raw, err := conn.SyscallConn()
 	if err != nil {
-		return false
+		return nil
 	}
 
 	var peer *unix.Ucred
 	_ = raw.Control(func(fd uintptr) { peer, err = unix.GetsockoptUcred(int(fd), unix.SOL_SOCKET, unix.SO_PEERCRED) })
-	if err != nil || peer == nil {
-		return false
+	if err != nil {
+		return nil
 	}
-	return unix.Waitid(unix.P_PID, int(peer.Pid), new(unix.Siginfo), unix.WEXITED|unix.WNOHANG|unix.WNOWAIT, nil) == nil
+	return peer
 }

@@ -60,13 +60,14 @@ func (k *LocalKill) Run(patience time.Duration) Report {
 	}
 
 	for i := range list {
-		switch o := k.owners[list[i].ID]; {
+		s := &status{Status: list[i]}
+		switch o := k.owners[s.ID]; {
 		case o == nil:
 		case k.dryRun:
-			r.addForecast(o, &list[i])
+			r.addForecast(o, s)
 		default:
-			r.addOutcome(o, &list[i], true)
-			r.addSurvivors(o, &list[i])
+			r.addOutcome(o, s, true)
+			r.addSurvivors(o, s)
 		}
 	}
 	return r.sorted(api.MaxListed)

@@ -6,6 +6,8 @@ package logins
 
 import (
 	"context"
+	"maps"
+	"slices"
 	"time"
 
 	"github.com/curfew-proxy/curfew/agent/kill/reaper"
@@ -49,7 +51,7 @@ func (t *Tracker) Conclude(ctx context.Context, o Order) Report {
 	for id := range meant {
 		await.Await = append(await.Await, id)
 	}
-	list, err := t.Keeper.List(ctx, await)
+	list, err := t.list(ctx, await)
 	if err != nil {
 		r.Error = err.Error()
 	}
@@ -166,27 +168,45 @@ func (t *Tracker) Preview(ctx context.Context, selects Filter, forMaintenance bo
 }
 
 // running calls makeFilter after a refresh, with Tracker.reviewing held.
-func (t *Tracker) running(ctx context.Context, makeFilter func() Filter, add func(*reporter, *owner, *reaper.Status),
+func (t *Tracker) running(ctx context.Context, makeFilter func() Filter, add func(*reporter, *owner, *status),
 	limit int) Report {
 	r := newReport(t.Clock)
 	if !t.isOn() {
 		return r.Report
 	}
 
-	t.reviewing.Lock()
-	defer t.reviewing.Unlock()
-
-	if err := t.refreshLocked(ctx, true); err != nil {
+	owners, err := t.selectOwners(ctx, makeFilter)
+	var list []status
+	if len(owners) > 0 {
+		list, err = t.list(ctx, reaper.ListOptions{Await: slices.Collect(maps.Keys(owners)), Running: true})
+	}
+	if err != nil {
 		r.Error = err.Error()
-		return r.Report
 	}
 
-	selects := makeFilter()
-	for _, l := range t.all() {
-		if s := t.followLocked(l); selects(s, l.owner.Service) {
-			current := t.ownerNow(l.owner, s, s.Ended == nil)
-			add(r, &current, &l.status)
+	for i := range list {
+		if o := owners[list[i].ID]; o != nil && r.isReached(&list[i]) {
+			add(r, o, &list[i])
 		}
 	}
 	return r.sorted(limit)
+}
+
+// selectOwners returns the owners of the selected logins, by their IDs. No connector is asked, so no kill has to wait.
+func (t *Tracker) selectOwners(ctx context.Context, makeFilter func() Filter) (map[uint64]*owner, error) {
+	t.reviewing.Lock()
+	defer t.reviewing.Unlock()
+
+	if err := t.refreshLocked(ctx, false); err != nil {
+		return nil, err
+	}
+
+	owners := map[uint64]*owner{}
+	selects := makeFilter()
+	for _, l := range t.all() {
+		if s := t.followLocked(l); selects(s, l.owner.Service) {
+			owners[l.id] = new(t.ownerNow(l.owner, s, s.Ended == nil))
+		}
+	}
+	return owners, nil
 }

@@ -66,7 +66,7 @@ func TestEachOrderReportsSurvivorsAndLostMarks(t *testing.T) {
 	r := newRig(t)
 	s := r.signIn("ann")
 	stuck := r.start(s, onKill, fakemarks.Stuck)
-	login, _ := r.find(&s, onKill)
+	login, _ := r.find(&s, onKill, "")
 	r.kernel.Lose(login)
 
 	for range 2 {

@@ -7,6 +7,8 @@
 //
 //	owner.go       what the kernel's record of a login says about its session
 //	tracker.go     claims connections and keeps a copy of the records
+//	keepers.go     sends each request to the privileged process or to the ledger
+//	ledger.go      the logins behind connectors; ledgerask.go asks their hosts, and ledgerfile.go stores them
 //	review.go      the rules for which logins are terminated, and how
 //	revocation.go  tracks users whose provider terminated a session
 //	orders.go      what a termination request killed, or would kill

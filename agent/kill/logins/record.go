@@ -78,9 +78,9 @@ func (t *Tracker) recordEnd(l *login) {
 	r := newReport(t.Clock)
 	r.addOutcome(&l.owner, &l.status, true)
 	r.addSurvivors(&l.owner, &l.status)
-	if r.Total()+r.Spared > 0 || r.Error != "" {
+	if audited := r.audited(); r.Total()+r.Spared > 0 || r.Error+r.UnseenOn != "" {
 		end := cmp.Or(l.cause, l.session.Ended, &session.End{Reason: session.ReasonAbsolute}) // by the Keeper
-		t.Ended(&l.session, l.owner.Service, *end, r.audited())
+		t.Ended(&l.session, l.owner.Service, *end, audited)
 	}
 }
 

@@ -179,7 +179,7 @@ func (t *Tracker) endLocked(ctx context.Context, causes map[*login]*session.End,
 	for l := range causes {
 		ids = append(ids, l.id)
 	}
-	if err := t.Keeper.End(ctx, ids, gently); err != nil {
+	if err := t.end(ctx, ids, gently); err != nil {
 		return err
 	}
 
@@ -230,7 +230,7 @@ func (t *Tracker) updateLocked(ctx context.Context, l *login, o owner, deadline 
 		t.Log.Warn("record of an SSH login not updated", "session", o.Session.ID, "error", err)
 		data = l.status.Owner
 	}
-	if err := t.Keeper.Update(ctx, reaper.Record{Login: l.id, Owner: data, Deadline: deadline}); err != nil {
+	if err := t.update(ctx, reaper.Record{Login: l.id, Owner: data, Deadline: deadline}); err != nil {
 		return err
 	}
 

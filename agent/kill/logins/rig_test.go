@@ -149,7 +149,7 @@ func (r *rig) start(s session.Session, service string, habit fakemarks.Habit) in
 		r.t.Fatal(err)
 	}
 
-	login, _ := r.find(&s, service)
+	login, _ := r.find(&s, service, "")
 	return r.kernel.Start(login, "job", habit)
 }
 

@@ -9,16 +9,15 @@ import (
 	"slices"
 
 	"github.com/curfew-proxy/curfew/agent/api"
-	"github.com/curfew-proxy/curfew/agent/kill/reaper"
 	"github.com/curfew-proxy/curfew/internal/util/shell"
 )
 
 // addSurvivors adds what outlives the end of a login: its spared processes, and the unmarked ones of its Unix users.
-func (r *reporter) addSurvivors(o *owner, status *reaper.Status) {
+func (r *reporter) addSurvivors(o *owner, status *status) {
 	r.Spared += status.SparedCount
 	for _, p := range status.Running {
 		if p.Spared {
-			r.Survivors.Spared = append(r.Survivors.Spared, r.process(o, p, api.OutcomeSpared))
+			r.Survivors.Spared = append(r.Survivors.Spared, r.process(o, status, p, api.OutcomeSpared))
 		}
 	}
 
@@ -31,19 +30,22 @@ func (r *reporter) addSurvivors(o *owner, status *reaper.Status) {
 	for _, u := range status.Unmarked {
 		if u.Count > 0 {
 			isCounted = true
-			name := r.unixUser(u.UID)
-			r.addUnmarked(api.UnmarkedProcesses{UnixUser: name, Count: u.Count, PIDs: u.PIDs, Service: withoutMarks})
+			name := r.unixUser(status, u.UID)
+			r.addUnmarked(api.UnmarkedProcesses{Connector: status.connector, UnixUser: name, Count: u.Count, PIDs: u.PIDs,
+				Service: withoutMarks})
 		}
 	}
 	if withoutMarks != "" && !isCounted {
-		r.addUnmarked(api.UnmarkedProcesses{Service: withoutMarks})
+		r.addUnmarked(api.UnmarkedProcesses{Connector: status.connector, Service: withoutMarks})
 	}
 }
 
-// addUnmarked keeps one element for each Unix user, because logins share those.
+// addUnmarked keeps one element for each Unix user of a host, because logins share those.
 func (r *reporter) addUnmarked(more api.UnmarkedProcesses) {
 	list := r.Survivors.Unmarked
-	i := slices.IndexFunc(list, func(u api.UnmarkedProcesses) bool { return u.UnixUser == more.UnixUser })
+	i := slices.IndexFunc(list, func(u api.UnmarkedProcesses) bool {
+		return u.UnixUser == more.UnixUser && u.Connector == more.Connector
+	})
 	if i < 0 {
 		r.Survivors.Unmarked = append(list, more)
 	} else {
@@ -52,13 +54,13 @@ func (r *reporter) addUnmarked(more api.UnmarkedProcesses) {
 }
 
 // addGoingOn counts the commands of a login that an order leaves alone.
-func (r *reporter) addGoingOn(o *owner, status *reaper.Status) {
+func (r *reporter) addGoingOn(o *owner, status *status) {
 	r.GoOn += status.RunningCount
 	r.addRevoked(o, status)
 }
 
 // addRevoked counts the commands that a kill would end, if the login goes on after a revocation.
-func (r *reporter) addRevoked(o *owner, status *reaper.Status) {
+func (r *reporter) addRevoked(o *owner, status *status) {
 	count := status.RunningCount - status.SparedCount
 	if !o.Revoked.holds() || status.Outcome != nil || count == 0 {
 		return
@@ -66,7 +68,8 @@ func (r *reporter) addRevoked(o *owner, status *reaper.Status) {
 
 	person := &o.Session.Identity
 	for i := range r.Survivors.Revoked {
-		if known := &r.Survivors.Revoked[i]; known.Issuer == person.Issuer && known.Subject == person.Subject {
+		known := &r.Survivors.Revoked[i]
+		if known.Issuer == person.Issuer && known.Subject == person.Subject && known.Connector == status.connector {
 			known.Processes += count
 			return
 		}
@@ -74,7 +77,7 @@ func (r *reporter) addRevoked(o *owner, status *reaper.Status) {
 
 	r.Survivors.Revoked = append(r.Survivors.Revoked, api.RevokedUser{
 		User: person.Label(), Issuer: person.Issuer, Subject: person.Subject, End: o.Revoked.End, Processes: count,
-		Command: "curfew kill --subject " + shell.Quote(person.Subject),
+		Connector: status.connector, Command: "curfew kill --subject " + shell.Quote(person.Subject),
 	})
 }
 

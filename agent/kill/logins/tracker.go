@@ -41,12 +41,13 @@ type Policy struct {
 	Optional    bool // a login that can't be tracked is allowed, and kills of its user report it
 }
 
-// Config of a Tracker. All fields are needed.
+// Config of a Tracker. All fields but Ledger are required.
 type Config struct {
 	Table  *session.Table
 	Clock  session.Clock
 	Log    *slog.Logger
 	Keeper *reaper.Client
+	Ledger *Ledger // nil: there are no connectors
 	// Policies returns the policy of each service that has one, by its name in the configuration. It must be fast.
 	Policies func() map[string]Policy
 	// Informed reports whether this node has caught up with its cluster, and so knows of extensions.
@@ -56,11 +57,12 @@ type Config struct {
 	Ended func(s *session.Session, service string, end session.End, processes api.AuditedProcesses)
 }
 
-// Tracker follows the logins of this host in the proxy process. It is safe for concurrent use.
+// Tracker follows the logins that this node has carried, in the proxy process. It is safe for concurrent use.
 type Tracker struct {
 	Config
 	wake      chan struct{}          // has room for one: a session has changed
 	isEmpty   atomic.Bool            // there are no logins
+	isStale   atomic.Bool            // the next step must refresh
 	failure   atomic.Pointer[string] // of the last step of Run; nil after a success
 	survivors atomic.Int64           // processes that outlive SIGKILL
 
@@ -77,7 +79,8 @@ type Tracker struct {
 type login struct {
 	// These never change.
 	id      uint64
-	service string           // in the configuration
+	service string           // in the configuration; behind a connector, SERVICE.CONNECTOR
+	host    string           // the instance of its connector, or empty
 	person  session.Identity // only its issuer and subject count
 	added   session.Instant
 
@@ -86,7 +89,7 @@ type login struct {
 
 	owner   owner           // as it is stored
 	session session.Session // with all that the table knows
-	status  reaper.Status   // at the last refresh
+	status  status          // at the last refresh
 
 	cause              *session.End // why the Tracker has ended it, or nil
 	killed             bool         // it has asked for SIGKILL
@@ -98,17 +101,26 @@ type login struct {
 func New(c Config) *Tracker {
 	t := &Tracker{Config: c, wake: make(chan struct{}, 1), logins: map[uint64]*login{}}
 	t.isEmpty.Store(true)
+	if c.Ledger != nil {
+		c.Ledger.finished = func() {
+			t.isStale.Store(true)
+			t.Wake()
+		}
+	}
 	return t
 }
-
-func (t *Tracker) isOn() bool { return len(t.Policies()) > 0 }
 
 // Claim makes the kernel mark what sshd starts for a connection, if the connection's service has a policy.
 func (t *Tracker) Claim(c *session.Connection, upstream *net.TCPConn) error {
 	service := servicename.Key(c.Service)
 	policy, isTracked := t.Policies()[service]
-	if !isTracked {
+	isBehindConnector := servicename.Host(service) != ""
+	if !isTracked || isBehindConnector && c.Login == (session.ConnectorLogin{}) {
 		return nil
+	}
+	if isBehindConnector {
+		service = c.Service
+		policy.Optional = policy.Optional || c.Login.Label == "" // its host decides whether to refuse
 	}
 	s, err := t.Table.ByID(c.Session())
 	if err != nil {
@@ -124,13 +136,13 @@ func (t *Tracker) Claim(c *session.Connection, upstream *net.TCPConn) error {
 	return err
 }
 
-// claim adds a connection to the session's login, or to a new one. Service is the name in the configuration.
+// claim adds a connection to the session's login, or to a new one. Service is as in login.
 func (t *Tracker) claim(c *session.Connection, s session.Session, service string, upstream *net.TCPConn) (err error) {
-	id, others := t.find(&s, service)
+	id, others := t.find(&s, service, c.Login.Instance)
 	if id == 0 {
 		t.creating.Lock()
 		defer t.creating.Unlock()
-		id, others = t.find(&s, service)
+		id, others = t.find(&s, service, c.Login.Instance)
 	}
 	if id == 0 && others >= MaxPerPerson {
 		return session.Refuse(session.ReasonTooMany,
@@ -138,10 +150,14 @@ func (t *Tracker) claim(c *session.Connection, s session.Session, service string
 	}
 
 	// The Keeper uses the owner only for a new login.
-	l := &login{service: service, person: s.Identity, session: s}
+	l := &login{service: service, host: c.Login.Instance, person: s.Identity, session: s}
 	l.owner = t.ownerNow(owner{Service: c.Service, Began: t.Clock.Boot(), Spared: s.Created}, &s, true)
 	record := reaper.Record{Login: id, Deadline: t.deadlineOf(&l.owner)}
-	if record.Owner, err = l.owner.encode(); err == nil {
+	switch record.Owner, err = l.owner.encode(); {
+	case err != nil:
+	case l.host != "":
+		l.id, err = t.Ledger.claim(c, record)
+	default:
 		l.id, err = t.Keeper.Claim(context.Background(), service, upstream, record)
 	}
 	if err != nil {
@@ -157,15 +173,16 @@ func (t *Tracker) claim(c *session.Connection, s session.Session, service string
 	return nil
 }
 
-// find returns the login that a new connection can join, or zero, and the number of the person's other logins.
-func (t *Tracker) find(s *session.Session, service string) (id uint64, others int) {
+// find returns the login that a new connection can join, or zero, and the number of the person's other logins on
+// that host.
+func (t *Tracker) find(s *session.Session, service, host string) (id uint64, others int) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 
 	for _, l := range t.logins {
 		open := l.open.Load()
 		switch {
-		case open == nil || !samePerson(&l.person, &s.Identity):
+		case open == nil || l.host != host || !samePerson(&l.person, &s.Identity):
 		case *open == s.ID && l.service == service:
 			id = l.id
 		case !l.isEmpty: // the Keeper limits those
@@ -211,12 +228,9 @@ func (t *Tracker) all() []*login {
 // refreshLocked reads the records. It needs Tracker.reviewing.
 func (t *Tracker) refreshLocked(ctx context.Context, withRunning bool) error {
 	began := t.Clock.Boot()
-	var list []reaper.Status
-	if t.isOn() {
-		var err error
-		if list, err = t.Keeper.List(ctx, reaper.ListOptions{Running: withRunning}); err != nil {
-			return err
-		}
+	list, err := t.list(ctx, reaper.ListOptions{Running: withRunning})
+	if err != nil {
+		return err
 	}
 
 	t.mu.Lock()
@@ -228,7 +242,8 @@ func (t *Tracker) refreshLocked(ctx context.Context, withRunning bool) error {
 		l := t.logins[status.ID]
 		if l == nil { // from another proxy process
 			o := decodeOwner(&status.Login)
-			l = &login{id: status.ID, service: status.Service, person: o.Session.Identity, owner: o, session: o.Session}
+			l = &login{id: status.ID, service: status.Service, host: status.instance, person: o.Session.Identity, owner: o,
+				session: o.Session}
 			l.session.Until = o.Until
 			l.open.Store(&o.Session.ID)
 			t.logins[l.id] = l
@@ -272,7 +287,7 @@ func (t *Tracker) Run(ctx context.Context) error {
 		if ctx.Err() != nil {
 			return nil
 		}
-		if !t.isOn() { // a reload can have taken the Keeper away during the step
+		if !t.tracksHere() { // a reload can have taken the Keeper away during the step
 			err = nil
 		}
 		t.noteResult(err)
@@ -305,6 +320,10 @@ func (t *Tracker) Problems() (list []api.Problem) {
 			*failure,
 			Hint: "see the agent's log: " + phrase.AgentLog})
 	}
+	if damage := t.Ledger.damage(); damage != "" {
+		list = append(list, api.Problem{About: about, Text: "kills may miss them on a connector's host: " + damage,
+			Hint: "look for leftover jobs on those hosts, then delete the file"})
+	}
 	if n := t.survivors.Load(); n > 0 {
 		list = append(list, api.Problem{About: about, Text: fmt.Sprintf("%d still exist after SIGKILL", n),
 			Hint: "they're usually blocked on a disk or network file system; see: curfew processes"})
@@ -318,7 +337,7 @@ func (t *Tracker) step(ctx context.Context, refreshAt *session.Instant) error {
 	defer t.reviewing.Unlock()
 
 	now := t.Clock.Boot()
-	if now >= *refreshAt {
+	if t.isStale.Swap(false) || now >= *refreshAt {
 		if err := t.refreshLocked(ctx, false); err != nil {
 			return err
 		}

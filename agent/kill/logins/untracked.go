@@ -9,6 +9,7 @@ import (
 	"sync"
 
 	"github.com/curfew-proxy/curfew/agent/api"
+	"github.com/curfew-proxy/curfew/internal/service/servicename"
 	"github.com/curfew-proxy/curfew/internal/session"
 )
 
@@ -64,6 +65,6 @@ func (t *Tracker) reportUntracked(r *reporter, selects Filter) {
 	}
 
 	if service != "" {
-		r.addUnmarked(api.UnmarkedProcesses{Service: service})
+		r.addUnmarked(api.UnmarkedProcesses{Connector: servicename.Host(service), Service: service})
 	}
 }

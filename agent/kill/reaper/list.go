@@ -13,7 +13,8 @@ import (
 
 const (
 	maxRunning = 1000 // limits Status.Running, and the shared processes beyond those
-	maxPIDs    = 5    // limits Unmarked.PIDs
+	// MaxPIDs limits Unmarked.PIDs.
+	MaxPIDs = 5
 )
 
 // Status is the state of a login.
@@ -59,7 +60,7 @@ func (r *Reaper) List(withRunning bool) ([]Status, error) {
 
 		for _, uid := range s.Accounts {
 			pids := unmarked[uid]
-			s.Unmarked = append(s.Unmarked, Unmarked{UID: uid, Count: len(pids), PIDs: pids[max(len(pids)-maxPIDs, 0):]})
+			s.Unmarked = append(s.Unmarked, Unmarked{UID: uid, Count: len(pids), PIDs: pids[max(len(pids)-MaxPIDs, 0):]})
 		}
 	}
 	return all, err

@@ -71,7 +71,7 @@ func KillLocal(b BreakGlass, req api.KillRequest) (api.KillResult, error) {
 		e.Message += ", so nothing was terminated"
 	}
 	if err != nil {
-		return api.KillResult{}, b.endProcessesAlone(info, req, err)
+		return b.endProcessesAlone(info, req, err)
 	}
 	defer pinned.Close()
 	if req.DryRun {

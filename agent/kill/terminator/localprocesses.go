@@ -16,6 +16,7 @@ import (
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/agent/host/hostclock"
 	"github.com/curfew-proxy/curfew/agent/host/rundir"
+	"github.com/curfew-proxy/curfew/agent/kill/hostlogins"
 	"github.com/curfew-proxy/curfew/agent/kill/logins"
 	"github.com/curfew-proxy/curfew/agent/kill/reaper"
 	"github.com/curfew-proxy/curfew/bpf"
@@ -77,22 +78,31 @@ func (p localProcesses) finish(req api.KillRequest, result *api.KillResult) {
 }
 
 // endProcessesAlone is for an agent that has no gate, because it is stopped. The marks of its processes are still there.
-// The function returns the error of the gate, with what it has done.
-func (b BreakGlass) endProcessesAlone(info rundir.Info, req api.KillRequest, noGate error) error {
+// The function returns the error of the gate, with what it has done. A connector's host never has a gate.
+func (b BreakGlass) endProcessesAlone(info rundir.Info, req api.KillRequest, noGate error) (result api.KillResult, _ error) {
 	instance, err := b.instance(info)
 	if err != nil {
 		withMarks, _ := procmark.Instances()
 		withGate, _ := bpf.Instances()
 		if b.RunNamed || len(withMarks) != 1 || len(withGate) > 0 {
-			return noGate
+			return result, noGate
 		}
 		instance = withMarks[0]
 	}
+	if instance == hostlogins.Instance && !req.All {
+		return result, &api.Error{Code: api.CodeBadRequest, Message: "a connector's host doesn't know who started a process",
+			Hint: "run the kill on a node, or kill all users' processes on this host: curfew kill --local --all"}
+	}
 
-	var result api.KillResult
 	selectProcesses(instance, info, req, nil).finish(req, &result)
+	if instance == hostlogins.Instance {
+		result.DryRun = req.DryRun
+		result.Verified = true
+		result.Noted = true // there's no agent to tell
+		return result, nil
+	}
 	if result.Processes.Total()+result.Processes.Spared == 0 {
-		return noGate
+		return api.KillResult{}, noGate
 	}
 
 	done := fmt.Sprintf("processes killed: %d, left: %d", result.Processes.Ended, result.Processes.Left+result.Processes.Lost)
@@ -102,6 +112,6 @@ func (b BreakGlass) endProcessesAlone(info rundir.Info, req api.KillRequest, noG
 	if result.Processes.Spared > 0 {
 		done += fmt.Sprintf(", shared and spared: %d", result.Processes.Spared)
 	}
-	return &api.Error{Code: api.CodeUnavailable, Cause: noGate, Hint: stoppedHint,
+	return api.KillResult{}, &api.Error{Code: api.CodeUnavailable, Cause: noGate, Hint: stoppedHint,
 		Message: "agent " + instance + " is stopped, so no sessions were terminated; " + done}
 }

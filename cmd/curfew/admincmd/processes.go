@@ -69,7 +69,7 @@ func (a *app) listProcesses(ctx context.Context, q api.ProcessQuery) error {
 	if len(list.Silent) > 0 {
 		silent := strings.Join(list.Silent, ", ")
 		return cli.Hint(fmt.Errorf("some processes may be missing: "+
-			"no response from %s", silent), "run `curfew nodes` to see why")
+			"no response from %s", silent), "run `curfew nodes` or `curfew connectors` to see why")
 	}
 	return nil
 }
@@ -102,7 +102,7 @@ func (a *app) explainProcesses(ctx context.Context, q api.ProcessQuery, list api
 	switch {
 	case isEmpty && len(list.Tracked) == 0 && len(list.Silent) == 0:
 		note("note: no service tracks processes, so Curfew can't see what users have started")
-		note("hint: only an ssh service on an agent's own host can track them; see docs/guides/ssh.md")
+		note("hint: only an ssh service on an agent's or a connector's own host can track them; see docs/guides/ssh.md")
 		return
 	case isEmpty && q.Service != "": // the name may be misspelt
 		note("note: no process matches; the services that track processes are: %s", killreport.ShortenNames(list.Tracked))

@@ -7,18 +7,21 @@ import (
 	"log/slog"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
 
 	"github.com/curfew-proxy/curfew/agent/config"
+	"github.com/curfew-proxy/curfew/agent/kill/hostlogins"
 	"github.com/curfew-proxy/curfew/cmd/curfew/cli"
 	"github.com/curfew-proxy/curfew/internal/connector"
 )
 
 func (a *app) newConnectorCmd() *cobra.Command {
 	var cfg connector.Config
-	var file, level, format string
+	var file, run, level, format string
+	var requiresTracking bool
 	cmd := &cobra.Command{
 		Use:   "connector",
 		Short: "Let a cluster reach servers behind a firewall",
@@ -28,9 +31,17 @@ See docs/guides/connectors.md.`,
 		Example: `  curfew connector --join curfew-connector-1.… --allow 127.0.0.1:22`,
 		Args:    cobra.NoArgs,
 		RunE: func(c *cobra.Command, _ []string) error {
-			if err := completeConnector(&cfg, file); err != nil {
+			settings, err := connectorSettings(file, cfg.Allow, requiresTracking)
+			if err != nil {
 				return err
 			}
+			if err := completeConnector(&cfg, settings); err != nil {
+				return err
+			}
+			if settings.Processes != config.ProcessesNever {
+				cfg.Logins = hostlogins.NewClient(run, settings.Processes == config.ProcessesRequired)
+			}
+
 			return withLog(level, format, func(log *slog.Logger) error {
 				cfg.Log = log
 				cfg.Version = c.Root().Version
@@ -42,12 +53,14 @@ See docs/guides/connectors.md.`,
 	flags.StringVar(&cfg.Token, "join", "", "the token, for the first start (or set CURFEW_JOIN)")
 	flags.StringSliceVar(&cfg.Allow, "allow", nil, "a HOST:PORT or Unix socket that nodes are allowed to reach (repeatable)")
 	flags.StringVar(&cfg.Name, "name", "", "the connector's name, if the token has a pattern; defaults to the hostname")
-	flags.StringVar(&file, "config", "", "a YAML file with join, allow, and name")
+	flags.StringVar(&file, "config", "", "a YAML file with join, allow, name, and processes")
 	flags.StringVar(&cfg.Dir, "state", "", "the directory for the connector's key; defaults to ~/.config/curfew-connector")
 	flags.StringVar(&cfg.Ready, "ready-listen", "",
 		"a HOST:PORT where /readyz responds with 200 while the connector is connected")
+	flags.BoolVar(&requiresTracking, "processes", false, "refuse SSH logins whose processes can't be tracked")
+	flags.StringVar(&run, "run", hostlogins.DefaultRun, "the directory with the socket of curfew connector processes")
 	logFlags(cmd, &level, &format)
-	cmd.AddCommand(a.newConnectorStatusCmd())
+	cmd.AddCommand(a.newConnectorStatusCmd(), a.newConnectorProcessesCmd())
 	return cmd
 }
 
@@ -80,26 +93,35 @@ curfew connectors on a node. The exit code is 0 in both cases.`,
 	return cmd
 }
 
-// completeConnector checks the flags, and adds the file and the defaults.
-func completeConnector(cfg *connector.Config, path string) (err error) {
-	for _, upstream := range cfg.Allow {
+// connectorSettings reads a connector's file, if there is one, and adds the flags --allow and --processes.
+func connectorSettings(path string, allow []string, requiresTracking bool) (settings config.Connector, err error) {
+	for _, upstream := range allow {
 		if err := config.CheckConnectorUpstream(upstream); err != nil {
-			return cli.Usage("--allow: %w", err)
+			return settings, cli.Usage("--allow: %w", err)
 		}
 	}
-	var file config.Connector
 	if path != "" {
-		if file, err = config.LoadConnector(path); err != nil {
-			return err
+		if settings, err = config.LoadConnector(path); err != nil {
+			return settings, err
 		}
 	}
-	cfg.Token, cfg.Name = cmp.Or(cfg.Token, os.Getenv("CURFEW_JOIN"), file.Join), cmp.Or(cfg.Name, file.Name)
-	cfg.Name = strings.ToLower(cfg.Name)
-	cfg.Allow = append(cfg.Allow, file.Allow...)
-	if len(cfg.Allow) == 0 {
-		return cli.Usage("the connector isn't allowed to reach anything; " +
+
+	if requiresTracking {
+		settings.Processes = config.ProcessesRequired
+	}
+	settings.Allow = slices.Concat(allow, settings.Allow)
+	if len(settings.Allow) == 0 {
+		return settings, cli.Usage("the connector isn't allowed to reach anything; " +
 			"list its servers in its file or with a flag such as --allow 127.0.0.1:22")
 	}
+	return settings, nil
+}
+
+// completeConnector adds the settings and the defaults to the flags.
+func completeConnector(cfg *connector.Config, settings config.Connector) error {
+	cfg.Token = cmp.Or(cfg.Token, os.Getenv("CURFEW_JOIN"), settings.Join)
+	cfg.Name = strings.ToLower(cmp.Or(cfg.Name, settings.Name))
+	cfg.Allow = settings.Allow
 	if cfg.Dir == "" {
 		home, err := os.UserConfigDir()
 		if err != nil {

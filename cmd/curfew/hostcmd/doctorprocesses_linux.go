@@ -31,7 +31,7 @@ func (a *app) examineProcesses(ctx context.Context) (list, warnings []agent.Find
 	if err != nil {
 		return nil, nil, nil // curfew config check says why
 	}
-	services := slices.DeleteFunc(c.Services, func(s config.Service) bool { return s.Processes == "" })
+	services := slices.DeleteFunc(c.Services, func(s config.Service) bool { return !s.TracksHere() })
 	if len(services) == 0 {
 		return nil, nil, nil
 	}

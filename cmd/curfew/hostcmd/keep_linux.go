@@ -6,6 +6,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"log/syslog"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -16,6 +17,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/curfew-proxy/curfew/agent/api"
+	"github.com/curfew-proxy/curfew/agent/kill/hostlogins"
 	"github.com/curfew-proxy/curfew/bpf/procmark"
 	"github.com/curfew-proxy/curfew/cmd/curfew/cli"
 )
@@ -31,7 +33,8 @@ root, and isn't needed for services that systemd starts. With --pid, rescue a
 process that's already running on this host, along with its descendants.
 
 The audit log records the login's user and the program, without its arguments,
-so the agent must be running. Outside such a login, this just runs the command.
+so the agent must be running. On a connector's host, the record goes to syslog
+instead. Outside such a login, this just runs the command.
 
 The program stays attached to your terminal, and receives SIGHUP when the
 terminal closes. Put "setsid -f" before a program that doesn't detach on its
@@ -72,12 +75,26 @@ func (a *app) keep(ctx context.Context, command []string) error {
 	}
 	for _, login := range logins {
 		req := api.KeepRequest{Login: login, PID: os.Getpid(), Program: keptProgram(path, command[1:])}
-		if err := a.LocalClient().Keep(ctx, req); err != nil {
+		if err := a.recordKeep(ctx, req); err != nil {
 			return fmt.Errorf("the program wasn't started because it couldn't be recorded in the audit log: %w", err)
 		}
 	}
 
 	return fmt.Errorf("start %s: %w", path, syscall.Exec(path, command, os.Environ()))
+}
+
+// recordKeep writes the audit record. A connector can't send the cluster anything, so its host uses syslog.
+func (a *app) recordKeep(ctx context.Context, req api.KeepRequest) error {
+	if !hostlogins.HasLogin(req.Login) {
+		return a.LocalClient().Keep(ctx, req)
+	}
+
+	log, err := syslog.New(syslog.LOG_AUTHPRIV|syslog.LOG_WARNING, "curfew")
+	if err != nil {
+		return err
+	}
+	defer log.Close()
+	return log.Warning(fmt.Sprintf("kills won't affect the program %q, PID %d", req.Program, req.PID))
 }
 
 // keptProgram returns the name for the audit trail. After setsid or nohup, that has the program which they start.

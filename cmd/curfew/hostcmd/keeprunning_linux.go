@@ -88,7 +88,7 @@ func (a *app) rescueFrom(ctx context.Context, instance string, list []rescued) e
 			return cli.Hint(fmt.Errorf("process %d is part of sshd", p.PID), "use a PID from: curfew processes")
 		}
 		req := api.KeepRequest{Login: p.Login, PID: p.PID, Program: cmp.Or(p.Program, "(no name)")}
-		if err := a.LocalClient().Keep(ctx, req); err != nil {
+		if err := a.recordKeep(ctx, req); err != nil {
 			return fmt.Errorf("process %d wasn't kept because it couldn't be recorded in the audit log: %w", p.PID, err)
 		}
 

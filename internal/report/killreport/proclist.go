@@ -161,7 +161,7 @@ type group struct {
 func (r ProcessReport) groups() []group {
 	pids := map[kind][]string{}
 	for _, p := range slices.Concat(r.List, r.Survivors.Spared) {
-		k := kind{shared: SharedProcesses(p), node: p.Node, program: p.Program, unixUser: p.UnixUser}
+		k := kind{shared: SharedProcesses(p), node: p.Host(), program: p.Program, unixUser: p.UnixUser}
 		if p.Outcome == api.OutcomeLeft || p.Outcome == api.OutcomeSpared {
 			k.stays = p.Outcome
 		}

@@ -3,6 +3,7 @@
 package killreport
 
 import (
+	"cmp"
 	"fmt"
 	"strconv"
 	"strings"
@@ -43,13 +44,13 @@ func describeRevoked(u api.RevokedUser) string {
 		why = " (" + u.End.Message + ")"
 	}
 	return fmt.Sprintf("%s still has %s%s after the provider revoked access%s; to kill the jobs, run: %s",
-		u.User, listing.Count(u.Processes, "process"), on(u.Node), why, u.Command)
+		u.User, listing.Count(u.Processes, "process"), on(cmp.Or(u.Connector, u.Node)), why, u.Command)
 }
 
 func describeUnmarked(u api.UnmarkedProcesses) string {
 	var parts []string
 	if u.Service != "" {
-		parts = append(parts, "a connection to "+u.Service+on(u.Node)+
+		parts = append(parts, "a connection to "+u.Service+on(cmp.Or(u.Connector, u.Node))+
 			" wasn't tagged, so any jobs started from it keep running")
 	}
 
@@ -62,7 +63,7 @@ func describeUnmarked(u api.UnmarkedProcesses) string {
 			pids = append(pids, "...")
 		}
 		parts = append(parts, fmt.Sprintf("Unix user %s has %s%s, which kills can't reach: PID %s",
-			u.UnixUser, listing.Count(u.Count, "untracked process"), on(u.Node), strings.Join(pids, ", ")))
+			u.UnixUser, listing.Count(u.Count, "untracked process"), on(cmp.Or(u.Connector, u.Node)), strings.Join(pids, ", ")))
 	}
 	return strings.Join(parts, "; ")
 }

@@ -62,6 +62,9 @@ func describeUnseen(res api.KillResult, ssh []string) string {
 	if res.DryRun && res.Processes.Unseen {
 		parts = append(parts, "processes on stopped or unreachable nodes")
 	}
+	if res.DryRun && res.Processes.UnseenOn != "" {
+		parts = append(parts, "processes on "+res.Processes.UnseenOn)
+	}
 	if res.DryRun && res.Processes.Lost > 0 {
 		parts = append(parts, listing.Count(res.Processes.Lost, "process")+" that the kernel lost track of")
 	}

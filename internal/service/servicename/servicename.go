@@ -27,6 +27,9 @@ func Key(name string) string {
 // KeyForConnectors returns the Key that a service has at all connectors.
 func KeyForConnectors(name string) string { return Plain(name) + ".*" }
 
+// KeyForTrackedUse replaces KeyForConnectors in a node's memory of used services, if the login was tracked.
+func KeyForTrackedUse(name string) string { return Plain(name) + ".+" }
+
 // Host returns the node or the connector in a name, or "".
 func Host(name string) string {
 	_, host, _ := strings.Cut(name, ".")

@@ -47,6 +47,7 @@ const (
 	MaxFromConnector = 8 << 10  // bytes of a message
 	MaxFromMember    = 64 << 10 // bytes of a message
 	MaxMembers       = 64       // that a connector dials
+	MaxLogins        = 512      // in a Request
 	// Spares is how many connections a connector keeps at each member while it is at rest.
 	Spares = 4
 	// MaxCallbacks is how many callbacks a member awaits from the connectors with one name.
@@ -72,6 +73,8 @@ type Hello struct {
 	Renamed bool `json:"renamed,omitempty"`
 	// Callback is the ID of a Request with ActionCallBack. The Answer follows, and there is no Welcome.
 	Callback string `json:"callback,omitempty"`
+	// Tracks says whether its host tracks processes now. Only a connector that sends it knows ActionLogins.
+	Tracks *bool `json:"tracks,omitempty"`
 }
 
 // Join asks for the first certificate.
@@ -105,7 +108,7 @@ type Member struct {
 // Action is what a Request asks for.
 type Action string
 
-// The actions. Only ActionOpen and ActionCallBack have an Answer.
+// The actions. Only ActionOpen, ActionCallBack, and ActionLogins have an Answer.
 const (
 	ActionOpen Action = "open" // connect to an upstream
 	// ActionRedial asks for another spare in place of this one, without hurry. Its Welcome has news, or comes from a new
@@ -120,6 +123,9 @@ const (
 	ActionKeepAlive Action = "keep-alive"
 	// ActionCallBack is ActionOpen on a new connection. The spare goes on waiting.
 	ActionCallBack Action = "call-back"
+	// ActionLogins asks about the processes of SSH logins. If the Answer has Tracked, one message for each of
+	// Request.Logins follows it: see hostlogins.State.
+	ActionLogins Action = "logins"
 )
 
 // Request uses a spare.
@@ -138,6 +144,20 @@ type Request struct {
 	// AwaitsClose says that the member keeps its socket until the connector closes, also after both streams are complete.
 	// The connector then closes only when the server has everything, and takes each reset for the end of the session.
 	AwaitsClose bool `json:"awaits_close,omitempty"`
+
+	// Login asks the connector to track what sshd starts for this connection, under a label that names nobody.
+	Login       string `json:"login,omitempty"`
+	SpareShared bool   `json:"spare_shared,omitempty"` // the service's setting, with Login
+	// Logins are for ActionLogins. Timeout is then how long to wait for their processes to exit.
+	Logins []LoginQuery `json:"logins,omitempty"`
+}
+
+// LoginQuery asks about the login with a label.
+type LoginQuery struct {
+	Label    string `json:"label"`
+	End      bool   `json:"end,omitempty"`      // kill its processes
+	Gently   bool   `json:"gently,omitempty"`   // with End: send SIGTERM first
+	Describe bool   `json:"describe,omitempty"` // list its processes
 }
 
 // Answer says whether the upstream was reached.
@@ -145,6 +165,7 @@ type Answer struct {
 	Error   string `json:"error,omitempty"`
 	Refused bool   `json:"refused,omitempty"` // with Error: nothing listens there
 	Server  string `json:"server,omitempty"`  // the address to which the upstream's name has led
+	Tracked bool   `json:"tracked,omitempty"` // the host tracks the processes of Request.Login or Request.Logins
 }
 
 // Send writes a message: its length in four bytes, and its JSON.
