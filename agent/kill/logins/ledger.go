@@ -94,7 +94,7 @@ func (e *entry) isDone() bool { return e.outcome.Done != 0 }
 
 // NewLedger reads the logins that earlier processes have stored.
 func NewLedger(c LedgerConfig) *Ledger {
-	l := &Ledger{LedgerConfig: c, wake: make(chan struct{}, 1), entries: map[uint64]*entry{}, damaged: map[string]error{}}
+	l := &Ledger{LedgerConfig: c, wake: make(chan struct{}, 1), entries: map[uint64]*entry{}}
 	l.load()
 	return l
 }

@@ -49,22 +49,24 @@ func (l *Ledger) load() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 
-	l.noteDamageLocked(l.Dir, err)
+	reported := l.damaged
+	l.damaged = map[string]error{}
+	note := func(path string, err error) {
+		if err == nil || errors.Is(err, fs.ErrNotExist) {
+			return
+		}
+		l.damaged[path] = err
+		if reported[path] == nil {
+			l.Log.Error("kills may miss processes on a connector's host", "file", path, "error", err)
+		}
+	}
+
+	note(l.Dir, err)
 	for _, f := range files {
 		var id uint64
 		if _, err := fmt.Sscanf(f.Name(), fileName, &id); err == nil && l.entries[id] == nil {
-			l.noteDamageLocked(l.pathOf(id), l.readLocked(id))
+			note(l.pathOf(id), l.readLocked(id))
 		}
-	}
-}
-
-func (l *Ledger) noteDamageLocked(path string, err error) {
-	if err != nil && !errors.Is(err, fs.ErrNotExist) && l.damaged[path] == nil {
-		l.damaged[path] = err
-		l.Log.Error("kills may miss processes on a connector's host", "file", path, "error", err)
-	}
-	if err == nil || errors.Is(err, fs.ErrNotExist) {
-		delete(l.damaged, path)
 	}
 }
 

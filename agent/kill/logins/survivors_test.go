@@ -21,7 +21,7 @@ func everyLogin(*session.Session, string) bool { return true }
 
 // container adds a shared process to a login that exists.
 func (r *rig) container(s session.Session, service string) int {
-	login, _ := r.find(&s, service)
+	login, _ := r.find(&s, service, "")
 	return r.kernel.Add(fakemarks.Process{
 		Process: procmark.Process{Login: login, Program: "conmon", Command: true, Shared: api.SharedScope},
 	})
@@ -45,7 +45,7 @@ func TestSharedProcessesComeFirstAmongManyJobs(t *testing.T) {
 	r := newRig(t)
 	ann := r.signIn("ann")
 	r.job(ann, onKill)
-	login, _ := r.find(&ann, onKill)
+	login, _ := r.find(&ann, onKill, "")
 	for range 20 * reaper.MaxListed {
 		r.kernel.Start(login, "job", fakemarks.Obeys)
 	}
@@ -236,7 +236,7 @@ func TestUnmarkedProcessesAreCounted(t *testing.T) {
 			if err := r.connect(s, onKill); err != nil {
 				t.Fatal(err)
 			}
-			login, _ := r.find(&s, onKill)
+			login, _ := r.find(&s, onKill, "")
 			r.kernel.LogIn(login, uid)
 			return login
 		}

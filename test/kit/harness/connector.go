@@ -37,6 +37,10 @@ func (a *Agent) ConnectorToken(t testing.TB, name string, more ...string) string
 	return strings.TrimSpace(a.MustCurfew(t, append([]string{"cluster", "token", "--connector", name}, more...)...).Stdout)
 }
 
+// ConnectorUser is the UID and GID of a Connector. It isn't nobody's, because the limit on an agent's threads counts all
+// of its user's.
+const ConnectorUser = 28444
+
 // Connector is a curfew connector that runs without privileges. Only Allow is required.
 type Connector struct {
 	Token, Name string
@@ -55,8 +59,7 @@ type Connector struct {
 // Start starts the connector, also again. It does not wait. The end of the test stops it.
 func (c *Connector) Start(t testing.TB) *Connector {
 	t.Helper()
-	// Not nobody: the limit on the threads of an agent counts all of its user.
-	const user = 28444
+	const user = ConnectorUser
 	program, err := os.Open(cmp.Or(c.Program, Binary(t))) // that user may not enter its directory
 	if err == nil && c.Dir == "" {
 		c.Dir, err = os.MkdirTemp("", "curfew-test-")

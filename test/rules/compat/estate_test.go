@@ -10,6 +10,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
 	"syscall"
 	"testing"
@@ -210,5 +211,30 @@ func TestNewConnectorAndClientAtAnOldAgent(t *testing.T) {
 
 		e.MustCurfew(t, "kill", "--subject", subject)
 		mustBeLoggedOut(t, cache)
+	})
+}
+
+// The release's connector can't track processes. It must keep serving, and a kill must say what it leaves running.
+func TestKillNamesSSHBehindAnOldConnector(t *testing.T) {
+	kit.Long(t)
+	each(t, live, func(t *testing.T, r release) {
+		sshd := peers.StartEcho(t)
+		a := harness.Start(t, harness.Config{Gateway: harness.SiteAddress(t), Extra: harness.OwnCluster(t),
+			Services: fmt.Sprintf("  - {name: ssh, protocol: ssh, upstream: %q, connectors: {}, allow: 'true'}\n", sshd)})
+		old := &connector{name: "web1", dir: t.TempDir(), allow: sshd}
+		old.start(t, r.program(t), "--join", a.ConnectorToken(t, "web1"))
+		a.WaitConnector(t, "web1")
+
+		_, alice := a.CreateSession(t, "alice", time.Hour)
+		_, bob := a.CreateSession(t, "bob", time.Hour)
+		killed := a.Dial(t, alice, "ssh.web1", "curfew")
+		probe.MustWork(t, killed)
+
+		res, out := a.KillJSON(t, "--subject", "alice")
+		if out.Code != 0 || !slices.Equal(res.Untracked, []string{"ssh"}) {
+			t.Errorf("%+v", out)
+		}
+		probe.MustBeCut(t, killed)
+		probe.MustWork(t, a.Dial(t, bob, "ssh.web1", "curfew"))
 	})
 }
