@@ -20,6 +20,8 @@ type ConnectorInfo struct {
 	// Both can be up to a minute old, and nodes with too many connectors leave them empty.
 	Version string     `json:"version,omitempty"`
 	Address netip.Addr `json:"address,omitzero"`
+	// TracksProcesses means that kills stop the processes that users start over SSH on the connector's host.
+	TracksProcesses bool `json:"tracks_processes,omitempty"`
 }
 
 // ConnectorTokenRequest requests a token that connectors can use to join.

@@ -113,6 +113,8 @@ type ProcessQuery struct {
 	Subject string `json:"subject,omitempty"` // any of the user's names, as in KillRequest
 	Service string `json:"service,omitempty"`
 	Node    string `json:"node,omitempty"`
+	// Revoked selects only the processes of the users in ProcessList.Revoked, so other connectors' hosts aren't asked.
+	Revoked bool `json:"revoked,omitempty"`
 }
 
 // ProcessList lists the processes that users are running across all nodes, sorted by user, node, and age. It contains

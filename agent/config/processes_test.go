@@ -16,7 +16,8 @@ func TestProcessesNeedSSHOnThisHost(t *testing.T) {
 		{keys: "protocol: ssh, processes: end-on-kil", want: `did you mean "end-on-kill"`},
 		{keys: "protocol: tcp, processes: end-on-kill",
 			want: "services[0].processes: only processes that users start over SSH"},
-		{top: inCluster, keys: "protocol: ssh, processes: end-on-kill, connectors: {}", want: "a connector can't kill"},
+		{top: inCluster, keys: "protocol: ssh, processes: end-on-kill, connectors: {}"},
+		{top: inCluster + "enforcement: userspace\n" + longRun, keys: "protocol: ssh, processes: end-on-kill, connectors: {}"},
 		{top: "enforcement: userspace\n", keys: "protocol: ssh, processes: end-on-kill", want: "set enforcement: kernel"},
 		{top: longRun, keys: "protocol: ssh, processes: end-on-kill", want: "run: the path is too long"},
 		{top: longRun, keys: "protocol: ssh"},
@@ -42,7 +43,10 @@ func TestOwnSSHHostIsTrackedByDefault(t *testing.T) {
 		{keys: "upstream: '127.0.0.1:80', processes: never"},
 		{keys: "upstream: '198.51.100.77:22'"},
 		{keys: "upstream: 'db1.example:22'"},
-		{top: inCluster, keys: "upstream: '127.0.0.1:22', connectors: {}"},
+		{top: inCluster, keys: "upstream: '127.0.0.1:22', connectors: {}", want: EndOnKill, byDefault: true},
+		{top: inCluster, keys: "upstream: '127.0.0.1:22', connectors: {}, processes: never"},
+		{top: inCluster, keys: "upstream: 'db1.example:22', connectors: {}"},
+		{top: inCluster, keys: "upstream: /run/sshd.sock, protocol: ssh, connectors: {}"},
 		{top: "enforcement: userspace\n", keys: "upstream: '127.0.0.1:22'"},
 		{top: longRun, keys: "upstream: '127.0.0.1:22'"},
 	} {
@@ -83,5 +87,24 @@ func TestExampleOfTheSSHGuideLoads(t *testing.T) {
 	c, err := parseText(blocks(t, "guides/ssh.md")[0])
 	if err != nil || c.Services[0].Processes != EndOnKill {
 		t.Errorf("%+v, %v", c, err)
+	}
+}
+
+func TestConnectorTracksItsOwnSSHDByDefault(t *testing.T) {
+	for text, want := range map[string]bool{
+		"allow: [127.0.0.1:5432, localhost:22]":     true,
+		"allow: [127.0.0.1:22]\nprocesses: Never":   false,
+		"allow: [127.0.0.1:2222]":                   false,
+		"allow: [127.0.0.1:2222]\nprocesses: True":  true,
+		"allow: [198.51.100.77:22, /run/sshd.sock]": false,
+	} {
+		if c, err := loadConnectorText(t, text); err != nil || c.TracksProcesses() != want {
+			t.Errorf("%q: %+v, %v", text, c, err)
+		}
+	}
+
+	_, err := loadConnectorText(t, "allow: [127.0.0.1:22]\nprocesses: end-on-kill")
+	if !strings.Contains(fmt.Sprint(err), "expected true or never") {
+		t.Errorf("a node's value: %v", err)
 	}
 }

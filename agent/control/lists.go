@@ -111,7 +111,11 @@ func (c *Client) ClusterSessions(ctx context.Context, subject string, all bool, 
 // Processes lists what people have started through SSH, on all nodes.
 func (c *Client) Processes(ctx context.Context, q api.ProcessQuery) (api.ProcessList, error) {
 	var list api.ProcessList
-	err := c.anyNode(ctx, api.AdminView).get(ctx, "/v1/processes", url.Values{"subject": {q.Subject}, "service": {q.Service}, "node": {q.Node}}, &list)
+	query := url.Values{"subject": {q.Subject}, "service": {q.Service}, "node": {q.Node}}
+	if q.Revoked {
+		query.Set("revoked", "true")
+	}
+	err := c.anyNode(ctx, api.AdminView).get(ctx, "/v1/processes", query, &list)
 	return list, err
 }
 

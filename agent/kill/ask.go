@@ -47,6 +47,8 @@ type question struct {
 	OnlyStatements bool `json:"only_statements,omitempty"`
 	// ListProcesses asks only for the processes that Request selects, also those of live sessions.
 	ListProcesses bool `json:"list_processes,omitempty"`
+	// OnlyRevoked narrows ListProcesses, as api.ProcessQuery.Revoked does.
+	OnlyRevoked bool `json:"only_revoked,omitempty"`
 	// Matched has the first sessions that a dry run has found on all nodes.
 	Matched []session.ID `json:"matched,omitempty"`
 	// ListConnections asks for the connections that the order has ended.

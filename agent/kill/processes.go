@@ -31,6 +31,8 @@ func (x *Executor) processesFor(ctx context.Context, q question, began session.I
 
 	means := x.loginsOf(q)
 	switch {
+	case q.ListProcesses && q.OnlyRevoked:
+		return x.Logins.Revoked(ctx, means, api.MaxProcesses)
 	case q.ListProcesses:
 		return x.Logins.Running(ctx, means, api.MaxProcesses)
 	case q.Request.DryRun:
@@ -202,7 +204,7 @@ func (x *Executor) Processes(ctx context.Context, query api.ProcessQuery) (api.P
 	})
 	req := api.KillRequest{DryRun: true, Subject: query.Subject, Service: query.Service}
 	req.All = req.Empty()
-	q := question{Request: req, OnlyReport: true, ListProcesses: true}
+	q := question{Request: req, OnlyReport: true, ListProcesses: true, OnlyRevoked: query.Revoked}
 
 	var survivors api.Survivors
 	for r := range x.ask(ctx, members, q) {

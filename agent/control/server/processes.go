@@ -14,7 +14,7 @@ const maxProgram = 4096
 
 // processes lists what people have started through SSH. The parameters are the fields of api.ProcessQuery.
 func (s *Server) processes(r *http.Request) (any, error) {
-	q := api.ProcessQuery{Subject: r.FormValue("subject")}
+	q := api.ProcessQuery{Subject: r.FormValue("subject"), Revoked: r.FormValue("revoked") == "true"}
 	if err := checkName(q.Subject); err != nil {
 		return nil, err
 	}

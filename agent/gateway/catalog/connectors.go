@@ -210,6 +210,7 @@ func (c *Catalog) Connectors() (list []api.ConnectorInfo) {
 		first := c.connectors[name][0]
 		info := api.ConnectorInfo{Name: name, Labels: first.Labels, Token: first.Token, Services: services[name]}
 		for _, s := range c.connectors[name] {
+			info.TracksProcesses = info.TracksProcesses || s.Tracks
 			if s.connected() {
 				info.Nodes = append(info.Nodes, s.member.Name)
 			} else if s.AwaySince.After(info.AwaySince) {

@@ -26,6 +26,9 @@ import (
 // maxEntries limits the logins in a Ledger. Beyond half of it, those without connections and processes are dropped.
 const maxEntries = 32768
 
+// lateLogins is how long after an upgrade the old process may add the logins of connections that it had accepted.
+const lateLogins = 10 * time.Minute
+
 // Errors of Connectors.AskLogins.
 var (
 	ErrSilent    = errors.New("no response")
@@ -57,6 +60,7 @@ type LedgerConfig struct {
 // kill knows whom to ask, and whom it couldn't reach. It is safe for concurrent use.
 type Ledger struct {
 	LedgerConfig
+	started  session.Instant
 	wake     chan struct{} // has room for one: there's something to ask or to store
 	finished func()        // tells the Tracker that a host has confirmed an end
 
@@ -94,7 +98,7 @@ func (e *entry) isDone() bool { return e.outcome.Done != 0 }
 
 // NewLedger reads the logins that earlier processes have stored.
 func NewLedger(c LedgerConfig) *Ledger {
-	l := &Ledger{LedgerConfig: c, wake: make(chan struct{}, 1), entries: map[uint64]*entry{}}
+	l := &Ledger{LedgerConfig: c, started: c.Clock.Boot(), wake: make(chan struct{}, 1), entries: map[uint64]*entry{}}
 	l.load()
 	return l
 }
@@ -193,7 +197,9 @@ func (l *Ledger) end(ids []uint64, gently bool) {
 
 // list returns all logins. It first asks the hosts of some of them, and waits for the ends among those.
 func (l *Ledger) list(ctx context.Context, ask []uint64, patience time.Duration) []status {
-	l.load() // after an upgrade, the old process can add a last login
+	if l.Clock.Boot().Sub(l.started) < lateLogins || l.damage() != "" {
+		l.load()
+	}
 
 	l.mu.Lock()
 	hosts := map[host][]*entry{}

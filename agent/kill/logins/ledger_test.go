@@ -73,7 +73,7 @@ type ledgerRig struct {
 	dir   string
 }
 
-func newLedgerRig(t *testing.T) *ledgerRig {
+func newLedgerRig(t testing.TB) *ledgerRig {
 	r := &ledgerRig{rig: newRig(t), hosts: &fakeHosts{idle: stateBusy}, dir: t.TempDir()}
 	r.Policies = func() map[string]Policy { return map[string]Policy{"ssh.*": {}} }
 	r.restart("first")
@@ -82,8 +82,10 @@ func newLedgerRig(t *testing.T) *ledgerRig {
 
 // restart starts a new proxy process, whose table is empty.
 func (r *ledgerRig) restart(bootID string) {
-	r.Ledger = NewLedger(LedgerConfig{Dir: r.dir, BootID: bootID, Clock: r.clock, Log: r.Log, Connectors: r.hosts,
+	config := r.Config
+	config.Ledger = NewLedger(LedgerConfig{Dir: r.dir, BootID: bootID, Clock: r.clock, Log: r.Log, Connectors: r.hosts,
 		IsAbandoned: func(string) bool { return false }})
+	r.Tracker = New(config)
 	r.forgetSessions()
 }
 
@@ -148,11 +150,28 @@ func TestDamagedLedgerFileIsAProblem(t *testing.T) {
 	}
 }
 
+func TestLoginThatAnOldProcessAddsIsFound(t *testing.T) {
+	r := newLedgerRig(t)
+	old := r.Tracker
+	s := r.signIn("alice")
+	r.restart("first")
+	next := r.Tracker
+
+	r.Tracker = old
+	r.logIn(s, "web5")
+	r.Tracker = next
+	if report := r.kill("alice"); report.Ended != 1 {
+		t.Errorf("%+v", report)
+	}
+}
+
 func TestKillAsksOnlyTheUsersHosts(t *testing.T) {
 	r := newLedgerRig(t)
 	r.logIn(r.signIn("alice"), "web5")
 	r.logIn(r.signIn("bob"), "web6")
 	r.restart("first")
+
+	r.Revoked(t.Context(), func(*session.Session, string) bool { return true }, 1) // as each open dashboard does
 
 	if report := r.kill("alice"); report.Ended != 1 || strings.Join(r.hosts.asked, " ") != "web5" {
 		t.Errorf("%+v, after asking %v", report, r.hosts.asked)
@@ -220,5 +239,23 @@ func TestConnectionDuringAPollKeepsItsLogin(t *testing.T) {
 	r.poll()
 	if len(r.hosts.asked) != 1 || r.files() != 1 {
 		t.Errorf("%d files after asking %v", r.files(), r.hosts.asked)
+	}
+}
+
+// BenchmarkKillAmongManyLogins is a node's own share of a kill, without the network.
+func BenchmarkKillAmongManyLogins(b *testing.B) {
+	for _, logins := range []int{10, 5000} {
+		b.Run(fmt.Sprint(logins), func(b *testing.B) {
+			r := newLedgerRig(b)
+			for i := range logins {
+				r.logIn(r.signIn(fmt.Sprint("user", i)), fmt.Sprint("web", i))
+			}
+			r.restart("first")
+			r.pass(lateLogins)
+
+			for i := 0; b.Loop(); i++ {
+				r.kill(fmt.Sprint("user", i%logins))
+			}
+		})
 	}
 }

@@ -155,7 +155,15 @@ func (l *login) asEnded() *session.Session {
 
 // Running reports the processes of some logins, as Report.Ended, with up to limit descriptions. It ends nothing.
 func (t *Tracker) Running(ctx context.Context, selects Filter, limit int) Report {
-	return t.running(ctx, func() Filter { return selects }, (*reporter).addRunning, limit)
+	owners, err := t.selectOwners(ctx, func() Filter { return selects })
+	return t.running(ctx, owners, err, (*reporter).addRunning, limit)
+}
+
+// Revoked is Running for only those logins that go on after a provider's revocation.
+func (t *Tracker) Revoked(ctx context.Context, selects Filter, limit int) Report {
+	owners, err := t.selectOwners(ctx, func() Filter { return selects })
+	maps.DeleteFunc(owners, func(_ uint64, o *owner) bool { return !o.Revoked.holds() })
+	return t.running(ctx, owners, err, (*reporter).addRunning, limit)
 }
 
 // Preview is Running for the dry run of a kill. It also finds the other ended sessions of the same people, as Conclude does.
@@ -164,18 +172,15 @@ func (t *Tracker) Preview(ctx context.Context, selects Filter, forMaintenance bo
 	if forMaintenance {
 		add = (*reporter).addGoingOn
 	}
-	return t.running(ctx, func() Filter { return t.byPersonLocked(selects) }, add, reaper.MaxListed)
+	owners, err := t.selectOwners(ctx, func() Filter { return t.byPersonLocked(selects) })
+	return t.running(ctx, owners, err, add, reaper.MaxListed)
 }
 
-// running calls makeFilter after a refresh, with Tracker.reviewing held.
-func (t *Tracker) running(ctx context.Context, makeFilter func() Filter, add func(*reporter, *owner, *status),
-	limit int) Report {
+// running reports the results of selectOwners. It holds no lock while it waits for connectors, so it delays no kill.
+func (t *Tracker) running(ctx context.Context, owners map[uint64]*owner, err error,
+	add func(*reporter, *owner, *status), limit int) Report {
 	r := newReport(t.Clock)
-	if !t.isOn() {
-		return r.Report
-	}
 
-	owners, err := t.selectOwners(ctx, makeFilter)
 	var list []status
 	if len(owners) > 0 {
 		list, err = t.list(ctx, reaper.ListOptions{Await: slices.Collect(maps.Keys(owners)), Running: true})
@@ -192,8 +197,13 @@ func (t *Tracker) running(ctx context.Context, makeFilter func() Filter, add fun
 	return r.sorted(limit)
 }
 
-// selectOwners returns the owners of the selected logins, by their IDs. No connector is asked, so no kill has to wait.
+// selectOwners returns the owners of the selected logins, by their IDs. It calls makeFilter after a refresh, with
+// Tracker.reviewing held.
 func (t *Tracker) selectOwners(ctx context.Context, makeFilter func() Filter) (map[uint64]*owner, error) {
+	if !t.isOn() {
+		return nil, nil
+	}
+
 	t.reviewing.Lock()
 	defer t.reviewing.Unlock()
 

@@ -48,7 +48,7 @@ func (c *jumpingClock) Coarse() session.Instant { return c.Boot() }
 // rig has a real table, Tracker and Keeper, and a fake kernel. The tests call review in the place of Tracker.Run.
 type rig struct {
 	*Tracker
-	t        *testing.T
+	t        testing.TB
 	clock    *jumpingClock
 	kernel   *fakemarks.Kernel
 	sshd     net.Listener
@@ -65,7 +65,7 @@ func must[T any](value T, err error) T {
 	return value
 }
 
-func newRig(t *testing.T) *rig {
+func newRig(t testing.TB) *rig {
 	r := &rig{t: t, clock: &jumpingClock{began: time.Now()}, kernel: fakemarks.New(), informed: true}
 	r.sshd = must(net.Listen("tcp", "127.0.0.1:0"))
 	run := must(os.MkdirTemp("", "logins")) // the path of a socket must be short

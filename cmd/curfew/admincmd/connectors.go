@@ -36,7 +36,7 @@ func (a *app) newConnectorsCmd() *cobra.Command {
 			if a.JSON() {
 				return a.PrintJSON(list)
 			}
-			t := cli.NewTable(a.Out, "NAME", "STATE", "LABELS", "SERVICES", "NODES", "TOKEN", "VERSION", "ADDRESS")
+			t := cli.NewTable(a.Out, "NAME", "STATE", "LABELS", "SERVICES", "NODES", "TOKEN", "VERSION", "ADDRESS", "PROCESSES")
 			for _, k := range list {
 				t.Row(connectorCells(k)...)
 			}
@@ -64,8 +64,12 @@ func connectorCells(k api.ConnectorInfo) []string {
 	if k.Address.IsValid() {
 		address = k.Address.String()
 	}
+	processes := "untracked"
+	if k.TracksProcesses {
+		processes = "tracked"
+	}
 	return []string{k.Name, state, dialout.Labels(k.Labels).String(), strings.Join(k.Services, ", "),
-		listing.FirstFew(k.Nodes, ", "), k.Token, k.Version, address}
+		listing.FirstFew(k.Nodes, ", "), k.Token, k.Version, address, processes}
 }
 
 // connectorToken is curfew cluster token with --connector.

@@ -27,7 +27,7 @@ var libraries = map[string][]string{
 	"github.com/quic-go/":             {"gossip/mesh"},
 	"google.golang.org/protobuf/":     {"agent/cluster/replication", "agent/cluster/replication/wire"},
 	"github.com/coreos/go-oidc":       {"agent/identity/openid"},
-	"github.com/coreos/go-systemd/":   {"agent/daemon/enforcer", "cmd/curfew-demo"},
+	"github.com/coreos/go-systemd/":   {"agent/daemon/enforcer", "cmd/curfew/hostcmd", "cmd/curfew-demo"},
 	"github.com/go-jose/":             {"internal/trust/jose", "agent/identity/apptoken", "internal/demo/demoprovider"},
 	"github.com/crewjam/saml":         {"agent/identity/saml"},
 	"github.com/russellhaering/":      {"agent/identity/saml"},

@@ -44,7 +44,7 @@ func (m *member) addHost(name, sshd string, args ...string) *sshHost {
 
 	h.startRoot(sshd)
 	h.Connector = m.connect(name, harness.Connector{Allow: []string{sshd}, Args: append(args, "--run", h.run)})
-	m.WaitOutput(m.t, "tracked_services\": [\n    \"ssh\"\n  ]\n}", "processes", "-o", "json")
+	m.WaitOutput(m.t, "tracks_processes", "connectors", name, "-o", "json")
 	return h
 }
 

@@ -11,7 +11,7 @@ const shown = 10;
 
 /** loadRevoked asks all nodes that track processes. After an error, the page keeps the last answer. */
 export async function loadRevoked() {
-  const answer = await get("processes").catch(() => undefined); // the other requests report an outage
+  const answer = await get("processes?revoked=true").catch(() => undefined); // the other requests report an outage
   if (!answer) return;
 
   /** @type {string[]} */
