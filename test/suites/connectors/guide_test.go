@@ -33,7 +33,8 @@ func TestGuide(t *testing.T) {
 	m := newSite(t, strings.TrimPrefix(settings, "services:\n"))
 
 	token := m.follow("Connect a host")
-	(&harness.Connector{Token: token, Name: "web17", Allow: []string{"127.0.0.1:22"}}).Start(t)
+	(&harness.Connector{Token: token, Name: "web17", Allow: []string{"127.0.0.1:22"}, Args: []string{"--processes"}}).Start(t)
+	m.WaitOutput(t, "tracks_processes", "connectors", "-o", "json")
 	m.WaitConnector(t, "web17")
 
 	m.follow("Verify the connection")
