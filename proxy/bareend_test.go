@@ -16,7 +16,7 @@ type alwaysBusy struct{ wire.Opaque }
 func (alwaysBusy) Running() (int, wire.Cancel) { return 0, nil }
 
 func init() {
-	protocols["peeking"] = &protocol{peeksBelowTLS: true, keepAlives: func() wire.Tracker { return alwaysBusy{} }}
+	protocolsByName["peeking"] = &protocol{peeksBelowTLS: true, keepAlives: func() wire.Tracker { return alwaysBusy{} }}
 }
 
 func TestABusyServerGetsOnlyItsClientsCloseNotify(t *testing.T) {

@@ -10,14 +10,15 @@ import (
 	"time"
 
 	"github.com/curfew-proxy/curfew/internal/report/endtext"
+	"github.com/curfew-proxy/curfew/internal/service/protocols"
 	"github.com/curfew-proxy/curfew/internal/session"
 	"github.com/curfew-proxy/curfew/proxy/web"
 )
 
 // ProtocolHTTP is the protocol of web applications for browsers: see package web.
-const ProtocolHTTP = "http"
+const ProtocolHTTP = protocols.HTTP
 
-func init() { protocols[ProtocolHTTP] = &protocol{browsers: true} }
+func init() { protocolsByName[ProtocolHTTP] = &protocol{browsers: true} }
 
 // registerWithin is how long a connection can go without a slot and without a registration.
 const registerWithin = 10 * time.Second

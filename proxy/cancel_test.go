@@ -268,7 +268,7 @@ func (fragile) FromClient(p []byte) wire.Step {
 }
 
 func init() {
-	protocols["fragile"] = &protocol{handlers: forAnyService(func(*conn) wire.Handler { return fragile{} })}
+	protocolsByName["fragile"] = &protocol{handlers: forAnyService(func(*conn) wire.Handler { return fragile{} })}
 }
 
 func TestPanicEndsOneConnection(t *testing.T) {

@@ -13,6 +13,7 @@ import (
 
 	"github.com/curfew-proxy/curfew/internal/net/quota"
 	"github.com/curfew-proxy/curfew/internal/net/tcpstate"
+	"github.com/curfew-proxy/curfew/internal/service/protocols"
 	"github.com/curfew-proxy/curfew/internal/session"
 	"github.com/curfew-proxy/curfew/internal/tunnel/dialout"
 )
@@ -117,7 +118,7 @@ func (p *Proxy) ResumeConnector(ctx context.Context, tcp *net.TCPConn) (net.Conn
 
 // dialConnector is dialUpstream for the service of a connector.
 func (p *Proxy) dialConnector(ctx context.Context, s *service, route ConnectorRoute) (*link, error) {
-	needsResets := s.Protocol == ProtocolPostgres || s.Protocol == ProtocolMySQL // see closedByUpstream
+	needsResets := protocols.Named(s.Protocol).NeedsResets // see closedByUpstream
 	conn, route, err := p.cfg.Connectors.Dial(ctx, ConnectorDial{Connector: s.connector, Upstream: s.Upstream.Address,
 		Route: route, Pause: s.PauseTimeout, Database: s.newHandler != nil, Passthrough: needsResets})
 	if err != nil {

@@ -34,7 +34,7 @@ func newPostgres(c *conn) *postgres.Handler {
 
 // takesPostgres reports whether a client that has asked for TLS as PostgreSQL does is served in that protocol.
 func (s *service) takesPostgres() bool {
-	return s.Protocol == ProtocolPostgres || s.protocol == protocols[ProtocolTCP] && s.Upstream.TLS == nil
+	return s.Protocol == ProtocolPostgres || s.protocol == protocolsByName[ProtocolTCP] && s.Upstream.TLS == nil
 }
 
 // serveCancelRequest forwards a client's cancel request, if err is one, and returns the error of that. Otherwise it

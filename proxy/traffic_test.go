@@ -150,7 +150,7 @@ func readTraffic(t *testing.T, file string) (reads []recordedRead) {
 func replay(t *testing.T, reads []recordedRead, method string, s Service) (longest, last time.Duration) {
 	service := &service{Service: s}
 	if s.Protocol == ProtocolRedis {
-		service.newHandler = protocols[ProtocolRedis].handlers(service)
+		service.newHandler = protocolsByName[ProtocolRedis].handlers(service)
 	}
 
 	synctest.Test(t, func(*testing.T) { // the tracker of SSH reads the time itself

@@ -10,10 +10,12 @@ import (
 	"path/filepath"
 	"reflect"
 
+	"github.com/curfew-proxy/curfew/internal/service/protocols"
 	"github.com/curfew-proxy/curfew/internal/service/servicename"
 	"github.com/curfew-proxy/curfew/internal/trust/authority"
 	"github.com/curfew-proxy/curfew/internal/tunnel/dialout"
 	"github.com/curfew-proxy/curfew/internal/util/lazy"
+	"github.com/curfew-proxy/curfew/internal/util/listing"
 )
 
 // Account is an account at the server of a service. The agent logs its users in.
@@ -104,11 +106,12 @@ func (d *document) checkAccounts(key string, s *Service) {
 
 // checkWayToAccounts refuses the settings with which the agent cannot log in, or cannot do so safely.
 func (d *document) checkWayToAccounts(key string, s *Service) {
-	database := IsDatabase(s.Protocol)
+	protocol := protocols.Named(s.Protocol)
 	switch {
-	case !database && s.Protocol != ProtocolSSH:
+	case !protocol.Accounts:
+		others := protocols.NamesWhere(func(p protocols.Protocol) bool { return p.Accounts })
 		d.wrongKey(key+".accounts", "the agent cannot log in with protocol: "+s.Protocol,
-			"set protocol: postgres, mysql, redis, or ssh, or delete this key")
+			"set protocol: "+listing.Series(others, "or")+", or delete this key")
 	case len(s.Accounts) > MaxAccounts:
 		d.wrongKey(key+".accounts", fmt.Sprintf("there are more than %d", MaxAccounts), "have users share accounts")
 	case s.Passthrough:
@@ -117,7 +120,7 @@ func (d *document) checkWayToAccounts(key string, s *Service) {
 	case len(s.PlainListen) > 0:
 		d.wrongKey(key+".plain_listen", "with accounts, a source address alone would be enough to "+
 			"access the server", "delete the key")
-	case !database, s.UpstreamTLS != nil:
+	case !protocol.Database, s.UpstreamTLS != nil:
 	case len(s.CertificateAccounts()) > 0:
 		d.wrongKey(key+".accounts", "a certificate requires TLS to the server", "add upstream_tls: {ca: FILE}")
 	case !servicename.IsLoopback(s.Upstream) && dialout.Network(s.Upstream) == "tcp":

@@ -16,6 +16,8 @@ import (
 	"time"
 
 	"github.com/goccy/go-yaml/ast"
+
+	"github.com/curfew-proxy/curfew/internal/service/protocols"
 )
 
 // TLSVersion is a protocol version of TLS, as crypto/tls numbers them. In a file: "1.2" or "1.3".
@@ -88,8 +90,21 @@ func (d *document) decodeScalar(key string, n ast.Node, v reflect.Value) {
 
 var truthValues = map[string]bool{"true": true, "yes": true, "on": true, "false": false, "no": false, "off": false}
 
-// synonyms has other names of the values in oneof tags.
-var synonyms = map[string]string{"postgresql": ProtocolPostgres, "mariadb": ProtocolMySQL, "oidc": ProviderOpenID}
+// synonyms has other names of the values in oneof tags. Protocols have theirs in package protocols.
+var synonyms = map[string]string{"oidc": ProviderOpenID}
+
+// Choices returns the values that a field's oneof tag allows, or nil if it has no such tag. The tag separates them
+// with "|", or is "@protocols" for the names of all protocols.
+func Choices(tag reflect.StructTag) []string {
+	switch list := tag.Get("oneof"); list {
+	case "":
+		return nil
+	case "@protocols":
+		return protocols.Names()
+	default:
+		return strings.Split(list, "|")
+	}
+}
 
 // respell replaces capitals and synonyms in a string, or in a list of them, if that gives one of the choices.
 func respell(v reflect.Value, choices []string) {
@@ -100,7 +115,7 @@ func respell(v reflect.Value, choices []string) {
 		return
 	}
 	lower := strings.ToLower(v.String())
-	if name := cmp.Or(synonyms[lower], lower); slices.Contains(choices, name) {
+	if name := cmp.Or(synonyms[lower], protocols.WithAlias(lower).Name, lower); slices.Contains(choices, name) {
 		v.SetString(name)
 	}
 }

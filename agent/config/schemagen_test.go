@@ -17,6 +17,8 @@ import (
 	"testing"
 
 	"github.com/invopop/jsonschema"
+
+	"github.com/curfew-proxy/curfew/internal/service/protocols"
 )
 
 //go:generate go test -run TestSchemaIsCurrent -update
@@ -126,12 +128,17 @@ func choiceSchema(choices []string) *jsonschema.Schema {
 		usual.Enum = append(usual.Enum, choice)
 	}
 
-	for _, other := range slices.Sorted(maps.Keys(synonyms)) {
-		if slices.Contains(choices, synonyms[other]) {
-			choices = append(choices, other)
+	var others []string
+	for other, choice := range synonyms {
+		if slices.Contains(choices, choice) {
+			others = append(others, other)
 		}
 	}
-	return anyOf(usual, inAnyCase(choices))
+	for _, choice := range choices {
+		others = append(others, protocols.Named(choice).Aliases...)
+	}
+	slices.Sort(others)
+	return anyOf(usual, inAnyCase(slices.Concat(choices, others)))
 }
 
 // completeSection completes the schema of a struct. Path is its key, without the indexes of lists.
@@ -170,7 +177,7 @@ func (g *schemaGenerator) completeValue(key string, s *jsonschema.Schema, t refl
 		s.Items = g.completeValue(key, s.Items, t.Elem(), tag)
 		return anyOf(s, s.Items) // one value stands for a list of one
 	case tag.Get("oneof") != "":
-		return choiceSchema(strings.Split(tag.Get("oneof"), "|"))
+		return choiceSchema(Choices(tag))
 	case t.Kind() == reflect.Int:
 		s.AnyOf[0].Minimum = json.Number(cmp.Or(tag.Get("min"), "0"))
 	case t.Kind() == reflect.Struct && !isScalarType(t):

@@ -7,22 +7,9 @@ import (
 	"net"
 	"net/url"
 	"strings"
-)
 
-// schemes says what the scheme of a server's URL means for a service.
-var schemes = map[string]struct {
-	protocol, port string
-	tls            bool
-}{
-	"http":       {ProtocolHTTP, "80", false},
-	"https":      {ProtocolHTTP, "443", true},
-	"postgres":   {ProtocolPostgres, "5432", false},
-	"postgresql": {ProtocolPostgres, "5432", false},
-	"mysql":      {ProtocolMySQL, "3306", false},
-	"redis":      {ProtocolRedis, "6379", false},
-	"rediss":     {ProtocolRedis, "6379", true},
-	"ssh":        {ProtocolSSH, "22", false},
-}
+	"github.com/curfew-proxy/curfew/internal/service/protocols"
+)
 
 // upstreamURLHint returns the keys that say what a URL in upstream says. It returns "" if upstream is no URL.
 func upstreamURLHint(s *Service) string {
@@ -31,17 +18,17 @@ func upstreamURLHint(s *Service) string {
 		return ""
 	}
 
-	scheme := schemes[u.Scheme]
-	address := net.JoinHostPort(u.Hostname(), cmp.Or(u.Port(), scheme.port, "PORT"))
+	protocol, scheme := protocols.WithScheme(u.Scheme)
+	address := net.JoinHostPort(u.Hostname(), cmp.Or(u.Port(), scheme.Port, "PORT"))
 	if strings.HasPrefix(address, "[") {
 		address = quote(address)
 	}
 
 	var more []string
-	if scheme.protocol != "" && s.Protocol == ProtocolTCP {
-		more = append(more, "protocol: "+scheme.protocol)
+	if protocol.Name != "" && s.Protocol == ProtocolTCP {
+		more = append(more, "protocol: "+protocol.Name)
 	}
-	if scheme.tls && s.UpstreamTLS == nil {
+	if scheme.TLS && s.UpstreamTLS == nil {
 		more = append(more, "upstream_tls: {}")
 	}
 

@@ -14,8 +14,8 @@ import (
 	"time"
 
 	"github.com/curfew-proxy/curfew/agent/api"
-	"github.com/curfew-proxy/curfew/agent/config"
 	"github.com/curfew-proxy/curfew/agent/kill/terminator"
+	"github.com/curfew-proxy/curfew/internal/service/protocols"
 	"github.com/curfew-proxy/curfew/internal/session"
 )
 
@@ -215,7 +215,7 @@ func (x *Executor) describeKilled(s session.Session, c *session.Connection, outc
 	killed := api.KilledConnection{ConnectionInfo: DescribeConnection(x.Clock, s, c), Outcome: outcome}
 	if !c.Database {
 		service := x.Settings.Load().ServiceOf(c.Service)
-		killed.OpenedAsTCP = service != nil && config.IsDatabase(service.Protocol)
+		killed.OpenedAsTCP = service != nil && protocols.Named(service.Protocol).Database
 	}
 	return killed
 }

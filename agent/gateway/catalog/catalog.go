@@ -16,6 +16,7 @@ import (
 	"github.com/curfew-proxy/curfew/agent/authz"
 	"github.com/curfew-proxy/curfew/agent/cluster/roster"
 	"github.com/curfew-proxy/curfew/agent/config"
+	"github.com/curfew-proxy/curfew/internal/service/protocols"
 	"github.com/curfew-proxy/curfew/internal/service/servicename"
 	"github.com/curfew-proxy/curfew/internal/session"
 	"github.com/curfew-proxy/curfew/internal/tunnel/dialout"
@@ -278,7 +279,7 @@ func (c *Catalog) ServedBy(node string) (names []string) {
 
 // HasDatabases reports whether a member relays a database protocol, also through connectors.
 func (c *Catalog) HasDatabases(id roster.ID) bool {
-	isDatabase := func(s Service) bool { return config.IsDatabase(s.Protocol) }
+	isDatabase := func(s Service) bool { return protocols.Named(s.Protocol).Database }
 	m := c.byID[string(id)]
 	return m != nil && m.Offer != nil && slices.ContainsFunc(slices.Concat(m.Services, m.ForConnectors), isDatabase)
 }

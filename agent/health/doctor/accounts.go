@@ -21,6 +21,7 @@ import (
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/agent/config"
 	"github.com/curfew-proxy/curfew/internal/net/stall"
+	"github.com/curfew-proxy/curfew/internal/service/protocols"
 	"github.com/curfew-proxy/curfew/internal/session"
 )
 
@@ -90,20 +91,11 @@ func withUnseen(s *config.Service, checks []api.Check) []api.Check {
 	return checks
 }
 
-// unseenByProtocol has the ways to an account with a certificate that no login from the agent's host can find.
-var unseenByProtocol = map[string]string{
-	config.ProtocolPostgres: "users with other names, rules for the Unix socket and other addresses, " +
-		"other CAs, and a pooler's databases with user=",
-	config.ProtocolMySQL: "users with other names",
-	config.ProtocolRedis: "users with other names, older passwords, and other CAs",
-	config.ProtocolSSH:   "users with other names, other keys and CAs, and rules for other addresses",
-}
-
 func unseen(s *config.Service) string {
 	var ways []string
 	withCertificate := len(s.CertificateAccounts())
 	if withCertificate > 0 {
-		ways = append(ways, unseenByProtocol[s.Protocol])
+		ways = append(ways, protocols.Named(s.Protocol).UncheckedLogins)
 	}
 	if withCertificate < len(s.Accounts) {
 		ways = append(ways, "who else knows an account's password")

@@ -49,7 +49,7 @@ type setup struct {
 type firstService struct {
 	name, upstream, protocol, listen, host, local, processes, spareShared string
 
-	tlsScheme string // a key of tlsPorts, if upstream was given as such a URL
+	tlsScheme string // the scheme, if upstream was given as a URL that asks for TLS
 }
 
 // setupResult is the JSON of setup.

@@ -18,6 +18,8 @@ import (
 	"github.com/curfew-proxy/curfew/agent/config"
 	"github.com/curfew-proxy/curfew/agent/identity/openid"
 	"github.com/curfew-proxy/curfew/cmd/curfew/cli"
+	"github.com/curfew-proxy/curfew/internal/service/protocols"
+	"github.com/curfew-proxy/curfew/internal/util/listing"
 )
 
 // question is a question of setup. Its answer may have come from a flag.
@@ -49,7 +51,7 @@ func (s *setup) questions() []question {
 		{flag: "service", text: "Name of the first service", answer: &s.service.name},
 		{flag: "service", text: "Its address, as HOST:PORT", answer: &s.service.upstream,
 			tidy: s.service.tidyUpstream, check: s.checkAddress},
-		{flag: "service", text: "Its protocol (tcp, postgres, mysql, redis, ssh, or http for a web application)",
+		{flag: "service", text: "Its protocol (" + listing.Series(protocols.Names(), "or") + " for a web application)",
 			answer: &s.service.protocol, tidy: strings.ToLower, protocolOf: &s.service},
 		{flag: "service", text: "Its hostname in the browser, such as wiki.example.com", answer: &s.service.host,
 			webOnly: true},

@@ -19,6 +19,7 @@ import (
 	"github.com/curfew-proxy/curfew/agent/authz"
 	"github.com/curfew-proxy/curfew/agent/config"
 	"github.com/curfew-proxy/curfew/cmd/curfew/cli"
+	"github.com/curfew-proxy/curfew/internal/service/protocols"
 	"github.com/curfew-proxy/curfew/internal/util/shell"
 )
 
@@ -105,18 +106,19 @@ func (s *setup) checkIssuer(ctx context.Context, issuer string) error {
 	return nil
 }
 
-// tlsPorts has the schemes that ask for TLS to a service, with their usual ports.
-var tlsPorts = map[string]string{"https": "443", "rediss": "6379"}
-
 // cutTLSURL splits a URL that asks for TLS. For any other text, the scheme is "". HasMore means that the URL says more
 // than the scheme and the address.
 func cutTLSURL(text string) (scheme, address string, hasMore bool) {
 	u, err := url.Parse(text)
-	if err != nil || tlsPorts[u.Scheme] == "" || u.Hostname() == "" {
+	if err != nil || u.Hostname() == "" {
+		return "", "", false
+	}
+	_, known := protocols.WithScheme(u.Scheme)
+	if !known.TLS {
 		return "", "", false
 	}
 
-	address = net.JoinHostPort(u.Hostname(), cmp.Or(u.Port(), tlsPorts[u.Scheme]))
+	address = net.JoinHostPort(u.Hostname(), cmp.Or(u.Port(), known.Port))
 	return u.Scheme, address, u.User != nil || strings.Trim(u.Path, "/") != "" || u.RawQuery != ""
 }
 
@@ -133,13 +135,10 @@ func (f *firstService) tidyUpstream(text string) string {
 // usualProtocol returns the protocol that the address of the service suggests. Only a user who is asked gets http,
 // because a web application also needs a host.
 func (f *firstService) usualProtocol(asked bool) string {
-	switch {
-	case f.tlsScheme == "https" && asked:
-		return config.ProtocolHTTP
-	case f.tlsScheme == "rediss":
-		return config.ProtocolRedis
+	if p, _ := protocols.WithScheme(f.tlsScheme); p.Name != "" && (asked || p.Name != protocols.HTTP) {
+		return p.Name
 	}
-	return config.UsualProtocol(f.upstream)
+	return protocols.Usual(f.upstream)
 }
 
 // checkAddress checks the result of tidyUpstream. Its hint keeps the scheme, so that the next answer asks for TLS, too.

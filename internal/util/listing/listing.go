@@ -59,3 +59,13 @@ func Count(n int, noun string) string {
 	}
 	return fmt.Sprintf("%d %ss", n, noun)
 }
+
+// Series joins words with a conjunction, as in "a or b" and "a, b, or c".
+func Series(words []string, conjunction string) string {
+	if len(words) < 3 {
+		return strings.Join(words, " "+conjunction+" ")
+	}
+
+	last := len(words) - 1
+	return strings.Join(words[:last], ", ") + ", " + conjunction + " " + words[last]
+}

@@ -15,6 +15,7 @@ import (
 	"github.com/goccy/go-yaml"
 
 	"github.com/curfew-proxy/curfew/agent/config"
+	"github.com/curfew-proxy/curfew/internal/service/protocols"
 	"github.com/curfew-proxy/curfew/test/kit"
 )
 
@@ -47,7 +48,7 @@ func mayTrack(text string) bool {
 	}
 
 	return slices.ContainsFunc(file.Services, func(s service) bool {
-		isSSH := cmp.Or(s.Protocol, config.UsualProtocol(s.Upstream)) == config.ProtocolSSH
+		isSSH := cmp.Or(s.Protocol, protocols.Usual(s.Upstream)) == config.ProtocolSSH
 		return isSSH && s.Processes == "" && s.Connectors == nil && !strings.Contains(s.Upstream, ".invalid:")
 	})
 }

@@ -16,6 +16,7 @@ import (
 
 	"golang.org/x/tools/go/packages"
 
+	agentconfig "github.com/curfew-proxy/curfew/agent/config"
 	"github.com/curfew-proxy/curfew/test/kit"
 )
 
@@ -96,7 +97,7 @@ func (l lists) addKeys(prefix string, typ types.Type) {
 		for i := range typ.NumFields() {
 			if key := reflect.StructTag(typ.Tag(i)).Get("yaml"); key != "" && key != "-" {
 				l.add("keys", prefix+key)
-				for choice := range strings.FieldsSeq(strings.ReplaceAll(reflect.StructTag(typ.Tag(i)).Get("oneof"), "|", " ")) {
+				for _, choice := range agentconfig.Choices(reflect.StructTag(typ.Tag(i))) {
 					l.add("keys", prefix+key, choice)
 				}
 				l.addKeys(prefix+key+".", typ.Field(i).Type())
