@@ -11,6 +11,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/curfew-proxy/curfew/internal/service/protocols"
 	"github.com/curfew-proxy/curfew/internal/tunnel/dialout"
 	"github.com/curfew-proxy/curfew/internal/util/lazy"
 	"github.com/curfew-proxy/curfew/internal/util/listing"
@@ -31,7 +32,9 @@ const ProcessesRequired = "true"
 // TracksProcesses reports whether the connector's host should track processes. By default, it does if the connector
 // serves the host's own sshd.
 func (c Connector) TracksProcesses() bool {
-	isOwnSSHD := func(upstream string) bool { return UsualProtocol(upstream) == ProtocolSSH && IsOnThisHost(upstream) }
+	isOwnSSHD := func(upstream string) bool {
+		return protocols.Usual(upstream) == ProtocolSSH && IsOnThisHost(upstream)
+	}
 	return c.Processes == ProcessesRequired || c.Processes == "" && slices.ContainsFunc(c.Allow, isOwnSSHD)
 }
 
