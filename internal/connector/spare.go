@@ -161,7 +161,8 @@ func (m *member) serve(conn *tls.Conn, r dialout.Request) {
 	if r.Action == dialout.ActionHandshake {
 		_ = conn.SetDeadline(time.Now().Add(welcomeTimeout)) // the read fails, too
 		conn = tls.Client(conn.NetConn(), m.identity.now.Load().tlsConfig(m.listed.Load().ID))
-		if dialout.Receive(conn, dialout.MaxFromMember, &r) != nil || r.Action != dialout.ActionOpen {
+		err := dialout.Receive(conn, dialout.MaxFromMember, &r)
+		if err != nil || r.Action != dialout.ActionOpen && r.Action != dialout.ActionLogins {
 			return
 		}
 	}

@@ -145,7 +145,8 @@ func (l *Ledger) claim(c *session.Connection, r reaper.Record) (uint64, error) {
 	}
 	e.claimed = l.Clock.Boot()
 	e.due = e.claimed.Add(minPoll)
-	e.answer.Empty = false
+	e.isOnDisk = e.isOnDisk && !e.Empty
+	e.Empty = false
 	isOnDisk := e.isOnDisk
 	l.mu.Unlock()
 
@@ -234,6 +235,7 @@ func (l *Ledger) statusLocked(e *entry) status {
 	s.Service = e.Service
 	s.Owner = e.Owner
 	s.Deadline = e.deadline
+	s.Empty = e.Empty
 
 	if e.End != "" {
 		s.Outcome = new(e.outcome)
@@ -243,7 +245,7 @@ func (l *Ledger) statusLocked(e *entry) status {
 	}
 
 	switch {
-	case e.isDone():
+	case e.isDone(), e.Empty:
 	case l.isLostLocked(e):
 		s.Status = reaper.Status{Login: s.Login, Deadline: s.Deadline, Outcome: s.Outcome}
 		if s.Outcome != nil {

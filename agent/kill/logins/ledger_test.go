@@ -171,7 +171,7 @@ func TestKillAsksOnlyTheUsersHosts(t *testing.T) {
 	r.logIn(r.signIn("bob"), "web6")
 	r.restart("first")
 
-	r.Revoked(t.Context(), func(*session.Session, string) bool { return true }, 1) // as each open dashboard does
+	r.Revoked(t.Context(), everyLogin, 1) // as each open dashboard does
 
 	if report := r.kill("alice"); report.Ended != 1 || strings.Join(r.hosts.asked, " ") != "web5" {
 		t.Errorf("%+v, after asking %v", report, r.hosts.asked)
@@ -220,11 +220,30 @@ func TestSilentHostDoesNotMatterAfterTheLastProcess(t *testing.T) {
 		r.pass(minPoll)
 		r.poll()
 
-		r.forgetSessions()
+		r.restart("first")
 		r.hosts.isAway = true
+		if report := r.Running(t.Context(), everyLogin, 1); report.Error != "" {
+			t.Errorf("%s: the list: %+v", state, report)
+		}
 		if report := r.kill("alice"); report.Error != "" {
 			t.Errorf("%s: %+v", state, report)
 		}
+	}
+}
+
+func TestNewConnectionOfAnEmptyLoginIsStoredAtOnce(t *testing.T) {
+	r := newLedgerRig(t)
+	s := r.signIn("alice")
+	r.logIn(s, "web5")
+	r.hosts.idle = stateEmpty
+	r.pass(minPoll)
+	r.poll()
+
+	r.logIn(s, "web5")
+	r.restart("first")
+	r.hosts.isAway = true
+	if report := r.kill("alice"); report.Error == "" {
+		t.Errorf("%+v", report)
 	}
 }
 

@@ -67,7 +67,7 @@ func (l *Ledger) takeDue() map[host][]*entry {
 	hosts := map[host][]*entry{}
 	for _, e := range l.entries {
 		isForgotten := !e.SilentSince.IsZero() && l.Clock.Wall().Sub(e.SilentSince) > keepLost
-		if isForgotten || l.IsAbandoned(e.Service) || e.answer.Empty && len(l.entries) > maxEntries/2 {
+		if isForgotten || l.IsAbandoned(e.Service) || e.Empty && len(l.entries) > maxEntries/2 {
 			l.dropLocked(e)
 		} else {
 			hosts[e.host()] = append(hosts[e.host()], e)
@@ -168,7 +168,10 @@ func (l *Ledger) applyLocked(e *entry, q dialout.LoginQuery, s *hostlogins.State
 			e.outcome = outcome
 		}
 	}
-	e.answer.Empty = s.Empty && e.claimed < began
+	if isEmpty := s.Empty && e.claimed < began; isEmpty != e.Empty {
+		e.Empty = isEmpty
+		e.isDirty = true
+	}
 
 	switch {
 	case s.Found:
@@ -192,7 +195,7 @@ func (l *Ledger) failLocked(e *entry, err error) {
 	}
 
 	// Without a new connection, a login that had no processes can't have gained any.
-	if e.answer.Empty && e.End != "" && !e.isDone() {
+	if e.Empty && e.End != "" && !e.isDone() {
 		e.outcome.Done = l.Clock.Boot()
 	}
 }

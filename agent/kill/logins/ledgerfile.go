@@ -28,6 +28,8 @@ type stored struct {
 	Owner  json.RawMessage `json:"owner"`
 	BootID string          `json:"boot_id"` // to which the boot times in Owner belong
 
+	// Empty means that the host found no connections and no processes, so its silence hides nothing.
+	Empty       bool      `json:"empty,omitempty"`
 	End         string    `json:"end,omitempty"`
 	SilentSince time.Time `json:"silent_since,omitzero"` // the host's first failure to answer
 }
@@ -135,7 +137,7 @@ func (l *Ledger) write(e *entry) error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 
-	e.isOnDisk = e.isOnDisk || err == nil
+	e.isOnDisk = e.isOnDisk || err == nil && s.Empty == e.Empty
 	e.isDirty = e.isDirty || err != nil
 	return err
 }
