@@ -98,7 +98,6 @@ func (b BreakGlass) endProcessesAlone(info rundir.Info, req api.KillRequest, noG
 	if instance == hostlogins.Instance {
 		result.DryRun = req.DryRun
 		result.Verified = true
-		result.Noted = true // there's no agent to tell
 		return result, nil
 	}
 	if result.Processes.Total()+result.Processes.Spared == 0 {
