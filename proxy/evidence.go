@@ -41,6 +41,15 @@ func (v *conversation) awaitable(cancelFailed bool) bool {
 	return traceable && t.Awaitable(cancelFailed)
 }
 
+// mustStayOpen is wire.Interruptible.MustStayOpen.
+func (v *conversation) mustStayOpen() bool {
+	v.mu.Lock()
+	defer v.mu.Unlock()
+
+	t, ok := v.tracker.(wire.Interruptible)
+	return ok && t.MustStayOpen()
+}
+
 // askTransactional calls ask with the tracker, and reports true, if the server has transactions.
 func (v *conversation) askTransactional(ask func(wire.Transactional)) bool {
 	v.mu.Lock()

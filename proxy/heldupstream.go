@@ -3,6 +3,7 @@
 package proxy
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"io"
@@ -39,6 +40,7 @@ type heldUpstream struct {
 	fd          int      // -1 after Disconnect
 	reader      net.Conn // owns fd once listen reads; before that, fd is borrowed from the relay
 	closedWrite bool
+	postponed   time.Time // when CloseWrite first had to leave the stream open
 	echoUntil   time.Time // see hangUp
 }
 
@@ -48,6 +50,8 @@ const (
 	maxOverheard = 64 << 20
 	// maxDiscarded is the most that is read. Without a login, only its end shows that an interrupted dump is over.
 	maxDiscarded = 4 << 30
+	// maxPostponed limits the wait for wire.Interruptible. By default, MongoDB aborts a transaction within 90 seconds.
+	maxPostponed = 2 * time.Minute
 )
 
 func (r *relay) holdUpstream() *heldUpstream {
@@ -222,6 +226,10 @@ func (h *heldUpstream) PassTurn() { h.turn.Pass() }
 
 // Ended implements wire.Server.
 func (h *heldUpstream) Ended(timeout time.Duration) bool {
+	if wait.IsClosed(h.heard) { // select could choose a timeout of zero
+		return h.over
+	}
+
 	select {
 	case <-h.heard:
 		return h.over
@@ -243,8 +251,35 @@ func (h *heldUpstream) Unsent() (unsent bool) {
 // SpokeLast implements wire.Server.
 func (h *heldUpstream) SpokeLast() bool { return h.relay.talk.serverSpokeLast() }
 
+// postponeClose reports whether the stream to the server must stay open for now. If so, closeIfPostponed ends it later.
+func (h *heldUpstream) postponeClose() bool {
+	if !h.relay.talk.mustStayOpen() {
+		return false
+	}
+
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	h.postponed = cmp.Or(h.postponed, time.Now())
+	return time.Since(h.postponed) < maxPostponed
+}
+
+// closeIfPostponed repeats a CloseWrite that had to wait.
+func (h *heldUpstream) closeIfPostponed() {
+	h.mu.Lock()
+	isDue := !h.postponed.IsZero() && !h.closedWrite
+	h.mu.Unlock()
+
+	if isDue {
+		h.CloseWrite()
+	}
+}
+
 // CloseWrite implements wire.Server.
 func (h *heldUpstream) CloseWrite() {
+	if h.postponeClose() {
+		return
+	}
+
 	h.use(func(fd int) {
 		if stateOf(fd) != unix.BPF_TCP_CLOSE && unix.Shutdown(fd, unix.SHUT_WR) == nil {
 			h.closedWrite = true
@@ -254,8 +289,12 @@ func (h *heldUpstream) CloseWrite() {
 
 // hangUp is CloseWrite for a statement that has outlasted its cancel, or the wait for it. A server notices that at its
 // next check, if at all. An upstream that closes at once is a balancer, and has not done so by itself. HangUp returns
-// false if the stream has ended before.
+// false if the stream has ended before, or must stay open.
 func (h *heldUpstream) hangUp() (first bool) {
+	if h.postponeClose() {
+		return false
+	}
+
 	h.use(func(fd int) {
 		info, err := unix.GetsockoptTCPInfo(fd, unix.IPPROTO_TCP, unix.TCP_INFO)
 		first = err == nil && info.State == unix.BPF_TCP_ESTABLISHED

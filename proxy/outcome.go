@@ -188,6 +188,7 @@ func (r *relay) watchHeld(listening, patient context.Context) {
 			return
 		}
 
+		x.server.closeIfPostponed()
 		x.server.use(func(fd int) {
 			if renew := r.record.RenewHold; renew != nil && patient.Err() != nil {
 				_ = renew(fd) // if a sweep was faster, listen notices that

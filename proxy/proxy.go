@@ -149,8 +149,11 @@ type Proxy struct {
 	wrongKeys   quota.FailureLimit // in cancel requests
 	refused     sync.Map           // by accountOf: the *routes whose password for a cancel the server has refused
 	cancelSlots sync.Map           // see slotsFor
-	starting    startCounts
-	headers     *quota.Slots[*conn] // for connections that wait for a PROXY header
+
+	mongoDBCancellers sync.Map // by their slots
+
+	starting startCounts
+	headers  *quota.Slots[*conn] // for connections that wait for a PROXY header
 
 	routes atomic.Pointer[routes]
 

@@ -78,7 +78,7 @@ func (p *Proxy) StopStatement(ctx context.Context, e statements.Entry) (cancelle
 
 	c := &conn{proxy: p, id: e.Connection, service: s, account: e.Account, owner: ownerOf(&e.Owner),
 		server: t.Peer, route: t.Route, source: t.Source, local: t.Destination}
-	stop := func(ctx context.Context, at wire.Server) (int, error) { return s.protocol.stop(s)(ctx, at, t.Backend) }
+	stop := func(ctx context.Context, at wire.Server) (int, error) { return s.protocol.stop(c)(ctx, at, t.Backend) }
 	upstream := formerUpstream{conn: c, sessionOver: e.Owner.Ended != nil, key: e.Key, running: e.Count}
 
 	select {

@@ -38,6 +38,9 @@ func (s *Service) Notes() (notes []string) {
 		notes = append(notes, "MySQL needs a login to cancel statements, so add cancel_as; "+
 			"see docs/guides/databases.md#mysql-and-mariadb")
 	}
+	if s.Protocol == protocols.MongoDB && s.CancelAs == nil {
+		notes = append(notes, "MongoDB needs a login to stop writes, so add cancel_as; see docs/guides/databases.md#mongodb")
+	}
 	return notes
 }
 

@@ -13,8 +13,8 @@ import (
 	"github.com/curfew-proxy/curfew/internal/service/servicename"
 )
 
-// cutTCPServices names the services for api.KillResult.TCPServices. A server such as MongoDB goes on with a write after its client has
-// gone, and Curfew does not read that protocol.
+// cutTCPServices names the services for api.KillResult.TCPServices. A server may continue a write after its client
+// disconnects, and Curfew does not read its protocol.
 func (r *run) cutTCPServices() (names []string) {
 	connections := slices.Concat(r.result.Connections, r.result.OtherConnections)
 	listed := map[string]bool{}

@@ -69,7 +69,7 @@ psql "host=db.example.com port=5432 channel_binding=disable sslmode=verify-full 
 			`curfew connect x -- mariadb "--host={host}" "--port={port}" --skip-ssl -u reader` + "\n"},
 		"ssh account":     {api.Service{Protocol: "ssh", Accounts: &[]string{"deploy"}}, up, "ssh deploy@x\n"},
 		"hostile account": {api.Service{Protocol: "ssh", Accounts: &[]string{"-oProxyCommand=id", "a\n"}}, up, "ssh x\n"},
-		"newer agent":     {api.Service{Protocol: "mongodb"}, up, "127.0.0.1:23456\ncurfew connect x\n"},
+		"newer agent":     {api.Service{Protocol: "cassandra"}, up, "127.0.0.1:23456\ncurfew connect x\n"},
 	} {
 		tc.service.Name = "x"
 		var got strings.Builder

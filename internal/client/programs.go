@@ -44,6 +44,7 @@ var programs = map[string]program{
 	"postgres": {commands: postgresCommands{}, userFlag: " -U ", framed: true, refuse: portrefusal.Postgres},
 	"mysql":    {commands: mysqlCommands{}, userFlag: " -u ", framed: true, refuse: portrefusal.MySQL},
 	"redis":    {commands: redisCommands{}, framed: true, refuse: portrefusal.Redis},
+	"mongodb":  {commands: mongoDBCommands{}, framed: true, refuse: portrefusal.MongoDB},
 	"http":     {commands: httpCommands{}, refuse: portrefusal.HTTP},
 	"ssh":      {commands: sshCommands{}, refuse: portrefusal.SSH},
 	"tcp":      {commands: tcpCommands{}},
@@ -89,6 +90,7 @@ type (
 	postgresCommands struct{}
 	mysqlCommands    struct{}
 	redisCommands    struct{}
+	mongoDBCommands  struct{}
 	httpCommands     struct{}
 	sshCommands      struct{}
 	tcpCommands      struct{}
@@ -229,6 +231,26 @@ func (redisCommands) env(e endpoint) []Variable {
 		return nil
 	}
 	return []Variable{{"REDIS_URL", "redis://" + net.JoinHostPort(e.host, e.port)}}
+}
+
+// mongoDBURL has directConnection, without which a driver would look for the replica set's own addresses.
+func mongoDBURL(e endpoint) string {
+	return "mongodb://" + net.JoinHostPort(e.host, e.port) + "/?directConnection=true"
+}
+
+// ways has none with the user's key, because drivers need the key and the certificate in one file.
+func (mongoDBCommands) ways(e endpoint) []Way {
+	if e.files != nil {
+		return nil
+	}
+	return []Way{{"mongosh", "mongosh " + Quote(mongoDBURL(e))}, {"URL", mongoDBURL(e)}}
+}
+
+func (mongoDBCommands) env(e endpoint) []Variable {
+	if e.files != nil {
+		return nil
+	}
+	return []Variable{{"MONGODB_URI", mongoDBURL(e)}}
 }
 
 func (httpCommands) env(endpoint) []Variable { return nil }

@@ -44,6 +44,7 @@ type wave struct {
 // Slots limits the concurrent cancels at one server. All its turns must belong to one Turns.
 type Slots struct {
 	free     int
+	joined   int     // turns that have yet to leave
 	queue    []*Turn // by wave, then youngest first
 	progress time.Time
 }
@@ -114,7 +115,15 @@ func (o *Turns) Join(slots *Slots, since time.Time) *Turn {
 		admitted: make(chan struct{}), passed: make(chan struct{})}
 	t.wave.pending = slices.Insert(t.wave.pending, t.younger(), t)
 	slots.queue = slices.Insert(slots.queue, t.aheadIn(slots.queue), t)
+	slots.joined++
 	return t
+}
+
+// Count returns the number of cancels at a server that have joined and have yet to leave.
+func (o *Turns) Count(slots *Slots) int {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	return slots.joined
 }
 
 // closeOldWaveLocked doesn't split the cancels of one end, unless announcements never stop.
@@ -250,6 +259,7 @@ func (t *Turn) Leave(succeeded bool) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 
+	t.slots.joined--
 	if succeeded {
 		t.slots.progress = time.Now()
 	}

@@ -18,6 +18,7 @@ import (
 	"strings"
 
 	"github.com/curfew-proxy/curfew/internal/service/kubeapi"
+	"github.com/curfew-proxy/curfew/internal/service/mongorefusal"
 	"github.com/curfew-proxy/curfew/internal/service/sshrefusal"
 	"github.com/curfew-proxy/curfew/internal/util/listing"
 )
@@ -66,6 +67,17 @@ func MySQL(program net.Conn, why Reason) error {
 	body = append(body, why.String()...)
 	header := binary.LittleEndian.AppendUint32(nil, uint32(len(body))) // the last byte is the sequence number
 	_, err := program.Write(append(header, body...))
+	return err
+}
+
+// MongoDB is a Func. It responds to the driver's hello.
+func MongoDB(program net.Conn, why Reason) error {
+	header := make([]byte, mongorefusal.HeaderSize)
+	if _, err := io.ReadFull(program, header); err != nil {
+		return fmt.Errorf("read request: %w", err)
+	}
+
+	_, err := program.Write(mongorefusal.Message(header, why.String()))
 	return err
 }
 

@@ -17,6 +17,7 @@ const (
 	Postgres = "postgres"
 	MySQL    = "mysql" // also MariaDB
 	Redis    = "redis" // also Valkey, and others that use RESP
+	MongoDB  = "mongodb"
 	SSH      = "ssh"
 	HTTP     = "http"
 )
@@ -77,6 +78,13 @@ var table = []Protocol{{
 	Schemes:  []Scheme{{Name: "redis", Port: "6379"}, {Name: "rediss", Port: "6379", TLS: true}},
 	Database: true, Accounts: true,
 	UncheckedLogins: "users with other names, older passwords, and other CAs",
+}, {
+	Name:     MongoDB,
+	Aliases:  []string{"mongo"},
+	Ports:    []string{"27017"},
+	Sockets:  []string{"mongodb-"},
+	Schemes:  []Scheme{{Name: "mongodb", Port: "27017"}},
+	Database: true, CancelAs: true, NeedsResets: true,
 }, {
 	Name:            SSH,
 	Ports:           []string{"22"},

@@ -13,7 +13,7 @@ import (
 // releases read its JSON.
 type Backend struct {
 	ID     uint32 `json:"id,omitzero"`     // of the process or thread, as the upstream has named it
-	Pooled bool   `json:"pooled,omitzero"` // ID is a pooler's own
+	Pooled bool   `json:"pooled,omitzero"` // ID is a pooler's or a router's own
 	TLS    bool   `json:"tls,omitzero"`
 	Login  bool   `json:"login,omitzero"`  // the proxy has logged in to an account
 	Server string `json:"server,omitzero"` // differs between servers behind one address
@@ -22,7 +22,7 @@ type Backend struct {
 	Since time.Time `json:"since,omitzero"`
 	Until time.Time `json:"-"`
 
-	// For PostgreSQL only.
+	// For PostgreSQL only, except that MongoDB also has LoggedIn.
 	Key      []byte `json:"key,omitzero"`
 	Database string `json:"database,omitzero"`
 	Holder   string `json:"holder,omitzero"`
@@ -57,6 +57,13 @@ type EarlySender interface {
 	MaySendBeforeCommit() bool
 	// SendsBeforeCommit reports whether the server has begun to send rows, and may commit after them.
 	SendsBeforeCommit() bool
+}
+
+// Interruptible is a Tracker whose server may interrupt a statement when its stream ends, with unwanted effects such as
+// releasing a write that waits for its locks.
+type Interruptible interface {
+	// MustStayOpen reports whether the proxy must wait for the server's response before it ends the stream.
+	MustStayOpen() bool
 }
 
 // Transactional is a Tracker for a server with transactions. Such a server frees the locks of a connection that ends.

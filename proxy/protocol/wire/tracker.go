@@ -90,7 +90,7 @@ type Server interface {
 	Unsent() bool
 	// SpokeLast reports whether the last payload on the connection came from the server.
 	SpokeLast() bool
-	// CloseWrite ends the stream to the server on the connection of the statements.
+	// CloseWrite ends the stream to the server on the connection of the statements. See also Interruptible.
 	CloseWrite()
 	// Disconnect resets the connection of the statements.
 	Disconnect()
