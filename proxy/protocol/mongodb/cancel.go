@@ -25,12 +25,13 @@ import (
 const (
 	// gatherTime limits the wait for cancels that have begun, but have yet to call Stop.
 	gatherTime = 500 * time.Millisecond
-	// rankTime limits how long an operation that was killed, or has yet to start, holds up those with a higher rank.
-	rankTime = 150 * time.Millisecond
+	// arrivalTime limits how long a request that has yet to reach the server holds up the other operations.
+	arrivalTime = 150 * time.Millisecond
 	// strangerTime is the same for the blocked operations of other connections, which another node may be canceling.
 	strangerTime = 250 * time.Millisecond
-	// exitTime is how long an operation may take to go after killOp.
-	exitTime = 600 * time.Millisecond
+	// exitTime is how long an operation may take to go after killOp. One that waits for a ticket only checks about
+	// twice a second, and would still write if it got the ticket first.
+	exitTime = 1500 * time.Millisecond
 
 	maxPause = 20 * time.Millisecond // between two rounds
 )
@@ -196,12 +197,12 @@ func (c *Canceller) takeTurn(ctx context.Context, key batchKey, b *batch, own *t
 	}
 
 	// The others would fail in the same way, and could lock the account. But they may have more time left.
-	own.finish(err)
 	if ctx.Err() == nil {
 		for _, t := range c.gather(ctx, b) {
 			t.finish(err)
 		}
 	}
+	own.finish(err)
 }
 
 // interruptWhenDone makes I/O on a connection fail once ctx is done, until stop is called.
@@ -310,7 +311,7 @@ func dueOperations(list []listed, targets map[uint32]*target, now time.Time) (du
 		case op.rank != unstarted && t.killedAt.IsZero():
 			lowest = min(lowest, op.rank)
 			due = append(due, op)
-		case now.Sub(cmp.Or(t.killedAt, t.firstSeen)) < rankTime:
+		case !t.killedAt.IsZero(), now.Sub(t.firstSeen) < arrivalTime:
 			lowest = min(lowest, op.rank)
 		}
 	}

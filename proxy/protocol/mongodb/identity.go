@@ -35,7 +35,7 @@ func (t *tracker) identify(hello bsoncore.Document) {
 		return
 	}
 
-	now, _ := hello.Lookup("localTime").DateTimeOK()
+	now, _ := lookup(hello, "localTime").DateTimeOK()
 	t.backend.ID = uint32(numberAt(hello, "connectionId"))
 	t.backend.Server, _ = serverOf(hello)
 	t.backend.Pooled = isRouter(hello)
@@ -47,7 +47,7 @@ func isRouter(hello bsoncore.Document) bool { return stringAt(hello, "msg") == "
 // serverOf returns "PROCESS MEMBER", or "" if the server has no process ID. The member is empty for a standalone server.
 // Started is in Unix seconds.
 func serverOf(hello bsoncore.Document) (server string, started int64) {
-	process, ok := hello.Lookup("topologyVersion", "processId").ObjectIDOK()
+	process, ok := lookup(hello, "topologyVersion", "processId").ObjectIDOK()
 	if !ok {
 		return "", 0
 	}

@@ -88,7 +88,7 @@ func logIn(server wire.Conn, a *wire.Account) error {
 			return err
 		}
 
-		_, payload, _ := response.Lookup("payload").BinaryOK()
+		_, payload, _ := lookup(response, "payload").BinaryOK()
 		challenge = string(payload)
 		if _, count, found := strings.Cut(challenge, ",i="); found {
 			if n, err := strconv.Atoi(count); err != nil || n > maxIterations {

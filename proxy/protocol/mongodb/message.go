@@ -120,13 +120,22 @@ func newRequest(command *bsoncore.DocumentBuilder) message {
 // hello returns the command that identifies the server. Unlike its newer name, isMaster works on every version.
 func hello() *bsoncore.DocumentBuilder { return newDocument().AppendInt32("isMaster", 1) }
 
+// lookup returns the zero value if a field is missing. Unlike Document.Lookup, it doesn't panic on a malformed parent.
+func lookup(d bsoncore.Document, path ...string) (v bsoncore.Value) {
+	for _, key := range path {
+		v = d.Lookup(key)
+		d, _ = v.DocumentOK()
+	}
+	return v
+}
+
 func stringAt(d bsoncore.Document, path ...string) string {
-	text, _ := d.Lookup(path...).StringValueOK()
+	text, _ := lookup(d, path...).StringValueOK()
 	return text
 }
 
 // numberAt returns 0 if there's no number.
 func numberAt(d bsoncore.Document, path ...string) int64 {
-	n, _ := d.Lookup(path...).AsInt64OK()
+	n, _ := lookup(d, path...).AsInt64OK()
 	return n
 }

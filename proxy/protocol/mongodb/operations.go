@@ -51,7 +51,7 @@ func listOperations(server wire.Conn, connections []uint32) ([]listed, error) {
 	}
 
 	// A connection that's missing counts as gone, so the list must be complete.
-	batch, _ := response.Lookup("cursor", "firstBatch").ArrayOK()
+	batch, _ := lookup(response, "cursor", "firstBatch").ArrayOK()
 	values, err := batch.Values()
 	if err != nil || numberAt(response, "cursor", "id") != 0 {
 		return nil, errors.New("list operations: the server's response is incomplete")
@@ -61,7 +61,7 @@ func listOperations(server wire.Conn, connections []uint32) ([]listed, error) {
 	for _, v := range values {
 		op, _ := v.DocumentOK()
 		r := rankOf(op)
-		list = append(list, listed{connection: uint32(numberAt(op, "connectionId")), opID: op.Lookup("opid"), rank: r,
+		list = append(list, listed{connection: uint32(numberAt(op, "connectionId")), opID: lookup(op, "opid"), rank: r,
 			age: numberAt(op, "microsecs_running"), isBlocked: r < running || numberAt(op, "writeConflicts") > 0})
 	}
 	return list, nil
@@ -75,6 +75,7 @@ func currentOp(connections []uint32) *bsoncore.DocumentBuilder {
 	wanted := bsoncore.NewArrayBuilder().
 		AppendDocument(nest("connectionId", newDocument().AppendArray("$in", ids.Build()))).
 		AppendDocument(newDocument().AppendBoolean("waitingForLock", true).Build()).
+		AppendDocument(nest("currentQueue.name", newDocument().AppendBoolean("$exists", true))).
 		AppendDocument(nest("writeConflicts", newDocument().AppendInt32("$gt", 0)))
 
 	fields := newDocument()
@@ -100,11 +101,11 @@ func nest(key string, d *bsoncore.DocumentBuilder) bsoncore.Document {
 }
 
 func rankOf(op bsoncore.Document) rank {
-	waits, _ := op.Lookup("waitingForLock").BooleanOK()
-	autocommit, hasSession := op.Lookup("transaction", "parameters", "autocommit").BooleanOK()
+	waits, _ := lookup(op, "waitingForLock").BooleanOK()
+	autocommit, hasSession := lookup(op, "transaction", "parameters", "autocommit").BooleanOK()
 
 	// The locks include the one that the operation waits for. Capital letters are the modes that block writes.
-	locks, _ := op.Lookup("locks").DocumentOK()
+	locks, _ := lookup(op, "locks").DocumentOK()
 	modes, _ := locks.Values()
 	blocksWrites := func(v bsoncore.Value) bool {
 		mode, _ := v.StringValueOK()
@@ -112,7 +113,7 @@ func rankOf(op bsoncore.Document) rank {
 	}
 
 	switch {
-	case op.Lookup("opid").Type == 0:
+	case lookup(op, "opid").Type == 0:
 		return unstarted
 	case hasSession && !autocommit:
 		return inTransaction

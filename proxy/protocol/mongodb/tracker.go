@@ -234,7 +234,7 @@ func (t *tracker) beginResponse(m message) (step wire.Step) {
 
 func isEmptyBatch(response message) bool {
 	const emptySize = 5
-	batch, ok := response.body().Lookup("cursor", "nextBatch").ArrayOK()
+	batch, ok := lookup(response.body(), "cursor", "nextBatch").ArrayOK()
 	return ok && len(batch) == emptySize
 }
 
