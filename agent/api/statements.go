@@ -19,7 +19,7 @@ type RunningStatement struct {
 	User       string     `json:"user"`       // the display name
 	Service    string     `json:"service"`
 	Account    string     `json:"account,omitempty"` // the database account
-	// ServerID is the process ID in PostgreSQL or the connection ID in MySQL. It is zero if unknown.
+	// ServerID is the process ID in PostgreSQL or the connection ID in MySQL and MongoDB. It is zero if unknown.
 	ServerID uint64 `json:"server_id,omitempty"`
 	Count    int    `json:"count"` // more than one if the client sent several statements together
 	Why      string `json:"why"`   // human-readable: why the last attempt couldn't confirm that it ended

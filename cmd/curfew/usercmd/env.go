@@ -18,10 +18,10 @@ func (a *app) newEnvCmd() *cobra.Command {
 		Use:   "env SERVICE",
 		Short: "Print environment variables that point programs to a service",
 		Long: `Print environment variables that point programs to a service: PGHOST and related
-variables for PostgreSQL, MYSQL_HOST and MYSQL_TCP_PORT, or REDIS_URL, along
-with CURFEW_HOST and CURFEW_PORT. They refer to the local port that curfew up
-opened. If curfew up isn't running, only the PostgreSQL variables are available,
-and only for services that have their own address.
+variables for PostgreSQL, MYSQL_HOST and MYSQL_TCP_PORT, REDIS_URL, or
+MONGODB_URI, along with CURFEW_HOST and CURFEW_PORT. They refer to the local
+port that curfew up opened. If curfew up isn't running, only the PostgreSQL
+variables are available, and only for services that have their own address.
 
 For PostgreSQL services with accounts, PGUSER is your first account and
 PGDATABASE is postgres. To use another account or database, export those
