@@ -3,7 +3,6 @@
 package peers
 
 import (
-	"fmt"
 	"net"
 	"os"
 	"slices"
@@ -39,13 +38,18 @@ func MongoDBReplicaSet(t testing.TB) (primary, secondary *MongoDB) {
 	t.Helper()
 	primary = launchMongod(t, "--replSet", "shop")
 	secondary = launchMongod(t, "--replSet", "shop")
-	secondary.process.WaitDial(t, secondary.Addr)
-
-	primary.initiate(t, "shop", fmt.Sprintf(`{"_id": 1, "host": %q, "priority": 0, "votes": 0}`, secondary.Addr))
+	primary.initiate(t, "shop")
 	primary.createUsers(t)
 
+	// A set that starts with two members would wait ten seconds for its first election.
+	secondary.process.WaitDial(t, secondary.Addr)
+	admin := primary.Admin(t)
+	admin.Run(t, `{"replSetReconfig": {"_id": "shop", "version": 2, "settings": {"heartbeatIntervalMillis": 500},
+		"members": [{"_id": 0, "host": %q}, {"_id": 1, "host": %q, "priority": 0, "votes": 0}]}, "$db": "admin"}`,
+		primary.Addr, secondary.Addr)
+
 	// The secondary can't check a login until it has copied the users.
-	primary.Admin(t).Run(t, `{"insert": "ready", "documents": [{}], "writeConcern": {"w": 2}, "$db": "shop"}`)
+	admin.Run(t, `{"insert": "ready", "documents": [{}], "writeConcern": {"w": 2}, "$db": "shop"}`)
 	watcher := secondary.dial(t)
 	kit.Eventually(t, "the secondary is ready", func() bool { return watcher.Hello(t).Lookup("secondary").Boolean() })
 	return primary, secondary
@@ -118,15 +122,10 @@ func (m *MongoDB) Admin(t testing.TB) *MongoClient {
 }
 
 // initiate makes the server the primary of a new replica set.
-func (m *MongoDB) initiate(t testing.TB, name string, otherMembers ...string) {
+func (m *MongoDB) initiate(t testing.TB, name string) {
 	t.Helper()
-	members := fmt.Sprintf(`{"_id": 0, "host": %q}`, m.Addr)
-	for _, other := range otherMembers {
-		members += ", " + other
-	}
-
 	c := m.dial(t)
-	c.Run(t, `{"replSetInitiate": {"_id": %q, "members": [%s]}, "$db": "admin"}`, name, members)
+	c.Run(t, `{"replSetInitiate": {"_id": %q, "members": [{"_id": 0, "host": %q}]}, "$db": "admin"}`, name, m.Addr)
 	kit.Eventually(t, "a primary", func() bool { return c.Hello(t).Lookup("isWritablePrimary").Boolean() })
 }
 

@@ -5,6 +5,8 @@
 //
 // Subtests are named SERVER/CHECK/WAY-SERVICE, as in: go test -run TestDatabases/pgbouncer/Kill/up-tls
 //
+// TestMongoDB has its own servers and clients.
+//
 // TestAccounts has servers where Curfew logs the clients in. Its subtests are named SERVER/CHECK.
 package databases
 

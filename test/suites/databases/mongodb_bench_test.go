@@ -67,12 +67,12 @@ func BenchmarkMongoDB(b *testing.B) {
 		})
 	}
 
-	for _, writes := range []int{1, 20} {
-		b.Run(fmt.Sprint("kill-", writes), func(b *testing.B) {
+	for _, operations := range []int{1, 20} {
+		b.Run(fmt.Sprint("kill-", operations), func(b *testing.B) {
 			var took []float64
-			for range 15 {
+			for b.Loop() {
 				u := newMongoUser(b, a, view)
-				for range writes {
+				for range operations {
 					u.begin(b, u.connect(b, "mongodb"), isScanning, slowFind, name)
 				}
 
@@ -80,7 +80,7 @@ func BenchmarkMongoDB(b *testing.B) {
 				if res.Code != 0 {
 					b.Fatalf("kill: %+v", res)
 				}
-				took = append(took, time.Duration(kill.Took).Seconds()*1000)
+				took = append(took, kill.Took.Duration().Seconds()*1000)
 			}
 			b.ReportMetric(median(took), "median-ms")
 			b.ReportMetric(slices.Max(took), "max-ms")

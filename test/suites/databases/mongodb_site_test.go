@@ -153,7 +153,8 @@ func (u *mongoUser) begin(t testing.TB, c *peers.MongoClient, state, format stri
 }
 
 // killUntilVerified repeats the kill while it reports statements, because a busy machine can miss the kill's second.
-func killUntilVerified(t testing.TB, a *harness.Agent, session string) (cancelled int, atOnce bool) {
+// The count is only exact if it didn't, because the server then interrupts some reads by itself.
+func killUntilVerified(t testing.TB, a *harness.Agent, session string) (cancelled int, exact bool) {
 	t.Helper()
 	attempts := 0
 	harness.Eventually(t, "a verified kill", func() error {
@@ -163,16 +164,17 @@ func killUntilVerified(t testing.TB, a *harness.Agent, session string) (cancelle
 			return fmt.Errorf("%+v", res)
 		}
 		cancelled = kill.StatementsCancelled
+		exact = attempts == 1 && kill.Took.Duration() < 900*time.Millisecond
 		return nil
 	})
-	return cancelled, attempts == 1
+	return cancelled, exact
 }
 
 // wantStopped kills the session. Once the kill is verified, the server must list none of the user's operations.
 func (u *mongoUser) wantStopped(t testing.TB) {
 	t.Helper()
-	cancelled, atOnce := killUntilVerified(t, u.agent, u.session)
-	if atOnce && cancelled != len(u.clients) {
+	cancelled, exact := killUntilVerified(t, u.agent, u.session)
+	if exact && cancelled != len(u.clients) {
 		t.Errorf("the kill canceled %d statements, want %d", cancelled, len(u.clients))
 	}
 

@@ -69,6 +69,12 @@ func (s *mongoSite) testKillStopsWrites(t *testing.T) {
 			if goodbye := c.Receive(t); goodbye.Lookup("code").AsInt64() != 13 {
 				t.Errorf("the client got %s", goodbye)
 			}
+
+			again := &peers.MongoClient{Conn: s.agent.Dial(t, u.credentials, service)}
+			again.Send(t, `{"hello": 1, "$db": "admin"}`)
+			if refusal := again.Receive(t).String(); !strings.Contains(refusal, "your session has ended") {
+				t.Errorf("the next connection got %s", refusal)
+			}
 		})
 	}
 
@@ -182,7 +188,8 @@ func (s *mongoSite) testKillReleasesNoWaiter(t *testing.T) {
 			u.begin(t, u.connect(t, "plain"), isWaiting, deleteAll, collection)
 		},
 		"drop behind a write that never yields": func(t *testing.T, u *mongoUser, collection string) {
-			u.begin(t, u.connect(t, "plain"), isStuck, stuckUpdate, collection)
+			holder := u.begin(t, u.connect(t, "plain"), isStuck, stuckUpdate, collection)
+			u.await(t, `"connectionId": %d, "microsecs_running": {"$gt": 400000}`, holder.ID) // it can yield at its start
 			u.begin(t, u.connect(t, "plain"), isWaiting, dropIt, collection)
 		},
 		"delete in conflict with a transaction": func(t *testing.T, u *mongoUser, collection string) {

@@ -61,8 +61,11 @@ const modes = {
     await collection.deleteMany({ $where: "sleep(100) || true" }).catch((error) => console.log("failed:", error.message));
 
     await lines.next();
-    const another = new MongoClient(url, { serverSelectionTimeoutMS: 1000 });
-    await another.connect().catch((error) => console.log("refused:", error.message));
+    // On a busy machine, the timeout can come before the refusal.
+    for (let timeout = 500; timeout < 60_000; timeout *= 2) {
+      const another = new MongoClient(url, { serverSelectionTimeoutMS: timeout });
+      await another.connect().catch((error) => console.log("refused:", error.message));
+    }
   },
 
   async idle() {

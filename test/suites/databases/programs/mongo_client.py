@@ -52,10 +52,12 @@ def write():
         print("failed:", error, flush=True)
 
     sys.stdin.readline()
-    try:
-        pymongo.MongoClient(url, serverSelectionTimeoutMS=1000).admin.command("ping")
-    except pymongo.errors.PyMongoError as error:
-        print("refused:", error, flush=True)
+    another = pymongo.MongoClient(url, serverSelectionTimeoutMS=500)
+    for _ in range(120):  # on a busy machine, the timeout can come before the refusal
+        try:
+            another.admin.command("ping")
+        except pymongo.errors.PyMongoError as error:
+            print("refused:", error, flush=True)
 
 
 def idle():
