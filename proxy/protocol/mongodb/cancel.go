@@ -30,8 +30,8 @@ const (
 	// strangerTime is the same for the blocked operations of other connections, which another node may be canceling.
 	strangerTime = 250 * time.Millisecond
 	// exitTime is how long an operation may take to go after killOp. One that waits for a ticket only checks about
-	// twice a second, and would still write if it got the ticket first.
-	exitTime = 1500 * time.Millisecond
+	// twice a second.
+	exitTime = time.Second
 
 	maxPause = 20 * time.Millisecond // between two rounds
 )
@@ -311,6 +311,7 @@ func dueOperations(list []listed, targets map[uint32]*target, now time.Time) (du
 		case op.rank != unstarted && t.killedAt.IsZero():
 			lowest = min(lowest, op.rank)
 			due = append(due, op)
+		case op.rank == queued: // it's slow to go, but notices its killOp before it uses a ticket
 		case !t.killedAt.IsZero(), now.Sub(t.firstSeen) < arrivalTime:
 			lowest = min(lowest, op.rank)
 		}

@@ -32,6 +32,7 @@ const (
 	stuckFind   = `{"find": %q, "filter": ` + stuckFilter + `, "$db": "shop"}`
 	stuckUpdate = `{"update": %q, "updates": [{"q": ` + stuckFilter + `, "u": {"v": 1}}], "$db": "shop"}`
 	deleteAll   = `{"delete": %q, "deletes": [{"q": {}, "limit": 0}], "$db": "shop"}`
+	deleteFirst = `{"delete": %q, "deletes": [{"q": {"_id": 0}, "limit": 1}], "$db": "shop"}`
 	dropIt      = `{"drop": %q, "$db": "shop"}`
 )
 

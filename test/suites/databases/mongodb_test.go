@@ -196,8 +196,7 @@ func (s *mongoSite) testKillReleasesNoWaiter(t *testing.T) {
 			holder := u.connect(t, "plain")
 			first := inTransaction(`{"update": %q, "updates": [{"q": {"_id": 0}, "u": {"v": 1}}], "$db": "shop"}`)
 			holder.Run(t, first, collection)
-			u.begin(t, u.connect(t, "plain"), `"writeConflicts": {"$gt": 0}`,
-				`{"delete": %q, "deletes": [{"q": {"_id": 0}, "limit": 1}], "$db": "shop"}`, collection)
+			u.begin(t, u.connect(t, "plain"), `"writeConflicts": {"$gt": 0}`, deleteFirst, collection)
 
 			_, session, _ := strings.Cut(strings.Replace(first, `"startTransaction": true,`, "", 1), `"$db": "shop"`)
 			u.begin(t, holder, isScanning, strings.TrimSuffix(slowFind, "}")+session, collection)
@@ -236,7 +235,7 @@ func (s *mongoSite) testKillOnAFullServer(t *testing.T) {
 		u.begin(t, writer, isStuck, stuckUpdate, busy)
 		u.begin(t, reader, isStuck, stuckFind, busy)
 	}
-	u.begin(t, late, `"currentQueue.name": "execution"`, deleteAll, name)
+	u.begin(t, late, `"currentQueue.name": "execution"`, deleteFirst, name)
 
 	u.wantStopped(t)
 	s.wantIntact(t, name)
