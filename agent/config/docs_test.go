@@ -95,7 +95,7 @@ func TestIdentityExamplesLoad(t *testing.T) {
 
 func TestDatabaseExamplesLoad(t *testing.T) {
 	list := append(blocks(t, "guides/databases.md"), blocks(t, "guides/accounts.md")...)
-	if len(list) != 6 {
+	if len(list) != 7 {
 		t.Errorf("%d examples found", len(list))
 	}
 	hooks := Hooks{Rules: fakeRules{}, SkipFiles: true}

@@ -58,6 +58,7 @@ psql "host=db.example.com port=5432 channel_binding=disable sslmode=verify-full 
 		"mysql": {api.Service{Protocol: "mysql", Address: ":3306"}, nil,
 			`mariadb --host=db.example.com --port=3306 "--ssl-cert=DIR/cert.pem" "--ssl-key=DIR/key.pem" "--ssl-ca=DIR/ca.pem" --ssl-verify-server-cert` + "\njdbc:mariadb://db.example.com:3306/?useSsl=true&sslMode=verify-full&"},
 		"redis":        {api.Service{Protocol: "redis"}, up, "redis-cli -h 127.0.0.1 -p 23456\nredis://127.0.0.1:23456\ncurfew connect x -- redis-cli -h \"{host}\" -p \"{port}\"\n"},
+		"mongodb":      {api.Service{Protocol: "mongodb", Address: ":27017"}, up, `mongosh "mongodb://127.0.0.1:23456/?directConnection=true"`},
 		"redis direct": {api.Service{Protocol: "redis", Address: ":6379"}, nil, `redis-cli -h db.example.com -p 6379 --tls --cert "DIR/cert.pem" --key "DIR/key.pem" --cacert "DIR/ca.pem"`},
 		"ssh":          {api.Service{Protocol: "ssh"}, nil, `ssh -o ProxyCommand="curfew connect --stdio x" x`},
 		"web":          {api.Service{Protocol: "http", Host: "wiki.example.com"}, up, "https://wiki.example.com:8443/"},
@@ -116,6 +117,7 @@ func TestEnv(t *testing.T) {
 		"postgres": "PGHOST=127.0.0.1 PGPORT=23456 PGSSLMODE=disable CURFEW_HOST=127.0.0.1 CURFEW_PORT=23456 ",
 		"mysql":    "MYSQL_HOST=127.0.0.1 MYSQL_TCP_PORT=23456 CURFEW_HOST=127.0.0.1 CURFEW_PORT=23456 ",
 		"redis":    "REDIS_URL=redis://127.0.0.1:23456 CURFEW_HOST=127.0.0.1 CURFEW_PORT=23456 ",
+		"mongodb":  "MONGODB_URI=mongodb://127.0.0.1:23456/?directConnection=true CURFEW_HOST=127.0.0.1 CURFEW_PORT=23456 ",
 		"tcp":      "CURFEW_HOST=127.0.0.1 CURFEW_PORT=23456 ",
 	} {
 		vars, err := accessOf(t, api.Service{Name: "x", Protocol: protocol, Address: ":1"}, up).Env()
