@@ -55,8 +55,9 @@ func (s *fakeServer) CancelAs(context.Context) (*wire.Account, error) {
 
 func (s *fakeServer) Dial(context.Context) (wire.Conn, error) {
 	client, _ := scram.SHA256.NewClient("curfew", "", "")
-	stored := client.GetStoredCredentials(scram.KeyFactors{Salt: "salt", Iters: 4096})
-	server, err := scram.SHA256.NewServer(func(string) (scram.StoredCredentials, error) { return stored, nil })
+	server, err := scram.SHA256.NewServer(func(string) (scram.StoredCredentials, error) {
+		return client.GetStoredCredentialsWithError(scram.KeyFactors{Salt: "salt", Iters: 4096})
+	})
 	return &fakeConn{server: s, login: server.NewConversation()}, err
 }
 
