@@ -28,6 +28,9 @@ contents:
   - src: packaging/curfew-connector.service
     dst: /usr/lib/systemd/system/curfew-connector.service
     file_info: {mode: 0o644}
+  - src: packaging/curfew-connector-processes.service
+    dst: /usr/lib/systemd/system/curfew-connector-processes.service
+    file_info: {mode: 0o644}
   - {dst: /etc/curfew, type: dir, file_info: {mode: 0o755}}
   # Not curfew.yaml: dpkg would ask about every change of a file that curfew setup has written.
   - {src: packaging/example.yaml, dst: /etc/curfew/example.yaml, type: config, file_info: {mode: 0o644}}

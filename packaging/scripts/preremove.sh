@@ -8,5 +8,5 @@ remove | 0) ;;
 *) exit 0 ;;
 esac
 if [ -d /run/systemd/system ]; then
-	systemctl stop curfew curfew-connector
+	systemctl stop curfew curfew-connector curfew-connector-processes
 fi
