@@ -41,6 +41,8 @@ curfew_connectors:
   hosts:
     rack: {curfew_connector_labels: {rack: 010}}
     labeled: {curfew_connector_labels: {prod: true, word: "True", rack: "010"}}
+    strict: {curfew_connector: {processes: true}}
+    untracked: {curfew_connector: {processes: never}}
 `
 
 func TestAnsibleRoleKeepsValuesOrStops(t *testing.T) {
@@ -58,8 +60,10 @@ func TestAnsibleRoleKeepsValuesOrStops(t *testing.T) {
 		}
 	}
 	for host, values := range map[string][]string{
-		"valid":   {"name: '0012345'", "client_id: from-the-vault", "max: 100", "prod: true", "tls_min: 1.2"},
-		"labeled": {"prod=true rack=010 word=True"},
+		"valid":     {"name: '0012345'", "client_id: from-the-vault", "max: 100", "prod: true", "tls_min: 1.2"},
+		"labeled":   {"prod=true rack=010 word=True"},
+		"strict":    {"processes: true"},
+		"untracked": {"processes: never"},
 	} {
 		written, _ := os.ReadFile(filepath.Join(c.dir, host+".out")) // a missing file lacks the values
 		for _, value := range values {

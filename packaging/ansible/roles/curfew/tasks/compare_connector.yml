@@ -32,10 +32,13 @@
   ansible.builtin.set_fact:
     curfew_connector_changes: "{{ curfew_differs | dict2items | selectattr('value') | map(attribute='key') | list }}"
   vars:
-    curfew_allowed: "{{ (curfew_connector_file.content | b64decode | from_yaml).allow | default([]) }}"
+    curfew_in_use: "{{ curfew_connector_file.content | b64decode | from_yaml }}"
     curfew_joined_labels: "{{ (curfew_membership.labels | default({})).items() | map('join', '=') | sort }}"
     curfew_differs:
-      allow: "{{ curfew_connector_serves and curfew_allowed != curfew_connector.allow | default([]) }}"
+      allow: "{{ curfew_connector_serves and curfew_in_use.allow | default([]) != curfew_connector.allow | default([]) }}"
+      processes: >-
+        {{ curfew_connector_serves
+           and curfew_in_use.processes | default('', true) != curfew_connector.processes | default('', true) }}
       name: "{{ curfew_membership.joined and curfew_membership.name != curfew_connector_name }}"
       labels: "{{ curfew_membership.joined and curfew_joined_labels != curfew_label_list }}"
 

@@ -103,3 +103,18 @@
       ansible.builtin.fail:
         msg: "The connector failed to join. For details, see its log: journalctl -u curfew-connector"
       when: curfew_connector_status is failed
+
+    # The connector starts this unit. By default it works without it, so a failure doesn't stop the run.
+    - name: Get the state of process tracking from systemd
+      ansible.builtin.systemd:
+        name: curfew-connector-processes
+      register: curfew_processes_unit
+
+    - name: Report that process tracking failed
+      ansible.builtin.debug:
+        msg: >-
+          Process tracking failed on this host, so
+          {{ 'the connector refuses SSH logins' if curfew_connector.processes | default('') is sameas true
+             else 'the processes that SSH users start will survive a kill' }}.
+          For details, see its log: journalctl -u curfew-connector-processes
+      when: curfew_processes_unit.status.Result != 'success'

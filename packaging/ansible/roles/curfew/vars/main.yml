@@ -33,8 +33,8 @@ curfew_number_keys:
 curfew_boolean_keys:
   [access_tokens, allow, allow_public, bearer, ca_only, count_keepalives, device, enabled, forbid_keep_active,
    front_channel_logout, give, identity_token, ignore_activity, local, metrics_public, outlive_token, passthrough,
-   per_request, post_logout_redirect, proxy_protocol, require_refresh_token, serve_removed, signed_assertions,
-   spare_shared, start_alone, take, trust_unverified_email, warning_bar]
+   per_request, post_logout_redirect, processes, proxy_protocol, require_refresh_token, serve_removed,
+   signed_assertions, spare_shared, start_alone, take, trust_unverified_email, warning_bar]
 
 # How many hosts ask the authority at a time. By default, its sshd begins to refuse logins above ten.
 curfew_logins_at_once: 4
