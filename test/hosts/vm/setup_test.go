@@ -48,12 +48,13 @@ func TestOneCommandJoinsAfterReboot(t *testing.T) {
 	t.Run("the unit of a connector", func(t *testing.T) { testConnectorUnit(t, socket) })
 }
 
-// testConnectorUnit leaves the connector running, for TestPurge.
+// testConnectorUnit leaves the connector and its privileged unit running, for TestPurge.
 func testConnectorUnit(t *testing.T, socket string) {
 	token, _, _ := strings.Cut(must(t, "curfew", socket, "cluster", "token", "--connector", "*"), "\n")
-	file := "join: " + token + "\nallow: [" + upstreamAddr + "]\n"
+	file := "join: " + token + "\nallow: [" + upstreamAddr + ", 127.0.0.1:22]\n"
 	kit.WriteFile(t, "/etc/curfew/connector.yaml", file)
 	must(t, "systemctl", "enable", "--now", "curfew-connector")
+	must(t, "systemctl", "is-active", processesUnit)
 	startUpstream(t)
 	t.Setenv("CURFEW_SOCKET", strings.TrimPrefix(socket, "--socket="))
 	config := signIn(t, "alice", time.Hour).TLS(t, "far.guest", "curfew")

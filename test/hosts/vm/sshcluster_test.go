@@ -24,8 +24,9 @@ type otherAgent struct {
 	number int // the last digit of its ports
 }
 
-func (a otherAgent) socket() string  { return "--socket=/run/" + a.name + "/control.sock" }
-func (a otherAgent) service() string { return loopback(7100 + a.number) }
+func (a otherAgent) socket() string   { return "--socket=/run/" + a.name + "/control.sock" }
+func (a otherAgent) mainPort() string { return loopback(9440 + a.number) }
+func (a otherAgent) service() string  { return loopback(7100 + a.number) }
 
 // configure writes the agent's configuration, with more at its end, and returns the path.
 func (a otherAgent) configure(t *testing.T, more string) string {
@@ -40,15 +41,22 @@ user: nobody
 state: /var/lib/%[1]s/state
 run: /run/%[1]s
 limits: {drain_timeout: 1s}
-services: [{name: echo, listen: ['%[3]s'], upstream: '%[4]s', allow: 'true'}]
-%[5]s`, a.name, loopback(9440+a.number), a.service(), upstreamAddr, more), 0o600)
+services:
+  - {name: echo, listen: ['%[3]s'], upstream: '%[4]s', allow: 'true'}
+%[5]s`, a.name, a.mainPort(), a.service(), upstreamAddr, more), 0o600)
 	return path
 }
 
 // startMember starts the agent as a member of a cluster. Flags are further flags of curfew agent.
 func (a otherAgent) startMember(t *testing.T, flags ...string) {
 	t.Helper()
-	path := a.configure(t, "cluster: {listen: "+loopback(9940+a.number)+"}\n")
+	a.startMemberWith(t, "", flags...)
+}
+
+// startMemberWith is startMember with more items for the list of services.
+func (a otherAgent) startMemberWith(t *testing.T, services string, flags ...string) {
+	t.Helper()
+	path := a.configure(t, services+"cluster: {listen: "+loopback(9940+a.number)+"}\n")
 	unit := []string{"--service-type=notify", "-pDelegate=yes", "-pKillMode=mixed", "curfew", "agent", "--config", path}
 	startUnit(t, a.name, append(unit, flags...)...)
 }
