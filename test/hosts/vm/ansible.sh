@@ -2,7 +2,10 @@
 # SPDX-License-Identifier: Apache-2.0
 #
 # Runs the Ansible role with its example inventory on four hosts with systemd, as root. It builds a site, changes and
-# upgrades it under open connections, and rebuilds hosts. After a failure, the logs are in dist/ansible.
+# upgrades it under open connections, and rebuilds hosts. Finally, it locks out users who left jobs on a connector's
+# host. After a failure, the logs are in dist/ansible.
+#
+#	ansible.sh [--processes]     with the option, it only builds the nodes and runs that final part
 set -euo pipefail
 cd "$(dirname "$0")/../../.."
 repository=$PWD
@@ -21,6 +24,7 @@ clean_up() {
 
 # The script runs itself again in new namespaces. When that ends, the kernel ends all of its processes.
 if [ "${1:-}" != --inside ]; then
+	[[ $# = 0 || $* = --processes ]] || { echo "usage: ansible.sh [--processes]" >&2; exit 2; }
 	test/kit/scripts/setup.sh ansible
 	work=$(mktemp -d)
 	cgroup=curfew-ansible.$$
@@ -30,7 +34,7 @@ if [ "${1:-}" != --inside ]; then
 
 	. test/hosts/vm/image.sh
 	kernel=$(package 6.1)
-	use_image ansible "${kernel:?apt has no cloud kernel 6.1}" bookworm python3,python3-apt,sudo
+	use_image ansible "${kernel:?apt has no cloud kernel 6.1}" bookworm python3,python3-apt,sudo,tmux,libpam-systemd
 	for version in 1.0.0 1.1.0; do
 		VERSION=$version CLIENTS='' FORMATS=deb packaging/build.sh amd64 >/dev/null
 		cp dist/*.deb "$work/$version.deb"
@@ -38,7 +42,8 @@ if [ "${1:-}" != --inside ]; then
 	cp -r dist/amd64 "$work/bin"
 
 	env -i work="$work" image="$image" cgroup="$cgroup" HOME="$work/home" LANG=C.UTF-8 PATH="$work/bin:$PATH" \
-		setpriv --pdeathsig KILL unshare --net --ipc --pid --mount-proc --kill-child test/hosts/vm/ansible.sh --inside &
+		setpriv --pdeathsig KILL unshare --net --ipc --pid --mount-proc --kill-child \
+		test/hosts/vm/ansible.sh --inside "$@" &
 	wait $!
 	exit
 fi
@@ -57,7 +62,7 @@ save_logs() {
 	local name
 	tail -n 40 "$log" >&2
 	for name in "${!machines[@]}"; do
-		on "$name" journalctl -u curfew -u curfew-connector --no-pager >"$work/logs/$name.log" || true
+		on "$name" journalctl -u 'curfew*' --no-pager >"$work/logs/$name.log" || true
 	done
 	cp -rT "$work/logs" "$repository/dist/ansible"
 	echo "ansible: FAILED; the logs are in dist/ansible" >&2
@@ -192,8 +197,9 @@ test_cuts() {
 	expect "the file of gw2" "$(checksum gw2)" "$before"
 
 	step "a connector's change is a cut"
-	edit 's/^      allow: \[/&127.0.0.1:5432, /; s/^    curfew_connector:/    curfew_connector_labels: {env: prod}\n&/'
-	refused "The connector needs a restart for: allow, labels"
+	edit 's/^      allow: \[/      processes: never\n&127.0.0.1:5432, /'
+	edit 's/^    curfew_connector:/    curfew_connector_labels: {env: prod}\n&/'
+	refused "The connector needs a restart for: allow, processes, labels"
 	streams_flow
 
 	step "a kill ends both connections"
@@ -207,6 +213,7 @@ test_cuts() {
 	step "the variable allows cuts"
 	playbook -e curfew_allow_cuts=true
 	on gw3 test -d /var/lib/curfew/trail
+	on web1 grep -qx "'processes: never'" /run/credentials/curfew-connector.service/connector.yaml
 	expect "the connector" "$(on gw1 curfew connectors -o json | jq -c 'map(.labels.env)')" '["prod"]'
 	changes_nothing -e curfew_allow_cuts=true
 }
@@ -256,6 +263,73 @@ test_pilot() {
 	expect "the fingerprint" "$(agent gw1 .fingerprint)" "$fingerprint"
 }
 
+# use_real_sshd restores the example's SSH service and its connector, which copy_example pointed at the clock.
+use_real_sshd() {
+	edit "/- name: ssh /,/allow:/ { s/protocol: tcp/protocol: ssh/; s/$host:9001/127.0.0.1:22/ }"
+	edit '/processes: never/d; s/^      allow: \[.*/      allow: [127.0.0.1:22]/'
+}
+
+# start_job logs in to web1 through a node, leaves a job in tmux, and prints the job's PID.
+start_job() { # USER PROXY_COMMAND
+	on web1 "useradd --create-home --password '*' $1 && install -D -m 644 -t /home/$1/.ssh .ssh/authorized_keys"
+	ssh -n "${ssh_options[@]}" -o "ProxyCommand=$2" "$1@web1" "tmux new-session -d -P -F '#{pane_pid}' 'exec sleep 1d'"
+}
+
+# start_colleagues_job is start_job with a session from gw2, because alice is the provider's only user.
+start_colleagues_job() { # USER
+	mkdir "$work/$1"
+	on gw2 curfew sessions create --subject "$1" --group demo --out - | tar -x -C "$work/$1"
+	start_job "$1" "openssl s_client -quiet -verify_quiet -connect gw2.curfew.test:8443 -servername ssh.web1 \
+		-alpn curfew -cert $work/$1/cert.pem -key $work/$1/key.pem -CAfile $work/$1/ca.pem"
+}
+
+job_state() { on web1 "if grep -qs '^State:.[RSD]' /proc/$1/status; then echo running; else echo gone; fi"; }
+
+# verdict runs a command on gw3, which carries no logins, and checks its exit code and output.
+verdict() { # CODE PATTERN ARGUMENT...
+	local status=0 output
+	output=$(on gw3 curfew "${@:3}" 2>&1) || status=$?
+	[[ $status = "$1" && $output =~ $2 ]] ||
+		fail "curfew ${*:3}: got exit code $status, want $1 and \"$2\" in:"$'\n'"$output"
+	echo "$output"
+}
+
+is_connected() { on gw3 curfew connectors -o json | jq -e '.[0].nodes | length == 3'; }
+
+test_processes() {
+	local alices bobs carols
+
+	step "the role sets up process tracking on a host that serves its own sshd"
+	[ -z "${machines[web1]:-}" ] || destroy_hosts web1
+	build_guest web1
+	use_real_sshd
+	playbook
+	expect "the privileged unit" "$(on web1 systemctl is-active curfew-connector-processes)" active
+	wait_for is_connected
+
+	step "a lock kills the user's tmux job and spares a colleague's"
+	BROWSER="curfew-demo browser" curfew login gw1.curfew.test:8443 --forget --accept-new >/dev/null
+	alices=$(start_job alice "curfew connect --stdio ssh.web1")
+	bobs=$(start_colleagues_job bob)
+	expect "alice's job before the lock" "$(job_state "$alices")" running
+	verdict 0 'Access terminated for alice.* processes' lock --subject alice --reason offboarding
+	expect "alice's job" "$(job_state "$alices")" gone
+	expect "bob's job" "$(job_state "$bobs")" running
+
+	step "a kill names a host that lost power, until the host is back"
+	on web1 sync
+	destroy_hosts web1
+	verdict 3 web1 kill --subject bob
+	start_guest web1
+	wait_for is_connected
+	verdict 0 '' kill --subject bob
+
+	step "the host tracks logins again after the reboot"
+	carols=$(start_colleagues_job carol)
+	verdict 0 'Access terminated for carol.* processes' lock --subject carol --reason offboarding
+	expect "carol's job" "$(job_state "$carols")" gone
+}
+
 trap '[ $? = 0 ] || save_logs' EXIT
 prepare_mounts
 make_network
@@ -263,10 +337,15 @@ curfew-demo serve --service "$host:9001" --redirect-url https://gw1.curfew.test:
 	>"$work/logs/provider.log" 2>&1 &
 copy_example
 
-test_building
-test_changes
-test_cuts
-test_late_connector
-test_rebuilding
-test_pilot
+if [ "${2:-}" = --processes ]; then
+	build_hosts gw1 gw2 gw3
+else
+	test_building
+	test_changes
+	test_cuts
+	test_late_connector
+	test_rebuilding
+	test_pilot
+fi
+test_processes
 step "passed"
