@@ -205,7 +205,7 @@ func (l *Ledger) list(ctx context.Context, ask []uint64, patience time.Duration)
 	l.mu.Lock()
 	hosts := map[host][]*entry{}
 	for _, id := range ask {
-		if e := l.entries[id]; e != nil && !e.isDone() {
+		if e := l.entries[id]; e != nil && !e.isDone() && l.isWorthAskingLocked(e) {
 			hosts[e.host()] = append(hosts[e.host()], e)
 		}
 	}

@@ -201,8 +201,9 @@ func TestSilentHostFailsKillsForADayAndThenWarns(t *testing.T) {
 	r.poll()
 	r.pass(lostAfter)
 	r.restart("second")
-	if report := r.kill("alice"); report.Error != "" || !strings.Contains(report.UnseenOn, "web5") {
-		t.Errorf("a day later: %+v", report)
+	r.hosts.asked = nil
+	if report := r.kill("alice"); report.Error != "" || !strings.Contains(report.UnseenOn, "web5") || r.hosts.asked != nil {
+		t.Errorf("a day later: %+v, after asking %v", report, r.hosts.asked)
 	}
 
 	r.pass(keepLost)

@@ -223,3 +223,13 @@ func (l *Ledger) isLostLocked(e *entry) bool {
 	return !isKnown || generation > e.Generation || errors.Is(e.failure, ErrUntracked) ||
 		l.Clock.Wall().Sub(e.SilentSince) > lostAfter
 }
+
+// isWorthAskingLocked is false for a host that is lost and not connected, so that no kill waits for it.
+func (l *Ledger) isWorthAskingLocked(e *entry) bool {
+	if h := e.host(); l.Connectors.IsConnected(h.name, h.instance) {
+		return true
+	}
+
+	l.failLocked(e, ErrSilent) // an answer takes that back
+	return !l.isLostLocked(e)
+}

@@ -125,7 +125,7 @@ func TestKillAsksTheSameHostUntilItIsRemoved(t *testing.T) {
 
 	m.MustCurfew(t, "cluster", "remove", "--connector", "web5")
 	m.addHost("web5", sshd)
-	res, out := m.killInVain("bob")
+	res, out := m.kill("bob")
 	if out.Code != 0 || !res.Verdict.Has(api.ProblemProcessesUnseen) || !strings.Contains(res.AllProcesses().UnseenOn, "web5") {
 		t.Errorf("after the host was replaced: %+v", out)
 	}
