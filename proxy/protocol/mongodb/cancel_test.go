@@ -176,6 +176,36 @@ func TestAWrongPasswordIsTriedOnce(t *testing.T) {
 	})
 }
 
+// withoutLogin is the server of a service that lacks cancel_as.
+type withoutLogin struct{ wire.Server }
+
+func (withoutLogin) Unsent() bool                                    { return false }
+func (withoutLogin) CancelAs(context.Context) (*wire.Account, error) { return nil, nil }
+
+func TestAnIdleChangeStreamNeedsNoLogin(t *testing.T) {
+	more := func(cursor int) string { return ">" + msg(0, fmt.Sprintf(`{"getMore": %d}`, cursor)) }
+	batch := func(cursor int, documents string) string {
+		return "<" + msg(0, fmt.Sprintf(`{"cursor": {"nextBatch": [%s], "id": %d}, "ok": 1}`, documents, cursor))
+	}
+
+	for name, tc := range map[string]struct {
+		turns []string
+		want  error
+	}{
+		"idle":           {greeted(more(5), batch(5, ""), more(5)), nil},
+		"first getMore":  {greeted(more(5)), errNoAccount},
+		"after a change": {greeted(more(5), batch(5, ""), more(5), batch(5, "{}"), more(5)), errNoAccount},
+		"another cursor": {greeted(more(5), batch(5, ""), more(6)), errNoAccount}, // it could run $merge
+		"closed cursor":  {greeted(more(5), batch(0, ""), more(0)), errNoAccount},
+		"write":          {greeted(more(5), batch(5, ""), ">"+msg(0, `{"delete": "orders", "getMore": 5}`)), errNoAccount},
+	} {
+		_, cancel := play(7, tc.turns...).Running()
+		if _, err := cancel(t.Context(), withoutLogin{}); err != tc.want {
+			t.Errorf("%s: got %v, want %v", name, err, tc.want)
+		}
+	}
+}
+
 // FuzzListOperations checks that no response of a server causes a panic.
 func FuzzListOperations(f *testing.F) {
 	for _, state := range []string{isQueued, waitsToDrop, isInTransaction} {

@@ -64,6 +64,7 @@ type request struct {
 	header        [headerSize]byte // what the next response refers to
 	hidden        bool             // the client expects no response
 	inTransaction bool             // or too large to tell
+	polls         bool             // it's a getMore for tracker.quietCursor
 	streaming     bool             // the server sends responses without further requests
 	answered      bool             // the last response has begun, so the operation is finished
 }
@@ -77,6 +78,10 @@ type tracker struct {
 	requestLeft  int // bytes of the current request that have yet to pass
 	checksumLeft int // bytes after those, which are dropped
 	responseLeft int
+
+	// quietCursor is the cursor that stayed open after the last getMore returned nothing, or 0. Only a change stream or
+	// a tailable cursor does that, and neither can write.
+	quietCursor int64
 
 	started     bool // the client has sent a request
 	askedForID  bool // the tracker has sent its own hello
@@ -141,6 +146,7 @@ func (t *tracker) beginRequest(m message) wire.Step {
 
 	t.pending = request{kind: kind, header: [headerSize]byte(m), hidden: m.has(moreToCome)}
 	t.pending.inTransaction = size > maxInspected || bytes.Contains(m, transactionField)
+	t.pending.polls = kind == getMore && t.quietCursor != 0 && numberAt(m.body(), "getMore") == t.quietCursor
 	if kind == operation {
 		t.emptyBatch = false
 	}
@@ -222,7 +228,10 @@ func (t *tracker) beginResponse(m message) (step wire.Step) {
 			return wire.Step{Err: errNotPrimary}
 		}
 	case r.kind == getMore:
-		t.emptyBatch = inspect && isEmptyBatch(m[:size])
+		t.emptyBatch, t.quietCursor = inspect && isEmptyBatch(m[:size]), 0
+		if t.emptyBatch {
+			t.quietCursor = numberAt(m[:size].body(), "cursor", "id")
+		}
 	}
 
 	t.responseLeft = size
@@ -279,12 +288,17 @@ func (t *tracker) Running() (int, wire.Cancel) {
 		return 1, func(context.Context, wire.Server) (int, error) { return 1, nil }
 	}
 
-	canceller, backend := t.canceller, t.backend
+	canceller, backend, polls := t.canceller, t.backend, t.pending.polls
 	return 1, func(ctx context.Context, s wire.Server) (int, error) {
 		if s.Unsent() { // the rest of the request must not arrive after the cancel
 			s.Disconnect()
 		}
-		return canceller.Stop(ctx, s, backend)
+
+		cancelled, err := canceller.Stop(ctx, s, backend)
+		if polls && errors.Is(err, wire.ErrNoLogin) { // the client is only waiting for changes, so it counts as idle
+			return 0, nil
+		}
+		return cancelled, err
 	}
 }
 
