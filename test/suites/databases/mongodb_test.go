@@ -235,6 +235,9 @@ func (s *mongoSite) testKillOnAFullServer(t *testing.T) {
 		u.begin(t, writer, isStuck, stuckUpdate, busy)
 		u.begin(t, reader, isStuck, stuckFind, busy)
 	}
+	for _, c := range u.clients { // an operation can yield its ticket at its start
+		u.await(t, `"connectionId": %d, "microsecs_running": {"$gt": 400000}`, c.ID)
+	}
 	u.begin(t, late, `"currentQueue.name": "execution"`, deleteFirst, name)
 
 	u.wantStopped(t)
