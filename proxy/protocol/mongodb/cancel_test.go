@@ -35,7 +35,8 @@ const (
 type fakeServer struct {
 	wire.Server // nil
 	password    string
-	stubborn    bool // operations survive killOp
+	forbidden   string // a command
+	stubborn    bool   // operations survive killOp
 	cancels     atomic.Int64
 
 	mu         sync.Mutex
@@ -80,6 +81,8 @@ func (c *fakeConn) respond(command string, body bsoncore.Document) string {
 	defer s.mu.Unlock()
 
 	switch command {
+	case s.forbidden:
+		return `{"ok": 0, "code": 13, "errmsg": "not authorized on admin to execute command"}`
 	case "saslStart", "saslContinue":
 		if command == "saslStart" {
 			s.logins++
@@ -171,6 +174,17 @@ func TestAWrongPasswordIsTriedOnce(t *testing.T) {
 		for _, err := range s.stopAll(t, 1, 2, 3) {
 			if !errors.Is(err, wire.ErrPassword) || s.logins != 1 {
 				t.Errorf("after %d logins: %v", s.logins, err)
+			}
+		}
+	})
+}
+
+func TestAMissingPrivilegeIsNamed(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		for command, privilege := range map[string]string{"aggregate": "inprog", "killOp": "killop"} {
+			s := &fakeServer{forbidden: command, operations: map[uint32]string{1: isRunning}}
+			if err := s.stopAll(t, 1)[0]; err == nil || !strings.Contains(err.Error(), "lacks the "+privilege) {
+				t.Errorf("%s: %v", command, err)
 			}
 		}
 	})

@@ -21,6 +21,7 @@ const (
 	// maxIterations limits the CPU time that a server can demand for a login. The default is 15,000.
 	maxIterations = 1_000_000
 
+	unauthorized         = 13
 	authenticationFailed = 18
 )
 
@@ -31,6 +32,14 @@ type serverError struct {
 }
 
 func (e *serverError) Error() string { return fmt.Sprintf("error %d: %.200q", e.code, e.text) }
+
+// namePrivilege replaces a refusal, which only quotes the command, with the privilege that the command needs.
+func namePrivilege(err error, privilege string) error {
+	if refusal, ok := errors.AsType[*serverError](err); ok && refusal.code == unauthorized {
+		return fmt.Errorf("the user in cancel_as lacks the %s privilege on the cluster", privilege)
+	}
+	return err
+}
 
 // call runs a command on the agent's own connection.
 func call(server wire.Conn, command *bsoncore.DocumentBuilder) (bsoncore.Document, error) {

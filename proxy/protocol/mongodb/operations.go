@@ -47,7 +47,7 @@ const maxPipelined = 64
 func listOperations(server wire.Conn, connections []uint32) ([]listed, error) {
 	response, err := call(server, currentOp(connections))
 	if err != nil {
-		return nil, fmt.Errorf("list operations: %w", err)
+		return nil, fmt.Errorf("list operations: %w", namePrivilege(err, "inprog"))
 	}
 
 	// A connection that's missing counts as gone, so the list must be complete.
@@ -140,7 +140,7 @@ func killOperations(server wire.Conn, ops []listed) error {
 
 		for range chunk {
 			if _, err := receive(server); err != nil {
-				return fmt.Errorf("killOp: %w", err)
+				return fmt.Errorf("killOp: %w", namePrivilege(err, "killop"))
 			}
 		}
 	}
