@@ -35,7 +35,8 @@ const (
 type fakeServer struct {
 	wire.Server // nil
 	password    string
-	stubborn    bool // operations survive killOp
+	forbidden   string // a command
+	stubborn    bool   // operations survive killOp
 	cancels     atomic.Int64
 
 	mu         sync.Mutex
@@ -80,6 +81,8 @@ func (c *fakeConn) respond(command string, body bsoncore.Document) string {
 	defer s.mu.Unlock()
 
 	switch command {
+	case s.forbidden:
+		return `{"ok": 0, "code": 13, "errmsg": "not authorized on admin to execute command"}`
 	case "saslStart", "saslContinue":
 		if command == "saslStart" {
 			s.logins++
@@ -174,6 +177,47 @@ func TestAWrongPasswordIsTriedOnce(t *testing.T) {
 			}
 		}
 	})
+}
+
+func TestAMissingPrivilegeIsNamed(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		for command, privilege := range map[string]string{"aggregate": "inprog", "killOp": "killop"} {
+			s := &fakeServer{forbidden: command, operations: map[uint32]string{1: isRunning}}
+			if err := s.stopAll(t, 1)[0]; err == nil || !strings.Contains(err.Error(), "lacks the "+privilege) {
+				t.Errorf("%s: %v", command, err)
+			}
+		}
+	})
+}
+
+// withoutLogin is the server of a service that lacks cancel_as.
+type withoutLogin struct{ wire.Server }
+
+func (withoutLogin) Unsent() bool                                    { return false }
+func (withoutLogin) CancelAs(context.Context) (*wire.Account, error) { return nil, nil }
+
+func TestAnIdleChangeStreamNeedsNoLogin(t *testing.T) {
+	more := func(cursor int) string { return ">" + msg(0, fmt.Sprintf(`{"getMore": %d}`, cursor)) }
+	batch := func(cursor int, documents string) string {
+		return "<" + msg(0, fmt.Sprintf(`{"cursor": {"nextBatch": [%s], "id": %d}, "ok": 1}`, documents, cursor))
+	}
+
+	for name, tc := range map[string]struct {
+		turns []string
+		want  error
+	}{
+		"idle":           {greeted(more(5), batch(5, ""), more(5)), nil},
+		"first getMore":  {greeted(more(5)), errNoAccount},
+		"after a change": {greeted(more(5), batch(5, ""), more(5), batch(5, "{}"), more(5)), errNoAccount},
+		"another cursor": {greeted(more(5), batch(5, ""), more(6)), errNoAccount}, // it could run $merge
+		"closed cursor":  {greeted(more(5), batch(0, ""), more(0)), errNoAccount},
+		"write":          {greeted(more(5), batch(5, ""), ">"+msg(0, `{"delete": "orders", "getMore": 5}`)), errNoAccount},
+	} {
+		_, cancel := play(7, tc.turns...).Running()
+		if _, err := cancel(t.Context(), withoutLogin{}); err != tc.want {
+			t.Errorf("%s: got %v, want %v", name, err, tc.want)
+		}
+	}
 }
 
 // FuzzListOperations checks that no response of a server causes a panic.
