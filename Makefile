@@ -107,7 +107,7 @@ vm: ## the service under systemd, in virtual machines with 6.1, 6.12, SELinux an
 	test/hosts/vm/vm.sh --hardened $(lastword $(KERNELS))
 	test/hosts/vm/arm64.sh
 
-ansible: ## the Ansible role builds, changes and upgrades a site of four containers with systemd (root, 20 minutes)
+ansible: ## the Ansible role builds, changes and upgrades a site of four containers and a guest with systemd (root, 30 minutes)
 	test/hosts/vm/ansible.sh
 
 kubernetes: ## the Kubernetes guides, on a real cluster in virtual machines (micromamba, half an hour)
