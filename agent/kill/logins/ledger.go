@@ -240,12 +240,21 @@ func (l *Ledger) statusLocked(e *entry) status {
 	if e.End != "" {
 		s.Outcome = new(e.outcome)
 	}
-	if e.End == endKill || e.End == endTerminate && (e.isDone() || l.Clock.Boot().Sub(e.ending) > reaper.Grace) {
+	switch killAt := e.ending.Add(reaper.Grace); { // as in the kernel's record, Ended is the time of SIGKILL
+	case e.End == endKill:
 		s.Ended = e.ending
+	case e.End == endTerminate && e.isDone():
+		s.Ended = min(killAt, e.outcome.Done)
+	case e.End == endTerminate && l.Clock.Boot() > killAt:
+		s.Ended = killAt
 	}
 
 	switch {
-	case e.isDone(), e.Empty:
+	case e.isDone(), e.failure == nil:
+	case e.Empty: // it can't have gained a process without a connection, but its host is still told of the end
+		if s.Outcome != nil {
+			s.Outcome.Done = e.ending
+		}
 	case l.isLostLocked(e):
 		s.Status = reaper.Status{Login: s.Login, Deadline: s.Deadline, Outcome: s.Outcome}
 		if s.Outcome != nil {

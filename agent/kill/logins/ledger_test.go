@@ -10,13 +10,16 @@ import (
 	"encoding/binary"
 	"fmt"
 	"io"
+	"maps"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"sync"
 	"testing"
 	"time"
 
+	"github.com/curfew-proxy/curfew/agent/kill/reaper"
 	"github.com/curfew-proxy/curfew/internal/session"
 	"github.com/curfew-proxy/curfew/internal/tunnel/dialout"
 	"github.com/curfew-proxy/curfew/test/kit"
@@ -37,6 +40,7 @@ type fakeHosts struct {
 	isAway bool
 	idle   string // the answer about a login that isn't ended
 	asked  []string
+	ends   int
 	during func() // is called during a request
 }
 
@@ -57,6 +61,7 @@ func (f *fakeHosts) AskLogins(_ context.Context, name, _ string, r dialout.Reque
 		state := f.idle
 		if q.End {
 			state = stateEnded
+			f.ends++
 		}
 		answers = append(binary.BigEndian.AppendUint32(answers, uint32(len(state))), state...)
 	}
@@ -229,6 +234,38 @@ func TestSilentHostDoesNotMatterAfterTheLastProcess(t *testing.T) {
 		if report := r.kill("alice"); report.Error != "" {
 			t.Errorf("%s: %+v", state, report)
 		}
+
+		r.hosts.isAway = false
+		r.poll()
+		if state == stateEmpty && r.hosts.ends != 1 {
+			t.Error("the host wasn't told of the end")
+		}
+	}
+}
+
+func TestConfirmedEndOutlivesARestart(t *testing.T) {
+	r := newLedgerRig(t)
+	r.logIn(r.signIn("alice"), "web5")
+	r.forgetSessions()
+	r.kill("alice")
+	r.poll()
+
+	r.restart("first")
+	r.hosts.isAway = true
+	if report := r.kill("alice"); report.Error != "" {
+		t.Errorf("%+v", report)
+	}
+}
+
+func TestGraceAfterSIGTERMIsNotBeingStuck(t *testing.T) {
+	r := newLedgerRig(t)
+	r.logIn(r.signIn("alice"), "web5")
+	r.Ledger.end(slices.Collect(maps.Keys(r.Ledger.entries)), true)
+
+	r.pass(reaper.Grace + time.Second)
+	r.review()
+	if progress := r.progressOf(r.all()[0]); progress != nothingRecorded {
+		t.Errorf("a second after SIGKILL, the progress is %v", progress)
 	}
 }
 

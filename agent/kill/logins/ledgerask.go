@@ -67,7 +67,7 @@ func (l *Ledger) takeDue() map[host][]*entry {
 	hosts := map[host][]*entry{}
 	for _, e := range l.entries {
 		isForgotten := !e.SilentSince.IsZero() && l.Clock.Wall().Sub(e.SilentSince) > keepLost
-		if isForgotten || l.IsAbandoned(e.Service) || e.Empty && len(l.entries) > maxEntries/2 {
+		if isForgotten || l.IsAbandoned(e.Service) || e.Empty && e.End == "" && len(l.entries) > maxEntries/2 {
 			l.dropLocked(e)
 		} else {
 			hosts[e.host()] = append(hosts[e.host()], e)
@@ -168,10 +168,6 @@ func (l *Ledger) applyLocked(e *entry, q dialout.LoginQuery, s *hostlogins.State
 			e.outcome = outcome
 		}
 	}
-	if isEmpty := s.Empty && e.claimed < began; isEmpty != e.Empty {
-		e.Empty = isEmpty
-		e.isDirty = true
-	}
 
 	switch {
 	case s.Found:
@@ -182,6 +178,10 @@ func (l *Ledger) applyLocked(e *entry, q dialout.LoginQuery, s *hostlogins.State
 		l.dropLocked(e)
 	}
 
+	if isEmpty := e.isDone() || s.Empty && e.claimed < began; isEmpty != e.Empty {
+		e.Empty = isEmpty
+		e.isDirty = true
+	}
 	if e.isDone() && !wasDone {
 		l.finished()
 	}
@@ -192,11 +192,6 @@ func (l *Ledger) failLocked(e *entry, err error) {
 	if e.SilentSince.IsZero() {
 		e.SilentSince = l.Clock.Wall()
 		e.isDirty = true
-	}
-
-	// Without a new connection, a login that had no processes can't have gained any.
-	if e.Empty && e.End != "" && !e.isDone() {
-		e.outcome.Done = l.Clock.Boot()
 	}
 }
 
@@ -213,12 +208,8 @@ func (l *Ledger) scheduleLocked(e *entry) {
 	}
 }
 
-// isLostLocked reports whether a login's host is unlikely to answer again. The Ledger keeps trying anyway.
+// isLostLocked reports whether a host that has failed is unlikely to answer again. The Ledger keeps trying anyway.
 func (l *Ledger) isLostLocked(e *entry) bool {
-	if e.failure == nil {
-		return false
-	}
-
 	generation, isKnown := l.Connectors.Generation(e.host().name)
 	return !isKnown || generation > e.Generation || errors.Is(e.failure, ErrUntracked) ||
 		l.Clock.Wall().Sub(e.SilentSince) > lostAfter

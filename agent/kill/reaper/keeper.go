@@ -107,6 +107,7 @@ func (k *Keeper) claim(fd int, r request) (uint64, error) {
 	}
 	_, isEnding := k.reaper.Outcome(login.ID)
 	if found && login.Service == r.service && login.Ended == 0 && !isEnding {
+		delete(k.emptySince, login.ID)
 		return login.ID, k.kernel.Claim(procmark.Claim{Login: login.ID, Socket: peer})
 	}
 
