@@ -42,9 +42,10 @@ func (p *proxyProcess) setUpTerminator() {
 	})
 	p.logins = logins.New(logins.Config{
 		Table: p.table, Clock: p.clock, Log: p.log, Keeper: reaper.NewClient(p.initial.Run), Ledger: p.ledger,
-		Policies: func() map[string]logins.Policy { return *p.processPolicies.Load() },
-		Informed: func() bool { return p.cluster.Ready() == nil },
-		Ended:    p.audit.ProcessesEnded,
+		Policies:      func() map[string]logins.Policy { return *p.processPolicies.Load() },
+		UntrackedFile: filepath.Join(p.initial.State, "untracked-logins.json"),
+		Informed:      func() bool { return p.cluster.Ready() == nil },
+		Ended:         p.audit.ProcessesEnded,
 	})
 
 	list := statements.New(statements.Config{Clock: p.clock, Log: p.log, BootID: p.bootID,

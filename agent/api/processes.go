@@ -76,6 +76,9 @@ type ProcessCounts struct {
 	GoOn int `json:"go_on,omitempty"`
 }
 
+// ConnectorFailure begins the part of ProcessCounts.Error that is about a connector, and is followed by its name.
+const ConnectorFailure = "connector "
+
 // Total returns the number of the processes that an order was meant to end.
 func (c ProcessCounts) Total() int { return c.Ended + c.Left + c.Lost }
 
@@ -148,8 +151,10 @@ func judgeProcesses(node KilledNode) (problems []OrderProblem) {
 	if p.Error != "" {
 		text := "processes were not checked" + node.on() + ": " + strings.ReplaceAll(p.Error, "\n", "; ")
 		unchecked := ProblemProcessLeft.about(node.Name, text)
-		unchecked.Hint = "run the kill again, or run it on that host with --local; a connector's host kills them when it " +
-			"responds, and only supports --local with --all; see: curfew doctor"
+		unchecked.Hint = "run the kill again, or run it on that host with --local; see: curfew doctor"
+		if strings.HasPrefix(p.Error, ConnectorFailure) {
+			unchecked.Hint = "they'll be killed as soon as the connector's host responds; see: curfew connectors"
+		}
 		problems = append(problems, unchecked)
 	}
 	if p.Lost > 0 {

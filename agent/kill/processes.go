@@ -15,6 +15,7 @@ import (
 	"github.com/curfew-proxy/curfew/agent/cluster/roster"
 	"github.com/curfew-proxy/curfew/agent/kill/logins"
 	"github.com/curfew-proxy/curfew/agent/kill/reaper"
+	"github.com/curfew-proxy/curfew/internal/service/servicename"
 	"github.com/curfew-proxy/curfew/internal/session"
 )
 
@@ -124,7 +125,7 @@ func (r *run) addProcesses(all answers) {
 	if r.Params.SpareProcesses { // then it is no news that processes may go on
 		tracking = roster.Tracking{}
 	} else {
-		res.Untracked = used.Untracked
+		res.Untracked = withUntrackedLogins(used.Untracked, tracking.OnConnectors, all)
 	}
 
 	isUnseen := func(n api.KilledNode) bool {
@@ -149,6 +150,18 @@ func (r *run) addProcesses(all answers) {
 		res.Nodes[i].Processes = all[roster.ID(n.ID)].Processes.ProcessCounts
 		res.Nodes[i].Processes.Unseen = isUnseen(n)
 	}
+}
+
+// withUntrackedLogins adds those services to a list whose hosts track processes now, but didn't for a user's login.
+func withUntrackedLogins(untracked, onConnectors []string, all answers) []string {
+	for _, name := range onConnectors {
+		for _, a := range all {
+			if slices.Contains(a.Processes.Untracked, servicename.KeyForConnectors(name)) {
+				untracked = append(untracked, name)
+			}
+		}
+	}
+	return slices.Compact(slices.Sorted(slices.Values(untracked)))
 }
 
 // addLostLedger warns if the order has removed a node. Only that node knew whose logins it carried to connectors.

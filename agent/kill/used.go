@@ -155,7 +155,7 @@ func (r *run) mayHaveUsed(tracking roster.Tracking, all answers) roster.Tracking
 
 	// A removed member has taken its knowledge and its ledger along. The time of a removal has no fractions of a second.
 	if len(r.Fanout.Members.RemovedSince(begun.Add(-time.Second))) > 0 {
-		tracking.Untracked = slices.Compact(slices.Sorted(slices.Values(slices.Concat(tracking.Untracked, tracking.OnConnectors))))
+		tracking.Untracked = slices.Concat(tracking.Untracked, tracking.OnConnectors)
 		return tracking
 	}
 

@@ -122,9 +122,9 @@ func (r replica) isTracked() bool {
 	return r.Processes || r.ProcessesOnConnectors && r.connector != nil && r.connector.Tracks
 }
 
+// tracksOnConnectors ignores Connector.Tracks, because a host may have logins from before its root process stopped.
 func (m *Member) tracksOnConnectors() bool {
-	return slices.ContainsFunc(m.ForConnectors, func(s Service) bool { return s.ProcessesOnConnectors }) &&
-		slices.ContainsFunc(m.Connectors, func(k Connector) bool { return k.Tracks })
+	return slices.ContainsFunc(m.ForConnectors, func(s Service) bool { return s.ProcessesOnConnectors })
 }
 
 // nameInReports returns the name of a replica's entry, but one name for all connectors.

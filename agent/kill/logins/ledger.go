@@ -23,7 +23,7 @@ import (
 	"github.com/curfew-proxy/curfew/internal/util/wait"
 )
 
-// maxEntries limits the logins in a Ledger. Beyond half of it, those without connections and processes are dropped.
+// maxEntries limits the logins in a Ledger. Beyond half of it, empty logins and those on lost hosts are dropped.
 const maxEntries = 32768
 
 // lateLogins is how long after an upgrade the old process may add the logins of connections that it had accepted.

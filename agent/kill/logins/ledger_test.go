@@ -243,6 +243,23 @@ func TestSilentHostDoesNotMatterAfterTheLastProcess(t *testing.T) {
 	}
 }
 
+func TestStoredUntrackedLoginsAreNamedForAMonth(t *testing.T) {
+	r := newLedgerRig(t)
+	const user = `{"identity":{"issuer":"idp","subject":"1","user_name":"alice"}}`
+	at := r.clock.Wall().Format(time.RFC3339)
+	r.UntrackedFile = kit.TempFile(t, "untracked.json",
+		fmt.Sprintf(`[{"session":%s,"service":"ssh.*","at":%q},{"session":%[1]s,"service":"ssh.web5","at":%[2]q}]`, user, at))
+	r.restart("first")
+
+	if got := r.Preview(t.Context(), everyLogin, false); len(got.Untracked) != 1 || len(got.Survivors.Unmarked) != 1 {
+		t.Errorf("%+v", got)
+	}
+	r.pass(keepUntracked + time.Hour)
+	if got := r.kill("alice"); len(got.Untracked)+len(got.Survivors.Unmarked) > 0 {
+		t.Errorf("a month later: %+v", got)
+	}
+}
+
 func TestConfirmedEndOutlivesARestart(t *testing.T) {
 	r := newLedgerRig(t)
 	r.logIn(r.signIn("alice"), "web5")

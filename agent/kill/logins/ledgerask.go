@@ -66,8 +66,7 @@ func (l *Ledger) takeDue() map[host][]*entry {
 	now := l.Clock.Boot()
 	hosts := map[host][]*entry{}
 	for _, e := range l.entries {
-		isForgotten := !e.SilentSince.IsZero() && l.Clock.Wall().Sub(e.SilentSince) > keepLost
-		if isForgotten || l.IsAbandoned(e.Service) || e.Empty && e.End == "" && len(l.entries) > maxEntries/2 {
+		if l.isObsoleteLocked(e) {
 			l.dropLocked(e)
 		} else {
 			hosts[e.host()] = append(hosts[e.host()], e)
@@ -86,6 +85,17 @@ func (l *Ledger) takeDue() map[host][]*entry {
 		}
 	}
 	return hosts
+}
+
+func (l *Ledger) isObsoleteLocked(e *entry) bool {
+	isPending := e.End != "" && !e.isDone()
+	switch {
+	case !e.SilentSince.IsZero() && l.Clock.Wall().Sub(e.SilentSince) > keepLost:
+		return true
+	case len(l.entries) > maxEntries/2 && (e.Empty && e.End == "" || e.failure != nil && l.isLostLocked(e)):
+		return true
+	}
+	return !isPending && l.IsAbandoned(e.Service)
 }
 
 // ask sends the ends among some logins to their host, and applies its answers. Patience limits that, unless it is zero.

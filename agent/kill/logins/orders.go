@@ -156,31 +156,32 @@ func (l *login) asEnded() *session.Session {
 // Running reports the processes of some logins, as Report.Ended, with up to limit descriptions. It ends nothing.
 func (t *Tracker) Running(ctx context.Context, selects Filter, limit int) Report {
 	owners, err := t.selectOwners(ctx, func() Filter { return selects })
-	return t.running(ctx, owners, err, (*reporter).addRunning, limit)
+	return t.running(ctx, newReport(t.Clock), owners, err, (*reporter).addRunning, limit)
 }
 
 // Revoked is Running for only those logins that go on after a provider's revocation.
 func (t *Tracker) Revoked(ctx context.Context, selects Filter, limit int) Report {
 	owners, err := t.selectOwners(ctx, func() Filter { return selects })
 	maps.DeleteFunc(owners, func(_ uint64, o *owner) bool { return !o.Revoked.holds() })
-	return t.running(ctx, owners, err, (*reporter).addRunning, limit)
+	return t.running(ctx, newReport(t.Clock), owners, err, (*reporter).addRunning, limit)
 }
 
 // Preview is Running for the dry run of a kill. It also finds the other ended sessions of the same people, as Conclude does.
 func (t *Tracker) Preview(ctx context.Context, selects Filter, forMaintenance bool) Report {
-	add := (*reporter).addForecast
-	if forMaintenance {
-		add = (*reporter).addGoingOn
+	r := newReport(t.Clock)
+	add := (*reporter).addGoingOn
+	if !forMaintenance {
+		add = (*reporter).addForecast
+		t.reportUntracked(r, selects)
 	}
+
 	owners, err := t.selectOwners(ctx, func() Filter { return t.byPersonLocked(selects) })
-	return t.running(ctx, owners, err, add, reaper.MaxListed)
+	return t.running(ctx, r, owners, err, add, reaper.MaxListed)
 }
 
 // running reports the results of selectOwners. It holds no lock while it waits for connectors, so it delays no kill.
-func (t *Tracker) running(ctx context.Context, owners map[uint64]*owner, err error,
+func (t *Tracker) running(ctx context.Context, r *reporter, owners map[uint64]*owner, err error,
 	add func(*reporter, *owner, *status), limit int) Report {
-	r := newReport(t.Clock)
-
 	var list []status
 	if len(owners) > 0 {
 		list, err = t.list(ctx, reaper.ListOptions{Await: slices.Collect(maps.Keys(owners)), Running: true})

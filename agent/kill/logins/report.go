@@ -29,6 +29,8 @@ type Report struct {
 	List      []api.Process `json:"list,omitempty"`     // the first ones, without api.Process.Node
 	Survivors api.Survivors `json:"survivors,omitzero"` // likewise
 	Silent    []string      `json:"silent,omitempty"`   // the first connectors that Error is about
+	// Untracked has the keys of the services for connectors through which the users had untracked logins.
+	Untracked []string `json:"untracked,omitempty"`
 }
 
 // reporter makes a Report.
@@ -142,7 +144,7 @@ func (r *reporter) addConnectors() {
 
 	var failures []string
 	for _, name := range names[:min(len(names), maxNamed)] {
-		failures = append(failures, "connector "+name+": "+hostlogins.Clean(r.failures[name].Error()))
+		failures = append(failures, api.ConnectorFailure+name+": "+hostlogins.Clean(r.failures[name].Error()))
 	}
 	if more := len(names) - maxNamed; more > 0 {
 		failures = append(failures, "and "+listing.Count(more, "more connector"))

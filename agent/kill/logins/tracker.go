@@ -48,6 +48,8 @@ type Config struct {
 	Log    *slog.Logger
 	Keeper *reaper.Client
 	Ledger *Ledger // nil: there are no connectors
+	// UntrackedFile stores the logins that connectors didn't track. It may be empty without a Ledger.
+	UntrackedFile string
 	// Policies returns the policy of each service that has one, by its name in the configuration. It must be fast.
 	Policies func() map[string]Policy
 	// Informed reports whether this node has caught up with its cluster, and so knows of extensions.
@@ -101,6 +103,9 @@ type login struct {
 func New(c Config) *Tracker {
 	t := &Tracker{Config: c, wake: make(chan struct{}, 1), logins: map[uint64]*login{}}
 	t.isEmpty.Store(true)
+	if err := t.untracked.load(c.UntrackedFile); err != nil {
+		c.Log.Error("kills won't mention earlier untracked logins", "error", err)
+	}
 	if c.Ledger != nil {
 		c.Ledger.finished = func() {
 			t.isStale.Store(true)
@@ -114,23 +119,27 @@ func New(c Config) *Tracker {
 func (t *Tracker) Claim(c *session.Connection, upstream *net.TCPConn) error {
 	service := servicename.Key(c.Service)
 	policy, isTracked := t.Policies()[service]
-	isBehindConnector := servicename.Host(service) != ""
-	if !isTracked || isBehindConnector && c.Login == (session.ConnectorLogin{}) {
+	if !isTracked {
 		return nil
-	}
-	if isBehindConnector {
-		service = c.Service
-		policy.Optional = policy.Optional || c.Login.Label == "" // its host decides whether to refuse
 	}
 	s, err := t.Table.ByID(c.Session())
 	if err != nil {
 		return err
 	}
 
+	if servicename.Host(service) != "" {
+		if c.Login == (session.ConnectorLogin{}) {
+			t.noteUntracked(s, service)
+			return nil
+		}
+		service = c.Service
+		policy.Optional = policy.Optional || c.Login.Label == "" // its host decides whether to refuse
+	}
+
 	err = t.claim(c, s, service, upstream)
 	if err != nil && policy.Optional {
 		t.Log.Warn("the processes of a login are not tracked", "service", c.Service, "session", s.ID, "error", err)
-		t.untracked.add(s, c.Service)
+		t.noteUntracked(s, c.Service)
 		return nil
 	}
 	return err

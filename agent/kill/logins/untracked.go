@@ -5,66 +5,140 @@
 package logins
 
 import (
+	"encoding/json"
+	"errors"
+	"io/fs"
 	"maps"
+	"os"
+	"slices"
 	"sync"
+	"time"
 
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/internal/service/servicename"
 	"github.com/curfew-proxy/curfew/internal/session"
+	"github.com/curfew-proxy/curfew/internal/util/atomicfile"
 )
 
-// maxUntracked limits the sessions whose untracked logins a Tracker remembers.
-const maxUntracked = 4096
+const (
+	// maxUntracked limits the pairs of a user and a service that a Tracker remembers.
+	maxUntracked = 4096
+	// keepUntracked is how long it remembers them after their last login.
+	keepUntracked = 30 * 24 * time.Hour
+)
 
-// untrackedLogins remembers, in memory, the logins that Policy.Optional allowed without a claim. The zero value is
-// empty. It is safe for concurrent use.
+// untrackedLogins remembers the logins that were allowed without a claim. Those behind connectors are also stored,
+// because their processes outlive a reboot of the node. Call load first. It is safe for concurrent use.
 type untrackedLogins struct {
+	file string // empty: nothing is stored
+
 	mu       sync.Mutex
-	sessions map[untrackedLogin]session.Session
+	logins   map[untrackedKey]untrackedLogin
 	overflow string // the service of a login that didn't fit, and so could be anybody's
 }
 
+type untrackedKey struct{ issuer, subject, service string }
+
+// untrackedLogin is a user's last one through a service. Later releases read it, so fields may only be added.
 type untrackedLogin struct {
-	session session.ID
-	service string
+	Session session.Session `json:"session"` // as in owner
+	// Service is a servicename.Key if the host wasn't expected to track the login.
+	Service string    `json:"service"`
+	At      time.Time `json:"at"`
 }
 
-func (u *untrackedLogins) add(s session.Session, service string) {
+func (l untrackedLogin) key() untrackedKey {
+	return untrackedKey{l.Session.Identity.Issuer, l.Session.Identity.Subject, l.Service}
+}
+
+func (u *untrackedLogins) load(file string) error {
+	u.file = file
+	u.logins = map[untrackedKey]untrackedLogin{}
+
+	data, err := os.ReadFile(file)
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil
+	}
+	var list []untrackedLogin
+	if err == nil {
+		err = json.Unmarshal(data, &list)
+	}
+
+	for _, l := range list {
+		u.logins[l.key()] = l
+	}
+	return err
+}
+
+// add returns when the login is stored, unless the user had another one in the last day.
+func (u *untrackedLogins) add(s session.Session, service string, now time.Time) error {
+	var o owner
+	o.setSession(&s)
+	l := untrackedLogin{Session: o.Session, Service: service, At: now}
+
 	u.mu.Lock()
 	defer u.mu.Unlock()
 
-	if u.sessions == nil {
-		u.sessions = map[untrackedLogin]session.Session{}
+	if last, known := u.logins[l.key()]; known && now.Sub(last.At) < 24*time.Hour {
+		l.At = last.At
+		u.logins[l.key()] = l
+		return nil
 	}
-	if len(u.sessions) < maxUntracked {
-		u.sessions[untrackedLogin{s.ID, service}] = s
-	} else {
+
+	maps.DeleteFunc(u.logins, func(key untrackedKey, old untrackedLogin) bool {
+		return key == l.key() || now.Sub(old.At) > keepUntracked
+	})
+	if len(u.logins) >= maxUntracked {
 		u.overflow = service
+		return nil
 	}
+	u.logins[l.key()] = l
+
+	isLocal := func(l untrackedLogin) bool { return servicename.Host(l.Service) == "" }
+	if u.file == "" || isLocal(l) {
+		return nil
+	}
+	data, err := json.Marshal(slices.DeleteFunc(slices.Collect(maps.Values(u.logins)), isLocal))
+	if err != nil {
+		return err
+	}
+	return atomicfile.Write(u.file, data)
 }
 
-func (u *untrackedLogins) snapshot() (sessions map[untrackedLogin]session.Session, overflow string) {
+func (u *untrackedLogins) snapshot() (logins []untrackedLogin, overflow string) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
 
-	return maps.Clone(u.sessions), u.overflow
+	return slices.Collect(maps.Values(u.logins)), u.overflow
 }
 
-// reportUntracked names a service through which the selected users may have started processes that no kill ends.
+func (t *Tracker) noteUntracked(s session.Session, service string) {
+	if err := t.untracked.add(s, service, t.Clock.Wall()); err != nil {
+		t.Log.Warn("after a restart, kills won't mention an untracked login", "session", s.ID, "error", err)
+	}
+}
+
+// reportUntracked names the services through which the selected users may have started processes that no kill ends.
 func (t *Tracker) reportUntracked(r *reporter, selects Filter) {
-	sessions, service := t.untracked.snapshot()
-	for key, s := range sessions {
-		now, known := t.Table.LastExtension(s)
+	logins, overflow := t.untracked.snapshot()
+	services := map[string]bool{overflow: true}
+	for _, l := range logins {
+		now, known := t.Table.LastExtension(l.Session)
 		if !known {
 			now = *(&login{session: now}).asEnded()
 		}
-		if selects(&now, key.service) {
-			service = key.service
-			break
+		if t.Clock.Wall().Sub(l.At) <= keepUntracked && selects(&now, l.Service) {
+			services[l.Service] = true
 		}
 	}
 
-	if service != "" {
-		r.addUnmarked(api.UnmarkedProcesses{Connector: servicename.Host(service), Service: service})
+	for service := range services {
+		switch service {
+		case "":
+		case servicename.KeyForConnectors(service):
+			r.Untracked = append(r.Untracked, service)
+		default:
+			r.addUnmarked(api.UnmarkedProcesses{Connector: servicename.Host(service), Service: service})
+		}
 	}
 }

@@ -109,7 +109,7 @@ func (a *app) explainProcesses(ctx context.Context, q api.ProcessQuery, list api
 	case isEmpty && q != api.ProcessQuery{}:
 		note("note: no process matches")
 		a.suggestNames(ctx, q.Subject)
-	case isEmpty && len(list.Tracked) > 0:
+	case isEmpty && len(list.Tracked) > 0 && len(list.Silent) == 0:
 		note("note: found no processes started through %s", killreport.ShortenNames(list.Tracked))
 	}
 

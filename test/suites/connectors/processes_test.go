@@ -159,6 +159,9 @@ func TestKillSaysWhatIsNotTracked(t *testing.T) {
 	if res, out := m.kill("dora"); out.Code != 0 || len(res.Survivors.Unmarked)+len(res.Untracked) == 0 {
 		t.Errorf("after a login without the root process: %+v", out)
 	}
+	if out := m.Curfew(t, "processes"); !strings.Contains(out.Stderr, "no response from web5") {
+		t.Errorf("the list without the root process: %+v", out)
+	}
 	if _, out := m.kill("carl"); out.Code != 3 || !strings.Contains(out.Stdout, "curfew-connector-processes isn't running") {
 		t.Errorf("without the root process: %+v", out)
 	}
@@ -167,6 +170,22 @@ func TestKillSaysWhatIsNotTracked(t *testing.T) {
 	if res, out := m.kill("carl"); out.Code != 0 || !slices.Equal(res.Untracked, []string{"ssh"}) {
 		t.Errorf("with processes: never: %+v", out)
 	}
+}
+
+func TestUntrackedLoginIsNamedAfterItsHostBeginsToTrack(t *testing.T) {
+	t.Parallel()
+	m, sshd := newSSHSite(t)
+	plain := m.connect("web5", allowing(sshd))
+	m.open("ssh.web5").Close()
+	stop(t, plain)
+	m.CreateSession(t, "bob", time.Hour)
+
+	m.addHost("web5", sshd)
+	m.MustCurfew(t, "upgrade")
+	if res, out := m.kill("alice"); out.Code != 0 || !slices.Equal(res.Untracked, []string{"ssh"}) {
+		t.Errorf("%+v", out)
+	}
+	m.wantKilled("bob", 0)
 }
 
 func TestEndWithSessionBehindAConnector(t *testing.T) {
@@ -222,7 +241,7 @@ func TestForgedAnswersStayWithinLimits(t *testing.T) {
 	forged := hostlogins.State{Found: true, Lost: -5, Spared: -1, Error: strings.Repeat("\x1b[2J", 300),
 		UnixUsers: map[uint32]string{7: "\x1b[31mroot\n"},
 		Left:      hostlogins.Processes{Count: -1, First: []hostlogins.Process{{UID: 7, Age: -1 << 63, Program: "a\x1b[2Jb"}}}}
-	for range dialout.Spares {
+	for range 32 { // the node asks again and again
 		harness.Eventually(t, "the thief's connection", func() error { return m.answerLogins(robbed, forged) })
 	}
 
