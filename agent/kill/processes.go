@@ -125,7 +125,7 @@ func (r *run) addProcesses(all answers) {
 	if r.Params.SpareProcesses { // then it is no news that processes may go on
 		tracking = roster.Tracking{}
 	} else {
-		res.Untracked = withUntrackedLogins(used.Untracked, tracking.OnConnectors, all)
+		res.Untracked = withUntrackedLogins(used.Untracked, slices.Concat(tracking.OnConnectors, tracking.Untracked), all)
 	}
 
 	isUnseen := func(n api.KilledNode) bool {
@@ -152,9 +152,12 @@ func (r *run) addProcesses(all answers) {
 	}
 }
 
-// withUntrackedLogins adds those services to a list whose hosts track processes now, but didn't for a user's login.
-func withUntrackedLogins(untracked, onConnectors []string, all answers) []string {
-	for _, name := range onConnectors {
+// withUntrackedLogins adds those services to a list through which a node remembers an untracked login of the users.
+func withUntrackedLogins(untracked, services []string, all answers) []string {
+	for _, name := range services {
+		if name == servicename.Plain(name) && slices.Contains(services, servicename.KeyForConnectors(name)) {
+			continue // that's a node's own service
+		}
 		for _, a := range all {
 			if slices.Contains(a.Processes.Untracked, servicename.KeyForConnectors(name)) {
 				untracked = append(untracked, name)

@@ -109,6 +109,7 @@ type connection struct {
 	Accounts         []string
 	Grants           []string
 	Tunnel           session.TunnelID
+	Login            session.ConnectorLogin
 	End              session.Instant      // see session.Connection.SetEnd
 	Why              *fault               // of that end
 	EngineEnds       map[string]time.Time // see authz.Authorizer.EngineEnds
@@ -119,7 +120,7 @@ func describe(c *session.Connection) connection {
 	m := connection{ID: c.ID, Session: c.Session(), Service: c.Service, Source: c.Source, Client: c.Client,
 		Upstream: c.Upstream, Further: c.Upstreams()[1:], Opened: c.Opened, Deadline: c.Deadline, Since: c.Since,
 		Passive: c.Passive, Both: c.Activity.Both, Cancels: cancels, Activity: activity{State: c.Activity.State()},
-		Accounts: c.Accounts, Grants: c.Grants, Database: c.Database, Tunnel: c.Tunnel}
+		Accounts: c.Accounts, Grants: c.Grants, Database: c.Database, Tunnel: c.Tunnel, Login: c.Login}
 	if end := c.End(); end.At != c.Limit() {
 		m.End = end.At
 		m.Why = faultOf(end.Why)

@@ -43,6 +43,7 @@ func newStandIn(r *relay, m *connection) *standIn {
 	v.Accounts = m.Accounts
 	v.Grants = m.Grants
 	v.Tunnel = m.Tunnel
+	v.Login = m.Login
 	v.Database = m.Database
 	if v.Activity.Both = m.Both; m.Cancels { // the others are browsers, whose payload says nothing
 		v.Activity.LastPayload = func(leg session.Leg) session.Instant {

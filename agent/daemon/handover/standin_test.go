@@ -29,3 +29,13 @@ func TestSilentProcessMayRunStatementsOnlyAtDatabases(t *testing.T) {
 		}
 	}
 }
+
+// The new process registers the connections that the old one was still opening, and so writes their logins to the ledger.
+func TestStandInKeepsTheLoginBehindAConnector(t *testing.T) {
+	c := session.NewConnection(session.ID{1})
+	c.Login = session.ConnectorLogin{Instance: "instance", Label: "label"}
+
+	if got := newStandIn(nil, new(describe(c))).record.Login; got != c.Login {
+		t.Errorf("%+v", got)
+	}
+}

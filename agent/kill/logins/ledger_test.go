@@ -19,6 +19,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/curfew-proxy/curfew/agent/kill/hostlogins"
 	"github.com/curfew-proxy/curfew/agent/kill/reaper"
 	"github.com/curfew-proxy/curfew/internal/session"
 	"github.com/curfew-proxy/curfew/internal/tunnel/dialout"
@@ -270,6 +271,22 @@ func TestConfirmedEndOutlivesARestart(t *testing.T) {
 	r.restart("first")
 	r.hosts.isAway = true
 	if report := r.kill("alice"); report.Error != "" {
+		t.Errorf("%+v", report)
+	}
+}
+
+func TestSparedProcessIsNotForgottenInARestart(t *testing.T) {
+	r := newLedgerRig(t)
+	r.logIn(r.signIn("alice"), "web5")
+	for _, e := range r.Ledger.entries {
+		spared := hostlogins.State{Found: true, Done: true, Spared: 1, Running: hostlogins.Processes{Count: 1}}
+		r.Ledger.applyLocked(e, dialout.LoginQuery{End: true, Describe: true}, &spared, r.clock.Boot())
+	}
+	r.Ledger.flush()
+
+	r.restart("first")
+	r.hosts.isAway = true
+	if report := r.kill("alice"); report.Error == "" {
 		t.Errorf("%+v", report)
 	}
 }

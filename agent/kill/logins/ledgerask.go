@@ -188,7 +188,8 @@ func (l *Ledger) applyLocked(e *entry, q dialout.LoginQuery, s *hostlogins.State
 		l.dropLocked(e)
 	}
 
-	if isEmpty := e.isDone() || s.Empty && e.claimed < began; isEmpty != e.Empty {
+	isOver := e.isDone() && e.answer.SparedCount == 0 && e.answer.Lost == 0
+	if isEmpty := isOver || s.Empty && e.claimed < began; isEmpty != e.Empty {
 		e.Empty = isEmpty
 		e.isDirty = true
 	}
@@ -225,12 +226,13 @@ func (l *Ledger) isLostLocked(e *entry) bool {
 		l.Clock.Wall().Sub(e.SilentSince) > lostAfter
 }
 
-// isWorthAskingLocked is false for a host that is lost and not connected, so that no kill waits for it.
+// isWorthAskingLocked is false if a host isn't connected, and either it is lost or the login is empty. No kill waits
+// for those.
 func (l *Ledger) isWorthAskingLocked(e *entry) bool {
 	if h := e.host(); l.Connectors.IsConnected(h.name, h.instance) {
 		return true
 	}
 
 	l.failLocked(e, ErrSilent) // an answer takes that back
-	return !l.isLostLocked(e)
+	return !e.Empty && !l.isLostLocked(e)
 }

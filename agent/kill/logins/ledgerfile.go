@@ -28,7 +28,7 @@ type stored struct {
 	Owner  json.RawMessage `json:"owner"`
 	BootID string          `json:"boot_id"` // to which the boot times in Owner belong
 
-	// Empty means that the host found nothing to kill, or confirmed the end, so its silence hides nothing.
+	// Empty means that the host found nothing to kill, or confirmed that nothing survived, so its silence hides nothing.
 	Empty       bool      `json:"empty,omitempty"`
 	End         string    `json:"end,omitempty"`
 	SilentSince time.Time `json:"silent_since,omitzero"` // the host's first failure to answer

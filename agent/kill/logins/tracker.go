@@ -103,9 +103,9 @@ type login struct {
 func New(c Config) *Tracker {
 	t := &Tracker{Config: c, wake: make(chan struct{}, 1), logins: map[uint64]*login{}}
 	t.isEmpty.Store(true)
-	if err := t.untracked.load(c.UntrackedFile); err != nil {
-		c.Log.Error("kills won't mention earlier untracked logins", "error", err)
-	}
+	t.untracked.file = c.UntrackedFile
+	t.untracked.logins = map[untrackedKey]untrackedLogin{}
+	t.loadUntracked()
 	if c.Ledger != nil {
 		c.Ledger.finished = func() {
 			t.isStale.Store(true)
@@ -282,6 +282,8 @@ func (l *login) isEnding() bool {
 func (t *Tracker) Run(ctx context.Context) error {
 	timer := time.NewTimer(0)
 	defer timer.Stop()
+
+	t.loadUntracked() // again, now that an old process has handed over
 
 	var refreshAt session.Instant
 	for {

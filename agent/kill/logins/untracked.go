@@ -28,9 +28,10 @@ const (
 )
 
 // untrackedLogins remembers the logins that were allowed without a claim. Those behind connectors are also stored,
-// because their processes outlive a reboot of the node. Call load first. It is safe for concurrent use.
+// because their processes outlive a reboot of the node. It is safe for concurrent use.
 type untrackedLogins struct {
-	file string // empty: nothing is stored
+	file    string     // empty: nothing is stored
+	writing sync.Mutex // held while the file is written, which no kill waits for
 
 	mu       sync.Mutex
 	logins   map[untrackedKey]untrackedLogin
@@ -51,11 +52,9 @@ func (l untrackedLogin) key() untrackedKey {
 	return untrackedKey{l.Session.Identity.Issuer, l.Session.Identity.Subject, l.Service}
 }
 
-func (u *untrackedLogins) load(file string) error {
-	u.file = file
-	u.logins = map[untrackedKey]untrackedLogin{}
-
-	data, err := os.ReadFile(file)
+// load adds the stored logins. During an upgrade, the old process can store more of them.
+func (u *untrackedLogins) load() error {
+	data, err := os.ReadFile(u.file)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil
 	}
@@ -64,8 +63,13 @@ func (u *untrackedLogins) load(file string) error {
 		err = json.Unmarshal(data, &list)
 	}
 
+	u.mu.Lock()
+	defer u.mu.Unlock()
+
 	for _, l := range list {
-		u.logins[l.key()] = l
+		if l.At.After(u.logins[l.key()].At) {
+			u.logins[l.key()] = l
+		}
 	}
 	return err
 }
@@ -76,33 +80,42 @@ func (u *untrackedLogins) add(s session.Session, service string, now time.Time) 
 	o.setSession(&s)
 	l := untrackedLogin{Session: o.Session, Service: service, At: now}
 
-	u.mu.Lock()
-	defer u.mu.Unlock()
-
-	if last, known := u.logins[l.key()]; known && now.Sub(last.At) < 24*time.Hour {
-		l.At = last.At
-		u.logins[l.key()] = l
-		return nil
-	}
-
-	maps.DeleteFunc(u.logins, func(key untrackedKey, old untrackedLogin) bool {
-		return key == l.key() || now.Sub(old.At) > keepUntracked
-	})
-	if len(u.logins) >= maxUntracked {
-		u.overflow = service
-		return nil
-	}
-	u.logins[l.key()] = l
-
 	isLocal := func(l untrackedLogin) bool { return servicename.Host(l.Service) == "" }
-	if u.file == "" || isLocal(l) {
+	if !u.remember(l) || u.file == "" || isLocal(l) {
 		return nil
 	}
-	data, err := json.Marshal(slices.DeleteFunc(slices.Collect(maps.Values(u.logins)), isLocal))
+
+	u.writing.Lock()
+	defer u.writing.Unlock()
+
+	logins, _ := u.snapshot()
+	data, err := json.Marshal(slices.DeleteFunc(logins, isLocal))
 	if err != nil {
 		return err
 	}
 	return atomicfile.Write(u.file, data)
+}
+
+// remember reports whether a login is worth storing.
+func (u *untrackedLogins) remember(l untrackedLogin) bool {
+	u.mu.Lock()
+	defer u.mu.Unlock()
+
+	if last, known := u.logins[l.key()]; known && l.At.Sub(last.At) < 24*time.Hour {
+		l.At = last.At
+		u.logins[l.key()] = l
+		return false
+	}
+
+	maps.DeleteFunc(u.logins, func(key untrackedKey, old untrackedLogin) bool {
+		return key == l.key() || l.At.Sub(old.At) > keepUntracked
+	})
+	if len(u.logins) >= maxUntracked {
+		u.overflow = l.Service
+		return false
+	}
+	u.logins[l.key()] = l
+	return true
 }
 
 func (u *untrackedLogins) snapshot() (logins []untrackedLogin, overflow string) {
@@ -110,6 +123,12 @@ func (u *untrackedLogins) snapshot() (logins []untrackedLogin, overflow string) 
 	defer u.mu.Unlock()
 
 	return slices.Collect(maps.Values(u.logins)), u.overflow
+}
+
+func (t *Tracker) loadUntracked() {
+	if err := t.untracked.load(); err != nil {
+		t.Log.Error("kills won't mention earlier untracked logins", "error", err)
+	}
 }
 
 func (t *Tracker) noteUntracked(s session.Session, service string) {

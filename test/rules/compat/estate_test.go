@@ -219,7 +219,7 @@ func TestKillNamesSSHBehindAnOldConnector(t *testing.T) {
 	kit.Long(t)
 	each(t, live, func(t *testing.T, r release) {
 		sshd := peers.StartEcho(t)
-		a := harness.Start(t, harness.Config{Gateway: harness.SiteAddress(t), Extra: harness.OwnCluster(t),
+		a := startSite(t, harness.Config{Extra: harness.OwnCluster(t),
 			Services: fmt.Sprintf("  - {name: ssh, protocol: ssh, upstream: %q, connectors: {}, allow: 'true'}\n", sshd)})
 		old := &connector{name: "web1", dir: t.TempDir(), allow: sshd}
 		old.start(t, r.program(t), "--join", a.ConnectorToken(t, "web1"))
