@@ -19,7 +19,8 @@ import (
 	"github.com/curfew-proxy/curfew/internal/session"
 )
 
-// What people have started through SSH is known only to the node that carried it, as statements are. The same question asks for both.
+// What people have started through SSH is known only to the node that carried it, as statements are. The same
+// question asks for both.
 
 // maxPreviewed limits the sessions that the question of a dry run names.
 const maxPreviewed = 500

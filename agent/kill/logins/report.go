@@ -23,7 +23,8 @@ import (
 // maxNamed limits the connectors in one message.
 const maxNamed = 5
 
-// Report describes processes on this host, and on the hosts that this node reaches through connectors. Nodes send it to each other.
+// Report describes processes on this host, and on the hosts that this node reaches through connectors. Nodes
+// send it to each other.
 type Report struct {
 	api.ProcessCounts
 	List      []api.Process `json:"list,omitempty"`     // the first ones, without api.Process.Node

@@ -24,7 +24,8 @@ func Message(header []byte, text string) []byte {
 	// Drivers send their first hello as a legacy query, and expect a legacy reply.
 	opcode, prefix := uint32(opMsg), make([]byte, 5) // flags, and the kind of the section
 	if le.Uint32(header[12:]) == opQuery {
-		opcode, prefix = opReply, le.AppendUint32(make([]byte, 16), 1) // flags, cursor, position, and one document
+		opcode = opReply
+		prefix = le.AppendUint32(make([]byte, 16), 1) // flags, cursor, position, and one document
 	}
 
 	fields := le.AppendUint64([]byte("\x01ok\x00"), 0)

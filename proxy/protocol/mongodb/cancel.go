@@ -301,7 +301,8 @@ func (t *target) review(op listed, isListed bool, now time.Time) {
 
 // dueOperations returns the operations that can be killed without releasing another one, newest first.
 func dueOperations(list []listed, targets map[uint32]*target, now time.Time) (due []listed) {
-	lowest, lowestStranger := inTransaction, inTransaction
+	lowest := inTransaction
+	lowestStranger := inTransaction
 	for _, op := range list {
 		t := targets[op.connection]
 		switch {

@@ -68,9 +68,11 @@ func (m message) body() bsoncore.Document {
 // doesn't start with its body.
 func (m message) command() []byte {
 	rest := m[prefixSize:]
-	lead, skip := "\x00", 0 // the kind of the section
+	lead := "\x00" // the kind of the section
+	skip := 0
 	if m.opcode() == opQuery {
-		lead, skip = "admin.$cmd\x00", 8 // the namespace, and two counts
+		lead = "admin.$cmd\x00" // the namespace
+		skip = 8                // two counts
 	}
 
 	keyOffset := len(lead) + skip + 5 // after the size of the document and the type of the element

@@ -206,7 +206,8 @@ func (t *tracker) beginResponse(m message) (step wire.Step) {
 	if len(m) < prefixSize {
 		return step
 	}
-	size, r := m.size(), &t.pending
+	size := m.size()
+	r := &t.pending
 	if r.kind == none || size <= prefixSize || r.kind == greeting && size > maxHello {
 		return wire.Step{Err: wire.ErrLost}
 	}
@@ -228,7 +229,8 @@ func (t *tracker) beginResponse(m message) (step wire.Step) {
 			return wire.Step{Err: errNotPrimary}
 		}
 	case r.kind == getMore:
-		t.emptyBatch, t.quietCursor = inspect && isEmptyBatch(m[:size]), 0
+		t.emptyBatch = inspect && isEmptyBatch(m[:size])
+		t.quietCursor = 0
 		if t.emptyBatch {
 			t.quietCursor = numberAt(m[:size].body(), "cursor", "id")
 		}
@@ -288,7 +290,9 @@ func (t *tracker) Running() (int, wire.Cancel) {
 		return 1, func(context.Context, wire.Server) (int, error) { return 1, nil }
 	}
 
-	canceller, backend, polls := t.canceller, t.backend, t.pending.polls
+	canceller := t.canceller
+	backend := t.backend
+	polls := t.pending.polls
 	return 1, func(ctx context.Context, s wire.Server) (int, error) {
 		if s.Unsent() { // the rest of the request must not arrive after the cancel
 			s.Disconnect()
