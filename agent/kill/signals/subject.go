@@ -261,7 +261,7 @@ func matchOf(iss, id string, as role) session.Match {
 
 // identifier returns a member that is required. Its maximum length is most bytes.
 func identifier(c jose.Claims, name string, most int) (string, error) {
-	v, err := c.Text(name)
+	v, err := c.Identifier(name)
 	switch {
 	case err != nil:
 		return "", fmt.Errorf("subject: %w", err)

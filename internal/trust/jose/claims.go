@@ -7,12 +7,15 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"io"
 	"math"
 	"slices"
 	"strings"
 	"time"
 	"unicode"
 	"unicode/utf8"
+
+	"github.com/curfew-proxy/curfew/internal/util/jsonbody"
 )
 
 const (
@@ -56,7 +59,10 @@ func ParseClaims(payload []byte) (Claims, error) {
 	if _, err := dec.Token(); err != nil {
 		return nil, fmt.Errorf("read claims: %w", err)
 	}
-	if dec.More() {
+
+	// Decoder.More would overlook a closing bracket, and everything after it.
+	_, err := dec.Token()
+	if !errors.Is(err, io.EOF) {
 		return nil, errors.New("unexpected data after the claims")
 	}
 	return all, nil
@@ -85,6 +91,16 @@ func (c Claims) Text(name string) (string, error) {
 		return "", fmt.Errorf("claim %s is not a string", name)
 	}
 	return s, nil
+}
+
+// Identifier is [Claims.Text] for a claim that selects a user or a session. It refuses half of a surrogate pair, which
+// Text replaces, so that two different identifiers never become equal.
+func (c Claims) Identifier(name string) (string, error) {
+	text, err := jsonbody.Text(c[name])
+	if err != nil {
+		return "", fmt.Errorf("claim %s %w", name, err)
+	}
+	return text, nil
 }
 
 // Texts returns a claim that must be a string or an array of strings, or nil if there is none.
@@ -147,7 +163,7 @@ func (c Claims) At(path string) (json.RawMessage, error) {
 
 // Subject returns the claim sub, which must be there, printable, and of at most MaxSubject bytes.
 func (c Claims) Subject() (string, error) {
-	sub, err := c.Text("sub")
+	sub, err := c.Identifier("sub")
 	switch {
 	case err != nil:
 		return "", err
@@ -163,7 +179,7 @@ func (c Claims) Subject() (string, error) {
 
 // SessionID returns the claim sid: the ID of the issuer's own session, or "". It must be printable, and of at most MaxSubject bytes.
 func (c Claims) SessionID() (string, error) {
-	sid, err := c.Text("sid")
+	sid, err := c.Identifier("sid")
 	if err == nil && (len(sid) > MaxSubject || !IsPrintable(sid)) {
 		return "", errors.New("claim sid is too long or not printable")
 	}

@@ -91,3 +91,32 @@ func TestValues(t *testing.T) {
 		t.Errorf("%#v, %v\nwant %#v", have, err, want)
 	}
 }
+
+func TestNothingMayFollowTheClaims(t *testing.T) {
+	for rest, wantValid := range map[string]bool{"": true, " \r\n": true, "] anything": false, "}": false, ",": false, "{}": false} {
+		_, err := ParseClaims([]byte(`{"sub":"a"}` + rest))
+		if (err == nil) != wantValid {
+			t.Errorf("followed by %q: error %v, want valid = %t", rest, err, wantValid)
+		}
+	}
+}
+
+func TestIdentifiersAreDecodedWithoutLoss(t *testing.T) {
+	c, err := ParseClaims([]byte(`{"sub":"a\ud800","sid":"a\udc00","name":"Ann \ud83d","id":"\ud83d\ude00"}`))
+	if err != nil {
+		t.Fatal(err)
+	}
+
+	if sub, err := c.Subject(); err == nil {
+		t.Errorf("half of a surrogate pair became the subject %q", sub)
+	}
+	if sid, err := c.SessionID(); err == nil {
+		t.Errorf("half of a surrogate pair became the session ID %q", sid)
+	}
+	if id, err := c.Identifier("id"); id != "😀" {
+		t.Errorf("a whole pair is %q, %v", id, err)
+	}
+	if name, err := c.Text("name"); name != "Ann \uFFFD" {
+		t.Errorf("a truncated display name, which must lock nobody out, is %q, %v", name, err)
+	}
+}
