@@ -27,10 +27,13 @@ func (i Identity) HasGroupNamed(name string) bool {
 
 // TrimName removes the white space around a name, which nobody sees in a list and which is easily pasted along.
 // A name of only spaces stays as it is, because an empty selector would match everybody.
-func TrimName(name string) string {
-	isSpace := func(r rune) bool { return unicode.IsSpace(r) || r == '\u200B' || r == '\uFEFF' } // these have no width
-	return cmp.Or(strings.TrimFunc(name, isSpace), name)
-}
+func TrimName(name string) string { return cmp.Or(strings.TrimFunc(name, isSpace), name) }
+
+// IsBlank reports whether a name is empty, or has only what [TrimName] removes.
+func IsBlank(name string) bool { return strings.TrimFunc(name, isSpace) == "" }
+
+// isSpace includes two characters that have no width.
+func isSpace(r rune) bool { return unicode.IsSpace(r) || r == '\u200B' || r == '\uFEFF' }
 
 // SameName reports whether two names differ at most in letter case and in the spaces around them.
 func SameName(a, b string) bool { return strings.EqualFold(TrimName(a), TrimName(b)) }

@@ -17,7 +17,13 @@ import (
 
 func (s *Server) kill(r *http.Request) (any, error) {
 	var req api.KillRequest
-	if err := readJSON(r, &req); err != nil {
+	blank, err := readSelectors(r, &req)
+	if err != nil {
+		return nil, err
+	}
+
+	isSpecific := req.Subject != "" || req.Session != "" || req.Connection != 0 || req.All
+	if err := refuseBlank(blank, isSpecific); err != nil {
 		return nil, err
 	}
 	return s.carryOut(r, req)
@@ -26,8 +32,7 @@ func (s *Server) kill(r *http.Request) (any, error) {
 // carryOut checks a kill and the roles for it, and carries it out.
 func (s *Server) carryOut(r *http.Request, req api.KillRequest) (any, error) {
 	req = cleanKill(req)
-	if err := cmp.Or(checkName(req.Subject), checkName(req.Group), checkConnection(req), checkLock(req),
-		checkIssuer(req)); err != nil {
+	if err := cmp.Or(checkConnection(req), checkLock(req), checkIssuer(req)); err != nil {
 		return nil, err
 	}
 	if err := s.placeKill(&req); err != nil {
@@ -66,9 +71,8 @@ func (s *Server) carryOut(r *http.Request, req api.KillRequest) (any, error) {
 	return res, nil
 }
 
-// cleanKill removes from a kill what must not get it refused, or make it miss.
+// cleanKill removes the spaces around names, which would make a kill miss.
 func cleanKill(req api.KillRequest) api.KillRequest {
-	req.Reason = session.CleanMessage(req.Reason)
 	req.Session = session.TrimName(req.Session)
 	req.Group = session.TrimName(req.Group)
 	req.Service = session.TrimName(req.Service)
@@ -96,7 +100,12 @@ func checkIssuer(req api.KillRequest) error {
 		return badRequest("an issuer requires a subject, and can't be combined with another "+
 			"selector or a lock", "to lock one user, specify a session")
 	}
-	return checkName(req.Issuer)
+
+	// These two aren't trimmed, and control characters have other meanings in cutoffs.
+	if req.Issuer != "" && strings.ContainsFunc(req.Issuer+req.Subject, unicode.IsControl) {
+		return badRequest("the issuer or the subject contains control characters", "copy them from: curfew sessions")
+	}
+	return nil
 }
 
 func (s *Server) create(r *http.Request) (any, error) {
@@ -107,6 +116,8 @@ func (s *Server) create(r *http.Request) (any, error) {
 	switch {
 	case req.Subject == "" || strings.ContainsFunc(req.Subject, unicode.IsControl):
 		return nil, badRequest("a session needs a subject without control characters", "specify the user or machine")
+	case slices.ContainsFunc(req.Groups, session.IsBlank):
+		return nil, badRequest("a group is null or blank", "name the group, or omit it")
 	case req.TTL <= 0 || req.Idle < 0:
 		return nil, badRequest("a session needs a time to live greater than zero", "set one, such as 1h")
 	case slices.ContainsFunc(req.BindAddrs, func(a netip.Addr) bool { return !a.IsValid() || a.IsUnspecified() }):

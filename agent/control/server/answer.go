@@ -7,8 +7,6 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
-	"fmt"
-	"io"
 	"net/http"
 	"strconv"
 
@@ -57,19 +55,6 @@ func judged(result any, verdict *api.Verdict, doubt string) any {
 		return result
 	}
 	return killreport.NewResponse(result, *verdict, doubt)
-}
-
-// readJSON reads exactly one JSON value. It refuses unknown fields: to ignore a misspelt selector would end more sessions.
-func readJSON(r *http.Request, v any) error {
-	dec := json.NewDecoder(r.Body)
-	dec.DisallowUnknownFields()
-	if err := dec.Decode(v); err != nil {
-		return badRequest(fmt.Sprintf("read request: %v", err), "")
-	}
-	if _, err := dec.Token(); !errors.Is(err, io.EOF) {
-		return badRequest("read request: more than one JSON value", "")
-	}
-	return nil
 }
 
 func orEmpty[T any](list []T) []T {

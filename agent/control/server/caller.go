@@ -71,7 +71,7 @@ func (s *Server) needs(role string, next http.HandlerFunc) http.HandlerFunc {
 func receiveBody(w http.ResponseWriter, r *http.Request) error {
 	body, err := io.ReadAll(http.MaxBytesReader(w, r.Body, maxBody))
 	if err != nil {
-		return badRequest(fmt.Sprintf("read request: %v", err), "")
+		return unreadable(err)
 	}
 	r.Body = io.NopCloser(bytes.NewReader(body))
 	return nil

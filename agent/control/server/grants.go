@@ -9,7 +9,6 @@ import (
 
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/internal/report/killreport"
-	"github.com/curfew-proxy/curfew/internal/session"
 )
 
 // Grants lists, gives and revokes grants. It decides itself what a caller may do. Its errors are like those of an Actor.
@@ -29,11 +28,7 @@ func (s *Server) grant(r *http.Request) (any, error) {
 	if err := readJSON(r, &req); err != nil {
 		return nil, err
 	}
-	if err := cmp.Or(checkName(req.Who), checkName(req.Issuer), checkName(req.Name)); err != nil {
-		return nil, err
-	}
 
-	req.Reason = session.CleanMessage(req.Reason)
 	switch {
 	case req.Who == "" || req.Name == "":
 		return nil, badRequest("a grant needs a user and a name", "set both")
@@ -48,11 +43,7 @@ func (s *Server) revoke(r *http.Request) (any, error) {
 	if err := readJSON(r, &req); err != nil {
 		return nil, err
 	}
-	if err := cmp.Or(checkName(req.ID), checkName(req.Who), checkName(req.Issuer), checkName(req.Name)); err != nil {
-		return nil, err
-	}
 
-	req.Reason = session.CleanMessage(req.Reason)
 	switch {
 	case req.ID == "" && (req.Who == "" || req.Name == ""):
 		return nil, badRequest("a revocation needs either a grant ID or a user and a grant name",

@@ -3,6 +3,7 @@
 package server
 
 import (
+	"cmp"
 	"net/http"
 	"strconv"
 	"strings"
@@ -34,9 +35,12 @@ func (s *Server) sessions(r *http.Request) (any, error) {
 }
 
 func sessionListOf(r *http.Request) (session.List, error) {
-	limit, err := limitOf(r)
-	return session.List{Ended: r.FormValue("all") == "true", Subject: r.FormValue("subject"),
-		Text: filterText(r.FormValue("filter")), Soonest: r.FormValue("sort") == control.SortByLeft, Limit: limit}, err
+	limit, limitErr := limitOf(r)
+	all, allErr := switchOf(r, "all")
+
+	l := session.List{Ended: all, Subject: r.FormValue("subject"), Text: filterText(r.FormValue("filter")),
+		Soonest: r.FormValue("sort") == control.SortByLeft, Limit: limit}
+	return l, cmp.Or(limitErr, allErr)
 }
 
 // filterText returns a filter in lower case, and without the spaces that pasting or a phone's keyboard adds.

@@ -5,9 +5,6 @@ package server
 import (
 	"context"
 	"net/http"
-	"strings"
-	"unicode"
-	"unicode/utf8"
 
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/internal/report/killreport"
@@ -24,28 +21,26 @@ type Locks interface {
 	Near(name string) []string
 }
 
-// maxName is the longest name of a user or a group in a kill or a lock, in bytes. All nodes store it.
-const maxName = 1024
-
 func (s *Server) locks(*http.Request) (any, error) { return orEmpty(s.cfg.Locks.Locks()), nil }
 
 func (s *Server) names(r *http.Request) (any, error) {
-	name := r.FormValue("near")
-	if err := checkName(name); err != nil {
-		return nil, err
-	}
-	return orEmpty(s.cfg.Locks.Near(name)), nil
+	return orEmpty(s.cfg.Locks.Near(r.FormValue("near"))), nil
 }
 
 func (s *Server) lock(r *http.Request) (any, error) {
 	var req api.LockRequest
-	if err := readJSON(r, &req); err != nil {
+	blank, err := readSelectors(r, &req)
+	if err != nil {
 		return nil, err
 	}
+	if err := refuseBlank(blank, req.Subject != ""); err != nil {
+		return nil, err
+	}
+
 	switch {
 	case count(req.Subject, req.Group) != 1:
 		return nil, badRequest("a lock needs either a subject or a group", "set one of them")
-	case strings.TrimSpace(req.Reason) == "":
+	case req.Reason == "":
 		return nil, badRequest("a lock needs a reason", "give a reason for the user and for whoever lifts the lock")
 	}
 	return s.carryOut(r, req.Kill())
@@ -53,17 +48,16 @@ func (s *Server) lock(r *http.Request) (any, error) {
 
 func (s *Server) unlock(r *http.Request) (any, error) {
 	var req api.UnlockRequest
-	if err := readJSON(r, &req); err != nil {
+	blank, err := readSelectors(r, &req)
+	if err != nil {
 		return nil, err
 	}
-
-	req.Reason = session.CleanMessage(req.Reason)
+	if err := refuseBlank(blank, req.ID != "" || req.Subject != ""); err != nil {
+		return nil, err
+	}
 	if count(req.ID, req.Subject, req.Group) != 1 {
 		return nil, badRequest("an unlock needs exactly one of a lock ID, a subject, or a group",
 			"list the locks with: curfew locks")
-	}
-	if err := checkName(req.ID + req.Subject + req.Group); err != nil {
-		return nil, err
 	}
 
 	res, err := s.cfg.Locks.Unlock(r.Context(), req, callerOf(r).Caller)
@@ -84,14 +78,6 @@ func checkLock(req api.KillRequest) error {
 			"lock each user with: curfew lock --subject NAME --reason TEXT")
 	case length < 0 || length >= session.MaxLifetime:
 		return badRequest("a timed lock can last up to 365 days", "omit the duration to keep the lock until it's lifted")
-	}
-	return nil
-}
-
-// checkName refuses a text that cannot be the name of a user or a group.
-func checkName(name string) error {
-	if len(name) > maxName || !utf8.ValidString(name) || strings.ContainsFunc(name, unicode.IsControl) {
-		return badRequest("a name is too long or contains control characters", "copy it from: curfew sessions")
 	}
 	return nil
 }

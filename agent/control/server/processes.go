@@ -14,12 +14,12 @@ const maxProgram = 4096
 
 // processes lists what people have started through SSH. The parameters are the fields of api.ProcessQuery.
 func (s *Server) processes(r *http.Request) (any, error) {
-	q := api.ProcessQuery{Subject: r.FormValue("subject"), Revoked: r.FormValue("revoked") == "true"}
-	if err := checkName(q.Subject); err != nil {
+	revoked, err := switchOf(r, "revoked")
+	if err != nil {
 		return nil, err
 	}
 
-	var err error
+	q := api.ProcessQuery{Subject: r.FormValue("subject"), Revoked: revoked}
 	q.Service, q.Node, err = s.placeOf(r.FormValue("service"), r.FormValue("node"))
 	if err != nil {
 		return nil, err

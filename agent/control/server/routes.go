@@ -77,7 +77,7 @@ func Roles() map[string]string {
 func (s *Server) routes() *http.ServeMux {
 	mux := http.NewServeMux()
 	for pattern, route := range s.routeTable() {
-		mux.HandleFunc(pattern, s.needs(route.role, route.serve))
+		mux.HandleFunc(pattern, s.needs(route.role, withCheckedURL(route.serve)))
 	}
 	mux.HandleFunc("/", func(w http.ResponseWriter, r *http.Request) {
 		if err := api.CheckVersion(r.URL.Path); err != nil {

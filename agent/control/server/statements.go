@@ -5,9 +5,9 @@ package server
 import (
 	"fmt"
 	"net/http"
+	"slices"
 
 	"github.com/curfew-proxy/curfew/agent/api"
-	"github.com/curfew-proxy/curfew/internal/session"
 )
 
 func (s *Server) clearStatements(r *http.Request) (any, error) {
@@ -16,11 +16,12 @@ func (s *Server) clearStatements(r *http.Request) (any, error) {
 		return nil, err
 	}
 
-	req.Reason = session.CleanMessage(req.Reason)
 	switch {
 	case len(req.Connections) == 0 || len(req.Connections) > api.MaxListed:
 		return nil, badRequest(fmt.Sprintf("specify between 1 and %d connections", api.MaxListed),
 			"you can find their IDs in the kill report")
+	case slices.Contains(req.Connections, 0):
+		return nil, badRequest("a connection is null or 0", "you can find the IDs in the kill report")
 	case req.Reason == "":
 		return nil, badRequest("a reason is required for the audit log", "use --reason to say what you checked")
 	}

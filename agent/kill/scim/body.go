@@ -12,7 +12,8 @@ import (
 	"strings"
 
 	"github.com/curfew-proxy/curfew/agent/kill/scim/directory"
-	"github.com/curfew-proxy/curfew/internal/trust/jose"
+	"github.com/curfew-proxy/curfew/internal/session"
+	"github.com/curfew-proxy/curfew/internal/util/jsonbody"
 )
 
 // maxAttributes limits the attributes in a request. Only maxBody limits memberships: some directories send one
@@ -42,21 +43,29 @@ func read[T any](r *http.Request, parse func([]byte) (T, error)) (none T, _ erro
 // members is a JSON object of a request. Its names are as attributeName returns them.
 type members map[string]json.RawMessage
 
-// parseObject reads an object. It refuses one with two members of the same name.
+// ambiguous is the value of an attribute that an object has twice. It's no JSON, so it fails wherever the attribute
+// matters, and holds up nothing where it doesn't.
+const ambiguous = "given more than once"
+
+// parseObject reads an object.
 func parseObject(raw []byte) (members, error) {
-	c, err := jose.ParseClaims(raw)
+	fields, err := jsonbody.Fields(raw)
 	if err != nil {
 		return nil, badRequest("invalidSyntax", "%v", err)
 	}
-	o := make(members, len(c))
-	for name, value := range c {
-		short := attributeName(name)
-		if _, dup := o[short]; dup {
-			return nil, badRequest("invalidSyntax", "duplicate attribute %s", jose.Printable(short))
-		}
-		o[short] = value
+
+	o := make(members, len(fields))
+	for _, field := range fields {
+		o.add(attributeName(field.Name), field.Value)
 	}
 	return o, nil
+}
+
+func (o members) add(name string, value json.RawMessage) {
+	if o[name] != nil {
+		value = json.RawMessage(ambiguous)
+	}
+	o[name] = value
 }
 
 // attributeName returns the name of an attribute without its core schema, in lower case: RFC 7643, section 2.1.
@@ -70,19 +79,23 @@ func attributeName(path string) string {
 
 func isNull(raw json.RawMessage) bool { return raw == nil || string(raw) == "null" }
 
-// parseText reads a string. A missing value is "".
+// parseText reads a string that can be decoded without loss. A missing value is "".
 func parseText(raw json.RawMessage) (s string, ok bool) {
-	ok = isNull(raw) || json.Unmarshal(raw, &s) == nil
-	return s, ok
+	s, err := jsonbody.Text(raw)
+	return s, err == nil
 }
 
-// parseName reads an attribute that identifies a resource.
+// parseName reads an attribute that identifies a resource. A blank one is "".
 func parseName(attribute string, raw json.RawMessage) (string, error) {
 	s, ok := parseText(raw)
 	s = strings.Trim(s, "\t\r\n")
-	if !ok || !isName(s) {
-		return "", badRequest("invalidValue", "%s must be a printable string of up to %d bytes",
+
+	switch {
+	case !ok || !isName(s):
+		return "", badRequest("invalidValue", "%s must be one printable UTF-8 string of up to %d bytes",
 			attribute, directory.MaxName)
+	case session.IsBlank(s):
+		return "", nil
 	}
 	return s, nil
 }
@@ -110,6 +123,8 @@ type operation struct {
 	op string
 	path
 	value json.RawMessage
+	// unreadable is set instead of the other fields if a part of the request isn't an operation at all.
+	unreadable error
 }
 
 // operationsOf returns an operation for each member of an object. A name can be a path, such as name.givenName.
@@ -118,24 +133,23 @@ func operationsOf(op string, raw []byte) ([]operation, error) {
 	if err != nil {
 		return nil, err
 	}
+
+	var list []operation
 	if core := strings.ToLower(schemaUser); o[core] != nil { // some clients nest it like an extension
 		nested, err := parseObject(o[core])
 		if err != nil {
-			return nil, err
+			list = append(list, operation{unreadable: err})
 		}
 		for name, value := range nested {
-			if _, dup := o[name]; dup {
-				return nil, badRequest("invalidSyntax", "duplicate attribute %s", jose.Printable(name))
-			}
-			o[name] = value
+			o.add(name, value)
 		}
 	}
+
 	if len(o) > maxAttributes {
 		return nil, badRequest("invalidSyntax", "an object has more than %d attributes", maxAttributes)
 	}
-	var list []operation
 	for _, name := range slices.Sorted(maps.Keys(o)) {
-		list = append(list, operation{op, parsePath(name), o[name]})
+		list = append(list, operation{op: op, path: parsePath(name), value: o[name]})
 	}
 	return list, nil
 }
@@ -154,8 +168,8 @@ func parsePatch(body []byte) (all []operation, _ error) {
 	attributes := 0
 	for _, raw := range raws {
 		some, err := parseOperation(raw)
-		if err != nil {
-			return nil, err
+		if err != nil { // another operation may deactivate the user
+			some = []operation{{unreadable: err}}
 		}
 
 		all = append(all, some...)
@@ -183,11 +197,11 @@ func parseOperation(raw []byte) ([]operation, error) {
 	case op != opAdd && op != opReplace && op != opRemove:
 		return nil, badRequest("invalidSyntax", "op must be add, replace, or remove")
 	case !ok:
-		return nil, badRequest("invalidSyntax", "path must be a string")
+		return nil, badRequest("invalidSyntax", "path must be one UTF-8 string")
 	case text == "":
 		return operationsOf(op, o["value"])
 	}
-	return []operation{{op, parsePath(text), o["value"]}}, nil
+	return []operation{{op: op, path: parsePath(text), value: o["value"]}}, nil
 }
 
 // newValue returns the value of the attribute after the operation, or nil.

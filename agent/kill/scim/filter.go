@@ -3,7 +3,6 @@
 package scim
 
 import (
-	"encoding/json"
 	"errors"
 	"slices"
 	"strconv"
@@ -44,9 +43,9 @@ func skeleton(text string) (_ string, texts []string, err error) {
 		return "", nil, errors.New("too long")
 	}
 	text = quoted().ReplaceAllStringFunc(text, func(literal string) string {
-		var s string
-		if json.Unmarshal([]byte(literal), &s) != nil {
-			err = errors.New("a string is not valid JSON")
+		s, ok := parseText([]byte(literal))
+		if !ok {
+			err = errors.New("a string is not valid JSON in UTF-8")
 		}
 		texts = append(texts, s)
 		return `"` + strconv.Itoa(len(texts)-1) + `"`

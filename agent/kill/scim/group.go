@@ -11,6 +11,7 @@ import (
 	"slices"
 
 	"github.com/curfew-proxy/curfew/agent/kill/scim/directory"
+	"github.com/curfew-proxy/curfew/internal/session"
 )
 
 // The agent stores the names of groups, but not their members: the provider's tokens decide who is in a group.
@@ -48,6 +49,10 @@ func parseGroupPatch(body []byte) (*groupChange, error) {
 func groupChangeOf(ops []operation) (*groupChange, error) {
 	c := &groupChange{}
 	for _, o := range ops {
+		if o.unreadable != nil { // it may be about members
+			return nil, o.unreadable
+		}
+
 		var nameErr error
 		switch o.attribute {
 		case "displayname":
@@ -92,19 +97,27 @@ func (c *groupChange) editMembers(o *operation) error {
 	return nil
 }
 
-// parseReferences returns the IDs in a list of objects with a value.
-func parseReferences(raw json.RawMessage) ([]string, error) {
+// parseReferences returns the IDs in a list of objects with a value. It skips blank ones, unless the list has no other:
+// an empty list can mean all members.
+func parseReferences(raw json.RawMessage) (ids []string, _ error) {
 	list := parseList(raw)
-	ids := make([]string, len(list))
-	for i, one := range list {
+	for _, one := range list {
 		o, err := parseObject(one)
 		if err != nil {
 			return nil, err
 		}
-		var ok bool
-		if ids[i], ok = parseText(o["value"]); !ok {
-			return nil, badRequest("invalidValue", "a group member's value must be a string")
+
+		id, ok := parseText(o["value"])
+		if !ok {
+			return nil, badRequest("invalidValue", "a group member's value must be one UTF-8 string")
 		}
+		if !session.IsBlank(id) {
+			ids = append(ids, id)
+		}
+	}
+
+	if len(list) > 0 && len(ids) == 0 {
+		return nil, badRequest("invalidValue", "a group member's value is null or blank")
 	}
 	return ids, nil
 }

@@ -153,6 +153,9 @@ func parseQuery(raw string) (f filter, start, count int, _ error) {
 	if err != nil {
 		return f, 0, 0, badRequest("invalidFilter", "the query isn't URL-encoded")
 	}
+	if len(query["filter"]) > 1 {
+		return f, 0, 0, badRequest("invalidFilter", "the filter is given more than once")
+	}
 	start, count = 1, maxResults
 	for name, to := range map[string]*int{"startIndex": &start, "count": &count} {
 		if text := query.Get(name); text != "" {

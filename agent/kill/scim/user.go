@@ -30,8 +30,8 @@ func (p *Provisioner) createUser(req *http.Request) (int, any, error) {
 		return 0, nil, err
 	}
 	r := c.apply(directory.Record{Key: p.key(directory.User, "")})
-	if c.badName != nil || p.currentTargets(&r).empty() {
-		return 0, nil, cmp.Or(c.badName, errNoTarget)
+	if c.mistake != nil || p.currentTargets(&r).empty() {
+		return 0, nil, cmp.Or(c.mistake, errNoTarget)
 	}
 	r, err = p.create(req.Context(), r, c)
 	return http.StatusCreated, p.describe(req, &r), err

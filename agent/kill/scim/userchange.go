@@ -15,7 +15,7 @@ import (
 type userChange struct {
 	activates, deactivates bool    // at most one; neither: the state stays
 	name, externalID       *string // nil: it stays
-	badName                error   // the request has a name that is left out
+	mistake                error   // about a part of the request that is left out
 	replacesProfile        bool
 	profile                []operation
 
@@ -37,7 +37,7 @@ func parseUser(body []byte) (*userChange, error) {
 	if c.externalID != nil && *c.externalID == "" {
 		c.externalID = nil
 	}
-	c.replacesProfile = true
+	c.replacesProfile = c.mistake == nil // the stored address may be all that finds the user
 	return c, nil
 }
 
@@ -49,15 +49,23 @@ func parseUserPatch(body []byte) (*userChange, error) {
 	return changeOf(ops)
 }
 
-// changeOf sums up operations. If one of them deactivates the user, no other undoes that, and no bad name stops it.
+// changeOf sums up operations. If one of them deactivates the user, no other undoes that, and no bad one stops it: the
+// path of the request already says whom it's about.
 func changeOf(ops []operation) (*userChange, error) {
 	c := &userChange{}
 	for _, o := range ops {
+		err := cmp.Or(o.unreadable, checkEmails(&o))
+		if err != nil {
+			c.mistake = err
+			continue
+		}
+
 		switch o.simple() {
 		case "active":
 			active, ok := parseBool(o.newValue())
 			if !ok {
-				return nil, badRequest("invalidValue", "active must be true or false")
+				c.mistake = badRequest("invalidValue", "active must be either true or false")
+				continue
 			}
 			c.activates, c.deactivates = c.activates || active, c.deactivates || !active
 		case "username":
@@ -75,8 +83,8 @@ func changeOf(ops []operation) (*userChange, error) {
 			c.leaves = c.leaves || o.op != opAdd || err != nil || len(c.joins) > maxJoins
 		}
 	}
-	if c.activates = c.activates && !c.deactivates; c.badName != nil && !c.deactivates {
-		return nil, c.badName
+	if c.activates = c.activates && !c.deactivates; c.mistake != nil && !c.deactivates {
+		return nil, c.mistake
 	}
 	return c, nil
 }
@@ -87,7 +95,7 @@ const maxJoins = 16
 func (c *userChange) readName(attribute string, o *operation) *string {
 	name, err := parseName(attribute, o.newValue())
 	if err != nil {
-		c.badName = err
+		c.mistake = err
 		return nil
 	}
 	return &name
@@ -111,7 +119,7 @@ func (c *userChange) apply(r directory.Record) directory.Record {
 }
 
 // editProfile applies an operation. It ignores attributes that are not stored and values that it cannot read, and cuts
-// long ones: none of them has an effect on access.
+// long ones. Only addresses have an effect on access, and they are already checked.
 func editProfile(p *directory.Profile, o operation) {
 	switch [2]string{o.attribute, o.sub} {
 	case [2]string{"displayname"}:
@@ -136,8 +144,31 @@ func editProfile(p *directory.Profile, o operation) {
 }
 
 func printable(raw json.RawMessage) string {
-	s, _ := parseText(raw)
+	var s string
+	_ = json.Unmarshal(raw, &s) // any other value counts as empty
 	return jose.Printable(s)
+}
+
+// checkEmails refuses an operation with an address that can't be stored as it is. An address can select the user's
+// sessions: see [Provisioner.orByAddress].
+func checkEmails(o *operation) error {
+	if o.attribute != "emails" || o.sub != "" && o.sub != "value" {
+		return nil
+	}
+
+	for _, raw := range parseList(o.newValue()) {
+		if o.sub == "" {
+			parts, _ := parseObject(raw) // anything else has no address
+			raw = parts["value"]
+		}
+
+		address, err := parseName("an email address", raw)
+		if err != nil || len(address) > jose.MaxText {
+			return badRequest("invalidValue", "an email address must be one printable UTF-8 string of up to %d bytes",
+				jose.MaxText)
+		}
+	}
+	return nil
 }
 
 // editEmails applies an operation to addresses. Those without a value are to be removed.

@@ -3,7 +3,6 @@
 package signals
 
 import (
-	"bytes"
 	"context"
 	"encoding/json"
 	"errors"
@@ -14,7 +13,6 @@ import (
 	"slices"
 	"strings"
 	"unicode"
-	"unicode/utf8"
 
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/agent/kill"
@@ -22,6 +20,7 @@ import (
 	"github.com/curfew-proxy/curfew/internal/report/killreport"
 	"github.com/curfew-proxy/curfew/internal/session"
 	"github.com/curfew-proxy/curfew/internal/trust/jose"
+	"github.com/curfew-proxy/curfew/internal/util/jsonbody"
 )
 
 // maxKillBody bounds the body of a webhook's request. Senders put whole alerts into the reason.
@@ -123,33 +122,39 @@ func (h *hook) read(w http.ResponseWriter, r *http.Request) (session.Match, stri
 }
 
 // parse reads an api.KillSignal. It refuses unknown members, because they could be meant to select fewer sessions.
+//
+// A template sends null or a blank for a value that it lacks. Such a selector is ignored, which is safe because the
+// request is refused unless another one names a user or a session.
 func (h *hook) parse(body []byte) (who session.Match, reason string, err error) {
-	c, err := jose.ParseClaims(cleanBody(body))
+	members, err := jsonbody.Fields(body)
 	if err != nil {
 		return who, "", err
 	}
 
-	if raw, ok := c["reason"]; ok && json.Unmarshal(raw, &reason) != nil {
-		reason = string(raw) // a number or an object is as good a reason as a string
-	}
-	delete(c, "reason")
-
 	fields := map[string]string{}
-	for name, raw := range c {
-		if !slices.Contains(killFields, name) {
-			return who, "", fmt.Errorf("unknown field %q", jose.Printable(name))
-		}
-		if (name == "subject" || name == "email") && isBlank(raw) { // a template has no value, and the other may do
+	for _, member := range members {
+		name := session.FoldName(member.Name)
+		_, isRepeated := fields[name]
+
+		switch {
+		case name == "reason":
+			reason = jsonbody.AnyText(member.Value)
 			continue
+		case !slices.Contains(killFields, name):
+			return who, "", fmt.Errorf("unknown field %q", jose.Printable(member.Name))
+		case isRepeated:
+			return who, "", fmt.Errorf("field %s is given more than once", name)
 		}
-		if fields[name], err = parseSelector(raw); err != nil {
+
+		fields[name], err = parseSelector(member.Value)
+		if err != nil {
 			return who, "", fmt.Errorf("field %s %w", name, err)
 		}
 	}
 
 	who = session.Match{Issuer: fields["issuer"], Name: session.TrimName(fields["subject"]),
 		Email: session.TrimName(fields["email"]), SID: fields["sid"]}
-	if id, ok := fields["session"]; ok {
+	if id := fields["session"]; id != "" {
 		if who.ID, err = session.ParseID(session.TrimName(id)); err != nil {
 			return who, "", err
 		}
@@ -164,28 +169,17 @@ func (h *hook) parse(body []byte) (who session.Match, reason string, err error) 
 	return who, session.CleanMessage(reason), who.Check()
 }
 
-// cleanBody removes what a sender's template adds to valid JSON: a byte order mark, and line breaks or invalid UTF-8 in
-// the reason.
-func cleanBody(body []byte) []byte {
-	return bytes.Map(func(r rune) rune { return max(r, ' ') }, bytes.TrimPrefix(body, []byte("\uFEFF")))
-}
-
-func isBlank(raw json.RawMessage) bool {
-	var text string
-	return json.Unmarshal(raw, &text) == nil && strings.TrimSpace(text) == ""
-}
-
-// parseSelector reads a member that selects sessions. Spaces and line breaks around it are left over from the sender's script.
+// parseSelector reads a member that selects sessions, and returns "" for a blank one. Spaces and line breaks around it
+// are left over from the sender's script.
 func parseSelector(raw json.RawMessage) (string, error) {
-	var text string
-	err := json.Unmarshal(raw, &text)
-	text = strings.Trim(text, " \t\r\n")
+	text, err := jsonbody.Text(raw)
+	if err != nil || session.IsBlank(text) {
+		return "", err
+	}
 
-	switch {
-	case err != nil || text == "" || len(text) > 4*jose.MaxText || strings.ContainsFunc(text, unicode.IsControl):
-		return "", errors.New("is empty, too long, not printable, or not a string")
-	case strings.ContainsRune(text, utf8.RuneError):
-		return "", errors.New("isn't valid UTF-8")
+	text = strings.Trim(text, " \t\r\n")
+	if len(text) > 4*jose.MaxText || strings.ContainsFunc(text, unicode.IsControl) {
+		return "", errors.New("is too long or not printable")
 	}
 	return text, nil
 }

@@ -30,6 +30,7 @@ func Commands(run *cli.App) []*cobra.Command {
 		a.newClearStatementCmd()}
 	for _, cmd := range remote {
 		acceptGuesses(cmd)
+		guardSelectors(cmd)
 		cmd.PersistentFlags().StringVar(&a.Agent, "agent", "",
 			"HOST[:PORT] of an agent to administer over the network, after curfew login; "+
 				"on a host without an agent, defaults to $"+cli.AgentEnv)
