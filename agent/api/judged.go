@@ -2,8 +2,6 @@
 
 package api
 
-import "errors"
-
 // Stored records of earlier releases have no verdict, and neither has a result that the agent is still making. The
 // methods called Judged then ask Judge themselves.
 
@@ -57,14 +55,7 @@ func (r *AuditRecord) Judged() *Verdict {
 // KillOutcome unpacks the response to a kill. A kill that was carried out is an error if its verdict isn't over.
 // KillOutcome returns the result of such a kill without the error, so an error means that there is no result.
 func KillOutcome(res KillResult, err error) (KillResult, error) {
-	failed, ok := errors.AsType[*Error](err)
-	if !ok || failed.Kill == nil || failed.Verdict != nil {
-		return res, ExceptVerdict(err)
-	}
-
-	res = *failed.Kill
-	res.Failure = failed.Message
-	return res, nil
+	return res, ExceptVerdict(err)
 }
 
 // Matched reports whether an order has found a session, a connection, a statement or a process.

@@ -28,7 +28,7 @@ type KillSignal struct {
 // KillSignaled reports how many sessions were terminated on this node. No connections are left on any node.
 type KillSignaled struct {
 	Ended   int      `json:"ended"`
-	Verdict *Verdict `json:"verdict,omitempty"` // nil unless there are warnings
+	Verdict *Verdict `json:"verdict,omitempty"` // nil unless there are warnings, or `over` is false
 
 	Unseen *UnseenWork `json:"unseen,omitempty"` // nil if the kill reports no such work
 }

@@ -17,6 +17,7 @@ import (
 	"github.com/curfew-proxy/curfew/agent/identity/saml"
 	"github.com/curfew-proxy/curfew/internal/net/outage"
 	"github.com/curfew-proxy/curfew/internal/report/endtext"
+	"github.com/curfew-proxy/curfew/internal/session"
 	"github.com/curfew-proxy/curfew/internal/util/listing"
 	"github.com/curfew-proxy/curfew/internal/util/phrase"
 )
@@ -95,6 +96,11 @@ func (m *Monitor) clusterProblems() (list problemList) {
 		list.add("sessions", fmt.Sprintf("the limit of %d has been reached, "+
 			"so only administrators can sign in", m.Settings.Initial.Sessions.Max),
 			"on each node, raise sessions.max and run: curfew upgrade")
+	}
+	for _, name := range m.Table.FullLockQuotas() {
+		list.add("locks", fmt.Sprintf("%s has reached the limit of %d locks, so its further locks only kill",
+			name, session.MaxLocks), "if it's a faulty program, lock it; lift the locks that are no longer needed; "+
+			"see: curfew locks")
 	}
 	return append(list, m.Fleet.Problems()...)
 }

@@ -44,32 +44,26 @@ func (r *run) listEnded() {
 // endSelected ends the sessions that the kill of an operator selects, those with live connections first.
 func (r *run) endSelected() error {
 	r.Params.Session = r.successor(r.Params.Session)
-	req := r.Params
-	r.End = session.End{Reason: session.ReasonKilled, By: r.By.Name, Message: req.Reason, At: r.End.At}
+	r.End = session.End{Reason: session.ReasonKilled, By: r.By.Name, Message: r.Params.Reason, At: r.End.At}
 	if !r.End.IsKill() { // the administrator's name is one that the agent gives to ends of its own
 		r.End.By += " (administrator)"
 	}
-	if req.SpareProcesses {
+	if r.Params.SpareProcesses {
 		r.End.Reason = session.ReasonMaintenance
 	}
-	if req.Lock {
-		r.End.Reason = session.ReasonLocked
-		lock, isNew, raised, err := r.lockFor()
+	if r.Params.Lock {
+		raised, err := r.addRequestedLock()
 		if err != nil {
 			return err
 		}
 		defer raised()
-
-		r.Request.Locks = []session.Lock{*lock}
-		if isNew {
-			r.NewLocks = r.Request.Locks
-		}
 	} else if users := r.usersToLock(); len(users) > 0 {
 		r.End.Reason = session.ReasonLocked
 		r.Request.Locks = []session.Lock{{ID: newLockID(), Users: users, End: r.End}}
 		r.NewLocks = r.Request.Locks
 	}
 
+	req := r.Params
 	sel, _, err := r.selector(req)
 	if err != nil {
 		return err

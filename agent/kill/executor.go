@@ -116,6 +116,7 @@ type run struct {
 	silent    []string        // nodes
 
 	liftedLocks []string // earlier locks that this kill tried to reuse, but that a node had lifted
+	notLocked   string   // see api.KillResult.NotLocked
 
 	result   api.KillResult
 	proofErr error // something may be left
@@ -179,6 +180,7 @@ func (r *run) finish(ctx context.Context) Result {
 	r.prove(ctx, statements)
 	r.replaceLiftedLock(ctx, statements)
 
+	r.result.NotLocked = r.notLocked
 	if len(r.NewLocks) > 0 {
 		r.result.Lock = new(describeLock(&r.NewLocks[0]))
 	} else if r.Params.Lock { // a retry

@@ -33,7 +33,7 @@ func (r *run) usersToLock() []session.Identity {
 	}
 
 	// The kill goes ahead without room for its lock, and then warns that the user can come back.
-	if len(users) == 0 || !hasRoom(r.Table.Locks()) {
+	if len(users) == 0 || !session.HasRoomForLock(r.Table.Locks(), r.By.Name) {
 		return nil
 	}
 	return users

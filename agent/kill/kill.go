@@ -4,7 +4,7 @@
 // events, sign-outs, removals, and revocations. They all follow the same steps and get their verdict from api.Judge.
 //
 //	resolve.go, selector.go   whom a request applies to
-//	people.go, programs.go    whose access the result describes
+//	people.go, programs.go    whose access the result describes; unmatched.go decides that it's nobody's
 //	end.go, lock.go           cutoffs, locks, and the session table; repeatedlock.go handles retries
 //	prove.go                  sockets, disks, and nodes
 //	ask.go, statements.go     statements that may still be running on any node; stopped.go covers stopped nodes

@@ -6,6 +6,7 @@ package kill
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -13,9 +14,6 @@ import (
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/internal/session"
 )
-
-var errTooManyLocks = &api.Error{Code: api.CodeTooMany, Message: fmt.Sprintf("there are already %d locks", session.MaxLocks),
-	Hint: "lift the locks on users who are disabled at the provider: curfew unlock LOCK"}
 
 // newLock returns the lock that a kill asks for. Locks are those in force.
 func (x *Executor) newLock(req api.KillRequest, end session.End, locks []session.Lock) (*session.Lock, error) {
@@ -38,10 +36,40 @@ func (x *Executor) newLock(req api.KillRequest, end session.End, locks []session
 // newLockID returns 60 random bits.
 func newLockID() string { return session.NewID().String()[:12] }
 
-// hasRoom reports whether an administrator may add a lock to those in force.
-func hasRoom(locks []session.Lock) bool {
-	ofOperators := slices.DeleteFunc(slices.Clone(locks), func(l session.Lock) bool { return l.Owner() != "" })
-	return len(ofOperators) < session.MaxLocks
+// addRequestedLock adds the lock that a kill asks for to the run. The caller must call raised when the table has it.
+//
+// If the caller's quota is full, the run becomes a plain kill of everyone whom the lock would have kept out.
+func (r *run) addRequestedLock() (raised func(), err error) {
+	r.End.Reason = session.ReasonLocked
+	lock, isNew, raised, err := r.lockFor()
+	if errors.Is(err, errQuotaFull) {
+		r.End.Reason = session.ReasonKilled
+		r.notLocked = fmt.Sprintf("%s already has %d locks", r.End.By, session.MaxLocks)
+		r.Params = r.forWholeUser(r.Params)
+		r.Params.Lock = false
+		r.Params.LockFor = 0
+		return func() {}, nil
+	}
+	if err != nil {
+		return nil, err
+	}
+
+	r.Request.Locks = []session.Lock{*lock}
+	if isNew {
+		r.NewLocks = r.Request.Locks
+	}
+	return raised, nil
+}
+
+// forWholeUser replaces the session in a request for a lock with its user, because the lock ends all of their sessions.
+func (x *Executor) forWholeUser(req api.KillRequest) api.KillRequest {
+	s, _, err := x.Table.Get(req.Session)
+	if err == nil && req.Session != "" && req.Lock {
+		req.Session = ""
+		req.Issuer = s.Identity.Issuer
+		req.Subject = s.Identity.Subject
+	}
+	return req
 }
 
 // resolveLock adds the people whom the name of a lock means.

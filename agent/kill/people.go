@@ -39,6 +39,11 @@ func (r *run) addPeople() {
 			add(r.lastSeenAs(user))
 		}
 	}
+	if !res.DryRun && len(listed) == 0 { // as in the repeat of a group's lock
+		for _, user := range r.groupMembers() {
+			add(r.lastSeenAs(user))
+		}
+	}
 
 	res.PeopleCount = len(listed)
 	res.Namesakes = r.namesakes()

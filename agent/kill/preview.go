@@ -15,11 +15,7 @@ import (
 func (r *run) preview(ctx context.Context) Result {
 	req := r.Params
 	req.Session = r.successor(req.Session)
-	if s, _, err := r.Table.Get(req.Session); err == nil && req.Lock { // the lock ends all sessions of the user
-		req.Session = ""
-		req.Issuer = s.Identity.Issuer
-		req.Subject = s.Identity.Subject
-	}
+	req = r.forWholeUser(req)
 
 	ids, err := r.Match(req)
 	if err != nil {

@@ -40,6 +40,7 @@ func (r *run) conclude(failure error) Result {
 	}
 	r.result.TCPServices = sortedSet(r.result.TCPServices, r.cutTCPServices())
 	r.addScope()
+	r.result.Unmatched = r.isUnmatched()
 	r.judge()
 	if r.Drill {
 		return Result{KillResult: r.result, EndedHere: len(r.ended), Err: failure}

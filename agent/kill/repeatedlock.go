@@ -14,6 +14,8 @@ import (
 	"github.com/curfew-proxy/curfew/internal/session"
 )
 
+var errQuotaFull = errors.New("the caller's quota of locks is full")
+
 // pendingLocks has the locks that kills are about to raise, so that a concurrent retry finds them before the table
 // does. The zero value is ready.
 type pendingLocks struct {
@@ -42,8 +44,11 @@ func (r *run) lockFor() (l *session.Lock, isNew bool, raised func(), err error) 
 		l.End = locks[i].End
 		return l, false, func() {}, nil
 	}
-	if !hasRoom(locks) {
-		return nil, false, nil, errTooManyLocks
+
+	// A retry that replaces its own lock needs no further room.
+	isReplacement := len(r.Request.Locks) > 0
+	if !isReplacement && !session.HasRoomForLock(locks, r.End.By) {
+		return nil, false, nil, errQuotaFull
 	}
 
 	pending.locks = append(pending.locks, *l)

@@ -38,7 +38,8 @@ The exit code is one of:
   3  not everything could be killed or verified
   4  the session has ended
   5  an upgrade requires a restart
-  6  curfew explain found that access is refused`,
+  6  curfew explain found that access is refused
+  7  a lock was created, but it matched nobody`,
 		Example: `  curfew login curfew.example.com
   curfew up
   curfew kill --subject alice --reason "laptop stolen"`,

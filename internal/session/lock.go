@@ -17,9 +17,6 @@ import (
 // the name, so that a rename does not help. An unlock is a cutoff with the same ID. Neither is ever changed, so the
 // order in which they arrive does not matter.
 
-// MaxLocks is the largest number of operators' locks that a node creates beside those in force.
-const MaxLocks = 10_000
-
 // Lock ends all sessions of a user or of a group, and refuses new ones.
 type Lock struct {
 	ID    string

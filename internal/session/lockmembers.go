@@ -67,9 +67,42 @@ func (t *Table) noteMemberLocked(lock *storedCutoff, user *Identity, left bool, 
 	t.keepLocked(meaning{memberRule{lockRule{id: lock.lock().id}, left}, userTarget(user), true}.with(note))
 }
 
-// noteMembers notes the people whose newest session with groups has the group of a lock, even if it has ended.
-// All nodes make the same notes.
+// noteMembers notes the known members of a lock's group. All nodes make the same notes.
 func (t *Table) noteMembers(lock *storedCutoff) {
+	t.eachMember(lock.to.group, func(user *Identity) { t.noteMemberLocked(lock, user, false, lock.Fresh) })
+}
+
+// MembersOf returns the issuers and subjects of a group's known members, whether or not they're signed in. The table
+// knows them from their sessions, and for longer from the notes of a lock on the group. It looks at all people.
+func (t *Table) MembersOf(group string) (members []Identity) {
+	t.eachMember(group, func(user *Identity) {
+		members = append(members, Identity{Issuer: user.Issuer, Subject: user.Subject})
+	})
+
+	t.eachScope(func(scope cutoffScope, list []*storedCutoff) {
+		user := Identity{Issuer: scope.issuer, Subject: scope.subject}
+		for _, w := range list {
+			note, isNote := w.rule.(memberRule)
+			if isNote && t.holdsAsMemberLocked(w, &user) && t.locksGroupLocked(note.id, group) {
+				members = append(members, user)
+			}
+		}
+	})
+
+	slices.SortFunc(members, comparePeople)
+	return slices.CompactFunc(members, equalIdentity)
+}
+
+// locksGroupLocked reports whether the lock with an ID is on a group.
+func (t *Table) locksGroupLocked(id, group string) bool {
+	return slices.ContainsFunc(t.cutoffs.byScope[cutoffScope{}], func(w *storedCutoff) bool {
+		return w.lock().id == id && TrimName(w.to.group) == TrimName(group)
+	})
+}
+
+// eachMember calls visit, with the lock held, for the people whose newest session with groups has a group, even if that
+// session has ended.
+func (t *Table) eachMember(group string, visit func(*Identity)) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 
@@ -82,8 +115,8 @@ func (t *Table) noteMembers(lock *storedCutoff) {
 					newest = e
 				}
 			}
-			if newest != nil && newest.identity.HasGroupNamed(lock.to.group) {
-				t.noteMemberLocked(lock, &newest.identity.Identity, false, lock.Fresh)
+			if newest != nil && newest.identity.HasGroupNamed(group) {
+				visit(&newest.identity.Identity)
 			}
 
 			visited++

@@ -36,7 +36,8 @@ func (a *app) newKillCmd() *cobra.Command {
 		Short: "Terminate sessions and all their connections immediately, and prove it",
 		Long: `Terminate sessions immediately: refuse new connections, destroy both sockets of
 every live connection, then list the sockets to prove it. SESSION is an ID or ID
-prefix. If you give several selectors, a session must match all of them.
+prefix. If you give several selectors, a session must match all of them. An
+empty selector is a usage error.
 
 The sessions are terminated on every node, and their running database statements
 are canceled. Users must then reauthenticate with their provider. If the
@@ -48,13 +49,15 @@ also covers --connection and --local.
 The last line is the verdict. The exit code is one of:
   0  nothing is left on any node, even if a known user had nothing to terminate;
      with --dry-run, every node responded
-  1  nothing matches, and the kill doesn't refer to a known user or session
+  1  nothing matches, and the kill doesn't refer to a known user, group member,
+     or session
   3  access may continue: a connection, database statement, or tracked process
      may be left; a node didn't respond or wasn't waited for (--no-wait); a
      removed node or a created session may still be serving the user; or the
      agent refused the kill or was unreachable
---local doesn't check statements, and exits with code 0 even if no connection
-matched.`,
+  7  with --lock, the lock was created, but it matches nobody
+Code 3 takes precedence over 1 and 7. --local doesn't check statements, and
+exits with code 0 even if no connection matched.`,
 		Example: `  curfew kill --subject alice --reason "laptop stolen"
   curfew kill 4n6q2x
   curfew kill 4n6q2x --lock --reason "password leaked"

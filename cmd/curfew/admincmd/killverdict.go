@@ -19,24 +19,20 @@ import (
 // concludeKill shows the verdict on a kill, and returns the error for its exit code: see the help of kill.
 func (a *app) concludeKill(k killreport.Kill) error {
 	report := k.Report()
-	if !k.Missed() {
-		return a.ShowVerdict(report)
-	}
+	switch {
+	case k.Missed():
+		a.ShowAboveVerdict(report)
+		return noMatch(k.Request, k.Result)
 
-	a.ShowAboveVerdict(report)
-	return noMatch(k.Request, k.Result, notAwaited(k.Request, k.Result))
-}
-
-// notAwaited names the nodes that a kill with --no-wait has not asked for sessions.
-func notAwaited(req api.KillRequest, res api.KillResult) string {
-	if !req.NoWait || !req.Plain() {
-		return ""
+	case k.Result.Judged(k.Request).MatchedNobody(): // so it's a lock
+		a.ShowAboveVerdict(report)
+		return &cli.Hinted{Err: cli.VerdictError(report.Verdict), Code: cli.ExitUnmatched}
 	}
-	return cmp.Or(nodesIn(res.Nodes, api.KillSent), nodesIn(res.Nodes, api.KillSilent))
+	return a.ShowVerdict(report)
 }
 
 // noMatch returns the error of a kill that has found nothing, perhaps because of a slip.
-func noMatch(req api.KillRequest, res api.KillResult, notAsked string) error {
+func noMatch(req api.KillRequest, res api.KillResult) error {
 	none := &cli.Hinted{Err: errors.New("no live session matches"), Code: cli.ExitError, Hint: "list them with: curfew sessions list"}
 	if req.Connection != 0 {
 		none.Err = errors.New("no live connection matches")
@@ -44,10 +40,6 @@ func noMatch(req api.KillRequest, res api.KillResult, notAsked string) error {
 	}
 
 	none.Err = fmt.Errorf("%w%s", none.Err, killreport.OnOnlyMember(res.OnlyMember))
-	if notAsked != "" {
-		none.Err = fmt.Errorf("%w on this node; there may be some on %s", none.Err, notAsked)
-	}
-
 	if len(res.Near) > 0 {
 		none.Hint = "did you mean: " + strings.Join(res.Near, ", ") + "? Or " + none.Hint
 	}
@@ -104,18 +96,4 @@ func killFailed(err error) error {
 		failed.Code = cli.ExitUsage
 	}
 	return failed
-}
-
-// nodesIn lists the names of the nodes in a state; empty if there are none.
-func nodesIn(nodes []api.KilledNode, state string) string {
-	var names []string
-	for _, n := range nodes {
-		switch {
-		case n.State == state && n.Stopped:
-			names = append(names, n.Name+" (stopped)")
-		case n.State == state:
-			names = append(names, n.Name)
-		}
-	}
-	return strings.Join(names, ", ")
 }

@@ -38,8 +38,10 @@ agent's own SSH host.
 
 The exit code is one of:
   0  every node that can serve users stored the lock, and nothing is left
-  3  access may continue, for the same reasons as after a kill; or no user has
-     this name, but a known user has a similar one (the lock is still created)`,
+  3  access may continue, for the same reasons as after a kill; or you have too
+     many locks, so the sessions were terminated without a new one
+  7  the lock was created, but it matches no known user, program, or group
+     member; accept this code to lock someone before their first sign-in`,
 		Example: `  curfew lock --subject alice@example.com --reason "laptop stolen"
   curfew lock --group contractors --for 7d --reason "contract ended"`,
 		Args: cobra.NoArgs,

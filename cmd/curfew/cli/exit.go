@@ -24,6 +24,8 @@ const (
 	ExitLeft  = 3 // not everything could be killed, or it could not be verified
 	// 4 is client.ExitEnded: the session has ended.
 	ExitRestart = 5 // an upgrade needs a restart
+	// 6 is the refusal of curfew explain.
+	ExitUnmatched = 7 // a lock was created, but it matched nobody
 )
 
 // ErrQuiet makes a command fail without a message.

@@ -19,7 +19,9 @@ func (a fullAgent) Kill(ctx context.Context, req api.KillRequest) (api.KillResul
 	}
 
 	res.Unstored = "no space left"
-	return api.KillResult{}, &api.Error{Message: "a restart may undo it", Kill: &res}
+	res.Failure = "a restart may undo it"
+	res.Verdict = new(api.Judge(req, res))
+	return res, &api.Error{Code: api.CodeNotOver, Message: res.Failure, Verdict: res.Verdict}
 }
 
 func TestAKillThatIsNotStoredHasEndedTheSession(t *testing.T) {

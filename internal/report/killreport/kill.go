@@ -38,8 +38,15 @@ func (k Kill) Report() Report {
 	r.Warnings = slices.Concat(k.namesakes(), finishedStatements(res), k.waysBack(), processes.Notes(maxListed))
 
 	verdict := adviseClearing(res.Judged(k.Request), res)
-	// The error of a miss and the warning of a lock already list similar names.
-	if verdict.Failed() && len(res.Near) > 0 && res.Lock == nil && !k.Missed() {
+	if verdict.MatchedNobody() {
+		r.warnOf(verdict)
+		r.Level = Bad
+		r.Verdict = sentences(k.nobody(), k.spellingHint())
+		return r
+	}
+
+	// The warning of a lock already lists similar names.
+	if verdict.Failed() && len(res.Near) > 0 && res.Lock == nil {
 		r.Warnings = append(r.Warnings, "no known user has this name; did you mean: "+strings.Join(res.Near, ", "))
 	}
 	r.conclude(verdict, k.words(verdict))
@@ -65,11 +72,35 @@ func (k Kill) FoundNothing() bool {
 	return !res.Matched() && !res.Noted && res.Lock == nil && res.Failure == ""
 }
 
-// Missed reports whether the exit code is 1: the kill matched nobody, and no node that it waited for failed.
+// Missed reports whether the exit code is 1: the kill matched nobody, created no lock, and had no other failure.
 func (k Kill) Missed() bool {
-	hasFailed := func(p api.OrderProblem) bool { return p.Kind != api.ProblemMayGoOn && p.Kind != api.ProblemNotAwaited }
-	notAsked := k.Request.NoWait && k.Request.Plain()
-	return k.Result.Missed() && (notAsked || !slices.ContainsFunc(k.Result.Judged(k.Request).Failures(), hasFailed))
+	verdict := k.Result.Judged(k.Request)
+	return k.Result.Missed() && (verdict.Over || verdict.MatchedNobody())
+}
+
+// nobody says that the request matched nobody. A lock comes first, because it stays until someone lifts it.
+func (k Kill) nobody() string {
+	onlyMember := OnOnlyMember(k.Result.OnlyMember)
+	switch {
+	case k.Result.Lock != nil:
+		return "The lock was created, but it didn't match anyone" + onlyMember
+	case k.Request.Connection != 0:
+		return "No live connection matches" + onlyMember
+	}
+	return "No live session matches" + onlyMember
+}
+
+// spellingHint returns the advice after a request that matched nobody, or "" if the request has no name.
+func (k Kill) spellingHint() string {
+	switch {
+	case len(k.Result.Near) > 0:
+		return "did you mean: " + strings.Join(k.Result.Near, ", ")
+	case k.Request.Group != "":
+		return "check the spelling of the group, which is case-sensitive"
+	case k.Request.Subject != "":
+		return "check the spelling of the name"
+	}
+	return ""
 }
 
 // The words with which the verdict on a failure begins.
@@ -127,8 +158,8 @@ func (k Kill) words(verdict api.Verdict) VerdictText {
 	case req.Connection != 0:
 		w.After = "The session is still live."
 
-	case res.Lock != nil && res.FoundNobody(): // the name may be misspelt
-		w.Done = "The lock was created, but it didn't match anyone" + OnOnlyMember(res.OnlyMember)
+	case res.Lock != nil && res.FoundNobody():
+		w.Done = k.nobody()
 
 	case req.EndsWholeAccess():
 		proven, _ := describeEnded(res, 0, k.where())
@@ -159,7 +190,7 @@ func (k Kill) wordsForNothing(w VerdictText, verdict api.Verdict) VerdictText {
 
 	switch {
 	case k.Request.Connection != 0:
-		w.Done = "No live connection matches" + onlyMember
+		w.Done = k.nobody()
 		w.Partial = "no live connection matches on the nodes that responded"
 		return w
 

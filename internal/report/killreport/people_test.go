@@ -84,7 +84,7 @@ func TestTheWordsAgreeWithOver(t *testing.T) {
 	}{
 		"a removed node":    {func(r *api.KillResult) { r.RemovedMayServe = []string{"d"} }, false},
 		"a created session": {func(r *api.KillResult) { r.Created = make([]api.CreatedSession, 1) }, false},
-		"a slip":            {func(r *api.KillResult) { *r = api.KillResult{Verified: true, Near: []string{"alice"}} }, false},
+		"a slip":            {func(r *api.KillResult) { *r = api.KillResult{Verified: true, Unmatched: true} }, false},
 		"a second cluster":  {func(r *api.KillResult) { r.SecondCluster = []string{"d"} }, true},
 		"a namesake":        {func(r *api.KillResult) { r.Namesakes = make([]api.Namesake, 1) }, true},
 	} {

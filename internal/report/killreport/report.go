@@ -35,7 +35,7 @@ type Level string
 const (
 	Good Level = "good"
 	Warn Level = "warn" // nothing has failed, but there is more to read or to do
-	Bad  Level = "bad"  // the order has failed: exit code 3
+	Bad  Level = "bad"  // the request failed, or matched nobody
 )
 
 // Report has all that people must read about an order. No field repeats another.
@@ -105,12 +105,16 @@ func sentences(first, second string) string {
 
 var endsInWords = lazy.Regexp(` \pL+$`)
 
-// conclude adds the problems of a verdict, and then writes the verdict's line. It must come after all other warnings.
-func (r *Report) conclude(v api.Verdict, w VerdictText) {
+// warnOf adds the problems that don't make a verdict fail.
+func (r *Report) warnOf(v api.Verdict) {
 	for _, p := range v.Warnings() {
 		r.Warnings = append(r.Warnings, strings.TrimSuffix(p.Text+"; "+p.Hint, "; "))
 	}
+}
 
+// conclude adds the problems of a verdict, and then writes the verdict's line. It must come after all other warnings.
+func (r *Report) conclude(v api.Verdict, w VerdictText) {
+	r.warnOf(v)
 	if v.Failed() {
 		r.fail(v.Failures(), w)
 		return

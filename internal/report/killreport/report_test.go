@@ -102,12 +102,6 @@ func TestVerdictsOnKills(t *testing.T) {
 		}, Bad, "Access may not be fully terminated: 1 statement may still be running on b; no response from c. " +
 			"Stop the statement on the database server, then run the kill again: " + repeat},
 
-		{"a statement, from an agent of 324844d4", func(k *Kill) {
-			k.Result.Verdict = &api.Verdict{Problems: []api.OrderProblem{{Kind: api.ProblemStatementMayRun,
-				Text: "1 statement may still run on b", Hint: "stop the statement at the database, and repeat the kill"}}}
-		}, Bad, "Access may not be fully terminated: 1 statement may still run on b. " +
-			"Stop it at the database, and run the kill again: " + repeat},
-
 		{"a statement, without a command line", func(k *Kill) {
 			k.Result.Nodes[1].StatementsMayRun = 1
 			k.Request = api.KillRequest{Session: "aaaa"}
@@ -142,12 +136,20 @@ func TestVerdictsOnKills(t *testing.T) {
 			"Access terminated: no live sessions or running statements. " +
 				"A statement that finished on its own may have committed."},
 
-		{"an unknown name", func(k *Kill) { k.Result = api.KillResult{} }, Warn, "No live session matches."},
+		{"an unknown name", func(k *Kill) { k.Result = api.KillResult{Unmatched: true} }, Bad,
+			"No live session matches. Check the spelling of the name."},
 
 		{"a lock on an unknown name", func(k *Kill) {
 			k.Request.Lock = true
-			k.Result = api.KillResult{Verified: true, Lock: &api.Lock{Subject: "alcie"}}
-		}, Warn, "The lock was created, but it didn't match anyone, with 1 warning."},
+			k.Result = api.KillResult{Unmatched: true, Lock: &api.Lock{Subject: "alcie"}, Near: []string{"alice"}}
+		}, Bad, "The lock was created, but it didn't match anyone. Did you mean: alice"},
+
+		{"a lock without room", func(k *Kill) {
+			k.Request.Lock = true
+			k.Result.NotLocked = "soar already has 10000 locks"
+		}, Bad, "Access may not be fully terminated: the lock wasn't created, because soar already has 10000 locks. " +
+			"Users can sign in again, so have another administrator create the lock, " +
+			"or lift locks that are no longer needed; see: curfew locks"},
 	} {
 		k := Kill{Request: alice, Result: onThreeNodes(), Repeat: repeat}
 		c.change(&k)

@@ -5,7 +5,6 @@ package killreport
 import (
 	"cmp"
 	"encoding/json"
-	"slices"
 	"strings"
 
 	"github.com/curfew-proxy/curfew/agent/api"
@@ -35,20 +34,19 @@ func NewResponse(result any, verdict api.Verdict, doubt string) Response {
 func (k Kill) Response() Response {
 	verdict := k.Result.Judged(k.Request)
 	r := NewResponse(k.Result, verdict, doubtOf(k.Request))
-	if k.Missed() {
-		r.Error.Code = api.CodeNotFound
-		if near := k.Result.Near; len(near) > 0 {
-			r.Error.Hint = "did you mean: " + strings.Join(near, ", ")
-		}
-		return r
-	}
 
-	// The commands of 324844d4 read a large result only from this field and with this code's status. They exit with 0
-	// for a verdict with MayGoOn, so their copy has it as problems.
-	kill := k.Result
-	kill.Verdict = &api.Verdict{Problems: slices.Concat(verdict.Failures(), verdict.Warnings())}
-	r.Error.Code = api.CodeNotOver
-	r.Error.Kill = &kill
+	switch {
+	case verdict.MatchedNobody():
+		text := k.nobody()
+		r.Error.Code = api.CodeNotFound
+		r.Error.Message = strings.ToLower(text[:1]) + text[1:]
+		r.Error.Hint = k.spellingHint()
+	case verdict.Has(api.ProblemNotLocked):
+		r.Error.Code = api.CodeTooMany
+	default:
+		r.Error.Code = api.CodeNotOver
+		r.Error.Kill = &k.Result
+	}
 	return r
 }
 

@@ -53,13 +53,13 @@ func (k Kill) waysBack() (warnings []string) {
 	if l := res.Lock; l != nil && l.Subject != "" && len(l.Users) == 0 {
 		advice := "the lock will apply to anyone who signs in with it, " +
 			"but not to a user who is renamed first or withholds the name"
-		if len(res.Near) > 0 {
+		if len(res.Near) > 0 && !res.Judged(k.Request).MatchedNobody() { // otherwise, the verdict has them
 			advice += "; did you mean: " + strings.Join(res.Near, ", ")
 		}
 		warn("no known user has this name; %s", advice)
 	}
-	if l := res.Lock; l != nil && l.Group != "" && len(res.Sessions) == 0 {
-		warn("no live session belongs to this group; check the spelling, which is case-sensitive")
+	if l := res.Lock; l != nil && l.Group != "" && res.FoundNobody() {
+		warn("no known user belongs to this group; the lock will apply to anyone who signs in with it")
 	}
 	return warnings
 }

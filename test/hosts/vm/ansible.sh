@@ -228,7 +228,7 @@ test_late_connector() {
 
 test_rebuilding() {
 	step "rebuilt hosts join again, also the founder under --limit"
-	on gw2 curfew lock --subject mallory --reason offboarding >/dev/null
+	on gw2 curfew lock --subject mallory --reason offboarding >/dev/null || [ $? = 7 ] # she never signed in
 	destroy_hosts gw1 web1
 	refused "The changes are in place, but the drill failed" --limit gw2
 	build_hosts gw1 web1

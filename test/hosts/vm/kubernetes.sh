@@ -252,7 +252,7 @@ test_scale() {
 test_replace() {
 	local lost status=0
 	lost=$(node_of curfew-gateway-0)
-	at curfew-gateway-0 lock --subject mallory --reason "has left" --wait 1m
+	at curfew-gateway-0 lock --subject mallory --reason "has left" --wait 1m || [ $? = 7 ] # she never signed in
 	power_off "$lost"
 	at curfew-gateway-1 kill --subject backup || status=$?
 	expect "the status of a kill without $lost" "$status" 3
@@ -283,7 +283,7 @@ test_upgrade() {
 	play login
 	play token '/^helm/d'
 	play connector "$old_chart"
-	at curfew-gateway-0 lock --subject mallory --reason "has left" --wait 1m
+	at curfew-gateway-0 lock --subject mallory --reason "has left" --wait 1m || [ $? = 7 ] # she never signed in
 
 	sed -i 's/curfew:1.0/curfew:1.1/' values.yaml
 	play upgrade

@@ -273,6 +273,17 @@ func (a *Agent) Screen(t testing.TB, args ...string) Result {
 	return l.Run(t, l.Exec(t, "sh", append([]string{"-c", `exec "$@" 2>&1`, "sh", l.Program}, args...)...))
 }
 
+// LockInAdvance runs "curfew lock" for someone whom the agent may not know, so it also accepts the exit code 7.
+func (a *Agent) LockInAdvance(t testing.TB, args ...string) Result {
+	t.Helper()
+
+	r := a.Curfew(t, append([]string{"lock"}, args...)...)
+	if r.Code != 0 && r.Code != 7 {
+		t.Fatalf("curfew lock %v: status %d\n%s%s", args, r.Code, r.Stdout, r.Stderr)
+	}
+	return r
+}
+
 // KillJSON runs "curfew kill" and decodes its JSON output.
 func (a *Agent) KillJSON(t testing.TB, args ...string) (api.KillResult, Result) {
 	t.Helper()

@@ -71,7 +71,7 @@ func TestQuestionsOfAnOfficer(t *testing.T) {
 	a.MustCurfew(t, "lock", "--group", "dba", "--for", "1h", "--reason", "audit")
 	expect(t, ask("db", "--subject", "alice"), 6, `on group "dba" by root@control, until`,
 		"no     the user isn't locked   <-- denies access")
-	a.MustCurfew(t, "lock", "--subject", "mallory", "--reason", "has left")
+	a.LockInAdvance(t, "--subject", "mallory", "--reason", "has left")
 	expect(t, ask("db", "--subject", "mallory"), 6, `"has left"`, "the user's groups and other claims are unknown")
 
 	if events := a.MustCurfew(t, "events", "--since", "1h").Stdout; strings.Contains(events, "refused") {

@@ -58,10 +58,18 @@ func (e *episode) command(s step, who selection, args ...string) (api.KillResult
 	}
 	report, result := n.KillJSON(e.t, args...)
 	e.lastOrder = time.Now()
-	code := 0
-	if e.cut {
+
+	// A refused sign-in can also tell the nodes of a group's member or of a lock's user. The model doesn't track those.
+	learned := who.group && len(report.People) > 0 || report.Lock != nil && len(report.Lock.Users) > 0
+	var code int
+	switch {
+	case e.cut:
 		code = 3
-	} else if len(ended) == 0 && !e.knows(who) && report.Lock == nil && !report.Noted {
+	case len(ended) > 0 || e.knows(who) || learned || report.Noted:
+		code = 0
+	case report.Lock != nil:
+		code = 7
+	default:
 		code = 1
 	}
 	if result.Code != code {
@@ -153,12 +161,15 @@ func (e *episode) webhook(s step) error {
 		return err
 	}
 
-	var got struct {
-		Ended   int
-		Verdict json.RawMessage // only with problems
+	var got api.KillSignaled
+	if json.Unmarshal([]byte(answer), &got) != nil || got.Ended != len(ended) {
+		return fmt.Errorf("the webhook answers %s, want %d ended sessions", answer, len(ended))
 	}
-	if json.Unmarshal([]byte(answer), &got) != nil || got.Ended != len(ended) || got.Verdict != nil {
-		return fmt.Errorf("the webhook answers %s, want %d ended sessions and no problem", answer, len(ended))
+
+	// The response only has a verdict if something is wrong.
+	isKnown := len(ended) > 0 || e.knows(t.selection)
+	if isKnown && got.Verdict != nil || !isKnown && (got.Verdict == nil || !got.Verdict.MatchedNobody()) {
+		return fmt.Errorf("the webhook answers %s; the user is known: %t", answer, isKnown)
 	}
 	return nil
 }

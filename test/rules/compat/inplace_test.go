@@ -35,7 +35,7 @@ func TestUpgradeInPlaceCutsNothing(t *testing.T) {
 		working, waiting := newDesk(t, r.program(t), s), newDesk(t, r.program(t), s)
 		working.login(t)
 		conns := []net.Conn{s.Connect(t, working.Credentials(t), "echo"), working.localPort(t, "connect", "echo")}
-		s.MustCurfew(t, "lock", "--subject", "mallory", "--reason", "has left")
+		s.LockInAdvance(t, "--subject", "mallory", "--reason", "has left")
 		finishSignIn := waiting.beginSignIn(t, "login", s.Gateway, "--accept-new")
 		locks := s.MustCurfew(t, "locks", "-o", "json").Stdout
 

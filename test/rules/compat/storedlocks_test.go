@@ -44,9 +44,9 @@ func listings(t *testing.T, a *harness.Agent) map[string][]byte {
 // with its listings.
 func (r release) recordLocks(t *testing.T) string {
 	a, dir := startProvisioned(t, r.program(t)), t.TempDir()
-	a.MustCurfew(t, "lock", "--subject", subject, "--reason", `password "leaked"`)
-	a.MustCurfew(t, "lock", "--group", "DB admins", "--reason", "audit")
-	a.MustCurfew(t, "lock", "--subject", "forgiven", "--reason", "by mistake")
+	a.LockInAdvance(t, "--subject", subject, "--reason", `password "leaked"`)
+	a.LockInAdvance(t, "--group", "DB admins", "--reason", "audit")
+	a.LockInAdvance(t, "--subject", "forgiven", "--reason", "by mistake")
 	a.MustCurfew(t, "unlock", "--subject", "forgiven", "--reason", "by mistake")
 	provision(t, a, "POST", "Users", `{"userName":"left","externalId":"7","active":false}`)
 	stays := decode(t, provision(t, a, "POST", "Users", `{"userName":"stays","active":true}`)).(map[string]any)

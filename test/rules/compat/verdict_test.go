@@ -25,6 +25,7 @@ func TestOldCommandsReadAVerdictThatIsNotOver(t *testing.T) {
 			text string
 		}{
 			"kill --subject alcie":               {1, "did you mean: alice"},
+			"lock --group nobody --reason typo":  {3, "locked group nobody"},
 			"lock --subject alcie --reason typo": {3, "locked alcie"},
 		} {
 			got := old.Curfew(t, strings.Fields(command)...)

@@ -18,6 +18,8 @@ var verdicts = []mutant{
 	ignoresStatements("top", "./cmd/curfew/top", "-run", "TestKillWarnsOfStatements"),
 	ignoresStatements("the dashboard", "./test/suites/dashboard", "-run", "TestAdministrators"),
 
+	{"verdict: a request that matches nobody succeeds", "agent/api/verdict.go",
+		"res.Unmatched && !hasFailure", "false", []string{"./agent/kill/revocation", "-run", "MatchesNobody"}},
 	{"verdict: a repeated kill forgets the statements on other nodes", "agent/kill/ask.go",
 		"res.Nodes[i].StatementsMayRun = a.MayRun", "", []string{"./test/suites/verdict", "-run", "TestAStatementBelongs"}},
 }

@@ -48,7 +48,8 @@ var accessOperations = []operation{
 	{pattern: "POST /v1/kill", name: "kill", request: api.KillRequest{}, response: api.KillResult{},
 		text: "Terminate sessions, or one connection. The selectors `all` and `where` require the role `kill-all`."},
 	{pattern: "POST /v1/locks", name: "lock", request: api.LockRequest{}, required: "reason", response: api.KillResult{},
-		text: "Lock out a user or a group. A retry returns the first lock, and kills and verifies again."},
+		text: "Lock out a user or a group. A retry returns the first lock, and kills and verifies again. If the lock " +
+			"matches nobody, it's still created, but the status is 404."},
 	{pattern: "POST /v1/unlock", name: "unlock", request: api.UnlockRequest{}, response: api.UnlockResult{},
 		text: "Lift locks. The status is 404 if none matches."},
 	{pattern: "POST /v1/grants", name: "grant", request: api.GrantRequest{}, required: "who name reason",

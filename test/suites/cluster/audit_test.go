@@ -23,7 +23,8 @@ func TestAuditOfABusyNode(t *testing.T) {
 	const kills = 200
 	for range kills {
 		reason := strings.Repeat("<", 1000) // six bytes each in JSON
-		kit.Must(r.nodes[1].Control.Kill(t.Context(), api.KillRequest{Group: "nobody", Reason: reason}))(t)
+		_, err := r.nodes[1].Control.Kill(t.Context(), api.KillRequest{Group: "nobody", Reason: reason})
+		kit.Check(t, api.ExceptVerdict(err))
 	}
 	found, err := r.nodes[0].Control.Audit(t.Context(), api.AuditQuery{Action: api.AuditKill, Limit: 1000})
 	if err != nil || len(found.Silent) > 0 || len(found.Records) < kills/2 || !found.More {

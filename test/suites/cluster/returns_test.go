@@ -73,7 +73,7 @@ func TestBothSidesReportASecondCluster(t *testing.T) {
 	r := newRig(t, harness.ClusterConfig{Nodes: 2})
 	first, other := r.nodes[0], r.nodes[1]
 	first.MustCurfew(t, "cluster", "promote", other.Name)
-	first.MustCurfew(t, "lock", "--subject", "alice", "--reason", "test", patiently)
+	first.LockInAdvance(t, "--subject", "alice", "--reason", "test", patiently)
 	first.Kill(t)
 	first.rebuild(t)
 	first.Found(t) // by mistake
@@ -81,6 +81,7 @@ func TestBothSidesReportASecondCluster(t *testing.T) {
 	first.awaitStatus(t, `problem: +cluster: unverified.*\n +hint: an outsider .* first check`)
 	oldID := other.awaitStatus(t, secondCluster+`.*\n.*old ID (\w+)`)
 	_, alice := first.CreateSession(t, "alice", time.Hour)
+	first.CreateSession(t, "bob", time.Hour)
 
 	// To this node the other one is a stranger, so no exit code changes.
 	for _, line := range []string{"status", "nodes", "drill", "lock --subject bob --reason test"} {
@@ -116,7 +117,7 @@ func TestRebuiltNodeFoundsNoSecondCluster(t *testing.T) {
 	t.Parallel()
 	r := newRig(t, harness.ClusterConfig{Nodes: 2})
 	first := r.nodes[0]
-	first.MustCurfew(t, "lock", "--subject", "alice", "--reason", "test", patiently)
+	first.LockInAdvance(t, "--subject", "alice", "--reason", "test", patiently)
 
 	first.Kill(t)
 	first.rebuild(t)

@@ -125,7 +125,7 @@ func testOnlyOneCluster(t *testing.T, partition string) {
 		n.emptyVolume(t)
 	}
 	id := r.form(t, r.nodes...)
-	r.nodes[0].MustCurfew(t, "lock", "--subject", "mallory", "--reason", "has left", patiently)
+	r.nodes[0].LockInAdvance(t, "--subject", "mallory", "--reason", "has left", patiently)
 	kit.Eventually(t, "the third node has the lease that it needs", func() bool {
 		info, _ := r.nodes[0].Control.Nodes(t.Context())
 		return partition != "" || slices.ContainsFunc(info.Nodes, func(m api.NodeInfo) bool {
@@ -249,7 +249,7 @@ func TestNewSecretServesWhenAllHaveIt(t *testing.T) {
 	t.Parallel()
 	r := newSecretRig(t, "")
 	old := r.form(t, r.nodes...)
-	r.nodes[0].MustCurfew(t, "lock", "--subject", "mallory", "--reason", "has left", patiently)
+	r.nodes[0].LockInAdvance(t, "--subject", "mallory", "--reason", "has left", patiently)
 	r.newSecret(t)
 	for i, n := range r.nodes[:2] {
 		n.Stop(t)

@@ -135,6 +135,7 @@ func TestOrdersPassOverAStoppedNode(t *testing.T) {
 	o := newOffice(t, harness.ClusterConfig{Nodes: 3, Cluster: ", start_alone: false"})
 	first, second, off := o.nodes[0], o.nodes[1], o.nodes[2]
 	_, creds := off.CreateSession(t, "alice", time.Hour)
+	first.CreateSession(t, "eve", time.Hour)
 	off.stop(t, first, second)
 	for _, args := range [][]string{
 		{"kill", "--subject", "alice"}, {"lock", "--subject", "eve", "--reason", "test"},

@@ -35,7 +35,7 @@ func TestDashboardInAnEmergency(t *testing.T) {
 		_, credentials := agent.CreateSession(t, name, time.Hour, append(groups, "--group", "a"+override)...)
 		agent.Dial(t, credentials, "orders-db")
 	}
-	agent.MustCurfew(t, "lock", "--group", "guests"+override, "--reason", "שלום "+override+"gone")
+	agent.LockInAdvance(t, "--group", "guests"+override, "--reason", "שלום "+override+"gone")
 	b := openDashboard(t, agent)
 	b.Holds(t, `performance.getEntriesByName(location.origin + "/.curfew/bar.js")[0].responseStatus == 200`)
 	testPeople(t, b)

@@ -49,7 +49,7 @@ func TestMishaps(t *testing.T) {
 
 func (d *desk) testScrolling(t *testing.T) {
 	d.connect(t, "ann", "orders-db")
-	d.agent.MustCurfew(t, "lock", "--subject", "gone", "--reason", "left")
+	d.agent.LockInAdvance(t, "--subject", "gone", "--reason", "left")
 	defer d.Eval(t, `(document.body.style.paddingBottom = "", scrollTo(0, 0))`)
 
 	for view, button := range map[string]string{

@@ -99,7 +99,7 @@ func TestAProgramMayUseTLS12(t *testing.T) {
 	t.Parallel()
 	c := newSite(t, 1).at(t, 0).withTLS(func(c *tls.Config) { c.MaxVersion = tls.VersionTLS12 })
 
-	c.as(soar).ok("POST /v1/locks", `{"subject": "bob", "reason": "alert"}`)
+	c.as(soar).want(http.StatusNotFound, "POST /v1/locks", `{"subject": "bob", "reason": "alert"}`) // he never signed in
 	c.as(soar).ok("GET /v1/locks", "")
 	c.as(soar).ok("POST /v1/unlock", `{"subject": "bob"}`)
 	c.want(http.StatusForbidden, "GET /v1/locks", "")
@@ -135,7 +135,7 @@ func TestOnlyALockStopsASecret(t *testing.T) {
 		t.Errorf("a locked program lifts its own lock: %s", resp.Status)
 	}
 	if r.Code != 0 || strings.Contains(r.Stdout+r.Stderr, "no one") ||
-		strings.Contains(r.Stdout, "didn't match anyone") {
+		strings.Contains(r.Stderr, "didn't match anyone") {
 		t.Errorf("the lock: %+v", r)
 	}
 	program.want(http.StatusForbidden, "GET /v1/me", "")
@@ -195,7 +195,7 @@ func TestWrongTokensDontKeepTheRightOneOut(t *testing.T) {
 		t.Errorf("%d wrong tokens until the limit", len(statuses))
 	}
 
-	c.as(soar).ok("POST /v1/locks", `{"subject": "bob", "reason": "alert"}`)
+	c.as(soar).want(http.StatusNotFound, "POST /v1/locks", `{"subject": "bob", "reason": "alert"}`) // he never signed in
 	if log := s.Nodes[0].Log() + c.as(wiki).ok("GET /v1/audit", ""); strings.Contains(log, "guess-") || strings.Contains(log, soar) {
 		t.Errorf("a token was recorded:\n%s", log)
 	}

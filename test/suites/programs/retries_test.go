@@ -21,8 +21,9 @@ import (
 	"github.com/curfew-proxy/curfew/test/kit/probe"
 )
 
-// repeat sends a request eight times at once to the first caller, then once to each, and returns the responses.
-func repeat(request, body string, callers ...caller) []string {
+// repeat sends a request eight times at once to the first caller, then once to each, and returns the responses. Each
+// must have the status.
+func repeat(status int, request, body string, callers ...caller) []string {
 	responses := make([]string, 8)
 	var sending sync.WaitGroup
 	for i := range responses {
@@ -31,7 +32,7 @@ func repeat(request, body string, callers ...caller) []string {
 	sending.Wait()
 
 	for _, c := range callers {
-		responses = append(responses, c.ok(request, body))
+		responses = append(responses, c.want(status, request, body))
 	}
 	return responses
 }
@@ -41,6 +42,7 @@ func TestARetryReturnsTheFirstLock(t *testing.T) {
 	s := newSite(t, 2)
 	first, second := s.at(t, 0).as(soar), s.at(t, 1).as(soar)
 	s.Nodes[0].CreateSession(t, "Bob@example.com", time.Hour)
+	s.Nodes[0].CreateSession(t, "tim", time.Hour, "--group", "temps")
 	dave, _ := s.Nodes[0].CreateSession(t, "dave", time.Hour)
 
 	requests := [][2]string{
@@ -52,14 +54,21 @@ func TestARetryReturnsTheFirstLock(t *testing.T) {
 		{"POST /v1/kill", fmt.Sprintf(`{"session": %q, "lock": true, "reason": "alert 17"}`, dave.ID)},
 	}
 	for n, r := range requests {
-		responses := repeat(r[0], r[1], first, second)
+		isKnown := !strings.Contains(r[1], "never-seen")
+		status := http.StatusOK
+		if !isKnown {
+			status = http.StatusNotFound
+		}
+
+		responses := repeat(status, r[0], r[1], first, second)
 		locks := second.locks()
 		if len(locks) != n+1 {
 			t.Fatalf("after %s: %+v", r[1], locks)
 		}
 		for _, text := range responses {
 			res := decode[api.KillResult](t, text)
-			if res.Lock == nil || res.Lock.ID != locks[n].ID || !res.Lock.Expires.Equal(locks[n].Expires) || !res.Verdict.Over {
+			if res.Lock == nil || res.Lock.ID != locks[n].ID || !res.Lock.Expires.Equal(locks[n].Expires) ||
+				res.Verdict.Over != isKnown {
 				t.Errorf("%s returns %s, want %+v", r[1], text, locks[n])
 			}
 		}
@@ -84,7 +93,7 @@ func TestARetryReturnsTheFirstGrant(t *testing.T) {
 	s.Nodes[0].CreateSession(t, "alice", time.Hour)
 
 	const request = `{"who": "alice", "name": "prod", "reason": "ticket 4"}`
-	responses := repeat("POST /v1/grants", request, first, second)
+	responses := repeat(http.StatusOK, "POST /v1/grants", request, first, second)
 	given := decode[[]api.Grant](t, second.ok("GET /v1/grants", ""))
 	for _, text := range responses {
 		if res := decode[api.GrantResult](t, text); len(given) != 1 || res.Grant.ID != given[0].ID || res.Longer != nil {

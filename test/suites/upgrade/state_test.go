@@ -27,7 +27,7 @@ func TestStateCarriesOver(t *testing.T) {
 	r := start(t, options{})
 	n := r.nodes[0]
 	alice, enforcer := mustUser(t, n, "alice"), n.EnforcerPID()
-	n.MustCurfew(t, "lock", "--subject", "mallory", "--reason", "test")
+	n.LockInAdvance(t, "--subject", "mallory", "--reason", "test")
 	kill(t, n, mustUser(t, n, "bob"))
 	n.MustCurfew(t, "drain")
 	events, ctx := make(chan api.Event, 1000), t.Context()

@@ -73,9 +73,10 @@ func TestNothingSignalsSuccessWhereAccessMayGoOn(t *testing.T) {
 		failed += min(len(ways), 1)
 	}
 
-	want("--subject alcie", 1, api.GoesOnUnderOtherName)
-	want("--subject alcie --lock", 3, api.GoesOnUnderOtherName)
-	want("--subject zzzzzzzz", 1)
+	want("--subject alcie", 1, api.GoesOnUnmatched)
+	want("--subject alcie --lock", 7, api.GoesOnUnmatched)
+	want("--subject zzzzzzzz", 1, api.GoesOnUnmatched)
+	want("--group zzzzzzzz --lock", 7, api.GoesOnUnmatched)
 	want("--subject alice", 0)
 
 	own := kit.Must(s.front.Control.Sessions(t.Context(), "bob", false))(t)
@@ -85,8 +86,8 @@ func TestNothingSignalsSuccessWhereAccessMayGoOn(t *testing.T) {
 	kit.Check(t, netfault.Cut(s.Net, 1))
 	s.front.Curfew(t, "cluster", "remove", s.back.Name, "--wait", "1s")
 	want("--subject carol", 3, api.GoesOnAtRemovedNode)
-	want("--group nobody", 1, api.GoesOnAtRemovedNode)
-	want("--group nobody --lock", 3, api.GoesOnAtRemovedNode)
+	want("--group nobody", 3, api.GoesOnAtRemovedNode, api.GoesOnUnmatched)
+	want("--group nobody --lock", 3, api.GoesOnAtRemovedNode, api.GoesOnUnmatched)
 
 	if metrics := s.front.Metrics(t); !strings.Contains(metrics, fmt.Sprintf(`"kill",verdict="not-over"} %d`, failed)) {
 		t.Errorf("the metric doesn't count %d failed kills:\n%s", failed, metrics)
