@@ -36,7 +36,7 @@ func (s *Server) sessions(r *http.Request) (any, error) {
 
 func sessionListOf(r *http.Request) (session.List, error) {
 	limit, limitErr := limitOf(r)
-	all, allErr := switchOf(r, "all")
+	all, allErr := parseSwitch("all", r.FormValue("all"))
 
 	l := session.List{Ended: all, Subject: r.FormValue("subject"), Text: filterText(r.FormValue("filter")),
 		Soonest: r.FormValue("sort") == control.SortByLeft, Limit: limit}

@@ -14,7 +14,7 @@ const maxProgram = 4096
 
 // processes lists what people have started through SSH. The parameters are the fields of api.ProcessQuery.
 func (s *Server) processes(r *http.Request) (any, error) {
-	revoked, err := switchOf(r, "revoked")
+	revoked, err := parseSwitch("revoked", r.FormValue("revoked"))
 	if err != nil {
 		return nil, err
 	}

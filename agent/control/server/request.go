@@ -181,9 +181,8 @@ func checkName(field, text string) error {
 	return nil
 }
 
-// switchOf returns a query parameter that is true or false. It's false by default.
-func switchOf(r *http.Request, name string) (bool, error) {
-	text := r.FormValue(name)
+// parseSwitch reads the text of a query parameter that is true or false. An empty one is false.
+func parseSwitch(name, text string) (bool, error) {
 	if text == "" {
 		return false, nil
 	}
