@@ -60,7 +60,7 @@ func TestLockOnAMachine(t *testing.T) {
 		{"lock|--group|DBA|--reason|typing error", 7, "case-sensitive"},
 		{"kill|--local|--run|" + t.TempDir() + "|--subject|x", 3, "nothing was terminated"},
 		{"audit|--action|lock|--subject|deploy job", 0, "token leaked"},
-		{"lock|--subject|deploy jbo|--reason|typing error", 7, "did you mean: deploy job"},
+		{"lock|--subject|deploy jbo|--reason|typing error", 7, "Did you mean: deploy job"},
 		{"lock|--subject|x", 2, "requires --reason"},
 		{"kill|--subject|x|--for|1h", 2, "requires --lock"},
 		{"unlock|--subject|deploy jog", 1, "did you mean: deploy job"},

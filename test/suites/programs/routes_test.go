@@ -136,7 +136,9 @@ func (r tour) administer() {
 
 	admin.ok("POST /v1/sessions", fmt.Sprintf(`{"subject": "erin", "ttl_seconds": 60, "key": %q}`, strings.Repeat("ab", 32)))
 	admin.ok("POST /v1/grants", `{"who": "alice", "name": "prod", "for_seconds": 600, "reason": "ticket 4"}`)
-	admin.want(http.StatusNotFound, "POST /v1/locks", `{"group": "temps", "for_seconds": 600, "reason": "audit"}`)
+	r.CreateSession(t, "tim", time.Hour, "--group", "temps")
+	admin.ok("POST /v1/locks", `{"group": "temps", "for_seconds": 600, "reason": "audit"}`)
+	admin.want(http.StatusNotFound, "POST /v1/locks", `{"group": "Temps", "for_seconds": 600, "reason": "audit"}`)
 	lists := func() {
 		for _, path := range []string{"me", "status", "services", "sessions?all=true&sort=left&limit=9&filter=a",
 			"sessions/" + dave.ID.String(), "cluster/sessions?subject=dave", "connections?service=echo&sort=traffic",
