@@ -129,7 +129,7 @@ func TestRefusedAnswers(t *testing.T) {
 		"no authentication":                  {reason: "no AuthnStatement", change: func(a *fakesaml.Answer) { a.Authentications = nil }},
 		"two authentications":                {reason: "2 authentication statements", change: func(a *fakesaml.Answer) { a.Authentications = []string{"a", "b"} }},
 		"no subject":                         {reason: "has no Subject", sign: without("//Subject")},
-		"no name":                            {reason: "no BaseID, NameID", sign: without("//NameID")},
+		"no name":                            {reason: "no NameID", sign: without("//NameID")},
 		"no conditions":                      {reason: "no Conditions", sign: without("//Conditions")},
 		"no confirmation":                    {reason: "no bearer", sign: without("//SubjectConfirmation")},
 		"empty confirmation":                 {reason: "no SubjectConfirmationData", sign: without("//SubjectConfirmationData")},

@@ -12,20 +12,29 @@ import (
 	"github.com/curfew-proxy/curfew/test/kit/fakesaml"
 )
 
-// Released versions accept the messages in this file, so providers that send them must keep working. From 0.6.4 on,
-// crewjam/saml refuses all of them.
-
 const unspecifiedFormat = "urn:oasis:names:tc:SAML:1.1:nameid-format:unspecified"
 
-func TestUnusualAnswersStayAccepted(t *testing.T) {
+func TestOnlyKnownConditionsAreAccepted(t *testing.T) {
+	idp := fakesaml.New(t)
+	p := idp.Connect(t).ByName("fake")
+
+	for condition, want := range map[string]string{"saml:OneTimeUse": "", "saml:Condition": saml.Refused} {
+		d := fakesaml.NewAnswer("id-nonce").Document(t)
+		d.FindElement("//Conditions").CreateElement(condition)
+		idp.SignAssertion(t, d)
+
+		if _, refusal := signIn(t, p, fakesaml.Form(t, d)); refusal != want {
+			t.Errorf("%s: the refusal is %q, want %q", condition, refusal, want)
+		}
+	}
+}
+
+// SAML 2.0 Profiles forbids these responses, in section 4.1.4.2.
+func TestResponsesWithAnInvalidIssuerAreRefused(t *testing.T) {
 	idp := fakesaml.New(t)
 	p := idp.Connect(t).ByName("fake")
 
 	for name, prepare := range map[string]func(*etree.Document){
-		"condition OneTimeUse": func(d *etree.Document) {
-			d.FindElement("//Conditions").CreateElement("saml:OneTimeUse")
-			idp.SignAssertion(t, d)
-		},
 		"other format of the answer's issuer": func(d *etree.Document) {
 			d.Root().SelectElement("Issuer").CreateAttr("Format", unspecifiedFormat)
 			idp.SignAssertion(t, d)
@@ -47,28 +56,30 @@ func TestUnusualAnswersStayAccepted(t *testing.T) {
 		d := fakesaml.NewAnswer("id-nonce").Document(t)
 		prepare(d)
 
-		s, err := p.SignIn(t.Context(), asked, fakesaml.Form(t, d))
-		if err != nil || s.Identity.Subject != "alice" {
-			t.Errorf("%s: %v, %+v", name, err, s.Identity)
+		if _, refusal := signIn(t, p, fakesaml.Form(t, d)); refusal != saml.Refused {
+			t.Errorf("%s: the refusal is %q", name, refusal)
 		}
 	}
 }
 
-func TestLogoutWithOtherIssuerFormatStaysAccepted(t *testing.T) {
+func TestLogoutWithAnotherIssuerFormatIsRefused(t *testing.T) {
 	idp := fakesaml.New(t)
 	p := idp.Connect(t).ByName("fake")
 	usual := fakesaml.LogoutRequest("_1", "alice", "_7")
 	request := mustReplace(t, usual, "<saml:Issuer", `<saml:Issuer Format="`+unspecifiedFormat+`"`)
 
-	if _, err := p.ReadLogout(parsed(idp.Redirect(t, "SAMLRequest", request, ""))); err != nil {
-		t.Error(err)
+	_, err := p.ReadLogout(parsed(idp.Redirect(t, "SAMLRequest", request, "")))
+	if err == nil || !strings.Contains(err.Error(), unspecifiedFormat) {
+		t.Errorf("the error doesn't name the format: %v", err)
 	}
 }
 
 // The agent does not use the endpoint that lacks its index.
 func TestMetadataWithoutIndexStaysAccepted(t *testing.T) {
 	const endpoint = `<ArtifactResolutionService Binding="urn:oasis:names:tc:SAML:2.0:bindings:SOAP"
-		Location="https://idp.example/artifacts"/>`
+		Location="https://idp.example/artifacts"/>
+		<ArtifactResolutionService Binding="urn:oasis:names:tc:SAML:2.0:bindings:SOAP"
+		Location="https://idp.example/more" index=""/>`
 
 	idp := fakesaml.New(t)
 	metadata := mustReplace(t, string(idp.Metadata()), "<SingleLogoutService", endpoint+"<SingleLogoutService")
@@ -76,6 +87,19 @@ func TestMetadataWithoutIndexStaysAccepted(t *testing.T) {
 
 	if _, err := p.AuthURL(asked); err != nil {
 		t.Error(err)
+	}
+}
+
+// In a federation's file, another entity could otherwise supply the keys of the configured issuer.
+func TestOnlyThePlainEntityIDNamesAnEntity(t *testing.T) {
+	idp := fakesaml.New(t)
+	own := `entityID="` + fakesaml.Issuer + `"`
+
+	for _, namespaces := range []string{`xmlns:x="urn:example"`, `xmlns:x="y" xmlns:y=""`} {
+		other := mustReplace(t, string(idp.Metadata()), own, `entityID="https://other.example" `+namespaces+" x:"+own)
+		if err := saml.CheckMetadata([]byte(other), fakesaml.Issuer); err == nil {
+			t.Errorf("with %s, another entity counts as the issuer", namespaces)
+		}
 	}
 }
 

@@ -76,7 +76,29 @@ func unmarshalMetadata(document []byte, into any) error {
 		}
 		return nil, errEncoding
 	}
-	return d.Decode(into)
+	return xml.NewTokenDecoder(withIndexes{d}).Decode(into)
+}
+
+// indexedElements must have a numeric index attribute, or the library refuses the whole document.
+var indexedElements = []string{"ArtifactResolutionService", "AssertionConsumerService", "AttributeConsumingService"}
+
+// withIndexes gives each of the indexedElements a valid index. Some providers leave it out, and the agent never reads it.
+type withIndexes struct{ decoder *xml.Decoder }
+
+// Token implements xml.TokenReader.
+func (w withIndexes) Token() (xml.Token, error) {
+	// The outer decoder resolves namespaces. Doing so twice could turn a qualified attribute into a plain one.
+	token, err := w.decoder.RawToken()
+
+	element, isStart := token.(xml.StartElement)
+	if !isStart || !slices.Contains(indexedElements, element.Name.Local) {
+		return token, err
+	}
+
+	index := xml.Attr{Name: xml.Name{Local: "index"}, Value: "0"}
+	element.Attr = slices.DeleteFunc(element.Attr, func(a xml.Attr) bool { return a.Name == index.Name })
+	element.Attr = append(element.Attr, index)
+	return element, err
 }
 
 func checkMetadata(e *saml.EntityDescriptor) error {

@@ -100,7 +100,7 @@ func newState(cfg Config) (*state, error) {
 		Key: pair.PrivateKey.(crypto.Signer), Certificate: pair.Leaf, SignatureMethod: dsig.RSASHA256SignatureMethod,
 		AuthnNameIDFormat: saml.UnspecifiedNameIDFormat, SendUnspecifiedNameIDFormat: true, MetadataOmitValidUntil: true,
 		AssertionConsumerServiceBindings: []string{saml.HTTPPostBinding}, LogoutBindings: []string{saml.HTTPRedirectBinding, saml.HTTPPostBinding},
-		RejectSHA1Signatures: true, RejectUnknownConditions: true, RejectExpiredIDPMetadata: true,
+		RejectSHA1Signatures: true, RejectExpiredIDPMetadata: true, ValidateUnknownConditions: refuseUnknownConditions,
 		IgnoreCertificateExpiry: true, // the metadata says which keys are valid: their certificates are only containers
 	}}
 	if len(cfg.Metadata) > 0 {
