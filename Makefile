@@ -120,7 +120,7 @@ wine: ## the Windows program and its tests under Wine, against a real agent (min
 ## Benchmarks
 
 # The commit that benchmarks measure beside this tree.
-BESIDE ?= 324844d4
+BESIDE ?= ecb2ddc3
 beside: build ## also builds an earlier commit, in bin/beside (BESIDE=COMMIT chooses it)
 	git rev-parse --verify '$(BESIDE)^{commit}' # needs a clone with its history
 	rm -rf bin/beside

@@ -38,7 +38,7 @@ func GrantsIn(expr string) (names []string, all bool) {
 			return nil, true
 		}
 	}
-	return constants, false
+	return constants.names, false
 }
 
 // isLoopVariable is true for the second g in list.exists(g, g == "a"). Older rules can have called that grants.

@@ -12,6 +12,23 @@ import (
 // Groups returns the groups on which a decision of the policy can depend. all means that it can depend on any group:
 // there is a policy engine, or an expression does more with groups than compare them with constants.
 func (p Policy) Groups() (names []string, all bool) {
+	uses, all := p.groupUses()
+	return sortedSet(uses.names), all
+}
+
+// AdmittingGroups returns those of Groups that can only ever let a user in. Joining one takes no access away.
+func (p Policy) AdmittingGroups() []string {
+	uses, _ := p.groupUses()
+	mayExclude := func(name string) bool { return slices.Contains(uses.excluding, name) }
+	return sortedSet(slices.DeleteFunc(uses.names, mayExclude))
+}
+
+func sortedSet(names []string) []string {
+	slices.Sort(names)
+	return slices.Compact(names)
+}
+
+func (p Policy) groupUses() (uses groupUses, all bool) {
 	var expressions []string
 	for _, r := range p.Rules {
 		expressions = append(expressions, r.Allow)
@@ -25,21 +42,22 @@ func (p Policy) Groups() (names []string, all bool) {
 	slices.Sort(expressions)
 	env, err := policyEnv()
 	if err != nil || len(p.Engines) > 0 {
-		return nil, true
+		return groupUses{}, true
 	}
-	var uses groupUses
 	for _, text := range slices.Compact(expressions) {
 		parsed, err := parse(env, text)
 		if err != nil || !uses.collect(ast.NavigateAST(parsed.NativeRep())) {
-			return nil, true
+			return groupUses{}, true
 		}
 	}
-	slices.Sort(uses)
-	return slices.Compact(uses), false
+	return uses, false
 }
 
 // groupUses has the constants with which expressions compare groups. Its methods return false for any other use.
-type groupUses []string
+type groupUses struct {
+	names     []string
+	excluding []string // those whose members an expression may refuse
+}
 
 func (u *groupUses) collect(root ast.NavigableExpr) bool {
 	for _, identity := range variable(root, "identity") {
@@ -47,7 +65,29 @@ func (u *groupUses) collect(root ast.NavigableExpr) bool {
 		if !ok || field.Kind() != ast.SelectKind {
 			return false
 		}
-		if field.AsSelect().FieldName() == "groups" && !u.ofList(field) {
+		if field.AsSelect().FieldName() != "groups" {
+			continue
+		}
+
+		before := len(u.names)
+		if !u.ofList(field) {
+			return false
+		}
+		if comparison, _ := field.Parent(); !onlyAdmits(comparison) {
+			u.excluding = append(u.excluding, u.names[before:]...)
+		}
+	}
+	return true
+}
+
+// onlyAdmits reports whether a rule that passes still does when one of its conditions turns true. That is certain if
+// only && and || lead from the rule to the condition.
+func onlyAdmits(condition ast.NavigableExpr) bool {
+	for outer, ok := condition.Parent(); ok; outer, ok = outer.Parent() {
+		if outer.Kind() != ast.CallKind {
+			return false
+		}
+		if name := outer.AsCall().FunctionName(); name != operators.LogicalAnd && name != operators.LogicalOr {
 			return false
 		}
 	}
@@ -109,7 +149,7 @@ func (u *groupUses) constants(e ast.Expr) bool {
 	switch e.Kind() {
 	case ast.LiteralKind:
 		name, ok := e.AsLiteral().Value().(string)
-		*u = append(*u, name)
+		u.names = append(u.names, name)
 		return ok
 	case ast.ListKind:
 		return !slices.ContainsFunc(e.AsList().Elements(), func(one ast.Expr) bool { return !u.constants(one) })

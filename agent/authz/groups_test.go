@@ -55,3 +55,22 @@ func TestGroupsOfAPolicy(t *testing.T) {
 		t.Error("a policy engine can use any group")
 	}
 }
+
+func TestAdmittingGroups(t *testing.T) {
+	for expr, want := range map[string]string{
+		`"a" in identity.groups && ("b" in identity.groups || source == "::1")`: "a b",
+		`"a" in identity.groups && !("b" in identity.groups)`:                   "a",
+		`"a" in identity.groups || !("a" in identity.groups)`:                   "",
+		`identity.groups.exists(g, g == "a") && source == "::1"`:                "a",
+		`!identity.groups.exists(g, g == "a")`:                                  "",
+		`("a" in identity.groups) == false`:                                     "",
+		`"a" in identity.groups ? source == "::1" : true`:                       "",
+		`["x"].all(x, !("a" in identity.groups))`:                               "",
+		`"a" in identity.groups && size(identity.groups) < 3`:                   "",
+	} {
+		p := Policy{Rules: map[string]Rule{"db": {Allow: expr}}}
+		if got := strings.Join(p.AdmittingGroups(), " "); got != want {
+			t.Errorf("%s: %q, want %q", expr, got, want)
+		}
+	}
+}

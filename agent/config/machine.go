@@ -28,6 +28,8 @@ type Machine struct {
 	Subjects []string      `yaml:"subjects"`
 	Allow    string        `yaml:"allow"`
 	MaxAge   time.Duration `yaml:"max_age" min:"1s"` // since the claim iat
+	// MaxAgeByDefault means that the file leaves MaxAge out, so Load chose it.
+	MaxAgeByDefault bool
 	// JWKSURI or JWKSFile has the issuer's keys. Without both, the discovery document of the issuer says where they are.
 	JWKSURI     string   `yaml:"jwks_uri"`
 	JWKSFile    string   `yaml:"jwks_file" file:"keys"`
@@ -41,8 +43,23 @@ type Machine struct {
 	TrustUnverifiedEmail bool `yaml:"trust_unverified_email"`
 }
 
+// DefaultTokenAge is the default max_age of tokens that sign in.
+const DefaultTokenAge = time.Hour
+
 // maxTokenAge is the largest max_age. Older tokens are useless to a thief.
 const maxTokenAge = 24 * time.Hour
+
+// chooseTokenAges lets bearer tokens last until they expire. Libraries only renew a token by its claim exp, and some
+// platforms issue tokens for a whole day.
+func (d *document) chooseTokenAges(c *Config) {
+	for i := range c.Machines {
+		m := &c.Machines[i]
+		m.MaxAgeByDefault = d.keys[fmt.Sprintf("machines[%d].max_age", i)] == nil
+		if m.MaxAgeByDefault && m.Bearer && m.TokenFile == "" {
+			m.MaxAge = maxTokenAge
+		}
+	}
+}
 
 // signature matches the names of algorithms that sign with a private key (RFC 7518, section 3.1; RFC 8037).
 var signature = lazy.Regexp(`^(RS|PS|ES)(256|384|512)$|^EdDSA$`)

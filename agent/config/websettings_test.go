@@ -93,23 +93,22 @@ func TestIdleCountsDefaultsToPerson(t *testing.T) {
 	for _, tc := range []struct {
 		sessions, service string
 		want              string
-		byDefault         bool
 	}{
-		{"", "", IdleCountsPerson, true},
-		{"idle_timeout: 5m", "", IdleCountsPerson, true},
-		{"idle_counts: person", "", IdleCountsPerson, false},
-		{"", ", idle_counts: person", IdleCountsPerson, false},
-		{"idle_counts: client", "", IdleCountsClient, false},
-		{"<<: *traffic", "", IdleCountsClient, false},
-		{"", ", <<: *traffic", IdleCountsClient, false},
-		{"<<: *traffic", ", idle_counts: both", IdleCountsBoth, false},
+		{"", "", IdleCountsPerson},
+		{"idle_timeout: 5m", "", IdleCountsPerson},
+		{"idle_counts: person", "", IdleCountsPerson},
+		{"", ", idle_counts: person", IdleCountsPerson},
+		{"idle_counts: client", "", IdleCountsClient},
+		{"<<: *traffic", "", IdleCountsClient},
+		{"", ", <<: *traffic", IdleCountsClient},
+		{"<<: *traffic", ", idle_counts: both", IdleCountsBoth},
 	} {
 		c, err := parseText(fmt.Sprintf("x-traffic: &traffic {idle_counts: client}\nsessions: {%s}\n"+
 			"services: [{name: app, upstream: 'a:1', allow: 'true'%s}]\n", tc.sessions, tc.service))
 		if err != nil {
 			t.Errorf("%+v: %v", tc, err)
-		} else if s := c.Services[0]; s.IdleCounts != tc.want || s.IdleCountsByDefault != tc.byDefault {
-			t.Errorf("%+v: got %s; by default: %t", tc, s.IdleCounts, s.IdleCountsByDefault)
+		} else if s := c.Services[0]; s.IdleCounts != tc.want {
+			t.Errorf("%+v: got %s", tc, s.IdleCounts)
 		}
 	}
 }

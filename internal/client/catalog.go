@@ -96,8 +96,7 @@ func unknownService(service string, services []api.Service) *api.Error {
 // fetchCatalog asks for the catalog, and stores it.
 func (a *Agent) fetchCatalog(ctx context.Context) (*clusterView, error) {
 	v := new(clusterView)
-	// Without kubernetes=true, an agent of release 324844d4 withholds those services.
-	err := a.do(ctx, http.MethodGet, api.PathCatalog+"?closed=true&kubernetes=true", nil, &v.Catalog)
+	err := a.do(ctx, http.MethodGet, api.PathCatalog+"?closed=true", nil, &v.Catalog)
 	if err != nil {
 		return nil, err
 	}

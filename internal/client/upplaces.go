@@ -14,7 +14,7 @@ import (
 )
 
 // Each agent has a `curfew up` of its own, which holds upLock in the agent's store. The first one also holds upLock in
-// the home directory, and has its socket there, where release 324844d4 looks for it. The others have theirs in the store.
+// the home directory, and has its socket there, where release ecb2ddc3 looks for it. The others have theirs in the store.
 
 // lockUp takes the locks of a `curfew up`, and returns the directory for its socket. The error can be ErrUp.
 func lockUp(home string, agent Address) (dir string, unlock func(), err error) {

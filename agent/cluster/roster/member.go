@@ -44,8 +44,7 @@ func (m Member) MayAnswer() bool { return m.State == Alive || m.State == Suspect
 
 // Meta is how a running member describes itself and its release to all others.
 type Meta struct {
-	Locks   bool `json:"locks,omitempty"`   // it knows locks, and the authentication after an end
-	Records bool `json:"records,omitempty"` // always true: members of release 324844d4 send no records without it
+	Locks bool `json:"locks,omitempty"` // it knows locks, and the authentication after an end
 
 	Name      string `json:"n"`
 	Version   string `json:"v"`

@@ -87,8 +87,6 @@ type process struct {
 	Since       session.Instant // when it gave up the sessions
 	Connections []connection
 	Requests    []request
-	// MovesDeadlines is always true. Without it, a successor of 324844d4 sends no kindDeadline.
-	MovesDeadlines bool
 }
 
 // connection is a session.Connection.

@@ -197,7 +197,7 @@ func (s *Switch) detachRelays() []*relay {
 
 // describe returns a detached process for the next one.
 func (r *relay) describe() process {
-	p := process{PID: r.pid, Version: r.version, Since: r.since, MovesDeadlines: true}
+	p := process{PID: r.pid, Version: r.version, Since: r.since}
 	for _, c := range r.standIns() {
 		p.Connections = append(p.Connections, c.describe())
 	}

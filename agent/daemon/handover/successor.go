@@ -68,7 +68,7 @@ func newSuccessor(s *Switch, l *link) *successor {
 // describe returns this process with those of the connections that it relays itself.
 func (n *successor) describe(conns []*session.Connection, requests []*authz.OpenRequest) process {
 	cfg := &n.owner.cfg
-	p := process{PID: os.Getpid(), Version: cfg.Version, Since: cfg.Clock.Boot(), MovesDeadlines: true}
+	p := process{PID: os.Getpid(), Version: cfg.Version, Since: cfg.Clock.Boot()}
 	for _, c := range conns {
 		if _, older := c.Relay.(*standIn); !older {
 			m := describe(c)

@@ -299,15 +299,3 @@ func (c *Catalog) Has(node string) bool {
 	}
 	return false
 }
-
-// Groups is authz.Policy.Groups for the policies of all members.
-func (c *Catalog) Groups() (groups []string, all bool) {
-	for _, m := range c.members {
-		if m.AnyGroup {
-			return nil, true
-		}
-		groups = append(groups, m.Groups...)
-	}
-	slices.Sort(groups)
-	return slices.Compact(groups), false
-}

@@ -53,49 +53,11 @@ func TestNamesAndRules(t *testing.T) {
 func TestHostWithoutSignInDiffersOnlyInWhatItSets(t *testing.T) {
 	gateway, host := member("gateway"), member("host")
 	gateway.Providers = []Provider{{Name: "sso"}}
-	gateway.Settings = map[string]string{"providers": "1", "sessions": "1", "admins": "1"}
-	host.Settings = map[string]string{"providers": "", "sessions": "", "admins": "2"}
+	gateway.SettingsInEffect = map[string]string{"providers": "1", "sessions": "1", "admins": "1"}
+	host.SettingsInEffect = map[string]string{"providers": "", "sessions": "", "admins": "2"}
 	drift := newCatalog([]Member{gateway, host}, nil).Drift()
 	if len(drift) != 1 || drift[0].Text != `the "admins" section differs between (gateway) and (host)` {
 		t.Error(drift)
-	}
-}
-
-func TestFilesAreComparedOnlyWithOlderNodes(t *testing.T) {
-	type hashes struct{ asWritten, inEffect string } // an older node has none in effect
-	for _, tc := range []struct {
-		nodes []hashes
-		want  string
-	}{
-		{[]hashes{{"1", "x"}, {"2", "x"}}, ""},
-		{[]hashes{{"1", "x"}, {"1", "y"}}, "(a) and (b)"},
-		{[]hashes{{"1", "x"}, {"1", ""}}, ""},
-		{[]hashes{{"1", "x"}, {"2", ""}}, "(a) and (b)"},
-		{[]hashes{{"1", "x"}, {"1", "y"}, {"1", ""}}, "(a) and (b)"},
-	} {
-		var members []Member
-		for i, h := range tc.nodes {
-			m := member(string(rune('a'+i)), offered("db", "postgres", "db:5432", "true", false))
-			m.Services[0].Rule, m.Services[0].RuleInEffect = h.asWritten, h.inEffect
-			m.Settings = map[string]string{"sessions": h.asWritten}
-			if h.inEffect != "" {
-				m.SettingsInEffect = map[string]string{"sessions": h.inEffect}
-			}
-			members = append(members, m)
-		}
-
-		var got, want []string
-		c := newCatalog(members, nil)
-		for _, problem := range c.Drift() {
-			got = append(got, problem.Text)
-		}
-		if tc.want != "" {
-			want = []string{`the "sessions" section differs between ` + tc.want,
-				"the rule for service db differs between " + tc.want}
-		}
-		if !slices.Equal(got, want) || c.Services()[0].RulesDiffer != (tc.want != "") {
-			t.Errorf("%v: the problems are %q, and the service is %+v", tc.nodes, got, c.Services()[0])
-		}
 	}
 }
 

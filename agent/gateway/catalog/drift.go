@@ -25,7 +25,7 @@ func (c *Catalog) Drift() (list []api.Problem) {
 		list = append(list, api.Problem{About: api.AboutSettings, Text: text,
 			Hint: "make the nodes' configurations match, then run this on each node: curfew reload"})
 	}
-	for _, section := range slices.Sorted(maps.Keys(c.Self().Settings)) {
+	for _, section := range slices.Sorted(maps.Keys(c.Self().SettingsInEffect)) {
 		if v := c.variantsOf(section); len(v) > 1 {
 			add(fmt.Sprintf("the %q section differs between %v", section, v))
 		}
@@ -49,11 +49,12 @@ func (c *Catalog) Drift() (list []api.Problem) {
 
 // variants compares the replicas of a service.
 func (e entry) variants() variants {
-	var rules comparison
+	rules := variants{}
 	for _, r := range e.replicas {
-		rules.add(r.member, r.Rule, cmp.Or(r.RuleInEffect, r.Rule))
+		hash := cmp.Or(r.RuleInEffect, r.Rule)
+		rules[hash] = append(rules[hash], r.member.Name)
 	}
-	return rules.result()
+	return rules
 }
 
 // configured returns the entries, with only one for each service of connectors.
@@ -75,44 +76,14 @@ func (c *Catalog) configured() []entry {
 func (c *Catalog) variantsOf(section string) variants {
 	hasGateway := slices.ContainsFunc(c.members, func(m *Member) bool { return m.signsIn() })
 
-	var sections comparison
+	sections := variants{}
 	for _, m := range c.members {
-		hash, known := m.Settings[section]
-		inEffect, hasOwnDefaults := m.SettingsInEffect[section]
-		isSet := inEffect != "" || !hasOwnDefaults && hash != ""
-		if known && (isSet || m.signsIn() || !hasGateway) {
-			sections.add(m, hash, inEffect)
+		hash, known := m.SettingsInEffect[section]
+		if known && (hash != "" || m.signsIn() || !hasGateway) {
+			sections[hash] = append(sections[hash], m.Name)
 		}
 	}
-	return sections.result()
-}
-
-// comparison groups members by one of their settings. Defaults change between releases, so members of this release
-// are compared by the values in effect, and with those of release 324844d4 by what their files say.
-type comparison struct {
-	asWritten, inEffect variants
-	hasOlder            bool
-}
-
-func (c *comparison) add(m *Member, asWritten, inEffect string) {
-	if c.asWritten == nil {
-		c.asWritten, c.inEffect = variants{}, variants{}
-	}
-
-	c.asWritten[asWritten] = append(c.asWritten[asWritten], m.Name)
-	if m.SettingsInEffect == nil {
-		c.hasOlder = true
-	} else {
-		c.inEffect[inEffect] = append(c.inEffect[inEffect], m.Name)
-	}
-}
-
-// result has more than one variant if the members differ.
-func (c *comparison) result() variants {
-	if c.hasOlder && len(c.asWritten) > 1 {
-		return c.asWritten
-	}
-	return c.inEffect
+	return sections
 }
 
 // variants has the names of nodes, by the hash of their setting.

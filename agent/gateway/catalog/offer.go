@@ -27,14 +27,15 @@ type Offer struct {
 	Providers   []Provider      `json:"providers,omitempty"`
 	Machines    []string        `json:"machines,omitempty"`
 	Services    []Service       `json:"services,omitempty"`
-	// Settings has a Hash for each section of the configuration that should be alike. It is empty for the default.
-	// Like Service.Rule, it is what release 324844d4 computes for the same file, with that release's defaults.
-	Settings map[string]string `json:"settings,omitempty"`
-	// SettingsInEffect is Settings with the member's own defaults. Members of release 324844d4 have none.
+	// SettingsInEffect has a Hash for each section of the configuration that should be alike, or "" for the default.
 	SettingsInEffect map[string]string `json:"settings_in_effect,omitempty"`
+	// Settings is a copy of SettingsInEffect. Nodes of ecb2ddc3 only compare the sections that it lists.
+	Settings map[string]string `json:"settings,omitempty"`
 	// Groups and AnyGroup are the results of authz.Policy.Groups.
 	Groups   []string `json:"groups,omitempty"`
 	AnyGroup bool     `json:"any_group,omitempty"`
+	// AdmittingGroups is the result of authz.Policy.AdmittingGroups.
+	AdmittingGroups []string `json:"admitting_groups,omitempty"`
 	// ForConnectors has the services that exist once for each of the Connectors with their labels.
 	ForConnectors []Service   `json:"for_connectors,omitempty"`
 	Connectors    []Connector `json:"connectors,omitempty"`
@@ -48,10 +49,8 @@ type Offer struct {
 	Anchor      api.Fingerprint `json:"anchor,omitzero"`
 	Endorsement string          `json:"endorsement,omitempty"`
 	// TunnelsByHost means that the member knows package tunnelhello.
-	TunnelsByHost bool `json:"tunnels_by_host,omitempty"`
-	// SparesProcesses is always true. Without it, members of release 324844d4 refuse kill --spare-processes.
-	SparesProcesses bool    `json:"spares_processes,omitempty"`
-	Grants          []Grant `json:"grants,omitempty"`
+	TunnelsByHost bool    `json:"tunnels_by_host,omitempty"`
+	Grants        []Grant `json:"grants,omitempty"`
 
 	// MachineIssuers has each issuer of machines' tokens once, with the first of its names in Machines.
 	MachineIssuers []Provider `json:"machine_issuers,omitempty"`
@@ -80,7 +79,7 @@ type Service struct {
 	Upstream    string           `json:"upstream"`
 	Allow       string           `json:"allow"`
 	Rule        string           `json:"rule"` // the Hash of the settings that replicas should share
-	// RuleInEffect is Rule with the member's own defaults. To save space, it is empty if it equals Rule.
+	// RuleInEffect replaces Rule if it's set. Only nodes of ecb2ddc3 send it.
 	RuleInEffect string `json:"in_effect,omitempty"`
 
 	ReplicaGroup string              `json:"replica_group,omitempty"`
@@ -88,13 +87,14 @@ type Service struct {
 	Authority    string              `json:"authority,omitempty"`  // its fingerprint
 	Connectors   map[string]string   `json:"connectors,omitempty"` // their labels
 	Processes    bool                `json:"processes,omitempty"`  // the member ends what SSH logins have started
-	// ProcessesOnConnectors is Processes for the connectors with Connector.Tracks. Members of release 324844d4 would
-	// take Processes to mean all connectors.
+	// ProcessesOnConnectors is Processes for the connectors with Connector.Tracks.
 	ProcessesOnConnectors bool `json:"processes_on_connectors,omitempty"`
 
 	// For web applications, as in identity.Site.
 	Ports          []uint16 `json:"ports,omitempty"`
 	TrustedOrigins []string `json:"trusted_origins,omitempty"`
+
+	PassGroups *[]string `json:"pass_groups,omitempty"` // as in the configuration: nil passes all groups
 }
 
 // Encode returns the offer in JSON. If that is longer than size, it leaves out the origins of all connectors,

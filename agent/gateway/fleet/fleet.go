@@ -84,7 +84,6 @@ func (f *Fleet) self() catalog.Member {
 	o.Anchor = api.FingerprintOf(f.cfg.Certificates.Shown().Anchor)
 	o.Endorsement = f.Succession.Own()
 	o.TunnelsByHost = true
-	o.SparesProcesses = true
 	return catalog.Member{ID: f.cfg.Certificates.Node.ID(), Name: f.cfg.Settings.Initial.Name, Reachable: true, Offer: &o}
 }
 

@@ -6,6 +6,7 @@ package fleet
 
 import (
 	"cmp"
+	"slices"
 
 	"github.com/curfew-proxy/curfew/agent/config"
 	"github.com/curfew-proxy/curfew/agent/gateway/catalog"
@@ -14,7 +15,7 @@ import (
 // sharedSettings returns catalog.Offer.SettingsInEffect.
 func sharedSettings(c *config.Config) map[string]string {
 	sections := func(c *config.Config) map[string]any {
-		return map[string]any{"providers": c.Providers, "machines": c.Machines, "admins": c.Admins,
+		return map[string]any{"providers": c.Providers, "machines": comparableMachines(c), "admins": c.Admins,
 			"sessions": c.Sessions, "limits": c.Limits, "grants": c.Grants}
 	}
 	defaults := sections(config.Default())
@@ -35,6 +36,19 @@ func sharedSettings(c *config.Config) map[string]string {
 	return hashes
 }
 
+// comparableMachines gives each entry without max_age the same one. The default for bearer tokens differs between
+// ecb2ddc3 and later releases, and the same file must have the same hash in both.
+func comparableMachines(c *config.Config) []config.Machine {
+	machines := slices.Clone(c.Machines)
+	for i := range machines {
+		if machines[i].MaxAgeByDefault {
+			machines[i].MaxAge = config.DefaultTokenAge
+			machines[i].MaxAgeByDefault = false
+		}
+	}
+	return machines
+}
+
 func signsIn(c *config.Config) bool { return len(c.Providers)+len(c.SignInMachines()) > 0 }
 
 // setsOnlyIdleCounts reports whether all other keys have their defaults.
@@ -46,15 +60,6 @@ func setsOnlyIdleCounts(s config.Sessions) bool {
 
 // ruleHash covers the settings that say who may use a service, and for how long.
 func ruleHash(s config.Service) string {
-	rule := sharedRule(s)
-	if s.IdleCounts != config.IdleCountsPerson { // without the default, most hashes equal previousRule and take no space
-		rule.IdleCounts = s.IdleCounts
-	}
-	return catalog.Hash(rule)
-}
-
-// sharedRule returns the settings that replicas should share, except IdleCounts.
-func sharedRule(s config.Service) config.Service {
 	rule := config.Service{Protocol: s.Protocol, Allow: s.Allow, Require: s.Require,
 		AbsoluteTimeout: s.AbsoluteTimeout, IdleTimeout: s.IdleTimeout, TrustedOrigins: s.TrustedOrigins, Accounts: s.Accounts}
 	rule.Partition = cmp.Or(s.Partition, config.PartitionAvailable) // the hash of a file must not change with the release
@@ -63,35 +68,8 @@ func sharedRule(s config.Service) config.Service {
 	if s.OPA != nil { // each node may have an engine of its own
 		rule.OPA = &config.OPA{PerRequest: s.OPA.PerRequest}
 	}
-	return rule
-}
-
-// previousRule returns the hash that release 324844d4 publishes for a service of the same file.
-func previousRule(s config.Service) string {
-	rule := sharedRule(s)
-	if s.ProtocolByDefault {
-		rule.Protocol = config.ProtocolTCP
-	}
-	if s.IdleCounts == config.IdleCountsPerson && !s.IdleCountsByDefault {
+	if s.IdleCounts != config.IdleCountsPerson { // all releases leave the default out of the hash
 		rule.IdleCounts = s.IdleCounts
 	}
 	return catalog.Hash(rule)
-}
-
-// previousSettings returns the hashes that release 324844d4 publishes for the sections of the same file.
-func previousSettings(c *config.Config) map[string]string {
-	sessions := c.Sessions
-	if c.IdleCountsByDefault {
-		sessions.IdleCounts = config.IdleCountsClient
-	}
-
-	hashes := sharedSettings(c)
-	hashes["sessions"] = catalog.Hash(sessions)
-
-	// That release also takes the section for left out if it is as its "curfew setup --join" wrote it.
-	isOfSetup := sessions.IdleCounts == config.IdleCountsPerson && !signsIn(c)
-	if setsOnlyIdleCounts(sessions) && (sessions.IdleCounts == config.IdleCountsClient || isOfSetup) {
-		hashes["sessions"] = ""
-	}
-	return hashes
 }

@@ -9,12 +9,11 @@ import (
 	"time"
 
 	"github.com/curfew-proxy/curfew/agent/config"
-	"github.com/curfew-proxy/curfew/agent/gateway/catalog"
 )
 
 func TestReplicasDriftByTheValuesInEffect(t *testing.T) {
 	byDefault := ruleHash(config.Service{Protocol: config.ProtocolSSH, ProtocolByDefault: true,
-		IdleCounts: config.IdleCountsPerson, IdleCountsByDefault: true})
+		IdleCounts: config.IdleCountsPerson})
 
 	for _, tc := range []struct {
 		protocol, counts string
@@ -28,16 +27,6 @@ func TestReplicasDriftByTheValuesInEffect(t *testing.T) {
 		if got := ruleHash(config.Service{Protocol: tc.protocol, IdleCounts: tc.counts}); (got != byDefault) != tc.wantDrift {
 			t.Errorf("%+v: the hash is %s, and with the defaults %s", tc, got, byDefault)
 		}
-	}
-}
-
-func TestChosenDefaultsAreNoDriftFromThePreviousRelease(t *testing.T) {
-	previous := catalog.Hash(config.Service{Protocol: config.ProtocolTCP, Allow: "true", Partition: config.PartitionAvailable})
-	chosen := previousRule(config.Service{Protocol: config.ProtocolSSH, ProtocolByDefault: true, Allow: "true",
-		Processes: config.EndOnKill, ProcessesByDefault: true,
-		IdleCounts: config.IdleCountsPerson, IdleCountsByDefault: true})
-	if chosen != previous {
-		t.Errorf("the hash is %s, and that of the previous release %s", chosen, previous)
 	}
 }
 

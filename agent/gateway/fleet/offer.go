@@ -20,9 +20,10 @@ import (
 // offerOf translates the configuration for package catalog. The addresses are those of the initial configuration.
 func offerOf(r *settings.Proxy, initial *settings.Proxy) *catalog.Offer {
 	o := &catalog.Offer{Address: initial.Gateway(), Direct: initial.DirectAddress()}
-	o.Settings = previousSettings(r.Config)
 	o.SettingsInEffect = sharedSettings(r.Config)
+	o.Settings = o.SettingsInEffect
 	o.Groups, o.AnyGroup = authz.PolicyOf(r).Groups()
+	o.AdmittingGroups = authz.PolicyOf(r).AdmittingGroups()
 	o.ForbidKeepActive = r.Sessions.ForbidKeepActive
 	for _, p := range r.Providers {
 		o.Providers = append(o.Providers, catalog.Provider{Name: p.Name, Issuer: p.Issuer,
@@ -44,17 +45,11 @@ func offerOf(r *settings.Proxy, initial *settings.Proxy) *catalog.Offer {
 			list = &o.ForConnectors
 		}
 
-		rule := previousRule(*s)
-		inEffect := ruleHash(*s)
-		if inEffect == rule {
-			inEffect = ""
-		}
 		*list = append(*list, catalog.Service{Service: settings.Describe(s), Local: s.Local, Connectors: s.Connectors,
-			Listen: s.Listen, PlainListen: s.PlainListen, Upstream: s.Upstream, Allow: s.Allow,
-			Rule: rule, RuleInEffect: inEffect,
+			Listen: s.Listen, PlainListen: s.PlainListen, Upstream: s.Upstream, Allow: s.Allow, Rule: ruleHash(*s),
 			Ports: portsOf(initial, s), TrustedOrigins: s.TrustedOrigins, ReplicaGroup: s.ReplicaGroup,
 			AccountRules: authz.AccountRulesOf(s), Authority: r.Authorities[s.Key()], Processes: s.TracksHere(),
-			ProcessesOnConnectors: s.TracksOnConnectors()})
+			ProcessesOnConnectors: s.TracksOnConnectors(), PassGroups: s.PassGroups})
 	}
 	return o
 }

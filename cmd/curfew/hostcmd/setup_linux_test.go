@@ -73,8 +73,8 @@ func TestPackagedExamples(t *testing.T) {
 		c, err := config.Load(path, hooks)
 		if err != nil {
 			t.Error(err)
-		} else if !c.IdleCountsByDefault {
-			t.Errorf("%s doesn't rely on the default for idle_counts", path)
+		} else if c.Sessions.IdleCounts != config.IdleCountsPerson {
+			t.Errorf("%s has idle_counts: %s", path, c.Sessions.IdleCounts)
 		}
 	}
 }
@@ -171,7 +171,7 @@ func TestSetupLetsThePersonCount(t *testing.T) {
 		if !strings.HasPrefix(s.yaml(), config.SchemaComment+"\n") {
 			t.Errorf("%s: the file does not name the schema", name)
 		}
-		if !c.IdleCountsByDefault || !c.Services[1].WarningBar || strings.Contains(s.yaml(), "warning_bar") {
+		if strings.Contains(s.yaml(), "idle_counts") || !c.Services[1].WarningBar || strings.Contains(s.yaml(), "warning_bar") {
 			t.Errorf("%s:\n%s", name, s.yaml())
 		}
 	}

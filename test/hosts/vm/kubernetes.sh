@@ -8,7 +8,7 @@ set -euo pipefail
 cd "$(dirname "$0")/../../.."
 repository=$PWD guide=$PWD/docs/guides/kubernetes.md tools=/opt/curfew-test-kubernetes/bin
 kubectl_guide=$PWD/docs/guides/kubectl.md manifest_guide=$PWD/packaging/kubernetes/README.md
-release=324844d4 # the one that this tree must upgrade
+release=ecb2ddc3 # the one that this tree must upgrade
 
 # build_images writes the image of the release as version 1.0, that of this tree as 1.1, and the image that holds the
 # namespaces of a pod.

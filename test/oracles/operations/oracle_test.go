@@ -32,7 +32,7 @@ var (
 const shortRun = "certificate,balancer-by-name,join,rename-host,power-cut"
 
 const (
-	lastRelease   = "324844d4d693ec8e85dbd0ebe1b9ff50205b40ba"
+	lastRelease   = "ecb2ddc36a65536be786713f480aa655e3c8c2b6"
 	changesAtSite = 16 // then a new site begins, because some changes happen only once
 
 	// farSitesAtOnce is for -line. There a change takes minutes, nearly all of them waiting.

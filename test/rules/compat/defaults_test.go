@@ -8,53 +8,23 @@ import (
 	"slices"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/test/kit"
 	"github.com/curfew-proxy/curfew/test/kit/harness"
-	"github.com/curfew-proxy/curfew/test/kit/peers"
 )
 
-// The release takes the service for tcp, and this tree for postgres.
-func TestOmittedProtocolIsNoDifferenceBetweenReleases(t *testing.T) {
-	const service = "  - {name: db, upstream: '127.0.0.1:5432', allow: 'true'}\n"
-
-	kit.Long(t)
-	each(t, live, func(t *testing.T, r release) {
-		c := harness.StartCluster(t, harness.ClusterConfig{Nodes: 2, Programs: []string{r.program(t), harness.Binary(t)}})
-		for _, n := range c.Nodes {
-			n.Edit(t, "services:\n", "services:\n"+service)
-			n.Reload(t)
-		}
-
-		for _, n := range c.Nodes {
-			harness.Eventually(t, "both replicas", func() error {
-				for line := range strings.Lines(n.MustCurfew(t, "services").Stdout) {
-					if strings.HasPrefix(line, "db ") {
-						return errors.Join(contains(line, c.Nodes[0].Name), contains(line, c.Nodes[1].Name))
-					}
-				}
-				return errors.New("db isn't listed")
-			})
-			if shown := n.Screen(t, "nodes").Stdout; strings.Contains(shown, "differs") {
-				t.Errorf("%s reports a difference:\n%s", n.Name, shown)
-			}
-		}
-	})
-}
-
-// The release counts traffic and adds no bar unless the file says otherwise, and this tree does the opposite.
-func TestIdleDefaultsAreNoDifferenceBetweenReleases(t *testing.T) {
+func TestTheSameFileIsNoDifferenceBetweenReleases(t *testing.T) {
 	const provider = "providers: [{name: sso, issuer: 'https://127.0.0.1:1', client_id: curfew}]\n"
+	const program = "machines: [{name: bot, issuer: 'https://127.0.0.1:1', audience: api, subjects: [bot], %s}]\n"
 	files := []struct{ top, service string }{
 		{"", ""},
-		{"sessions: {idle_timeout: 2h}\n", ""},
-		{"sessions: {idle_counts: person}\n", ", warning_bar: true"},
 		{"sessions: {idle_counts: person, idle_timeout: 2h}\n", ", idle_counts: client"},
-		{"sessions: {idle_counts: client}\n", ", warning_bar: false"},
-		{"sessions: {idle_counts: both}\n", ""},
 		{"", ", idle_counts: person"},
+		{fmt.Sprintf(program, "bearer: true"), ""}, // the releases have different defaults for max_age
+		{fmt.Sprintf(program, "bearer: true, max_age: 1h"), ""},
+		{fmt.Sprintf(program, "bearer: true, max_age: 24h"), ""},
+		{fmt.Sprintf(program, "bearer: false"), ""},
 	}
 
 	kit.Long(t)
@@ -72,34 +42,6 @@ func TestIdleDefaultsAreNoDifferenceBetweenReleases(t *testing.T) {
 			if list := write("", ", idle_timeout: 1h", c.Nodes[1]); len(list) != 2 {
 				t.Errorf("a real difference gives: %q", list)
 			}
-		}
-	})
-}
-
-func TestReplicasWithDifferentDefaultsFailOver(t *testing.T) {
-	kit.Long(t)
-	each(t, live, func(t *testing.T, r release) {
-		old, now := r.program(t), harness.Binary(t)
-		services := fmt.Sprintf("  - {name: omitted, upstream: %[1]q, allow: 'true'}\n"+
-			"  - {name: written, upstream: %[1]q, allow: 'true', idle_counts: person}\n", greeter(t, "hello"))
-
-		for _, programs := range [][2]string{{old, now}, {now, old}} {
-			first := startSite(t, harness.Config{Program: programs[0], Extra: harness.OwnCluster(t), Services: services})
-			second := first.addMember(t, programs[1], services)
-			awaitRecord(t, first.Agent, second)
-
-			d := newDesk(t, now, first)
-			d.login(t)
-			omitted, written := d.listen(t, "omitted"), d.listen(t, "written")
-
-			// The session would end a few seconds after the last node with its provider has gone.
-			_, providers, _ := strings.Cut(kit.ReadFile(t, first.ConfigPath()), "\nproviders:")
-			providers, _, _ = strings.Cut(providers, "\n")
-			second.Reconfigure(t, "\nservices:", "\nproviders:"+providers+"\nservices:")
-
-			first.Stop(t)
-			hears(t, omitted(), "hello")
-			hears(t, written(), "hello")
 		}
 	})
 }
@@ -150,50 +92,4 @@ func fileWriter(t *testing.T, c *harness.Cluster) func(top, service string, node
 		}
 		return slices.DeleteFunc(complaints(t, c), func(text string) bool { return !strings.HasPrefix(text, "settings:") })
 	}
-}
-
-// At a desktop that nobody uses, scripts are at work when the default changes under them.
-func TestUpgradeInPlaceKeepsTheIdleRuleOfOpenTunnels(t *testing.T) {
-	const idleTimeout = 10 * time.Second
-
-	kit.Long(t)
-	each(t, live, func(t *testing.T, r release) {
-		program, replace := installed(t, r.program(t))
-		s := startSite(t, harness.Config{Program: program, Extra: fmt.Sprintf("sessions: {idle_timeout: %v}\n", idleTimeout),
-			Services: fmt.Sprintf("  - {name: batch, upstream: %q, allow: 'true', idle_counts: client}\n", peers.StartEcho(t))})
-		desktop := peers.StartX11(t)
-
-		poll := func(service string) string {
-			return "while echo ready $(date +%N); do sleep 1; done | curfew connect --stdio " + service
-		}
-
-		// Each script has a session of its own.
-		startScript := func(script string) *peers.Process {
-			d := newDesk(t, r.program(t), s)
-			d.Env = append(d.Env, desktop.Env()...)
-			desktop.Nudge()
-			d.signIn(t, "login", s.Gateway, "--accept-new")
-
-			p := d.Background(t, d.Exec(t, "sh", "-c", script))
-			harness.Eventually(t, "the script", func() error { return contains(p.Output(), "ready") })
-			return p
-		}
-
-		staying := map[string]*peers.Process{"from before the upgrade": startScript(poll("echo"))}
-		replace(harness.Binary(t))
-		s.Upgrade(t)
-		staying["with idle_counts: client"] = startScript(poll("batch"))
-		staying["with --keep-active"] = startScript("curfew connect --keep-active echo -- sh -c '" + poll("echo") + "'")
-
-		// This script starts last, so the others have outlasted their idle timeouts when it ends.
-		forgotten := startScript(poll("echo"))
-		harness.Eventually(t, "the idle timeout", func() error { return contains(forgotten.Output(), "idle for too long") })
-		for name, p := range staying {
-			lines := strings.Count(p.Output(), "ready")
-			kit.Eventually(t, "the script "+name, func() bool { return strings.Count(p.Output(), "ready") > lines+2 })
-		}
-
-		records := s.MustCurfew(t, "audit", "--action", "policy").Stdout
-		kit.Check(t, contains(records, "idle_counts: client → person"))
-	})
 }

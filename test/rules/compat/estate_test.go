@@ -214,7 +214,7 @@ func TestNewConnectorAndClientAtAnOldAgent(t *testing.T) {
 	})
 }
 
-// The release's connector can't track processes. It must keep serving, and a kill must say what it leaves running.
+// The release's connector doesn't track processes here. It must keep serving, and a kill must say what it leaves running.
 func TestKillNamesSSHBehindAnOldConnector(t *testing.T) {
 	kit.Long(t)
 	each(t, live, func(t *testing.T, r release) {

@@ -74,10 +74,9 @@ func TestUpgradeInPlaceCutsNothing(t *testing.T) {
 	})
 }
 
-// The settings of the guide for a small company in 324844d4, whose Ansible role adds wait_to_join. The provider and the
-// servers don't run.
+// The settings of the guide for a small company, with a provider and servers that don't run.
 const (
-	smallCompany = `sessions: {absolute_timeout: 12h, idle_timeout: 1h, idle_counts: person}
+	smallCompany = `sessions: {absolute_timeout: 12h, idle_timeout: 1h}
 providers: [{name: sso, issuer: 'https://127.0.0.1:1', client_id: curfew}]
 admins: [{allow: '"security" in identity.groups', roles: [view, kill]}]`
 
@@ -115,7 +114,7 @@ func TestRollingUpgradeInPlace(t *testing.T) {
 		for i := range programs {
 			programs[i], replace[i] = installed(t, r.program(t))
 		}
-		c := harness.StartCluster(t, harness.ClusterConfig{Nodes: 3, Programs: programs, Cluster: ", wait_to_join: true",
+		c := harness.StartCluster(t, harness.ClusterConfig{Nodes: 3, Programs: programs,
 			Service: ", replica_group: echo", Extra: smallCompany, Services: smallCompanyServices})
 		c.Nodes[0].MustCurfew(t, "cluster", "promote", c.Nodes[1].Name)
 		_, files := c.Nodes[0].CreateSession(t, subject, time.Hour)

@@ -30,6 +30,7 @@ var releases = []release{
 	"1a1e66c23711a213f218d88d7d5e2f9dec1bd5fc",
 	"a223c20aeca51b09ff3d6c5d2e459c7d18b3b69a",
 	"324844d4d693ec8e85dbd0ebe1b9ff50205b40ba",
+	"ecb2ddc36a65536be786713f480aa655e3c8c2b6",
 }
 
 // live has the releases that run beside this tree, and that it upgrades in place.
@@ -50,6 +51,8 @@ var (
 	sinceSeventh = releases[6:]
 	// sinceEighth have the history of services, and notes of forgotten statements.
 	sinceEighth = releases[7:]
+	// sinceNinth have logins behind connectors.
+	sinceNinth = releases[8:]
 	// onlySeventh is the last that takes sessions which are too large for a cluster, and each address from Entra ID.
 	onlySeventh = releases[6:7]
 )

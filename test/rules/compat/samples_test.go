@@ -85,7 +85,7 @@ func (r release) record(t *testing.T) {
 		"run": authority.RunDir(), "audit": filepath.Join(authority.Dir, "audit"), "client": d.home(),
 		"locks": r.recordLocks(t), "ends": r.recordEnds(t), "estate": r.recordEstate(t),
 		"evidence": r.recordEvidence(t), "addresses": r.recordAddresses(t), "endorsed": r.recordEndorsed(t),
-		"laptop": r.recordLaptop(t), "history": r.recordHistory(t),
+		"laptop": r.recordLaptop(t), "history": r.recordHistory(t), "logins": r.recordLogins(t),
 	}
 	for _, s := range []*site{single, authority, member, removed} {
 		s.Stop(t)

@@ -34,6 +34,4 @@ var barMutants = []mutant{
 	{"bar: replicas that differ in idle_counts are no drift", "agent/gateway/fleet/hashes.go",
 		"if s.IdleCounts != config.IdleCountsPerson {", "if false {", inDrift},
 	{"bar: a host that opts out is a drift", "agent/gateway/fleet/hashes.go", "if !signsIn(c) &&", "if false &&", inDrift},
-	{"bar: the default is a drift from the previous release", "agent/gateway/fleet/hashes.go",
-		" && !s.IdleCountsByDefault", "", inDrift},
 }

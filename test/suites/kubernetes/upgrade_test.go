@@ -16,7 +16,7 @@ import (
 )
 
 // lastRelease is the one that this tree must upgrade in place.
-const lastRelease = "324844d4d693ec8e85dbd0ebe1b9ff50205b40ba"
+const lastRelease = "ecb2ddc36a65536be786713f480aa655e3c8c2b6"
 
 // testUpgradeInPlace leaves a stream of each kind in the proxy process of a release. A kill must still reach them.
 func testUpgradeInPlace(t *testing.T, c *cluster) {

@@ -41,7 +41,7 @@ type member struct {
 
 var members = []member{
 	{name: "running", usually: shown},
-	{name: "last release", release: "324844d4d693ec8e85dbd0ebe1b9ff50205b40ba", asks: true, usually: shown},
+	{name: "last release", release: "ecb2ddc36a65536be786713f480aa655e3c8c2b6", asks: true, usually: shown},
 	{
 		name: "stopped", fault: stopBack, usually: shown, // it has published its statements
 		except: map[string]finding{"explain": missing, "audit": missing, "drill": missing,

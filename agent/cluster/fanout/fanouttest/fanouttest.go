@@ -48,7 +48,7 @@ func (c *Cluster) Add(id roster.ID, name string) *fanout.Fanout {
 	members.Attach(link{c, id})
 	f.Connect(link{c, id})
 
-	meta, _ := json.Marshal(roster.Meta{Locks: true, Records: true, Name: name}) // never fails
+	meta, _ := json.Marshal(roster.Meta{Locks: true, Name: name}) // never fails
 	c.mu.Lock()
 	if c.nodes == nil {
 		c.nodes = map[roster.ID]*node{}
