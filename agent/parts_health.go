@@ -102,11 +102,11 @@ func (p *proxyProcess) observer() drill.Observer {
 	return drill.Observer{Recorder: p.audit, Participant: p.participant}
 }
 
-// loopholeProblems reports the unsafe rules that the agent started with. A reload that succeeds has none.
+// loopholeProblems reports the unsafe rules and misread values that the agent started with. A reload that succeeds has none.
 func (p *proxyProcess) loopholeProblems() (list []api.Problem) {
 	for _, text := range p.config.Load().Loopholes {
 		list = append(list, api.Problem{About: api.AboutConfiguration, Text: text,
-			Hint: "`curfew config check` shows a safe rule; fix the file, then run: curfew reload"})
+			Hint: "`curfew config check` shows how to fix it; edit the file, then run: curfew reload"})
 	}
 	return list
 }

@@ -51,6 +51,7 @@ func LoadConnector(path string) (c Connector, err error) {
 	if top := d.parse(); top != nil {
 		d.decode("", top, reflect.ValueOf(&c).Elem())
 	}
+	d.checkMisreadValues(&Config{}, Hooks{})
 	c.Name = strings.ToLower(c.Name)
 	if err := dialout.CheckName(c.Name); c.Name != "" && err != nil {
 		d.wrong("name", err.Error(), "for example, web17")

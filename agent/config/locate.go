@@ -9,8 +9,8 @@ import (
 	"github.com/goccy/go-yaml/ast"
 )
 
-// locate converts a position within a text value to a position in the file. Lines and columns count from 1. If that is impossible
-// because of quotes or folded lines, it returns the start of the value.
+// locate converts a position within a text value to a position in the file. Lines and columns count from 1. If the value
+// and its source don't match, it returns the start of the value.
 func (d *document) locate(key string, line, column int) (int, int) {
 	n := d.values[key]
 	if n == nil {
@@ -86,6 +86,9 @@ func (w *walker) walk(value []rune, target int) bool {
 	return w.pos <= len(w.src)
 }
 
+// hexDigits is the number of digits after the letter of an escape in double quotes.
+var hexDigits = map[rune]int{'x': 2, 'u': 4, 'U': 8}
+
 func (w *walker) step(r rune) bool {
 	if !unicode.IsSpace(r) {
 		w.skipSpace() // indentation is not part of the value
@@ -93,11 +96,12 @@ func (w *walker) step(r rune) bool {
 	switch c := w.at(0); {
 	case c == r && c == w.quote && w.quote == '\'' && w.at(1) == '\'':
 		w.pos += 2
+	case c == '\\' && w.quote == '"' && w.at(1) == '\n': // it stands for nothing, like the indentation after it
+		w.pos++
+		w.skipSpace()
+		return w.step(r)
 	case c == '\\' && w.quote == '"':
-		if w.at(1) != r { // only \" and \\ stand for one character that can be seen
-			return false
-		}
-		w.pos += 2
+		w.pos += 2 + hexDigits[w.at(1)]
 	case c == r && c != 0:
 		w.pos++
 	case unicode.IsSpace(r) && unicode.IsSpace(c): // a folded line break

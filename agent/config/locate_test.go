@@ -42,12 +42,11 @@ func TestPolicyErrorsAreShownWhereTheyAre(t *testing.T) {
 	}
 }
 
-// Escapes that stand for something else cannot be followed: the beginning of the value is shown.
 func TestPolicyErrorBehindAnEscape(t *testing.T) {
 	_, err := load(t, "services:\n  - name: db\n    upstream: a:1\n    allow: \"a \\x26\\x26 BAD\"\n")
 	var p *Problem
-	if !errors.As(err, &p) || p.Line != 4 || p.Column != 12 {
-		t.Errorf("%v, want 4:12", err)
+	if !errors.As(err, &p) || p.Line != 4 || p.Column != 24 {
+		t.Errorf("%v, want 4:24", err)
 	}
 }
 

@@ -155,7 +155,7 @@ func describeLoophole(kind loophole.Kind, rule string, c *Config) (message, hint
 		first = c.Providers[0]
 	}
 
-	rule = strings.Join(strings.Fields(rule), " ")
+	rule = strings.Join(strings.Fields(withoutComments(rule)), " ")
 	switch kind {
 	case loophole.ExcludesGroup:
 		return "the rule excludes a group, but users in that group can get past it by signing in without their groups",

@@ -58,3 +58,30 @@ func TestAnUnsafeRuleThatWasInUseStillStarts(t *testing.T) {
 		t.Errorf("after the fix: %+v", r)
 	}
 }
+
+func TestAMisreadValueThatWasInUseStillStarts(t *testing.T) {
+	t.Parallel()
+	const meant = "  - name: other\n    upstream: 127.0.0.1:9\n    allow: 'true'\n" +
+		"  - name: db\n    upstream: 127.0.0.15:9\n    allow: 'true // staff && false'\n"
+	misread := strings.NewReplacer("0.15", "0.1\t5", "staff ", "staff\n      ").Replace(meant)
+
+	a := harness.Start(t, harness.Config{Services: meant})
+	a.Stop(t)
+
+	// Changes to other settings don't matter, but the value itself must be the recorded one.
+	a.Configure(t, harness.Config{Services: strings.Replace(misread, "\t5", "\t6", 1)})
+	if r := a.Curfew(t, "config", "check", a.ConfigPath(), "--wait-for-addresses"); r.Code == 0 {
+		t.Errorf("a new mistake: %+v", r)
+	}
+	a.Configure(t, harness.Config{Services: strings.Replace(misread, "127.0.0.1:9", "127.0.0.1:10", 1)})
+	a.MustCurfew(t, "config", "check", a.ConfigPath(), "--wait-for-addresses")
+	a.Run(t)
+
+	status := a.Curfew(t, "status")
+	reload := a.Curfew(t, "reload")
+	for _, problem := range []string{"services[1].upstream: this value contains a tab", "services[1].allow: YAML joins"} {
+		if !strings.Contains(status.Stdout, problem) || reload.Code == 0 || !strings.Contains(reload.Stderr, problem) {
+			t.Errorf("%q is missing: %+v\n%+v", problem, status, reload)
+		}
+	}
+}
