@@ -138,7 +138,7 @@ func (p clusterSessions) AppKey() ([]byte, error)                         { retu
 func (p clusterSessions) Leftovers() []byte                               { return p.orders.Leftovers() }
 func (clusterSessions) HasLeftovers(b []byte) bool                        { return kill.HasLeftovers(b) }
 
-func (p clusterSessions) Reconsider(ctx context.Context, who session.Match) ([]session.ID, error) {
+func (p clusterSessions) Reconsider(ctx context.Context, who session.Recheck) ([]session.ID, error) {
 	return p.revoker.ReconsiderHere(ctx, who)
 }
 

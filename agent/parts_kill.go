@@ -198,6 +198,6 @@ func (p *proxyProcess) setUpSCIM() {
 				return names
 			}},
 		Table: p.table, Clock: p.clock,
-		PolicyGroups: func() ([]string, bool) { return p.fleet.Get().Groups() },
+		GroupUses: func() scim.GroupUses { return p.fleet.Get() },
 	})
 }

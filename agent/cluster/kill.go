@@ -21,8 +21,8 @@ import (
 // instead.
 type question struct {
 	api.KillRequest
-	End        session.End    `json:"end"` // of the kill; its cutoff may have ended sessions before the question arrives
-	Reconsider *session.Match `json:"reconsider,omitempty"`
+	End        session.End      `json:"end"` // of the kill; its cutoff may have ended sessions before the question arrives
+	Reconsider *session.Recheck `json:"reconsider,omitempty"`
 }
 
 // Resolve is replication.Host.Resolve: it answers a question of another node.
@@ -47,8 +47,8 @@ func (n engineHost) Resolve(ctx context.Context, request []byte) ([]session.ID, 
 
 // Reconsider implements revocation.Cluster: all other nodes ask providers and policy again about their sessions. It returns the names
 // of the nodes that did not answer.
-func (n *Node) Reconsider(ctx context.Context, match session.Match) (silent []string) {
-	body, err := json.Marshal(question{Reconsider: &match})
+func (n *Node) Reconsider(ctx context.Context, who session.Recheck) (silent []string) {
+	body, err := json.Marshal(question{Reconsider: &who})
 	if err != nil {
 		panic("encode a question: " + err.Error()) // nothing in it can fail to encode
 	}
@@ -64,7 +64,7 @@ func (n *Node) Reconsider(ctx context.Context, match session.Match) (silent []st
 	view := n.standing.View()
 	for _, node := range absent {
 		id := roster.ID(node)
-		if view.AwaitsReview(n.standing.FactsOf(id), slices.Contains(unanswered, node), n.signedInAt(node, match)) {
+		if view.AwaitsReview(n.standing.FactsOf(id), slices.Contains(unanswered, node), n.signedInAt(node, who.Match)) {
 			silent = append(silent, n.members.NameOf(id))
 		}
 	}

@@ -6,6 +6,7 @@ package kill
 
 import (
 	"errors"
+	"slices"
 	"time"
 
 	"golang.org/x/sync/errgroup"
@@ -130,6 +131,10 @@ func (r *run) endNamed() error {
 		}
 	}
 
+	if r.endsUser() {
+		r.Who = slices.Concat(r.Who, r.createdFor(r.Who))
+	}
+
 	var list []session.Cutoff
 	for _, who := range r.Who {
 		if who.ID.IsZero() {
@@ -149,6 +154,11 @@ func (r *run) endNamed() error {
 		r.stored(err)
 	}
 	return nil
+}
+
+// endsUser reports whether a request other than an administrator's takes as much away from its users as a kill does.
+func (r *run) endsUser() bool {
+	return r.Kind == Webhook || r.Kind == Deactivation || (r.Kind == Signal && r.End.IsKill())
 }
 
 func (r *run) cutoffTemplate() session.Cutoff {

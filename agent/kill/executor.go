@@ -184,12 +184,12 @@ func (r *run) finish(ctx context.Context) Result {
 	} else if r.Params.Lock { // a retry
 		r.result.Lock = new(describeLock(&r.Request.Locks[0]))
 	}
-	switch r.Kind {
-	case Kill:
+	switch {
+	case r.Kind == Kill:
 		req := r.Params
 		req.Lock = r.result.Lock != nil // also if it wasn't asked for
 		r.addAftermath(&r.result, req, r.ended)
-	case Webhook, Deactivation:
+	case r.endsUser():
 		r.addCreated(&r.result, r.selected(), r.ended)
 	}
 

@@ -46,6 +46,32 @@ func usersOf(req api.KillRequest) session.Match {
 	return session.Match{Name: req.Subject}
 }
 
+// createdFor selects the sessions that administrators created under the names in some matches. Such sessions have an
+// issuer of their own and no address, so the matches themselves miss them, although a kill of the same name would not.
+func (x *Executor) createdFor(matches []session.Match) (created []session.Match) {
+	for _, who := range matches {
+		if who.SID != "" || !who.ID.IsZero() || who.Unnamed {
+			continue
+		}
+
+		names := slices.DeleteFunc([]string{who.Subject, who.Name, who.Email}, func(name string) bool { return name == "" })
+		if len(names) > 1 {
+			// Several names only select a user who has them all.
+			if people, _ := x.Table.Resolve(who); len(people) == 0 {
+				continue
+			}
+		}
+
+		for _, name := range names {
+			isCovered := who == session.Match{Name: name} // at any issuer
+			if !isCovered {
+				created = append(created, session.Match{Issuer: session.MethodControl, Name: name})
+			}
+		}
+	}
+	return created
+}
+
 // namedPeople returns the known people of a kill that selects by their name alone.
 func (r *run) namedPeople() []session.Identity {
 	req := r.Params
@@ -66,20 +92,23 @@ func (x *Executor) cutoffs(who session.Match, as session.Cutoff) []session.Cutof
 		as.SID = sid
 		return []session.Cutoff{as}
 	}
+	sid := ""
+	if who.Unnamed {
+		sid = session.UnnamedSID
+	}
+
 	switch {
-	case who.Unnamed:
-		return cutoff(who.Issuer, who.Subject, session.UnnamedSID)
 	case who.SID != "":
 		return cutoff(who.Issuer, "", who.SID)
 	case who.Email == "" && who.Name == "":
-		return cutoff(who.Issuer, who.Subject, "")
+		return cutoff(who.Issuer, who.Subject, sid)
 	}
 	var list []session.Cutoff
 	people, spared := x.Table.Resolve(who)
 	switch {
 	case who.Subject != "" || who.Email != "" && who.Name != "": // no cutoff has two conditions
 	case who.Email != "":
-		list = cutoff(who.Issuer, session.Except(session.EmailSubject(who.Email), spared), "")
+		list = cutoff(who.Issuer, session.Except(session.EmailSubject(who.Email), spared), sid)
 	case who.Issuer != "" || len(spared) > 0:
 		list = cutoff(who.Issuer, session.Except(session.NameSubject(who.Name), spared), "")
 	default: // in all releases, this covers the people who have the name as their subject
@@ -87,7 +116,7 @@ func (x *Executor) cutoffs(who session.Match, as session.Cutoff) []session.Cutof
 		people = slices.DeleteFunc(people, func(i session.Identity) bool { return i.Subject == who.Name })
 	}
 	for _, i := range people {
-		list = append(list, cutoff(i.Issuer, i.Subject, "")...)
+		list = append(list, cutoff(i.Issuer, i.Subject, sid)...)
 	}
 	return list
 }

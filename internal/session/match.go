@@ -13,8 +13,15 @@ type Match struct {
 	Email   string // case does not matter
 	Name    string // see Identity.HasName
 	ID      ID
-	// Unnamed selects only sessions without a SID. It needs Issuer and Subject.
+	// Unnamed selects only sessions without a SID. It needs Issuer, and Subject or Email.
 	Unnamed bool
+}
+
+// Recheck asks for the provider and policy to be queried again about some sessions.
+type Recheck struct {
+	Match
+	// Harmless means that the change can't take access away. Otherwise, a session ends if its provider can't be queried.
+	Harmless bool `json:",omitempty"`
 }
 
 // Check returns an error if fields are missing.
@@ -25,7 +32,7 @@ func (m Match) Check() error {
 	if m.SID != "" && m.Issuer == "" {
 		return errors.New("there is a provider session, but no provider")
 	}
-	if m.Unnamed && (m.Subject == "" || m.Issuer == "" || m.SID != "") {
+	if m.Unnamed && (m.Subject+m.Email == "" || m.Issuer == "" || m.SID != "") {
 		return errors.New("unnamed sessions need a subject and a provider")
 	}
 	return nil

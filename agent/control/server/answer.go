@@ -101,9 +101,6 @@ func writeError(w http.ResponseWriter, err error) {
 	default:
 		e = &api.Error{Code: api.CodeInternal, Message: err.Error(), Hint: "see the agent's log for details"}
 	}
-	if e.Code == api.CodeUnauthenticated {
-		w.Header().Set("WWW-Authenticate", "Bearer")
-	}
 	write(w, cmp.Or(statusOf[e.Code], http.StatusInternalServerError), e)
 }
 

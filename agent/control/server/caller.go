@@ -5,6 +5,7 @@ package server
 import (
 	"bytes"
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"net/http"
@@ -12,6 +13,7 @@ import (
 	"time"
 
 	"github.com/curfew-proxy/curfew/agent/api"
+	"github.com/curfew-proxy/curfew/internal/net/bearer"
 	"github.com/curfew-proxy/curfew/internal/session"
 )
 
@@ -54,7 +56,7 @@ func (s *Server) needs(role string, next http.HandlerFunc) http.HandlerFunc {
 				c.Caller, err = c.recheck()
 			}
 			if err != nil {
-				writeError(w, err)
+				writeCallerError(w, r, err)
 				return
 			}
 			r = withCaller(r, c)
@@ -65,6 +67,14 @@ func (s *Server) needs(role string, next http.HandlerFunc) http.HandlerFunc {
 		}
 		next(w, r)
 	}
+}
+
+// writeCallerError is writeError for an error that can come from identifying the caller.
+func writeCallerError(w http.ResponseWriter, r *http.Request, err error) {
+	if e, ok := errors.AsType[*api.Error](err); ok && e.Code == api.CodeUnauthenticated {
+		bearer.Challenge(w, r)
+	}
+	writeError(w, err)
 }
 
 // receiveBody reads the whole body of a request into memory, so that no later read waits for the client.
@@ -135,7 +145,7 @@ func (s *Server) Remote(identify func(*http.Request) (api.Caller, error)) http.H
 		}
 		who, err := identify(r)
 		if err != nil {
-			writeError(w, err)
+			writeCallerError(w, r, err)
 			return
 		}
 		s.mux.ServeHTTP(w, withCaller(r, caller{who, func() (api.Caller, error) { return identify(r) }}))

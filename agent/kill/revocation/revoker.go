@@ -24,7 +24,7 @@ import (
 // Cluster is what a Revoker needs of the cluster. It is nil on a node without a cluster.
 type Cluster interface {
 	// Reconsider makes all other nodes call ReconsiderHere. It returns the nodes that did not answer.
-	Reconsider(ctx context.Context, who session.Match) (silent []string)
+	Reconsider(ctx context.Context, who session.Recheck) (silent []string)
 	// Mine reports whether a session began at this node.
 	Mine(*session.Session) bool
 }
@@ -110,7 +110,7 @@ func (r *Revoker) sessions(match func(*session.Session) bool) (list []session.Se
 }
 
 // Reconsider asks the provider, and policy, about the sessions that match, on every node. It returns how many began at this node.
-func (r *Revoker) Reconsider(ctx context.Context, who session.Match) (int, error) {
+func (r *Revoker) Reconsider(ctx context.Context, who session.Recheck) (int, error) {
 	if err := who.Check(); err != nil {
 		return 0, err
 	}
@@ -125,14 +125,16 @@ func (r *Revoker) Reconsider(ctx context.Context, who session.Match) (int, error
 
 // ReconsiderHere asks the provider about the matching sessions that began at this node, because only this node has their tokens. It
 // returns these. It asks policy about all connections that matching sessions have here.
-func (r *Revoker) ReconsiderHere(ctx context.Context, who session.Match) (mine []session.ID, err error) {
+func (r *Revoker) ReconsiderHere(ctx context.Context, who session.Recheck) (mine []session.ID, err error) {
 	var all []session.ID
-	for _, s := range r.sessions(r.Orders.Matcher(who)) {
+	for _, s := range r.sessions(r.Orders.Matcher(who.Match)) {
 		if all = append(all, s.ID); r.beganHere(&s) {
 			mine = append(mine, s.ID)
 		}
 	}
-	err = r.endWithoutTokens(ctx, mine)
+	if !who.Harmless {
+		err = r.endWithoutTokens(ctx, mine)
+	}
 	r.AskProviders(ctx, func(id session.ID) bool { return slices.Contains(mine, id) })
 	r.Review(ctx, all...)
 	return mine, err

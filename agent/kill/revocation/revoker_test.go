@@ -158,7 +158,15 @@ func TestReconsider(t *testing.T) {
 		return len(asked)
 	}
 	r.Review = func(_ context.Context, ids ...session.ID) { again = append(again, ids...) }
-	n, err := r.Reconsider(t.Context(), session.Match{Issuer: "https://idp", Subject: "alice"})
+	alice := session.Match{Issuer: "https://idp", Subject: "alice"}
+
+	_, err := r.Reconsider(t.Context(), session.Recheck{Match: alice, Harmless: true})
+	if _, ended := r.Table.ByID(made["alice2"].ID); err != nil || ended != nil || len(asked) != 2 {
+		t.Errorf("after a harmless change: asked %v, %v, %v", asked, err, ended)
+	}
+	asked, again = nil, nil
+
+	n, err := r.Reconsider(t.Context(), session.Recheck{Match: alice})
 	if err != nil || n != 2 || len(asked) != 2 || len(again) != 2 {
 		t.Errorf("%d, asked %v, policy %v, %v", n, asked, again, err)
 	}
@@ -169,8 +177,22 @@ func TestReconsider(t *testing.T) {
 		}
 	}
 	var refused error
-	if _, refused = r.Reconsider(t.Context(), session.Match{}); refused == nil || errors.Is(refused, session.ErrNotFound) {
+	if _, refused = r.Reconsider(t.Context(), session.Recheck{}); refused == nil || errors.Is(refused, session.ErrNotFound) {
 		t.Errorf("an empty match: %v", refused)
+	}
+}
+
+func TestAnAddressCanSelectOnlyUnnamedSessions(t *testing.T) {
+	r, made := newRevoker(t)
+	carol := session.Match{Issuer: "https://idp", Email: "Carol@example.org", Unnamed: true}
+	if _, err := r.End(t.Context(), carol, session.End{Reason: session.ReasonProvider}); err != nil {
+		t.Fatal(err)
+	}
+
+	for name, s := range made {
+		if _, err := r.Table.ByID(s.ID); (err != nil) != (name == "unnamed") {
+			t.Errorf("%s: %v", name, err)
+		}
 	}
 }
 

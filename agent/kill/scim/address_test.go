@@ -27,6 +27,7 @@ func TestDeactivationByAddress(t *testing.T) {
 
 func TestRemovalFromAGroupByAddress(t *testing.T) {
 	n := newNode(t)
+	n.admitting = []string{"dba"}
 	user := n.post("Users", `{"userName":"a17","emails":[{"value":"alice@example.com"}]}`)
 	group, lives, other := n.post("Groups", `{"displayName":"dba"}`), n.signIn(alice, "dba"), n.signIn(bob, "dba")
 	n.patch(group, `{"op":"remove","path":"members","value":[{"value":"`+paths.Base(user)+`"}]}`)

@@ -67,6 +67,46 @@ func TestAnAdditionEndsNothingUnlessPolicyDependsOnIt(t *testing.T) {
 	}
 }
 
+func TestOnlyAChangeThatCanTakeAccessAwayEndsASession(t *testing.T) {
+	for name, tc := range map[string]struct {
+		op, group   string
+		has, passed []string
+		ends        bool
+	}{
+		"joins a useful group":          {"add", "oncall", []string{"dba"}, nil, false},
+		"joins an excluded group":       {"add", "temps", []string{"dba"}, nil, true},
+		"leaves an unused group":        {"remove", "club", []string{"dba", "club"}, nil, false},
+		"leaves one that tokens omit":   {"remove", "club", []string{"dba"}, nil, false},
+		"leaves one that she never had": {"remove", "oncall", []string{"dba"}, nil, false},
+		"leaves a used group":           {"remove", "dba", []string{"dba", "club"}, nil, true},
+		"an application sees all":       {"remove", "club", []string{"dba", "club"}, []string{"*"}, true},
+		"an application sees it":        {"remove", "club", []string{"dba", "club"}, []string{"x", "cl*"}, true},
+		"an application sees others":    {"remove", "club", []string{"dba", "club"}, []string{"cl", "wiki-*"}, false},
+		"it may be in tokens by an ID":  {"remove", "club", []string{"dba", "S-1-5-21"}, nil, true},
+	} {
+		for _, resource := range []string{"group", "user"} {
+			n := newNode(t)
+			n.policy = []string{"temps"}
+			n.admitting = []string{"dba", "oncall", "S-1-5-21"}
+			n.passed = tc.passed
+			for _, group := range []string{"dba", "oncall", "temps", "club"} {
+				n.post("Groups", `{"displayName":"`+group+`"}`)
+			}
+			user := n.post("Users", aliceJSON)
+			lives := n.signIn(alice, tc.has...)
+
+			if resource == "group" {
+				n.patch("Groups/"+encodeID(tc.group), `{"op":"`+tc.op+`","path":"members","value":`+aliceRef+`}`)
+			} else {
+				n.patch(user, `{"op":"`+tc.op+`","path":"groups","value":[{"value":"`+encodeID(tc.group)+`"}]}`)
+			}
+			if lives() == tc.ends {
+				t.Errorf("%s, by a change of the %s: the session lives: %v", name, resource, lives())
+			}
+		}
+	}
+}
+
 func TestAGroupCanMatterElsewhere(t *testing.T) {
 	lock := session.Lock{ID: "abc", Group: "temps", End: session.End{Reason: session.ReasonLocked, At: time.Now()}}
 	for name, prepare := range map[string]func(a, b *node){
@@ -75,7 +115,7 @@ func TestAGroupCanMatterElsewhere(t *testing.T) {
 		"at an older node": func(a, _ *node) { a.askErr = fanout.ErrUnknown },
 		"at a silent node": func(a, _ *node) { a.askErr = errors.New("silent") },
 		"for a lock":       func(a, _ *node) { a.Orders.Do(t.Context(), kill.Request{Locks: []session.Lock{lock}}) },
-		"for any group":    func(a, _ *node) { a.cfg.PolicyGroups = func() ([]string, bool) { return nil, true } },
+		"for any group":    func(a, _ *node) { a.cfg.GroupUses = func() GroupUses { return anyGroup{} } },
 	} {
 		a, b := newPair(t)
 		group, lives := a.post("Groups", `{"displayName":"temps"}`), a.signIn(alice)
@@ -102,6 +142,7 @@ func TestARemovalTakesEffect(t *testing.T) {
 		"with the group": {"DELETE", "", true},
 	} {
 		n := newNode(t)
+		n.admitting = []string{"dba"}
 		byName := session.Identity{Issuer: issuer, Subject: "00uA", UserName: alice.Email}
 		hers, his := n.signIn(byName, "dba"), n.signIn(bob, "dba")
 		stranger := n.signIn(session.Identity{Issuer: issuer, Subject: "c"})
@@ -142,7 +183,7 @@ type counted struct {
 	questions int
 }
 
-func (c *counted) Reconsider(ctx context.Context, m session.Match) (int, error) {
+func (c *counted) Reconsider(ctx context.Context, m session.Recheck) (int, error) {
 	c.questions++
 	return c.Sessions.Reconsider(ctx, m)
 }
@@ -176,6 +217,7 @@ func TestARemovalFromALargeGroupTakesEffect(t *testing.T) {
 func TestNoGroupNameStopsARemoval(t *testing.T) {
 	for _, name := range []string{"Sales\u3000Tokyo", "no\u00a0break", "می\u200cروم"} {
 		n := newNode(t)
+		n.admitting = []string{name}
 		lives := n.signIn(alice, name)
 		group := n.post("Groups", `{"displayName":"`+name+`"}`)
 
@@ -187,6 +229,7 @@ func TestNoGroupNameStopsARemoval(t *testing.T) {
 
 	for _, name := range []string{`a\u0001b`, strings.Repeat("a", 600), ""} {
 		n := newNode(t)
+		n.admitting = []string{"dba"}
 		lives := n.signIn(alice, "dba")
 
 		answer := n.must(200, "PUT", n.post("Groups", `{"displayName":"dba"}`), `{"displayName":"`+name+`","members":[]}`)

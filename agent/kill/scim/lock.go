@@ -95,7 +95,7 @@ func (p *Provisioner) wantedLocks(r *directory.Record, t targets, warn bool) []s
 		locks[n].Name, locks[n].Issuer = name, p.Issuer
 		locks[n].Spare(t.spared[name])
 	}
-	for _, i := range people {
+	for _, i := range slices.Concat(people, p.createdFor(t)) {
 		n := max(slices.IndexFunc(t.names, i.HasName), 0)
 		locks[n].Users = append(locks[n].Users, i)
 	}
@@ -105,6 +105,20 @@ func (p *Provisioner) wantedLocks(r *directory.Record, t targets, warn bool) []s
 		}
 	}
 	return locks
+}
+
+// createdFor returns the identities of the sessions that administrators created in the name of targets. The
+// deactivation ends these sessions, but only a lock also reaches their processes.
+func (p *Provisioner) createdFor(t targets) (list []session.Identity) {
+	for _, who := range p.matches(t) {
+		found, _ := p.resolve(session.Match{Issuer: session.MethodControl, Name: who.Name + who.Subject})
+		for _, i := range found {
+			if !slices.ContainsFunc(list, func(o session.Identity) bool { return o.Subject == i.Subject }) {
+				list = append(list, i)
+			}
+		}
+	}
+	return list
 }
 
 // notLiftedElsewhere leaves out the locks that another node has lifted. Such an unlock is on its way, and would undo a

@@ -7,69 +7,14 @@ import (
 	"context"
 	"fmt"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/curfew-proxy/curfew/agent/kill/scim/directory"
 	"github.com/curfew-proxy/curfew/internal/session"
-	"github.com/curfew-proxy/curfew/internal/util/lazy"
 )
 
-// To check a session again can end it: without a refresh token, nobody can ask the provider. So a removal from a group
-// always causes a check, and an addition only if it can change a decision.
-
-// groupNames are the names that a group can have in tokens.
-type groupNames struct {
-	Names []string `json:"names"`
-	// Unidentified means that the client has sent no externalId. Tokens can name the group by an unknown UUID.
-	Unidentified bool `json:"unidentified,omitempty"`
-}
-
-func namesOf(g *directory.Record) groupNames {
-	n := groupNames{Unidentified: g.ExternalID == ""}
-	for _, f := range namesEver(g) {
-		n.Names = append(n.Names, f.Value)
-	}
-	return n
-}
-
-// include reports whether a group in a token or a policy is this one. It can be a path, or have a domain before it.
-func (n groupNames) include(group string) bool {
-	last := group[strings.LastIndexAny(group, `/\`)+1:]
-	if first, _, ok := strings.Cut(group, ","); ok && strings.HasPrefix(strings.ToLower(first), "cn=") {
-		last = first[len("cn="):]
-	}
-	return slices.ContainsFunc(n.Names, func(name string) bool {
-		return name != "" && (session.SameName(name, group) || session.SameName(name, last))
-	})
-}
-
-var uuid = lazy.Regexp(`^[[:xdigit:]]{8}(-[[:xdigit:]]{4}){3}-[[:xdigit:]]{12}$`)
-
-// mattersHere reports whether this node's policy, or a lock, can depend on a group.
-func (s *Service) mattersHere(n groupNames) bool {
-	used, all := s.cfg.PolicyGroups()
-	if all {
-		return true
-	}
-	for _, l := range s.cfg.Table.Locks() {
-		if l.Group != "" {
-			used = append(used, l.Group)
-		}
-	}
-	return slices.ContainsFunc(used, func(g string) bool {
-		return n.include(g) || n.Unidentified && uuid().MatchString(g)
-	})
-}
-
-// matters is mattersHere for all nodes, because each has services of its own. It is true if a node cannot say.
-func (s *Service) matters(ctx context.Context, n groupNames) bool {
-	if s.mattersHere(n) {
-		return true
-	}
-	answers, err := directory.AskReachable[answer](ctx, s.cfg.Directory.Fanout, question{Matters: &n})
-	return err != nil || slices.ContainsFunc(answers, func(a answer) bool { return a.Matters })
-}
+// To check a session again can end it: without a refresh token, nobody can ask the provider. Such a session therefore
+// only ends if the change can take access away, which groupuses.go decides.
 
 // signedIn has the identities of live sessions, by each of their names in folded form.
 type signedIn map[string][]*session.Identity
@@ -120,7 +65,8 @@ func (p *Provisioner) membersChanged(ctx context.Context, g *directory.Record, c
 	}
 
 	// If the request runs out of time, the removals of signed-in members have come first.
-	n, checked, err := p.reconsider(ctx, slices.Concat(removed, p.newcomers(ctx, g, added, live)), live)
+	checks := slices.Concat(p.leavers(g, removed, live), p.newcomers(ctx, g, added, live))
+	n, checked, err := p.reconsider(ctx, checks, live)
 	switch {
 	case err != nil:
 		return err
@@ -132,8 +78,29 @@ func (p *Provisioner) membersChanged(ctx context.Context, g *directory.Record, c
 	return nil
 }
 
-// newcomers returns those of a group's added members for whom the addition can change a decision.
-func (p *Provisioner) newcomers(ctx context.Context, g *directory.Record, added []targets, live signedIn) []targets {
+// check is a user whose sessions are checked again.
+type check struct {
+	targets
+	harmless bool // see session.Recheck
+}
+
+// leavers returns the checks for a group's removed members. Even an unused group can be nested in one that matters, so
+// the provider is always asked where that is possible.
+func (p *Provisioner) leavers(g *directory.Record, removed []targets, live signedIn) (list []check) {
+	left := namesOf(g)
+	isUsed := p.usedGroups()
+	mayLoseAccess := func(i *session.Identity) bool { return p.mayLoseAccess(i, left, isUsed) }
+
+	for _, t := range removed {
+		// Without a session here, the user may have just signed in at another node, with any groups.
+		sessions := live.of(t)
+		list = append(list, check{t, len(sessions) > 0 && !slices.ContainsFunc(sessions, mayLoseAccess)})
+	}
+	return list
+}
+
+// newcomers returns the checks for those of a group's added members for whom the addition can change a decision.
+func (p *Provisioner) newcomers(ctx context.Context, g *directory.Record, added []targets, live signedIn) (list []check) {
 	lacks := func(i *session.Identity) bool {
 		return !i.HasGroup(g.Name) && (g.ExternalID == "" || !i.HasGroup(g.ExternalID))
 	}
@@ -141,10 +108,17 @@ func (p *Provisioner) newcomers(ctx context.Context, g *directory.Record, added 
 		sessions := live.of(t)
 		return len(sessions) > 0 && !slices.ContainsFunc(sessions, lacks)
 	})
-	if len(added) == 0 || !p.matters(ctx, namesOf(g)) {
+	if len(added) == 0 {
 		return nil
 	}
-	return added
+
+	excludes := p.excludes(ctx, namesOf(g))
+	if excludes || p.admits(namesOf(g)) {
+		for _, t := range added {
+			list = append(list, check{t, !excludes})
+		}
+	}
+	return list
 }
 
 // otherMembers returns the people whose sessions have a group, but for some users.
@@ -169,13 +143,27 @@ func (s signedIn) otherMembers(group groupNames, except []targets) (t targets) {
 func (p *Provisioner) groupsOfUserChanged(ctx context.Context, r *directory.Record, c *userChange) error {
 	live := p.signedIn()
 	user := []targets{p.liveTargets(r, live)}
-	if !c.leaves && !slices.ContainsFunc(c.joins, func(id string) bool {
+
+	var checks []check
+	if c.unknownGroups {
+		checks = append(checks, check{targets: user[0]})
+	}
+	for _, id := range slices.Concat(c.joins, c.leaves) {
 		g, err := p.lookUp(p.key(directory.Group, id))
-		return err != nil || len(p.newcomers(ctx, &g, user, live)) > 0
-	}) {
+		switch {
+		case err != nil:
+			checks = append(checks, check{targets: user[0]})
+		case slices.Contains(c.leaves, id):
+			checks = append(checks, p.leavers(&g, user, live)...)
+		default:
+			checks = append(checks, p.newcomers(ctx, &g, user, live)...)
+		}
+	}
+	if len(checks) == 0 {
 		return nil
 	}
-	n, _, err := p.reconsider(ctx, user, live)
+
+	n, _, err := p.reconsider(ctx, checks, live)
 	if err == nil {
 		p.done(Reconsidered, "groups changed", r, n)
 	}
@@ -191,22 +179,23 @@ const (
 
 // reconsider asks the provider and policy again about the sessions of users, first about those who are signed in.
 // checked is false if there was nobody to ask about.
-func (p *Provisioner) reconsider(ctx context.Context, users []targets, live signedIn) (n int, checked bool, all error) {
-	var seen, unseen []targets
+func (p *Provisioner) reconsider(ctx context.Context, users []check, live signedIn) (n int, checked bool, all error) {
+	var seen, unseen []check
 	for _, t := range users {
-		if len(live.of(t)) > 0 {
+		if len(live.of(t.targets)) > 0 {
 			seen = append(seen, t)
 		} else {
 			unseen = append(unseen, t)
 		}
 	}
 
-	asked := map[session.Match]bool{}
-	ask := func(t targets) {
-		for _, m := range p.matchesOf(t, live) {
-			if !asked[m] {
-				asked[m] = true
-				some, err := p.Sessions.Reconsider(ctx, m)
+	asked := map[session.Recheck]bool{}
+	ask := func(t check) {
+		for _, m := range p.matchesOf(t.targets, live) {
+			who := session.Recheck{Match: m, Harmless: t.harmless}
+			if !asked[who] {
+				asked[who] = true
+				some, err := p.Sessions.Reconsider(ctx, who)
 				n += some
 				all = cmp.Or(all, err)
 			}

@@ -40,7 +40,7 @@ const (
 
 // Sessions checks sessions again on all nodes. It returns their number on this node.
 type Sessions interface {
-	Reconsider(context.Context, session.Match) (int, error)
+	Reconsider(context.Context, session.Recheck) (int, error)
 }
 
 // ProvisionerConfig describes a client.
@@ -179,10 +179,7 @@ func WriteError(w http.ResponseWriter, status int, detail string) {
 }
 
 func (e *requestError) write(w http.ResponseWriter) {
-	switch e.status {
-	case http.StatusUnauthorized:
-		w.Header().Set("WWW-Authenticate", "Bearer")
-	case http.StatusTooManyRequests, http.StatusServiceUnavailable:
+	if e.status == http.StatusTooManyRequests || e.status == http.StatusServiceUnavailable {
 		w.Header().Set("Retry-After", retryAfter)
 	}
 	body := object{"schemas": []string{schemaError}, "status": fmt.Sprint(e.status), "detail": jose.Printable(e.detail)}

@@ -53,11 +53,12 @@ type node struct {
 	cluster fanouttest.Cluster
 
 	// Set these between requests.
-	other       *node // the second node of its cluster, or nil: see link
-	losesLocks  bool  // its cutoffs do not reach the other node
-	unconfirmed error
-	askErr      error
-	notReady    error
+	admitting, passed []string // groups that only let users in, and those that applications see
+	other             *node    // the second node of its cluster, or nil: see link
+	losesLocks        bool     // its cutoffs do not reach the other node
+	unconfirmed       error
+	askErr            error
+	notReady          error
 
 	mu    sync.Mutex
 	trail []string
@@ -74,7 +75,7 @@ func newNode(t *testing.T, change ...func(*ProvisionerConfig)) *node {
 	n.link(nil)
 
 	s, err := Open(Config{Table: n.table, Clock: clock,
-		PolicyGroups: func() ([]string, bool) { return slices.Clone(n.policy), false },
+		GroupUses: func() GroupUses { return n },
 		Directory: directory.Config{Fanout: n.cluster.Add("self", "self"), Ready: n.Ready, Now: time.Now, Log: log,
 			Clients: func() []string { return []string{"hr"} }}})
 	if err != nil {
@@ -154,8 +155,16 @@ func (n *node) End(_ context.Context, m session.Match, end session.End) (int, er
 	return len(ids), errors.Join(m.Check(), err)
 }
 
-func (n *node) Reconsider(ctx context.Context, m session.Match) (int, error) {
-	return n.End(ctx, m, session.End{Reason: session.ReasonUnvalidated, At: time.Now()})
+func (n *node) Groups() ([]string, bool)  { return slices.Concat(n.policy, n.admitting), false }
+func (n *node) ExcludingGroups() []string { return slices.Clone(n.policy) }
+func (n *node) PassedGroups() []string    { return n.passed }
+
+// Reconsider acts as if no session had a refresh token.
+func (n *node) Reconsider(ctx context.Context, who session.Recheck) (int, error) {
+	if who.Harmless {
+		return 0, nil
+	}
+	return n.End(ctx, who.Match, session.End{Reason: session.ReasonUnvalidated, At: time.Now()})
 }
 
 func (n *node) create(user session.Identity) (session.Session, error) {

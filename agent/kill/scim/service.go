@@ -27,8 +27,8 @@ type Config struct {
 	Directory directory.Config
 	Table     *session.Table // nil: there are no locks, and a deactivation only ends sessions
 	Clock     session.Clock
-	// PolicyGroups returns the groups on which the policy of this node depends, or true for all groups.
-	PolicyGroups func() (names []string, all bool)
+	// GroupUses returns what the nodes currently do with groups.
+	GroupUses func() GroupUses
 }
 
 // Service has the state of all clients, which outlives a reload. It is safe for concurrent use.
@@ -64,7 +64,7 @@ func InMemory(now func() time.Time, log *slog.Logger) *Service {
 	s, _ := Open(Config{ // only a disk can fail
 		Directory: directory.Config{Fanout: fanout.Alone("", ""), Ready: func() error { return nil },
 			Now: now, Log: log},
-		PolicyGroups: func() ([]string, bool) { return nil, true },
+		GroupUses: func() GroupUses { return anyGroup{} },
 	})
 	return s
 }
@@ -100,8 +100,8 @@ func (s *Service) acquire(ctx context.Context, k directory.Key) (release func(),
 
 // question is a request to another node that is not about records. It has one member.
 type question struct {
-	Lifted  []string    `json:"lifted,omitempty"` // which of the locks with these IDs are lifted?
-	Matters *groupNames `json:"matters,omitempty"`
+	Lifted  []string    `json:"lifted,omitempty"`  // which of the locks with these IDs are lifted?
+	Matters *groupNames `json:"matters,omitempty"` // can joining this group take access away?
 }
 
 type answer struct {
@@ -121,7 +121,7 @@ func (s *Service) answer(_ context.Context, _ roster.ID, request []byte) ([]byte
 			return !s.cfg.Table.Lifted(id)
 		})})
 	case q.Matters != nil:
-		return json.Marshal(answer{Matters: s.mattersHere(*q.Matters)})
+		return json.Marshal(answer{Matters: s.excludesHere(*q.Matters)})
 	}
 	return s.records.Answer(request)
 }

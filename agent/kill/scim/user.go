@@ -142,7 +142,7 @@ func (p *Provisioner) update(ctx context.Context, k directory.Key, c *userChange
 		return r, errTaken
 	case c.activates && old.Inactive: // the user may have been created inactive
 		err = p.releaseNames(ctx, &r)
-	case c.leaves || len(c.joins) > 0:
+	case c.unknownGroups || len(c.joins)+len(c.leaves) > 0:
 		err = p.groupsOfUserChanged(ctx, &r, c)
 	}
 	if err != nil {

@@ -19,9 +19,9 @@ type userChange struct {
 	replacesProfile        bool
 	profile                []operation
 
-	joins  []string // the IDs of groups
-	leaves bool     // any group
-	delete bool
+	joins, leaves []string // the IDs of groups
+	unknownGroups bool     // the user may have joined or left any others
+	delete        bool
 }
 
 // parseUser reads the body of a POST or PUT. Names that it leaves out stay, because they find the user's sessions.
@@ -70,9 +70,7 @@ func changeOf(ops []operation) (*userChange, error) {
 			c.profile = append(c.profile, o)
 		}
 		if o.attribute == "groups" {
-			ids, err := parseReferences(o.value)
-			c.joins = append(c.joins, ids...)
-			c.leaves = c.leaves || o.op != opAdd || err != nil || len(c.joins) > maxJoins
+			c.editGroups(&o)
 		}
 	}
 	if c.activates = c.activates && !c.deactivates; c.badName != nil && !c.deactivates {
@@ -81,8 +79,25 @@ func changeOf(ops []operation) (*userChange, error) {
 	return c, nil
 }
 
-// maxJoins limits the groups for which a request asks whether they matter. Beyond it, they do.
-const maxJoins = 16
+// maxGroups limits the groups for which a request asks whether they matter. Beyond it, they do.
+const maxGroups = 16
+
+// editGroups notes an operation on the user's groups.
+func (c *userChange) editGroups(o *operation) {
+	ids, err := parseReferences(o.value)
+	ids = append(ids, o.where.allowed("value")...)
+
+	switch {
+	case err != nil || o.malformed || len(c.joins)+len(c.leaves)+len(ids) > maxGroups:
+		c.unknownGroups = true
+	case o.op == opAdd:
+		c.joins = append(c.joins, ids...)
+	case o.op == opRemove && len(ids) > 0:
+		c.leaves = append(c.leaves, ids...)
+	default:
+		c.unknownGroups = true
+	}
+}
 
 func (c *userChange) readName(attribute string, o *operation) *string {
 	name, err := parseName(attribute, o.newValue())

@@ -48,6 +48,10 @@ var orders = map[string]func(t *Transmitter, payload jose.Claims) action{
 	riscTypes + "credential-compromise":              credentialChange,
 }
 
+// killingTypes say that whoever holds the user's sessions must lose all access. Like a kill, they also reach processes
+// and created sessions.
+var killingTypes = []string{riscTypes + "account-disabled", riscTypes + "account-purged", riscTypes + "credential-compromise"}
+
 func always(o action) func(*Transmitter, jose.Claims) action {
 	return func(*Transmitter, jose.Claims) action { return o }
 }
@@ -76,9 +80,11 @@ func deviceCompliance(t *Transmitter, payload jose.Claims) action {
 // effect is the effect of a SET about a subject.
 type effect struct {
 	order   action
+	kills   bool // the sessions end as after a kill
 	targets []session.Match
-	name    string // of the event, for people
-	message string // for the user, or empty
+	users   []session.Match // that the subject names beside a session in targets
+	name    string          // of the event, for people
+	message string          // for the user, or empty
 }
 
 // effect returns the effect of a SET about a subject. Of several events, the strongest counts. The error is a *refusal or an
@@ -87,7 +93,9 @@ func (s *set) effect(t *Transmitter, who subjects, critical []string) (effect, e
 	v := effect{order: noEffect, name: s.names()}
 	for name, payload := range s.events {
 		if decide := orders[name]; decide != nil {
-			v.order = max(v.order, decide(t, payload))
+			order := decide(t, payload)
+			v.order = max(v.order, order)
+			v.kills = v.kills || (order >= end && slices.Contains(killingTypes, name))
 			v.message = max(v.message, userReason(payload))
 		}
 	}
@@ -99,6 +107,14 @@ func (s *set) effect(t *Transmitter, who subjects, critical []string) (effect, e
 	var none *unmatched
 	if err != nil && !errors.As(err, &none) {
 		return v, &refusal{codeRequest, err}
+	}
+
+	for _, subject := range s.subjects() {
+		for _, user := range who.usersIn(subject) {
+			if err == nil && !slices.Contains(v.targets, user) && !slices.Contains(v.users, user) {
+				v.users = append(v.users, user)
+			}
+		}
 	}
 	return v, err
 }
@@ -180,5 +196,10 @@ func (v *effect) sessionEnd(t *Transmitter, now time.Time) session.End {
 	if v.message != "" {
 		message = fmt.Sprintf("%s: %s", v.name, v.message)
 	}
-	return session.End{Reason: session.ReasonProvider, By: t.Issuer, Message: jose.Printable(message), At: now}
+
+	reason := session.ReasonProvider
+	if v.kills {
+		reason = session.ReasonKilled
+	}
+	return session.End{Reason: reason, By: t.Issuer, Message: jose.Printable(message), At: now}
 }

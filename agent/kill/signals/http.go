@@ -70,10 +70,7 @@ func writeJSON(w http.ResponseWriter, contentType string, status int, v any) {
 
 // writeError writes an api.Error, for requests whose standard has no error for the case.
 func writeError(w http.ResponseWriter, status int, code, message string) {
-	switch status {
-	case http.StatusUnauthorized:
-		w.Header().Set("WWW-Authenticate", "Bearer")
-	case http.StatusTooManyRequests, http.StatusServiceUnavailable:
+	if status == http.StatusTooManyRequests || status == http.StatusServiceUnavailable {
 		w.Header().Set("Retry-After", retryAfter)
 	}
 	writeJSON(w, "application/json", status, &api.Error{Code: code, Message: jose.Printable(message)})

@@ -29,6 +29,8 @@ func (s *Signals) push(w http.ResponseWriter, r *http.Request) {
 		code := codeUnknown
 		if s.isTransmitter(token) {
 			code = codeDenied
+		} else {
+			bearer.Challenge(w, r)
 		}
 		s.cfg.Counts.Inc(EventUnauthenticated)
 		to.log.Warn("security event", "outcome", EventUnauthenticated, "source", source(r), "code", code)
@@ -92,8 +94,5 @@ func (r *refusal) json() refusalJSON {
 // writeRefusal answers a push with a refusal. All refusals have the same status: RFC 8935, section 2.3.
 func writeRefusal(w http.ResponseWriter, refused *refusal) {
 	w.Header().Set("Content-Language", "en")
-	if refused.code == codeUnknown {
-		w.Header().Set("WWW-Authenticate", "Bearer")
-	}
 	writeJSON(w, "application/json", http.StatusBadRequest, refused.json())
 }

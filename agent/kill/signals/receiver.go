@@ -142,7 +142,7 @@ func (r *receiver) actOnSubject(ctx context.Context, log *slog.Logger, s *set) e
 		r.done(log, EventIgnored)
 		return nil
 	}
-	n, err := execute(ctx, r.sessions, v.order, v.targets, v.sessionEnd(&r.cfg, r.reader.now()), s.issued)
+	n, err := v.apply(ctx, r.sessions, v.sessionEnd(&r.cfg, r.reader.now()), s.issued)
 	if err != nil {
 		return r.failed(log.With("sessions", n), fmt.Errorf("%w: %w", errNotDone, err))
 	}

@@ -51,8 +51,8 @@ func (s *sessions) EndUntilFresh(_ context.Context, m session.Match, e session.E
 	return s.note("fresh", m)
 }
 
-func (s *sessions) Reconsider(_ context.Context, m session.Match) (int, error) {
-	return s.note("ask", m)
+func (s *sessions) Reconsider(_ context.Context, who session.Recheck) (int, error) {
+	return s.note("ask", who.Match)
 }
 
 func (s *sessions) note(what string, m session.Match) (int, error) {

@@ -50,6 +50,7 @@ func (s *Signals) scim(w http.ResponseWriter, r *http.Request) {
 	case denied:
 		s.cfg.Counts.Inc(ScimUnauthenticated)
 		s.cfg.Log.Warn("provisioning", "provisioner", name, "outcome", ScimUnauthenticated, "source", source(r))
+		bearer.Challenge(w, r)
 		scim.WriteError(w, http.StatusUnauthorized, "the bearer token doesn't belong to this provisioner")
 	default:
 		p.handler.ServeHTTP(w, r)

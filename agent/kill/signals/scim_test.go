@@ -73,7 +73,8 @@ func TestScimRefusals(t *testing.T) {
 		"no token, nothing":     ask(s, "GET", "/scim/v2/hr/nothing", ""),
 		"no token, what it can": ask(s, "GET", "/scim/v2/hr/ServiceProviderConfig", ""),
 	} {
-		if w.Code != http.StatusUnauthorized || w.Header().Get("WWW-Authenticate") != "Bearer" || answerOf(t, w)["status"] != "401" {
+		isChallenged := strings.HasPrefix(w.Header().Get("WWW-Authenticate"), `Bearer realm="curfew"`)
+		if w.Code != http.StatusUnauthorized || !isChallenged || answerOf(t, w)["status"] != "401" {
 			t.Errorf("%s: %d %s", name, w.Code, w.Body)
 		}
 	}

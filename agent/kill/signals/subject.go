@@ -115,6 +115,16 @@ func (s subjects) complex(c jose.Claims, critical []string) ([]session.Match, er
 	return s.member(c, "user", userRole)
 }
 
+// usersIn returns the sessions of the user in a complex subject, whichever session it names too.
+func (s subjects) usersIn(raw json.RawMessage) []session.Match {
+	c, err := jose.ParseClaims(raw)
+	if err != nil || c["user"] == nil {
+		return nil
+	}
+	found, _ := s.member(c, "user", userRole) // the session is usable without it
+	return found
+}
+
 // namesAllSessions reports whether the member session of a complex subject is the opaque ID "ALL". Some transmitters
 // send that when an administrator signs a user out everywhere.
 func namesAllSessions(raw json.RawMessage) bool {

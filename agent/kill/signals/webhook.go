@@ -66,6 +66,7 @@ func (s *Signals) kill(w http.ResponseWriter, r *http.Request) {
 	case denied:
 		s.cfg.Counts.Inc(WebhookUnauthenticated)
 		s.cfg.Log.Warn("webhook", "outcome", WebhookUnauthenticated, "source", source(r))
+		bearer.Challenge(w, r)
 		writeError(w, http.StatusUnauthorized, api.CodeUnauthenticated, "no webhook has this bearer token")
 		return
 	}

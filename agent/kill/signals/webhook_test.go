@@ -146,8 +146,12 @@ func TestWebhookRefusals(t *testing.T) {
 		"another scheme":  ask(s, "POST", "/v1/kill", `{"subject":"alice"}`, "Authorization", "Basic "+anyToken, "Content-Type", "application/json"),
 		"no webhook here": postKill(g.signals(), anyToken, `{"subject":"alice"}`),
 	} {
-		if w.Code != http.StatusUnauthorized || w.Header().Get("WWW-Authenticate") != "Bearer" {
-			t.Errorf("%s: %d %s", name, w.Code, w.Body)
+		challenge := `Bearer realm="curfew", error="invalid_token"`
+		if name == "no token" || name == "another scheme" {
+			challenge = `Bearer realm="curfew"`
+		}
+		if w.Code != http.StatusUnauthorized || w.Header().Get("WWW-Authenticate") != challenge {
+			t.Errorf("%s: %d %v %s", name, w.Code, w.Header(), w.Body)
 		}
 	}
 	if n := g.counts.Of(WebhookUnauthenticated); n != 6 || len(g.sessions.taken()) > 0 {

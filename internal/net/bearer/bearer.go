@@ -28,6 +28,17 @@ func Token(r *http.Request) (token string, isBearer bool) {
 	return "", false
 }
 
+// Challenge sets the header of a response that refuses a request for its credentials (RFC 6750, section 3).
+func Challenge(w http.ResponseWriter, r *http.Request) {
+	challenge := `Bearer realm="curfew"`
+
+	// The error tells a client to get a new token, so a request without one must not get it.
+	if _, isBearer := Token(r); isBearer {
+		challenge += `, error="invalid_token"`
+	}
+	w.Header().Set("WWW-Authenticate", challenge)
+}
+
 // Secrets are the hashes of the tokens that a client may use. A client has two while it changes from one to the other.
 type Secrets [][sha256.Size]byte
 

@@ -24,12 +24,12 @@ func (Agent) StrictKeys() []string       { return nil }
 func (Agent) DefaultKeys() []string      { return nil }
 func (Agent) OnlyStrict() bool           { return false }
 
-func (Agent) Match(api.KillRequest) ([]session.ID, error)                     { return nil, nil }
-func (Agent) Reconsider(context.Context, session.Match) ([]session.ID, error) { return nil, nil }
-func (Agent) Cut(context.Context, func(string) bool, session.Reason)          {}
-func (Agent) AppKey() ([]byte, error)                                         { return nil, errors.ErrUnsupported }
-func (Agent) Leftovers() []byte                                               { return nil }
-func (Agent) HasLeftovers(b []byte) bool                                      { return len(b) > 0 }
+func (Agent) Match(api.KillRequest) ([]session.ID, error)                       { return nil, nil }
+func (Agent) Reconsider(context.Context, session.Recheck) ([]session.ID, error) { return nil, nil }
+func (Agent) Cut(context.Context, func(string) bool, session.Reason)            {}
+func (Agent) AppKey() ([]byte, error)                                           { return nil, errors.ErrUnsupported }
+func (Agent) Leftovers() []byte                                                 { return nil }
+func (Agent) HasLeftovers(b []byte) bool                                        { return len(b) > 0 }
 
 func (Agent) Outcome(context.Context, []replication.EndedSession) (replication.Outcome, error) {
 	return replication.Outcome{Verified: true}, nil

@@ -67,6 +67,41 @@ signals: [{name: idp, issuer: '%[3]s', audience: curfew, jwks_uri: '%[2]s', toke
 	}
 }
 
+// The tokens of these users have no sid, so no session has the ID in the events.
+func TestAnEventForAnUnnamedSessionEndsThoseOfItsUser(t *testing.T) {
+	t.Parallel()
+	issuer := harness.NewIssuer(t)
+	keys := httptest.NewServer(jwt.Serve(issuer.Key))
+	t.Cleanup(keys.Close)
+	token := strings.Repeat("t0ken-", 8)
+	r := newRig(t, issuer.YAML()+fmt.Sprintf("signals: [{name: idp, issuer: %q, audience: curfew, jwks_uri: %q, token_file: %q}]\n",
+		issuer.URL, keys.URL, kit.TempFile(t, "token", token)))
+	stays := mustConnect(t, r.addr, signedIn(t, r, issuer, "bystander"))
+
+	for i, kind := range []string{"session-revoked", "credential-change", "token-claims-change"} {
+		for _, format := range []string{"iss_sub", "email"} {
+			user := fmt.Sprint(format, i)
+			address := user + "@example.com"
+			laptop := r.NewLaptop(t)
+			laptop.SignInWithToken(t, r.Gateway, issuer.Token(t, user, map[string]any{"email": address}))
+			conn := mustConnect(t, r.addr, laptop.Credentials(t))
+
+			event := issuer.Key.SignEvent(t, jwt.Event{Issuer: issuer.URL, Subject: user, Type: kind, SubID: map[string]any{
+				"format":  "complex",
+				"user":    map[string]any{"format": format, "iss": issuer.URL, "sub": user, "email": address},
+				"session": map[string]any{"format": "opaque", "id": "session-of-" + user},
+			}})
+			request := harness.Request{Method: "POST", Path: "/v1/signals/idp", ContentType: "application/secevent+jwt",
+				Body: event, Token: token}
+			if code, body := r.Do(t, request); code != http.StatusAccepted {
+				t.Fatalf("%s by %s: %d %s", kind, format, code, body)
+			}
+			mustAbort(t, conn)
+		}
+	}
+	probe.MustWork(t, stays)
+}
+
 // kill sends a kill that matches no session to the webhook and returns the status.
 func (r *rig) kill(t *testing.T, token string) int {
 	t.Helper()
