@@ -35,3 +35,17 @@ func TestEveryCommandHasHelp(t *testing.T) {
 	}
 	visit((&app{App: &cli.App{}}).newRootCmd())
 }
+
+func TestHelpShowsSwitchesWithoutValues(t *testing.T) {
+	for command, want := range map[string]string{
+		"--help":      "--version   ",
+		"kill --help": "--dry-run   ",
+		"help login":  "--no-browser   ",
+	} {
+		var out strings.Builder
+		code := run(strings.Fields(command), &out, &out)
+		if code != 0 || strings.Contains(out.String(), "[=") || !strings.Contains(out.String(), want) {
+			t.Errorf("curfew %s: exit code %d:\n%s", command, code, &out)
+		}
+	}
+}

@@ -5,6 +5,10 @@
 //
 // This package contains the root command and shell completions. All other commands are in its subpackages, which parse
 // flags and print results while other packages do the work.
+//
+// Conda and other tools set $SSL_CERT_FILE for themselves. On macOS and Windows, it must not hide the system's CAs.
+//
+//go:debug x509sslcertoverrideplatform=0
 package main
 
 import (

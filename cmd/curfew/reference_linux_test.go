@@ -65,7 +65,7 @@ func writeSubcommands(page *strings.Builder, parent *cobra.Command) {
 			fmt.Fprintf(page, "Usage: %s %s\n\n", parent.CommandPath(), c.Use)
 		}
 		fmt.Fprintf(page, "%s\n\nExamples:\n%s\n", c.Long, c.Example)
-		if flags := c.LocalFlags().FlagUsages(); flags != "" {
+		if flags := shortenSwitches(c.LocalFlags()).FlagUsages(); flags != "" {
 			fmt.Fprintf(page, "\nFlags:\n%s", flags)
 		}
 		page.WriteString("```\n")

@@ -53,6 +53,7 @@ The exit code is one of:
 	flags := root.PersistentFlags()
 	flags.StringVarP(&a.Output, "output", "o", "text", "the output format: text or json")
 	flags.StringVar(&a.Socket, "socket", cmp.Or(os.Getenv("CURFEW_SOCKET"), cli.DefaultSocket), "the agent's control socket")
+	setUsage(root)
 	a.addCommands(root)
 	a.guard(root)
 	a.addCompletions(root)

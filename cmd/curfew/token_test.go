@@ -69,6 +69,8 @@ func TestMachinesCommands(t *testing.T) {
 		code     int
 		out, err string // what must be printed
 	}{
+		{"connect db --token-file " + file + " -- true", 1, "", "name the agent with --agent HOST"},
+		{"connect db --agent " + host + " --token-file " + file + " -- true", 1, "", "curfew login " + host + " --fingerprint"},
 		{"login " + host + " --fingerprint " + fp + " --token-file " + file, 0, "signed in as Alice", ""},
 		{"login --token-env CURFEW_TEST_TOKEN -o json", 0, `"method": "token"`, ""},
 		{"login --token-file " + bad, 1, "", "has expired"},

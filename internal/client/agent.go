@@ -31,6 +31,9 @@ const (
 	maxAnswer     = 4 << 20
 )
 
+// ErrNotTrusted is in the error of Connect if neither the roots nor the user vouched for a new agent.
+var ErrNotTrusted = errors.New("the agent is not trusted yet")
+
 // Config of an Agent.
 type Config struct {
 	Home  string // see Home
@@ -140,7 +143,7 @@ func (cfg *Config) decide(ctx context.Context, chain []*x509.Certificate) (Trust
 			return pinTo(cfg.Agent, chain), nil
 		}
 	}
-	return Trust{}, &api.Error{Code: api.CodeForbidden,
+	return Trust{}, &api.Error{Code: api.CodeForbidden, Cause: ErrNotTrusted,
 		Message: fmt.Sprintf("%s is not trusted yet; its fingerprint is %s", cfg.Agent, have),
 		Hint: "if your administrator confirms it (sudo curfew status shows it on the agent's host), add --fingerprint " +
 			have.String()}

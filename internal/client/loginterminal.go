@@ -47,7 +47,7 @@ func OpenTunnelAtTerminal(ctx context.Context, agent *Agent, service string, log
 // loginAtTerminal signs the user in if that helps against a refusal, and if somebody can see it. Otherwise it returns
 // the refusal. It writes to the terminal itself, because ssh can hide standard error.
 func loginAtTerminal(ctx context.Context, cfg StdioConfig, refusal error) error {
-	if !loginHelps(cfg.Agent.Store, refusal) || !inForeground() {
+	if !loginHelps(cfg.Agent.Store, refusal) || !InForeground() {
 		return refusal
 	}
 	terminal, err := os.OpenFile(terminalPath, os.O_WRONLY, 0)

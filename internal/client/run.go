@@ -167,5 +167,5 @@ func exitOf(err error) error {
 // sentByTerminal guesses whether the command also got the signal: a terminal sends it to all processes in the foreground.
 func sentByTerminal(s os.Signal) bool {
 	info, err := os.Stdin.Stat()
-	return s != terminate && err == nil && info.Mode()&os.ModeCharDevice != 0 && inForeground()
+	return s != terminate && err == nil && info.Mode()&os.ModeCharDevice != 0 && InForeground()
 }

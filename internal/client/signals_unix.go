@@ -29,8 +29,8 @@ func detached() *syscall.SysProcAttr { return &syscall.SysProcAttr{Setsid: true}
 
 const terminalPath = "/dev/tty"
 
-// inForeground reports whether this process gets the signals of a terminal.
-func inForeground() bool {
+// InForeground reports whether this process gets the signals of a terminal.
+func InForeground() bool {
 	tty, err := os.Open(terminalPath)
 	if err != nil {
 		return false

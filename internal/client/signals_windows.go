@@ -22,5 +22,5 @@ func detached() *syscall.SysProcAttr {
 
 const terminalPath = "CONOUT$"
 
-// inForeground reports whether this process gets the signals of a console. All of its processes do.
-func inForeground() bool { return true }
+// InForeground reports whether this process gets the signals of a console. All of its processes do.
+func InForeground() bool { return true }

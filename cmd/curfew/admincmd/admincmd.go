@@ -32,7 +32,7 @@ func Commands(run *cli.App) []*cobra.Command {
 		acceptGuesses(cmd)
 		cmd.PersistentFlags().StringVar(&a.Agent, "agent", "",
 			"HOST[:PORT] of an agent to administer over the network, after curfew login; "+
-				"on a host without an agent, defaults to $"+cli.AgentEnv)
+				"on a host without an agent, defaults to $"+cli.AgentEnv+" or the only cluster you signed in to")
 		a.reachAgent(cmd)
 		a.guardKill(cmd)
 	}

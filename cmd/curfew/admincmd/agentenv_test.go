@@ -3,7 +3,8 @@
 package admincmd
 
 import (
-	"io"
+	"fmt"
+	"os"
 	"path/filepath"
 	"strings"
 	"testing"
@@ -11,6 +12,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/curfew-proxy/curfew/cmd/curfew/cli"
+	"github.com/curfew-proxy/curfew/test/kit"
 )
 
 func TestTheEnvironmentNamesTheAgentOnlyOnAHostWithoutOne(t *testing.T) {
@@ -33,18 +35,69 @@ func TestTheEnvironmentNamesTheAgentOnlyOnAHostWithoutOne(t *testing.T) {
 		{present, cli.DefaultSocket, "sessions", ""},
 	} {
 		signsOfAnAgent = []string{absent, tc.sign}
-		a := &app{App: &cli.App{Err: io.Discard, Socket: tc.socket}}
-		root := &cobra.Command{}
-		root.AddCommand(Commands(a.App)...)
-
-		cmd, flags, _ := root.Find(strings.Fields(tc.command))
-		if err := cmd.ParseFlags(flags); err != nil {
-			t.Fatal(err)
+		if got, _ := chosenAgent(t, tc.socket, tc.command); got != tc.want {
+			t.Errorf("%+v: the agent is %q", tc, got)
 		}
-		a.Running = cmd
+	}
+}
 
-		if err := a.followAgentEnv(cmd); err != nil || a.Agent != tc.want || a.Given("agent") != tc.want {
-			t.Errorf("%+v: the agent is %q (%v)", tc, a.Agent, err)
+// chosenAgent returns the agent of a command line, and what choosing it printed.
+func chosenAgent(t *testing.T, socket, command string) (agent, printed string) {
+	var errOut strings.Builder
+	a := &app{App: &cli.App{Err: &errOut, Socket: socket}}
+	root := &cobra.Command{}
+	root.AddCommand(Commands(a.App)...)
+
+	cmd, flags, _ := root.Find(strings.Fields(command))
+	kit.Check(t, cmd.ParseFlags(flags))
+	a.Running = cmd
+
+	kit.Check(t, a.chooseAgent(cmd))
+	if a.Given("agent") != a.Agent {
+		t.Errorf("%s: hints would name %q instead of %q", command, a.Given("agent"), a.Agent)
+	}
+	return a.Agent, errOut.String()
+}
+
+func TestTheOnlyKnownClusterIsTheDefaultAgent(t *testing.T) {
+	const last = "gw0.test:8443"
+	t.Setenv(cli.AgentEnv, "")
+	usual := signsOfAnAgent
+	t.Cleanup(func() { signsOfAnAgent = usual })
+
+	for name, tc := range map[string]struct {
+		clusters  []string // of each known agent; empty for a standalone one
+		hasAgent  bool
+		command   string
+		wantAgent string
+	}{
+		"no sign-in":                   {nil, false, "sessions", ""},
+		"a standalone agent":           {[]string{""}, false, "kill --subject alice", last},
+		"one cluster at two addresses": {[]string{"a", "a"}, false, "sessions", last},
+		"two clusters":                 {[]string{"a", "b"}, false, "sessions", ""},
+		"two standalone agents":        {[]string{"", ""}, false, "sessions", ""},
+		"an agent on this host":        {[]string{"a"}, true, "sessions", ""},
+		"a command for this host":      {[]string{"a"}, false, "kill --local --all", ""},
+	} {
+		home := t.TempDir()
+		t.Setenv("CURFEW_HOME", home)
+		signsOfAnAgent = nil
+		if tc.hasAgent {
+			signsOfAnAgent = []string{home}
+		}
+
+		// None of the agents has a session, as after an expiration.
+		for i, cluster := range tc.clusters {
+			dir := filepath.Join(home, fmt.Sprintf("gw%d.test_8443", i))
+			kit.Check(t, os.Mkdir(dir, 0o700))
+			kit.WriteFile(t, filepath.Join(dir, "agent.json"), fmt.Sprintf(`{"address": "gw%d.test:8443"}`, i))
+			kit.WriteFile(t, filepath.Join(dir, "cluster.json"), fmt.Sprintf(`{"cluster": %q}`, cluster))
+			kit.WriteFile(t, filepath.Join(home, "current"), "gw0.test_8443")
+		}
+
+		agent, printed := chosenAgent(t, cli.DefaultSocket, tc.command)
+		if agent != tc.wantAgent || strings.Contains(printed, last) != (agent != "") {
+			t.Errorf("%s: the agent is %q, and the output %q", name, agent, printed)
 		}
 	}
 }

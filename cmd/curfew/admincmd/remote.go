@@ -27,7 +27,7 @@ type standIn func(api.Caller) bool
 // Client returns a client of the agent that the command line names. No other member stands in for it.
 func Client(ctx context.Context, run *cli.App) (*control.Client, error) {
 	a := &app{App: run}
-	a.Agent = cmp.Or(a.Agent, a.agentFromEnv())
+	a.Agent = cmp.Or(a.Agent, a.defaultAgent())
 	if a.Agent != "" {
 		if err := a.connectRemote(ctx, nil); err != nil {
 			return nil, err
@@ -48,7 +48,7 @@ func (a *app) client() *control.Client {
 func (a *app) reachAgent(cmd *cobra.Command) {
 	if run := cmd.RunE; run != nil {
 		cmd.RunE = func(c *cobra.Command, args []string) error {
-			if err := a.followAgentEnv(c); err != nil {
+			if err := a.chooseAgent(c); err != nil {
 				return err
 			}
 			if a.Agent != "" {

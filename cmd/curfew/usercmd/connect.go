@@ -119,7 +119,11 @@ func (a *app) connect(ctx context.Context, f connectFlags, service string, comma
 			return err
 		}
 	}
-	agent, err := a.UserAgent(ctx, f.agent)
+	findAgent := a.UserAgent
+	if f.token.set() {
+		findAgent = a.machineAgent
+	}
+	agent, err := findAgent(ctx, f.agent)
 	if err != nil {
 		return err
 	}

@@ -20,7 +20,7 @@ import (
 
 func (a *app) newSSHCertificateCmd() *cobra.Command {
 	var host, storedFor, account string
-	var match, login, prepare, cached bool
+	var match, login, onlyLogin, prepare, cached bool
 	cmd := &cobra.Command{
 		Use:   "ssh-certificate SERVICE",
 		Short: "Get the certificate that ssh uses to log in to a service",
@@ -39,6 +39,8 @@ your own keys. It's 4 if your session has ended.`,
 		RunE: func(c *cobra.Command, args []string) error {
 			name := strings.ToLower(args[0])
 			switch {
+			case onlyLogin:
+				return a.signInForSSH(c.Context(), host, name)
 			case c.Flags().Changed("stored-for"):
 				return a.checkStoredCertificate(host, name, storedFor)
 			case c.Flags().Changed("account") && account == "":
@@ -66,13 +68,15 @@ your own keys. It's 4 if your session has ended.`,
 	agentFlag(cmd, &host)
 	cmd.Flags().BoolVar(&match, "match", false, "for ssh's Match exec: print only errors")
 	cmd.Flags().BoolVar(&login, "login", false, "with --match or --prepare: sign in if necessary, when run in a terminal")
+	cmd.Flags().BoolVar(&onlyLogin, "only-login", false,
+		"for ssh's Match exec: only sign in if necessary, when run in a terminal")
 	cmd.Flags().StringVar(&account, "account", "", "request a certificate for only this account; with --match, use UID:USER")
 	cmd.Flags().BoolVar(&prepare, "prepare", false, "for ssh's Match exec: only look up your accounts")
 	cmd.Flags().BoolVar(&cached, "cached", false,
 		"for ssh's Match exec: --prepare uses the stored accounts, and --account looks them up")
 	cmd.Flags().StringVar(&storedFor, "stored-for", "",
 		"for ssh's Match exec: only check that the stored certificate is for `UID:USER`")
-	cmd.MarkFlagsMutuallyExclusive("account", "prepare", "stored-for")
+	cmd.MarkFlagsMutuallyExclusive("account", "prepare", "stored-for", "only-login")
 	return cmd
 }
 

@@ -88,8 +88,9 @@ type sshHost struct {
 	// Login is nil if the service has no accounts.
 	Login *sshLogin `json:"login,omitempty"`
 
-	shortCommand string // for Host
-	inPattern    bool   // the Match block of a pattern covers both names
+	login        *sshLogin // also without accounts
+	shortCommand string    // for Host
+	inPattern    bool      // the Match block of a pattern covers both names
 }
 
 // blocks returns the text for ~/.ssh/config.
@@ -133,7 +134,7 @@ func (h sshHost) match() string {
 	if h.inPattern {
 		return ""
 	}
-	return h.Login.block("originalhost", slices.Compact([]string{h.Host, h.LongHost})...)
+	return h.login.block("originalhost", slices.Compact([]string{h.Host, h.LongHost})...)
 }
 
 func proxyCommand(program string, agent *client.Agent, service string) string {
@@ -154,15 +155,18 @@ func (a *app) sshHosts(program string, agent *client.Agent, list []client.Access
 		h := sshHost{Host: name, LongHost: name + "." + agent.Address.Label()}
 		h.ProxyCommand = proxyCommand(program, agent, name)
 		h.shortCommand = h.ProxyCommand
-		h.Login = newSSHLogin(program, agent, name, s)
+		h.login = newSSHLogin(program, agent, name, s)
 		owner := owners[name]
 		if strings.Contains(name, ".") {
 			h.inPattern = true
-			h.Login = newSSHLogin(program, agent, h.LongHost, s)
+			h.login = newSSHLogin(program, agent, h.LongHost, s)
 			h.ProxyCommand = proxyCommand(program, agent, h.LongHost) // name can be the long name of another agent
 			if owner == agent.Address {                               // the pattern of another agent would come first
 				owner = cmp.Or(owners[sshFamily(name)], owner)
 			}
+		}
+		if h.login.hasAccounts() {
+			h.Login = h.login
 		}
 		if owner != agent.Address {
 			h.Host = h.LongHost

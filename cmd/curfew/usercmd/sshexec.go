@@ -31,6 +31,22 @@ func (a *app) agentForMatch(ctx context.Context, agentFlag, host string) (*clien
 	return agent, service, nil
 }
 
+// signInForSSH is the only command for a host without accounts. Its Match block is empty, so it just has to finish.
+func (a *app) signInForSSH(ctx context.Context, agentFlag, host string) error {
+	if !client.InForeground() { // nobody could sign in, so a script needn't wait for the agent twice
+		return nil
+	}
+
+	agent, service, err := a.agentForMatch(ctx, agentFlag, host)
+	if err != nil {
+		return err
+	}
+	if _, err := client.OpenTunnelAtTerminal(ctx, agent, service, true); err != nil {
+		return withExitCode(errors.Join(cli.ErrQuiet, err))
+	}
+	return nil
+}
+
 // prepareSSHLogin is the first command. It stores the user's accounts at a host, and fails if there are none. ssh then
 // knows the remote user, which can be the default account.
 func (a *app) prepareSSHLogin(ctx context.Context, agentFlag, host string, login bool) error {

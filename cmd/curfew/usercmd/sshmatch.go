@@ -22,8 +22,8 @@ type sshLogin struct {
 	CertificateFile string `json:"certificate_file"`
 	User            string `json:"user,omitempty"` // the user's only account
 
-	prepareExec string // succeeds if the user has accounts
-	certifyExec string // gets a certificate if the remote user is one of them
+	prepareExec string // signs in if necessary, and succeeds if the user has accounts
+	certifyExec string // gets a certificate if the remote user is one of them; empty without accounts
 	accountFile string // has that certificate
 }
 
@@ -35,7 +35,7 @@ const remoteUserTokens = unknownUID + ":%r"
 
 const unknownUID = "%i"
 
-// newSSHLogin returns the settings for a host, which can be %h, or nil if none of its services has accounts.
+// newSSHLogin returns the settings for a host, which can be %h.
 func newSSHLogin(program string, agent *client.Agent, host string, services ...client.Access) *sshLogin {
 	var users []string
 	for _, s := range services {
@@ -46,9 +46,7 @@ func newSSHLogin(program string, agent *client.Agent, host string, services ...c
 			users = append(users, "")
 		}
 	}
-	if len(users) == 0 {
-		return nil
-	}
+
 	literal := strings.NewReplacer("%", "%%")
 	path := func(file string) string { return literal.Replace(filepath.ToSlash(file)) }
 	pathOfHost := func(file func(host string) string) string {
@@ -59,6 +57,12 @@ func newSSHLogin(program string, agent *client.Agent, host string, services ...c
 		return program + " ssh-certificate --agent " + quoteForMatch(address) + " " + strings.Join(arguments, " ") +
 			matchRedirect()
 	}
+
+	// The ProxyCommand could sign in too, but ssh's ConnectTimeout would end it while the user is still in the browser.
+	if len(users) == 0 {
+		return &sshLogin{prepareExec: command("--only-login", quoteForMatch(host))}
+	}
+
 	l := &sshLogin{
 		MatchExec:       command("--login --match", quoteForMatch(host)),
 		AccountExec:     command("--stored-for", quoteForMatch(remoteUserTokens), quoteForMatch(host)),
@@ -76,6 +80,8 @@ func newSSHLogin(program string, agent *client.Agent, host string, services ...c
 	}
 	return l
 }
+
+func (l *sshLogin) hasAccounts() bool { return l.certifyExec != "" }
 
 // matchRedirect returns the end of each command for Match exec. It keeps the command from ssh's standard output.
 //
@@ -117,13 +123,10 @@ func withoutShellText(patterns ...string) []string {
 	return patterns
 }
 
-// block returns the text for ~/.ssh/config, or nothing if l is nil. Its first part looks up the accounts, and sets the
+// block returns the text for ~/.ssh/config. Its first part signs in, looks up the accounts, and sets the
 // default user. The second applies only if it gets a certificate for the remote user, because any IdentityFile turns off
 // the default identities of ssh. So other users of the host keep their keys.
 func (l *sshLogin) block(criterion string, patterns ...string) string {
-	if l == nil {
-		return ""
-	}
 	quote := func(s string) string {
 		return `"` + strings.NewReplacer(`\`, `\\`, `"`, `\"`).Replace(display.Clean(s)) + `"`
 	}
@@ -133,6 +136,9 @@ func (l *sshLogin) block(criterion string, patterns ...string) string {
 	match := "Match " + criterion + " " + quote(strings.Join(patterns, ","))
 
 	fetch := []string{match + exec(l.prepareExec)}
+	if !l.hasAccounts() {
+		return fetch[0] + "\n"
+	}
 	if l.User != "" {
 		fetch = append(fetch, "User "+quote(l.User))
 	}

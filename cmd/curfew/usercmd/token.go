@@ -3,9 +3,12 @@
 package usercmd
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
+	"os"
 	"sync"
 
 	"github.com/spf13/cobra"
@@ -14,6 +17,7 @@ import (
 	"github.com/curfew-proxy/curfew/cmd/curfew/cli"
 	"github.com/curfew-proxy/curfew/internal/client"
 	"github.com/curfew-proxy/curfew/internal/util/display"
+	"github.com/curfew-proxy/curfew/internal/util/shell"
 )
 
 // tokenFlags select the token with which a machine signs in.
@@ -45,6 +49,34 @@ func (f *tokenFlags) login(agent *client.Agent) (*client.TokenLogin, error) {
 		source = client.TokenFile(f.file)
 	}
 	return client.NewTokenLogin(agent, source, f.machine)
+}
+
+// machineAgent returns the agent at which a machine is about to sign in. On a fresh CI runner, it has never seen it.
+func (a *app) machineAgent(ctx context.Context, host string) (*client.Agent, error) {
+	host = cmp.Or(host, os.Getenv(cli.AgentEnv))
+	cfg, err := a.ClientConfig(host)
+	if err != nil && host == "" {
+		return nil, cli.Hint(err, "name the agent with --agent HOST or $%s", cli.AgentEnv)
+	}
+	if err != nil {
+		return nil, err
+	}
+	if host == "" || client.OpenStore(cfg.Home, cfg.Agent).Known() {
+		return a.UserAgent(ctx, host)
+	}
+
+	cfg.Agent, _ = client.FindAddress(ctx, cfg.Home, host) // ClientConfig has checked the text
+	if member, err := client.FindMember(ctx, cfg); member != nil || err != nil {
+		return member, err
+	}
+
+	// Nobody is there to compare a fingerprint, so only the system's CAs can vouch for the agent.
+	agent, err := client.Connect(ctx, cfg)
+	if errors.Is(err, client.ErrNotTrusted) {
+		return nil, cli.Hint(err, "if your administrator confirms it, first run "+
+			"`curfew login %s --fingerprint FINGERPRINT --token-file FILE`", shell.Quote(cfg.Agent.String()))
+	}
+	return agent, err
 }
 
 // loginWithToken signs a machine in. With watch, it keeps the machine signed in until ctx is done.

@@ -71,6 +71,23 @@ func TestSSHAtATerminalOpensTheSignIn(t *testing.T) {
 	}
 }
 
+// Ansible and editors pass a ConnectTimeout, which only starts to count after the commands of Match exec.
+func TestSSHSignsInBeforeItsConnectTimeoutStarts(t *testing.T) {
+	t.Parallel()
+	server := peers.OpenSSH(t)
+	site := newSite(t, service("box", server.Addr, "protocol: ssh"), "")
+	l := newLaptop(t, site, nil)
+	l.addSSHConfig()
+	site.MustCurfew(t, "kill", "--subject", "alice")
+
+	// With -G, ssh only reads its settings, and never starts the ProxyCommand.
+	l.expect(l.ssh(server, "-G", "box"), 0, "proxycommand")
+	l.expect(l.curfew("connect", "box", "--", "true"), 4, "")
+
+	l.expect(l.command("script", "-qec", l.ssh(server, "-G", "box").String(), "/dev/null"), 0, "Opening your browser")
+	l.expect(l.ssh(server, "-n", "box", "echo", "hello"), 0, "hello")
+}
+
 // Each SSH server accepts only its own key.
 func TestTwoGatewaysWithTheSameNames(t *testing.T) {
 	t.Parallel()

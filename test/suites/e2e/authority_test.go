@@ -10,11 +10,13 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 	"time"
 
 	"github.com/curfew-proxy/curfew/test/kit"
+	"github.com/curfew-proxy/curfew/test/kit/harness"
 	"github.com/curfew-proxy/curfew/test/kit/peers"
 	"github.com/curfew-proxy/curfew/test/kit/selfsigned"
 )
@@ -57,6 +59,36 @@ func TestOtherClientsAcceptAnIssuedCertificate(t *testing.T) {
 			kit.Check(t, os.Symlink(filepath.Dir(c.CA), filepath.Join(u.Home, "copies")))
 			d.acceptedByAll(t, u)
 		})
+	}
+}
+
+// A fresh CI runner has never signed in, and only trusts the agent through the system's roots.
+func TestAMachineConnectsWithoutAnEarlierSignIn(t *testing.T) {
+	t.Parallel()
+	made := selfsigned.NewIssued(t)
+	chain := kit.TempFile(t, "chain.pem", string(selfsigned.Chain(made.Leaf, made.Intermediate, made.Root)))
+	issuer := harness.NewIssuer(t)
+	a := harness.Start(t, harness.Config{
+		Extra:    fmt.Sprintf("tls: {certificate: %q, key: %q}", chain, kit.TempFile(t, "key.pem", string(made.Key))) + issuer.YAML(),
+		Services: fmt.Sprintf("  - {name: echo, upstream: %q, allow: 'true'}\n", peers.StartEcho(t))})
+	trust := "SSL_CERT_FILE=" + kit.TempFile(t, "root.pem", string(made.Root))
+
+	for name, tc := range map[string]struct {
+		flags, env []string
+		want       string
+	}{
+		"with --agent":       {[]string{"--agent", a.Gateway}, []string{trust}, "the job ran"},
+		"with $CURFEW_AGENT": {nil, []string{trust, "CURFEW_AGENT=" + a.Gateway}, "the job ran"},
+		"without the root":   {[]string{"--agent", a.Gateway}, nil, "is not trusted yet"},
+	} {
+		runner := a.NewLaptop(t)
+		runner.Env = tc.env
+		args := []string{"connect", "echo", "--token-file", kit.TempFile(t, "token", issuer.Token(t, "backup", nil))}
+
+		r := runner.Curfew(t, slices.Concat(args, tc.flags, []string{"--", "echo", "the job ran"})...)
+		if !strings.Contains(r.Stdout+r.Stderr, tc.want) || (r.Code == 0) != (tc.env != nil) {
+			t.Errorf("%s: %+v", name, r)
+		}
 	}
 }
 
