@@ -12,6 +12,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/curfew-proxy/curfew/cmd/curfew/cli"
+	"github.com/curfew-proxy/curfew/internal/client"
 	"github.com/curfew-proxy/curfew/test/kit"
 )
 
@@ -19,7 +20,6 @@ func TestTheEnvironmentNamesTheAgentOnlyOnAHostWithoutOne(t *testing.T) {
 	const named = "127.0.0.1:7"
 	present := t.TempDir()
 	absent := filepath.Join(present, "absent")
-	t.Setenv("CURFEW_HOME", present)
 	t.Setenv(cli.AgentEnv, named)
 
 	usual := signsOfAnAgent
@@ -79,8 +79,12 @@ func TestTheOnlyKnownClusterIsTheDefaultAgent(t *testing.T) {
 		"an agent on this host":        {[]string{"a"}, true, "sessions", ""},
 		"a command for this host":      {[]string{"a"}, false, "kill --local --all", ""},
 	} {
-		home := t.TempDir()
-		t.Setenv("CURFEW_HOME", home)
+		for _, env := range []string{"HOME", "XDG_CONFIG_HOME", "AppData"} {
+			t.Setenv(env, t.TempDir())
+		}
+		home := kit.Must(client.Home())(t)
+		kit.Check(t, os.MkdirAll(home, 0o700))
+
 		signsOfAnAgent = nil
 		if tc.hasAgent {
 			signsOfAnAgent = []string{home}

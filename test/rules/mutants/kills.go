@@ -5,6 +5,7 @@ package main
 var (
 	inControl    = []string{"./agent/control/server", "-run", "Role"}
 	inRevocation = []string{"./agent/kill/revocation"}
+	inAsAKill    = []string{"./test/suites/connectors", "-run", "AsMuchAsAKill"}
 	inSCIM       = []string{"./agent/kill/scim"}
 	inNextSignIn = []string{"./agent/identity", "-run", "AfterAnEnd|Extend|Lock"}
 )
@@ -39,7 +40,14 @@ var afterTheEnd = []mutant{
 	{"SCIM locks users of other issuers", "agent/kill/scim/lock.go",
 		"locks[n].Issuer = name, p.Issuer", `locks[n].Issuer = name, ""`, inSCIM},
 	{"joining any group ends sessions", "agent/kill/scim/membership.go",
-		"|| !p.matters(ctx, namesOf(g))", "", inSCIM},
+		"check{t, !excludes}", "check{t, false}", inSCIM},
+	{"leaving a used group ends nothing", "agent/kill/scim/groupuses.go",
+		"left.include(g) && isUsed(g)", "false", inSCIM},
+	{"a disabled account keeps its jobs", "agent/kill/signals/events.go", "reason = session.ReasonKilled", "", inAsAKill},
+	{"a webhook spares created sessions", "agent/kill/end.go",
+		"r.Who = slices.Concat(r.Who, r.createdFor(r.Who))", "_ = slices.Concat(r.Who)", inAsAKill},
+	{"a deactivation spares the jobs of created sessions", "agent/kill/scim/lock.go",
+		"slices.Concat(people, p.createdFor(t))", "people", inAsAKill},
 	{"a rename escapes a lock", "internal/session/lock.go", "t.pinLocked(w, i)", "", inTable},
 	{"an unlock lifts all locks", "internal/session/lock.go",
 		"if unlocks := t.cutoffs.byScope[unlockScope(r.id)];",
