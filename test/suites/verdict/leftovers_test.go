@@ -81,10 +81,10 @@ func (s *site) removalReportsAlice(t *testing.T, n *harness.Node) {
 	}
 
 	s.front.CreateSession(t, "bob", time.Hour)
-	for selector, code := range map[string]int{"--subject=alice": 3, "--subject=bob": 3, "--connection=1234567890": 1} {
+	for _, selector := range []string{"--subject=alice", "--subject=bob", "--connection=1234567890"} {
 		res := s.front.Curfew(t, "kill", selector)
-		if res.Code != code || !strings.Contains(res.Stderr, "removed from the cluster") {
-			t.Errorf("a later kill with %s: want status %d and a warning: %+v", selector, code, res)
+		if res.Code != 3 || !strings.Contains(res.Stderr, "removed from the cluster") {
+			t.Errorf("a later kill with %s: want status 3 and a warning: %+v", selector, res)
 		}
 	}
 
