@@ -39,6 +39,7 @@ func TestNoBadAttributeBlocksADeactivation(t *testing.T) {
 func TestADamagedOrBlankSelectorChangesNothing(t *testing.T) {
 	n := newNode(t)
 	user := n.post("Users", aliceJSON)
+	n.policy = []string{"dba"}
 	group := n.post("Groups", `{"displayName":"dba"}`)
 	lives := n.signIn(alice, "dba")
 
