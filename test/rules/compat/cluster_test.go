@@ -150,9 +150,8 @@ func TestReleaseTakesThisTreeForACurrentMember(t *testing.T) {
 		old := c.Nodes[0]
 		old.CreateSession(t, subject, time.Hour)
 
-		harness.Eventually(t, "the record of the new member", func() error {
-			return contains(old.Curfew(t, "kill", "--all", "--spare-processes", "--dry-run").Stdout, "would end")
-		})
+		awaitRecord(t, old.Agent, c.Nodes[1].Agent)
+		old.MustCurfew(t, "kill", "--all", "--spare-processes", "--dry-run")
 		old.MustCurfew(t, "lock", "--subject", subject, "--reason", "has left", "--wait", harness.Timeout.String())
 	})
 }

@@ -18,13 +18,13 @@ func TestTheSameFileIsNoDifferenceBetweenReleases(t *testing.T) {
 	const provider = "providers: [{name: sso, issuer: 'https://127.0.0.1:1', client_id: curfew}]\n"
 	const program = "machines: [{name: bot, issuer: 'https://127.0.0.1:1', audience: api, subjects: [bot], %s}]\n"
 	files := []struct{ top, service string }{
-		{"", ""},
 		{"sessions: {idle_counts: person, idle_timeout: 2h}\n", ", idle_counts: client"},
 		{"", ", idle_counts: person"},
 		{fmt.Sprintf(program, "bearer: true"), ""}, // the releases have different defaults for max_age
 		{fmt.Sprintf(program, "bearer: true, max_age: 1h"), ""},
 		{fmt.Sprintf(program, "bearer: true, max_age: 24h"), ""},
 		{fmt.Sprintf(program, "bearer: false"), ""},
+		{"", ""},
 	}
 
 	kit.Long(t)

@@ -116,7 +116,7 @@ func (r release) recordEndorsed(t *testing.T) string {
 	kit.Check(t, os.WriteFile(filepath.Join(dir, "grant.json"), kit.Must(json.Marshal(s.grant))(t), 0o600))
 
 	s.Stop(t)
-	kit.Must(tool(s.Dir, "cp", "-r", "state", dir))(t)
+	kit.Must(tool(s.Dir, "cp", "-r", "state", "state.mark", dir))(t)
 	kit.Check(t, os.CopyFS(filepath.Join(dir, "client"), os.DirFS(s.follower.home())))
 	return dir
 }
@@ -126,7 +126,7 @@ func TestStoredGrantsAndEndorsement(t *testing.T) {
 	each(t, sinceSixth, func(t *testing.T, r release) {
 		sample := filepath.Join(r.sample(t), "endorsed")
 		state := filepath.Join(sample, "state")
-		checkSessionFile(t, copyDir(t, state))
+		checkSessionFile(t, filepath.Join(copyDir(t, sample), "state"))
 
 		_, bootID := entries(t, state)
 		disk := openStore(t, state, bootID)

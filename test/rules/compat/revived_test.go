@@ -111,7 +111,10 @@ func replaceState(t *testing.T, a *harness.Agent, state string) {
 	t.Helper()
 	a.Stop(t)
 	replaceDir(t, a.State(), state)
-	kit.Check(t, os.RemoveAll(a.State()+".mark")) // or the agent would take the state for a restored backup
+	kit.Check(t, os.RemoveAll(a.State()+".mark"))       // or the agent would take the state for a restored backup
+	if _, err := os.Stat(state + ".mark"); err == nil { // older samples have none
+		kit.Check(t, os.Rename(state+".mark", a.State()+".mark"))
+	}
 	kit.Check(t, exec.Command("chown", "-R", "nobody", a.State()).Run())
 }
 

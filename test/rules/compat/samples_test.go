@@ -93,6 +93,9 @@ func (r release) record(t *testing.T) {
 	all := t.TempDir()
 	for name, dir := range dirs {
 		kit.Check(t, os.CopyFS(filepath.Join(all, name), os.DirFS(dir)))
+		if mark, err := os.ReadFile(dir + ".mark"); err == nil { // without it, the state would count as a restored backup
+			kit.Check(t, os.WriteFile(filepath.Join(all, name+".mark"), mark, 0o600))
+		}
 	}
 	file := kit.Must(os.Create(r.samplePath()))(t)
 	archive := zip.NewWriter(file)

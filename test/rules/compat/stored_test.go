@@ -42,7 +42,12 @@ func (lateClock) Wall() time.Time         { return time.Now() }
 func openStore(t *testing.T, dir, bootID string) *store.Store {
 	t.Helper()
 	kit.Check(t, os.Chmod(dir, 0o700))
-	return kit.Must(store.Open(store.Config{Dir: dir, BootID: bootID, Clock: lateClock{}, OnError: func(error) {}}))(t)
+	c := store.Config{Dir: dir, BootID: bootID, Clock: lateClock{}, OnError: func(error) {}}
+	if mark, err := os.OpenFile(dir+".mark", os.O_RDWR, 0); err == nil { // older samples have none
+		t.Cleanup(func() { mark.Close() })
+		c.Mark = mark
+	}
+	return kit.Must(store.Open(c))(t)
 }
 
 // entries reads the sessions and cutoffs of a session file without package store.
