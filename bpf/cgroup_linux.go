@@ -159,7 +159,7 @@ func CgroupID(dir string) (uint64, error) {
 	return st.Ino, nil
 }
 
-// cgroupPids lists the processes in a cgroup.
+// cgroupPids lists the processes in a cgroup. Each process outside the caller's PID namespace appears as 0.
 func cgroupPids(dir string) ([]int, error) {
 	b, err := os.ReadFile(filepath.Join(dir, "cgroup.procs"))
 	if err != nil {

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"time"
 
@@ -109,8 +110,13 @@ func setFrozen(dir string, frozen bool) error {
 // ErrStuck means that killed processes still exist, because they wait for a disk. They cannot run their own code any more.
 var ErrStuck = errors.New("processes survived SIGKILL")
 
+// ErrOtherPIDNamespace means that a cgroup has processes that the caller can't signal. They keep running.
+var ErrOtherPIDNamespace = errors.New("some processes are in another PID namespace and can't be killed from " +
+	"this one: run the command in the agent's container or on the host")
+
 // KillCgroup kills every process in a cgroup and waits until they are gone. After 5 seconds it returns ErrStuck. It
-// freezes the processes first, so that they cannot start others.
+// freezes the processes first, so that they cannot start others. If some processes have no PID in the caller's
+// namespace, it kills the others and returns ErrOtherPIDNamespace.
 //
 // It does not use cgroup.kill: since kernel 6.14, that also kills each process that is started into the cgroup later
 // (CLONE_INTO_CGROUP).
@@ -123,12 +129,23 @@ func KillCgroup(dir string) error {
 		if err != nil || len(pids) == 0 {
 			return err
 		}
-		for _, pid := range pids {
+
+		// The kernel lists a process outside our PID namespace as 0, which to kill(2) means our own process group.
+		visible := slices.DeleteFunc(slices.Clone(pids), func(pid int) bool { return pid == 0 })
+		hasHidden := len(visible) < len(pids)
+		timedOut := time.Now().After(deadline)
+
+		for _, pid := range visible {
 			if err := unix.Kill(pid, unix.SIGKILL); err != nil && !errors.Is(err, unix.ESRCH) {
 				return fmt.Errorf("kill process %d: %w", pid, err)
 			}
 		}
-		if time.Now().After(deadline) {
+
+		// ErrStuck would promise that no process can run anymore.
+		if hasHidden && (len(visible) == 0 || timedOut) {
+			return fmt.Errorf("cgroup %s: %w", dir, ErrOtherPIDNamespace)
+		}
+		if timedOut {
 			return fmt.Errorf("cgroup %s: %w: %v", dir, ErrStuck, pids)
 		}
 		time.Sleep(time.Millisecond)

@@ -28,7 +28,7 @@ import (
 
 const roleVar = "CURFEW_TEST_ROLE"
 
-var roles = map[string]func() error{"proxy": proxyMain}
+var roles = map[string]func() error{"proxy": proxyMain, "killer": killerMain, "bystander": bystanderMain}
 
 func TestMain(m *testing.M) {
 	if role := os.Getenv(roleVar); role != "" {

@@ -130,6 +130,11 @@ func reach(ctx context.Context, run string, how int) (info Info, unlock func(), 
 
 // request sends a signal to the agent, and reads the file NAME.json into record until that has begun afterwards.
 func request(ctx context.Context, run string, pid int, sig unix.Signal, name string, record any) error {
+	// To kill(2), these numbers mean whole process groups.
+	if pid <= 0 {
+		return fmt.Errorf("%s doesn't name the agent's process: restart the agent", infoPath(run))
+	}
+
 	asked := hostclock.Clock{}.Boot()
 	if err := unix.Kill(pid, sig); err != nil {
 		return fmt.Errorf("signal the agent, process %d: %w", pid, err)
