@@ -36,13 +36,18 @@ type afterGoodbye struct {
 // Goodbye implements session.Relay.
 func (c *conn) Goodbye(why error, done func(told bool)) bool {
 	defer c.cancelNow(why)
+	return c.beginGoodbye(causeAborted, why, done)
+}
+
+// beginGoodbye ends the relay with a goodbye, and later calls done. If it returns false, it has done nothing.
+func (c *conn) beginGoodbye(end *cause, why error, done func(told bool)) bool {
 	c.mu.Lock()
 	f, pumps := c.flow, c.pumps
 	c.mu.Unlock()
 	if f != nil {
-		return f.loop.call(f, func() { f.leave(why, done) })
+		return f.loop.call(f, func() { f.leave(end, why, done) })
 	}
-	return pumps != nil && pumps.stop(causeAborted, why, done)
+	return pumps != nil && pumps.stop(end, why, done)
 }
 
 // stalledWrite is how long a stopped pump may still write. The answer to a cancel is read only after that.
@@ -59,7 +64,7 @@ func (r *relay) stop(end *cause, why error, done func(told bool)) bool {
 	r.setCause(end)
 	for _, tcp := range []*net.TCPConn{r.client, r.upstream} {
 		_ = tcp.SetReadDeadline(time.Unix(1, 0)) // fails on a closed socket only
-		if end == causeAborted {
+		if end == causeAborted || end == causeDrain {
 			_ = tcp.SetWriteDeadline(time.Now().Add(stalledWrite))
 		}
 	}
@@ -135,12 +140,12 @@ func (c *conn) sendLast(send func() error) (told bool) {
 }
 
 // leave ends the flow with a goodbye. If that is not possible, it resets the client.
-func (f *flow) leave(why error, done func(told bool)) {
+func (f *flow) leave(end *cause, why error, done func(told bool)) {
 	if f.closed {
 		done(false)
 		return
 	}
-	f.setCause(causeAborted)
+	f.setCause(end)
 	f.shutWithGoodbye(why, done)
 }
 

@@ -214,7 +214,8 @@ func (p *Proxy) closeLoops() {
 	}
 }
 
-// Run serves until ctx is done. Then it resets all connections, and returns nil. To let connections end by themselves, call WindDown first.
+// Run serves until ctx is done. Then it closes all connections, and returns nil. To let connections end by
+// themselves, call WindDown first.
 func (p *Proxy) Run(ctx context.Context) error {
 	group, ctx := errgroup.WithContext(ctx)
 	p.mu.Lock()
@@ -243,7 +244,7 @@ func (p *Proxy) Run(ctx context.Context) error {
 		return nil
 	})
 	err := group.Wait()
-	p.live.abortAll()
+	p.live.closeAll()
 	_ = p.live.waitEmpty(context.Background()) // cannot fail without a deadline
 	for _, l := range p.loops {
 		l.stop()

@@ -48,12 +48,13 @@ func (r *registry) snapshot() []*conn {
 	return slices.Collect(maps.Keys(r.conns))
 }
 
-// abortAll resets all connections, also those that are not relayed yet.
-func (r *registry) abortAll() {
+// closeAll closes all connections because the proxy is stopping, including those that aren't relayed yet. It doesn't
+// block.
+func (r *registry) closeAll() {
 	conns := r.snapshot()
 	keepLocksAtStop(conns)
 	for _, c := range conns {
-		c.abort(causeDrain)
+		c.closeAtStop()
 	}
 }
 

@@ -145,8 +145,9 @@ func (r *relay) causeOf(err error) *cause {
 
 // setCause records why the relay ends. The first cause counts, unless a later one is ReasonDestroyed: only one of the two directions sees
 // that a socket was destroyed, and the other one may end first.
+// A stop of the proxy also replaces an earlier half-close.
 func (r *relay) setCause(c *cause) {
-	if !r.end.CompareAndSwap(nil, c) && c.reason == session.ReasonDestroyed {
+	if !r.end.CompareAndSwap(nil, c) && (c.reason == session.ReasonDestroyed || c == causeDrain) {
 		r.end.Store(c)
 	}
 }
