@@ -131,7 +131,8 @@ func (c *Cluster) admitLinked(ctx context.Context) bool {
 		}
 	}
 	if phantoms > 0 {
-		c.cfg.Log.Warn("some announced nodes can't be reached under their names", "nodes", phantoms, "example", example)
+		c.retryLog.Warn(c.cfg.Log, "some announced nodes can't be reached under their names",
+			"nodes", phantoms, "example", example)
 	}
 	return len(list) > 0
 }

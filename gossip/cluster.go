@@ -19,6 +19,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/curfew-proxy/curfew/gossip/mesh"
+	"github.com/curfew-proxy/curfew/internal/util/throttle"
 	"github.com/curfew-proxy/curfew/internal/util/wait"
 )
 
@@ -38,13 +39,14 @@ const (
 
 // Cluster knows the members of the cluster, and sends messages to them. It is safe for concurrent use.
 type Cluster struct {
-	cfg     Config
-	seeds   []seed
-	list    *memberlist.Memberlist
-	wire    *transport
-	cast    *broadcasts
-	rest    *rest
-	started time.Time
+	cfg      Config
+	seeds    []seed
+	list     *memberlist.Memberlist
+	wire     *transport
+	cast     *broadcasts
+	rest     *rest
+	started  time.Time
+	retryLog throttle.Log
 
 	meta      atomic.Pointer[[]byte] // the last result of Config.Meta
 	leaving   atomic.Bool
@@ -114,19 +116,24 @@ func (c *Cluster) settings() *memberlist.Config {
 	s.UDPBufferSize, s.HandoffQueueDepth = packetSize, handoffDepth
 	s.EnableCompression = false // costs more than it saves at this size
 	s.Delegate, s.Events, s.Alive = delegate{c}, events{c}, admission{c}
-	s.Logger = log.New(logWriter{c.cfg.Log}, "", 0)
+	s.Logger = log.New(&logWriter{log: c.cfg.Log}, "", 0)
 	return s
 }
 
 // logWriter gets the log of memberlist. Everything but errors has level debug, because Config.Changed reports changes.
-type logWriter struct{ log *slog.Logger }
+type logWriter struct {
+	log      *slog.Logger
+	retryLog throttle.Log
+}
 
-func (w logWriter) Write(line []byte) (int, error) {
-	level := slog.LevelDebug
+func (w *logWriter) Write(line []byte) (int, error) {
+	message := strings.TrimSpace(string(line))
 	if bytes.HasPrefix(line, []byte("[ERR]")) {
-		level = slog.LevelWarn
+		// Memberlist reports each packet that it fails to send.
+		w.retryLog.Warn(w.log, "memberlist", "message", message)
+	} else {
+		w.log.Debug("memberlist", "message", message)
 	}
-	w.log.Log(context.Background(), level, "memberlist", "message", strings.TrimSpace(string(line)))
 	return len(line), nil
 }
 

@@ -11,7 +11,8 @@ import (
 
 func TestLogLevels(t *testing.T) {
 	var out strings.Builder
-	log := log.New(logWriter{slog.New(slog.NewTextHandler(&out, &slog.HandlerOptions{Level: slog.LevelDebug}))}, "", 0)
+	handler := slog.NewTextHandler(&out, &slog.HandlerOptions{Level: slog.LevelDebug})
+	log := log.New(&logWriter{log: slog.New(handler)}, "", 0)
 	for line, want := range map[string]string{"[ERR] memberlist: x": "level=WARN", "[WARN] memberlist: x": "level=DEBUG"} {
 		out.Reset()
 		log.Print(line)

@@ -50,7 +50,7 @@ func (r *Recorder) KeepSums(ctx context.Context, dir string, tookOver bool) erro
 	path := filepath.Join(dir, fmt.Sprint(sumsPrefix, time.Now().UnixNano(), ".json"))
 	for {
 		if err := r.saved.save(path, r.Pending(&api.AuditQuery{})); err != nil {
-			r.Log.Warn("aggregated audit records not saved: a crash would lose them", "error", err)
+			r.retryLog.Warn(r.Log, "aggregated audit records not saved: a crash would lose them", "error", err)
 		}
 		pause := time.After(savePause)
 		select {

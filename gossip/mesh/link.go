@@ -101,7 +101,7 @@ func (m *Mesh) dial(ctx context.Context, addr, want string) (*link, error) {
 	conn, err := m.transport.Dial(ctx, at, m.reportUntrusted(m.clientTLS(own), want), m.quicConfig())
 	if err != nil {
 		if err = dialError(err); errors.Is(err, errVersion) {
-			m.log.Warn("link refused", "addr", addr, "error", err)
+			m.retryLog.Warn(m.log, "link refused", "addr", addr, "error", err)
 		}
 		return nil, err
 	}
@@ -149,7 +149,7 @@ func (m *Mesh) establish(ctx context.Context, l *link, want string) (err error) 
 	}
 	if l.boot, err = l.exchangeHellos(ctx); err != nil {
 		if errors.Is(err, errVersion) { // only a member of the cluster gets this far
-			m.log.Warn("link refused", "peer", l.name, "error", err)
+			m.retryLog.Warn(m.log, "link refused", "peer", l.name, "error", err)
 		}
 		return err
 	}

@@ -23,6 +23,7 @@ import (
 	"golang.org/x/time/rate"
 
 	"github.com/curfew-proxy/curfew/internal/util/counter"
+	"github.com/curfew-proxy/curfew/internal/util/throttle"
 	"github.com/curfew-proxy/curfew/internal/util/wait"
 )
 
@@ -100,12 +101,13 @@ type Config struct {
 // An observer of the network sees addresses, sizes and times, and whether a node joins the cluster. Names, certificates and
 // messages are encrypted.
 type Mesh struct {
-	name   string
-	boot   uint64
-	trust  Trust
-	log    *slog.Logger
-	counts *counter.Set
-	cfg    Config
+	name     string
+	boot     uint64
+	trust    Trust
+	log      *slog.Logger
+	counts   *counter.Set
+	cfg      Config
+	retryLog throttle.Log
 
 	socket    *net.UDPConn
 	transport *quic.Transport

@@ -15,6 +15,7 @@ import (
 
 	"github.com/curfew-proxy/curfew/internal/session"
 	"github.com/curfew-proxy/curfew/internal/util/atomicfile"
+	"github.com/curfew-proxy/curfew/internal/util/throttle"
 )
 
 // Config is what a Watcher needs. All fields are required.
@@ -31,7 +32,8 @@ type Config struct {
 
 // Watcher follows the wall clock, keeps a ledger on the disk, and tells the table which steps count.
 type Watcher struct {
-	cfg Config
+	cfg      Config
+	retryLog throttle.Log
 
 	version int           // of the ledger, when it was last applied
 	missed  time.Duration // in all, at that time
@@ -72,7 +74,7 @@ func (w *Watcher) Run(ctx context.Context, changed func(more time.Duration)) err
 			changed(max(w.missed-before, 0))
 		}
 		if err := atomicfile.Write(w.path(), w.cfg.Ledger.encode(w.cfg.BootID)); err != nil {
-			w.cfg.Log.Warn("clocks not stored: a restart may forget a pause of this host", "error", err)
+			w.retryLog.Warn(w.cfg.Log, "clocks not stored: a restart may forget a pause of this host", "error", err)
 		}
 	}
 }

@@ -26,7 +26,7 @@ func (s *Supervisor) refreshNow(ctx context.Context) {
 	next := *base
 	next.Content = content
 	if _, err := s.offer(ctx, next, base); err != nil && ctx.Err() == nil && !errors.Is(err, errOvertaken) {
-		s.log.Warn("changed files are not in use yet", "error", err)
+		s.retryLog.Warn(s.log, "changed files are not in use yet", "error", err)
 	}
 }
 

@@ -55,7 +55,7 @@ func (w *watched) report() {
 	if w.objects != nil {
 		var err error
 		if stats.Gate, err = w.objects.GateStats(); err != nil {
-			w.log.Error("read the gate's counters", "error", err)
+			w.retryLog.Error(w.log, "read the gate's counters", "error", err)
 			return
 		}
 		w.warnOfLostResets(stats.Gate)

@@ -19,13 +19,15 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/curfew-proxy/curfew/bpf"
+	"github.com/curfew-proxy/curfew/internal/util/throttle"
 	"github.com/curfew-proxy/curfew/internal/util/wait"
 )
 
 // Supervisor is the privileged process. Run can be called only once.
 type Supervisor struct {
-	cfg Config
-	log *slog.Logger
+	cfg      Config
+	log      *slog.Logger
+	retryLog throttle.Log
 
 	objects   *bpf.Objects
 	destroyer *bpf.Destroyer
@@ -226,7 +228,7 @@ func (s *Supervisor) keepProxyRunning(ctx context.Context) error {
 			return nil
 		}
 		if exit, ok := errors.AsType[*exec.ExitError](err); ok && exit.ExitCode() == ExitTryAgain {
-			s.log.Warn("the proxy process cannot start yet: waiting", "try_again_in", tryAgainAfter)
+			s.retryLog.Warn(s.log, "the proxy process cannot start yet: waiting", "try_again_in", tryAgainAfter)
 			s.tell("STATUS=waiting for this node's name to resolve")
 			if !wait.For(ctx, tryAgainAfter) {
 				return nil
@@ -248,7 +250,7 @@ func (s *Supervisor) keepProxyRunning(ctx context.Context) error {
 // tell sends a state to the service manager, and logs errors.
 func (s *Supervisor) tell(state string) {
 	if err := notifyManager(state); err != nil {
-		s.log.Warn("the service manager was not notified", "error", err)
+		s.retryLog.Warn(s.log, "the service manager was not notified", "error", err)
 	}
 }
 

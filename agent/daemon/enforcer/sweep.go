@@ -55,7 +55,7 @@ func (s *Supervisor) sweep() {
 	}
 	done, err := sweep()
 	if err != nil {
-		s.log.Error("sweep", "error", err)
+		s.retryLog.Error(s.log, "sweep", "error", err)
 	}
 	s.sweepFailed = err != nil
 	s.counters.sweeps.Add(1)

@@ -16,6 +16,7 @@ import (
 	"github.com/curfew-proxy/curfew/agent/config/settings"
 	"github.com/curfew-proxy/curfew/agent/daemon/enforcer"
 	"github.com/curfew-proxy/curfew/agent/host/servercert"
+	"github.com/curfew-proxy/curfew/internal/util/throttle"
 )
 
 // renewalPatience is how long the files of a certificate may be unusable before the status says so.
@@ -25,8 +26,9 @@ const renewalPatience = 10 * time.Second
 // settings in use name, and never the configuration file. It compares contents, so it does not matter how a tool
 // replaces the files. All that must outlast an upgrade is in the settings. Only one goroutine may use it.
 type renewalWatch struct {
-	log *slog.Logger
-	now func() time.Time
+	log      *slog.Logger
+	now      func() time.Time
+	retryLog throttle.Log
 
 	source  *enforcer.Settings // of files and inUse
 	files   []config.TLS
@@ -63,7 +65,7 @@ func (w *renewalWatch) refresh(source *enforcer.Settings) []byte {
 	}
 	content, err := withRenewal(source.Content, next)
 	if err != nil {
-		w.log.Error("renewed certificates not passed on", "error", err)
+		w.retryLog.Error(w.log, "renewed certificates not passed on", "error", err)
 	}
 	return content
 }

@@ -35,6 +35,7 @@ import (
 	"github.com/curfew-proxy/curfew/agent/kill"
 	"github.com/curfew-proxy/curfew/internal/session"
 	"github.com/curfew-proxy/curfew/internal/trust/pki"
+	"github.com/curfew-proxy/curfew/internal/util/throttle"
 	"github.com/curfew-proxy/curfew/internal/util/wait"
 )
 
@@ -76,13 +77,14 @@ type Config struct {
 type Hub struct {
 	readers Watcher // of the spares
 
-	cfg     Config
-	agent   Agent
-	news    atomic.Int64  // counts the changes and removals of members, which connectors must hear of
-	asking  chan struct{} // has an element for each request to an authority
-	changed chan struct{} // has room for one: the roster has changed
-	spared  chan struct{} // has room for one: a spare has arrived
-	retired chan struct{} // closed by Retire
+	cfg      Config
+	retryLog throttle.Log
+	agent    Agent
+	news     atomic.Int64  // counts the changes and removals of members, which connectors must hear of
+	asking   chan struct{} // has an element for each request to an authority
+	changed  chan struct{} // has room for one: the roster has changed
+	spared   chan struct{} // has room for one: a spare has arrived
+	retired  chan struct{} // closed by Retire
 
 	publishing sync.Mutex // held for the whole of sweep
 

@@ -201,6 +201,6 @@ func (h *Hub) publish(file stored, lost bool) {
 	h.agent.PublishConnectors(roster, lost)
 	body, _ := json.Marshal(file) // strings and numbers: never fails
 	if err := atomicfile.Write(filepath.Join(h.cfg.Dir, rosterFile), body); err != nil {
-		h.cfg.Log.Error("couldn't save the list of connectors", "error", err)
+		h.retryLog.Error(h.cfg.Log, "couldn't save the list of connectors", "error", err)
 	}
 }

@@ -19,6 +19,7 @@ import (
 	"github.com/curfew-proxy/curfew/internal/session"
 	"github.com/curfew-proxy/curfew/internal/trust/endorsement"
 	"github.com/curfew-proxy/curfew/internal/trust/pki"
+	"github.com/curfew-proxy/curfew/internal/util/throttle"
 	"github.com/curfew-proxy/curfew/internal/util/wait"
 )
 
@@ -50,8 +51,9 @@ type Config struct {
 // Keeper has the endorsements of a cluster, and the last change of this node's certificate. It is safe for concurrent
 // use.
 type Keeper struct {
-	cfg Config
-	own atomic.Pointer[signed] // nil: this node is no authority
+	cfg      Config
+	own      atomic.Pointer[signed] // nil: this node is no authority
+	retryLog throttle.Log
 
 	looking sync.Mutex // held for a whole look; guards the field below
 	last    view
@@ -128,7 +130,7 @@ func (k *Keeper) look() view {
 	v.gateway = k.cfg.Member.Shown()
 	if v.authority {
 		if err := k.endorse(v); err != nil {
-			k.cfg.Log.Error("certificate not endorsed: clients cannot follow a change of it", "error", err)
+			k.retryLog.Error(k.cfg.Log, "certificate not endorsed: clients cannot follow a change of it", "error", err)
 		}
 	}
 	v.endorsements = k.collect(v)

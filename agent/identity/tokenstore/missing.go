@@ -47,7 +47,7 @@ func (s *Store) awaitMissing(p *openid.Provider) {
 	}
 	for _, id := range without {
 		if err := s.cfg.Refreshes.AwaitRefresh(id); err != nil {
-			s.cfg.Log.Warn("session without a refresh token not limited yet", "session", id, "error", err)
+			s.retryLog.Warn(s.cfg.Log, "session without a refresh token not limited yet", "session", id, "error", err)
 		}
 	}
 }

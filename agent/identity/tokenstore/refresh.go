@@ -116,7 +116,7 @@ func (s *Store) failed(ctx context.Context, log *slog.Logger, e *entry, err erro
 	} else if outage.Is(err) {
 		message = "no response from the provider for " + silent.String()
 	}
-	log.Warn("session not revalidated", "error", err, "last_confirmed", silent)
+	s.retryLog.Warn(log, "session not revalidated", "error", err, "last_confirmed", silent)
 	if hasOneToken(e.Provider) && !s.cfg.People.Informed() {
 		return // a newer token at another node may vouch for the session
 	}

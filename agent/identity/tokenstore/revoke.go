@@ -100,7 +100,8 @@ func (s *Store) tryRevoke(ctx context.Context, g *Grant) error {
 		s.cfg.Counts.Inc(EventRevokeNotSupported)
 	default:
 		s.cfg.Counts.Inc(EventRevokeFailed)
-		s.cfg.Log.Warn("tokens not revoked", "session", g.Session, "provider", g.Provider.Registration().Provider, "error", err)
+		s.retryLog.Warn(s.cfg.Log, "tokens not revoked", "session", g.Session,
+			"provider", g.Provider.Registration().Provider, "error", err)
 		return err
 	}
 	s.deleteStored(g.Session)

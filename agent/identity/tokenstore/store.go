@@ -19,6 +19,7 @@ import (
 	"github.com/curfew-proxy/curfew/agent/identity/openid"
 	"github.com/curfew-proxy/curfew/internal/session"
 	"github.com/curfew-proxy/curfew/internal/util/counter"
+	"github.com/curfew-proxy/curfew/internal/util/throttle"
 )
 
 // Events that Config.Counts has.
@@ -87,9 +88,10 @@ type Grant struct {
 
 // Store is safe for concurrent use. It owns the tokens that it is given.
 type Store struct {
-	cfg  Config
-	aead cipher.AEAD
-	wake chan struct{} // makes runRevocations look at the queues; has room for one
+	cfg      Config
+	aead     cipher.AEAD
+	wake     chan struct{} // makes runRevocations look at the queues; has room for one
+	retryLog throttle.Log
 
 	mu        sync.Mutex // guards the fields below, and all entries
 	entries   map[session.ID]*entry

@@ -227,7 +227,7 @@ func (t *Tracker) storeLocked(ctx context.Context, changed map[*login]owner) err
 func (t *Tracker) updateLocked(ctx context.Context, l *login, o owner, deadline session.Instant) error {
 	data, err := o.encode()
 	if err != nil { // the old names must do
-		t.Log.Warn("record of an SSH login not updated", "session", o.Session.ID, "error", err)
+		t.retryLog.Warn(t.Log, "record of an SSH login not updated", "session", o.Session.ID, "error", err)
 		data = l.status.Owner
 	}
 	if err := t.update(ctx, reaper.Record{Login: l.id, Owner: data, Deadline: deadline}); err != nil {

@@ -21,6 +21,7 @@ import (
 	"github.com/curfew-proxy/curfew/internal/service/servicename"
 	"github.com/curfew-proxy/curfew/internal/session"
 	"github.com/curfew-proxy/curfew/internal/util/phrase"
+	"github.com/curfew-proxy/curfew/internal/util/throttle"
 	"github.com/curfew-proxy/curfew/internal/util/wait"
 )
 
@@ -67,6 +68,7 @@ type Tracker struct {
 	isStale   atomic.Bool            // the next step must refresh
 	failure   atomic.Pointer[string] // of the last step of Run; nil after a success
 	survivors atomic.Int64           // processes that outlive SIGKILL
+	retryLog  throttle.Log
 
 	creating  sync.Mutex // held during the first claim of a login, so that a burst of connections shares it
 	reviewing sync.Mutex // held during a refresh or a review; guards the fields of each login that are not constant

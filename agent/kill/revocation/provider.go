@@ -12,6 +12,7 @@ import (
 
 	"github.com/curfew-proxy/curfew/agent/kill"
 	"github.com/curfew-proxy/curfew/internal/session"
+	"github.com/curfew-proxy/curfew/internal/util/throttle"
 )
 
 // Providers knows the providers of all nodes. Origin is the ID of the node where a session began.
@@ -78,6 +79,7 @@ const lastAttempt = 30 * time.Second
 
 // Run ends sessions about which no provider was asked for too long, until ctx is done.
 func (r *Revoker) Run(ctx context.Context) error {
+	var retryLog throttle.Log
 	var since map[session.ID]session.Instant // when each overdue session was first found
 	known := limits{}
 	for r.awaitCheck(ctx) {
@@ -92,7 +94,8 @@ func (r *Revoker) Run(ctx context.Context) error {
 				Message: "no node checked it with the provider", At: r.Clock.Wall()}
 			longest := known[signInPlace{s.Origin.Node, s.Identity.Issuer}].longest()
 			if err := r.Table.Overdue(s.ID, longest, end); err != nil {
-				r.Log.Error("session not ended, although its revalidation is overdue", "session", s.ID, "error", err)
+				retryLog.Error(r.Log, "session not ended, although its revalidation is overdue",
+					"session", s.ID, "error", err)
 			}
 		}
 	}

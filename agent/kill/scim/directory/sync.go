@@ -15,6 +15,7 @@ import (
 
 	"github.com/curfew-proxy/curfew/agent/cluster/roster"
 	"github.com/curfew-proxy/curfew/internal/net/stall"
+	"github.com/curfew-proxy/curfew/internal/util/throttle"
 )
 
 // A node sends each change to all reachable nodes before it answers the client. Behind that, it compares the digests of
@@ -102,6 +103,7 @@ func (d *Directory) CatchUp(ctx context.Context, client string) error {
 
 // Run compares records with other nodes and forgets expired ones, until ctx is done. It returns nil.
 func (d *Directory) Run(ctx context.Context) error {
+	var retryLog throttle.Log
 	tick := time.NewTicker(compareEvery)
 	defer tick.Stop()
 	for round := 0; ; round++ {
@@ -121,7 +123,8 @@ func (d *Directory) Run(ctx context.Context) error {
 		}
 		for _, client := range d.cfg.Clients() {
 			if err := d.compare(ctx, nodes[rand.N(len(nodes))], client); err != nil && ctx.Err() == nil {
-				d.cfg.Log.Warn("provisioned users not compared with another node", "provisioner", client, "error", err)
+				retryLog.Warn(d.cfg.Log, "provisioned users not compared with another node",
+					"provisioner", client, "error", err)
 			}
 		}
 	}
