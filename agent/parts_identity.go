@@ -29,7 +29,7 @@ func (p *proxyProcess) setUpSignIn() (err error) {
 	if err := p.certs.OpenGateway(); err != nil {
 		return err
 	}
-	if p.openID, err = openid.NewProviders(openIDProviders(p.initial, p.initial.URL), p.log); err != nil {
+	if p.openID, err = openid.NewProviders(openIDProviders(p.initial, p.initial.URL), p.table, p.log); err != nil {
 		return err
 	}
 	if p.saml, err = saml.NewProviders(samlProviders(p.initial, p.initial.URL), p.log); err != nil {

@@ -62,7 +62,7 @@ func TestProviderIsRemoved(t *testing.T) {
 			p := &proxyProcess{log: log}
 			p.initial = with(first...)
 			p.config = settings.NewLive(p.initial)
-			if p.openID, err = openid.NewProviders(openIDProviders(p.initial, p.initial.URL), log); err != nil {
+			if p.openID, err = openid.NewProviders(openIDProviders(p.initial, p.initial.URL), nil, log); err != nil {
 				t.Fatal(err)
 			}
 			if p.saml, err = saml.NewProviders(nil, log); err != nil {

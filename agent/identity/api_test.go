@@ -114,7 +114,8 @@ func TestPages(t *testing.T) {
 // An agent whose provider is down answers questions about itself, and refuses only sign-ins.
 func TestProviderIsDown(t *testing.T) {
 	t.Parallel()
-	providers, err := openid.NewProviders([]openid.Config{{Name: "corp", Issuer: "http://127.0.0.1:9", ClientID: "us", RedirectURL: "https://a/callback/corp"}}, slog.New(slog.DiscardHandler))
+	providers, err := openid.NewProviders([]openid.Config{{Name: "corp", Issuer: "http://127.0.0.1:9", ClientID: "us", RedirectURL: "https://a/callback/corp"}},
+		nil, slog.New(slog.DiscardHandler))
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -105,6 +105,7 @@ const (
 	refusedNotFresh   = "not_fresh"
 	refusedLocked     = "locked"
 	refusedStepUp     = "step_up_refused"
+	refusedScope      = "scope_withheld"
 )
 
 // describeRefusal returns a sentence for one of these codes. Pages show it instead of the description in the URL, which anybody can write.
@@ -118,6 +119,8 @@ func describeRefusal(code string) string {
 		return "the provider was required to authenticate you again, but didn't"
 	case refusedStepUp:
 		return "the provider didn't authenticate you strongly enough for this service"
+	case refusedScope:
+		return "the sign-in lacks the email or profile scope: sign in again without editing the link, and allow both"
 	}
 	return "the provider's response is invalid"
 }

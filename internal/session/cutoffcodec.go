@@ -41,6 +41,7 @@ const (
 
 	logoutSID  = "\x01logout:"
 	refreshSID = "\x01refresh:" // a client ID follows: see refreshes.go
+	scopeSID   = "\x01scope:"   // SCOPE:CLIENT follows: likewise
 )
 
 // SetIssuer sets the issuer of a cutoff that has its End. It gives the cutoffs of maintenance an Issuer of their own,

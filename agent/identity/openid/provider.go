@@ -49,6 +49,7 @@ type Provider struct {
 	limiter      *rate.Limiter // of discovery
 	removed      chan struct{} // closed when the provider is removed from the configuration
 	health       health
+	scopes       ScopeHistory          // nil outside an agent
 	discoveryErr atomic.Pointer[error] // of the latest attempt
 
 	tokenPause, userInfoPause pause // of refreshes

@@ -17,12 +17,14 @@ import (
 // configuration describes another provider, which must not get the tokens of the old one.
 type Providers struct {
 	*providerlist.List[Config, *Provider]
-	log *slog.Logger
+	scopes ScopeHistory
+	log    *slog.Logger
 }
 
 // NewProviders returns the providers that configs describe, without contacting any. Its errors name the provider.
-func NewProviders(configs []Config, log *slog.Logger) (*Providers, error) {
-	ps := &Providers{log: log}
+// If scopes is nil, no sign-in is refused for a withheld scope.
+func NewProviders(configs []Config, scopes ScopeHistory, log *slog.Logger) (*Providers, error) {
+	ps := &Providers{scopes: scopes, log: log}
 	ps.List = providerlist.New(ps.prepare)
 	use, err := ps.Prepare(configs)
 	if err != nil {
@@ -42,7 +44,11 @@ func (ps *Providers) prepare(c Config) (p *Provider, use func(), err error) {
 	p = ps.ByName(c.Name)
 	if p == nil || p.Registration() != (Registration{c.Name, c.Issuer, c.ClientID}) {
 		p, err = NewProvider(c, ps.log)
-		return p, func() {}, err
+		if err != nil {
+			return nil, nil, err
+		}
+		p.scopes = ps.scopes
+		return p, func() {}, nil
 	}
 	next, err := newState(c)
 	if err != nil {

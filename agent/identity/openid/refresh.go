@@ -29,7 +29,7 @@ func (p *Provider) Refresh(ctx context.Context, old Tokens, user session.Identit
 		return Tokens{}, user, err
 	}
 	requested, form := time.Now(), url.Values{"grant_type": {"refresh_token"}, "refresh_token": {string(old.Refresh)}}
-	tokens, err := s.requestTokens(ctx, form)
+	tokens, _, err := s.requestTokens(ctx, form)
 	p.tokenPause.honour(err)
 	if err = p.classify(s, err, user.Subject); p.health.noteRefresh(err) {
 		p.log.Error("the provider refuses the agent's client or its request", "error", err)

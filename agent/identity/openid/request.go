@@ -127,17 +127,20 @@ func (s *state) post(ctx context.Context, endpoint string, form url.Values, resu
 	return err
 }
 
-// requestTokens sends a form to the token endpoint.
-func (s *state) requestTokens(ctx context.Context, form url.Values) (Tokens, error) {
+// requestTokens sends a form to the token endpoint. The scopes are empty unless the response lists them.
+func (s *state) requestTokens(ctx context.Context, form url.Values) (_ Tokens, scopes []string, _ error) {
 	var a struct {
 		Access  string `json:"access_token"`
 		Refresh string `json:"refresh_token"`
 		IDToken string `json:"id_token"`
 		Error   string `json:"error"`
+
+		Scope json.RawMessage `json:"scope"`
 	}
 	err := s.post(ctx, s.document.Token, form, &a)
 	if err = cmp.Or(err, errorWithStatusOK(a.Error)); err != nil {
-		return Tokens{}, err
+		return Tokens{}, nil, err
 	}
-	return Tokens{Refresh: []byte(a.Refresh), Access: []byte(a.Access), IDToken: []byte(a.IDToken)}, nil
+	tokens := Tokens{Refresh: []byte(a.Refresh), Access: []byte(a.Access), IDToken: []byte(a.IDToken)}
+	return tokens, parseScopes(a.Scope), nil
 }

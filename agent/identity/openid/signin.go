@@ -39,7 +39,7 @@ func (p *Provider) Exchange(ctx context.Context, r AuthRequest, code, iss string
 		return SignIn{}, fmt.Errorf("parameter iss is %q, expected %q", iss, s.cfg.Issuer)
 	}
 	requested := time.Now()
-	tokens, err := s.requestTokens(ctx, url.Values{"grant_type": {"authorization_code"}, "code": {code},
+	tokens, scopes, err := s.requestTokens(ctx, url.Values{"grant_type": {"authorization_code"}, "code": {code},
 		"redirect_uri": {s.cfg.RedirectURL}, "code_verifier": {r.CodeVerifier}})
 	if p.health.noteSignIn(err) {
 		p.log.Error("the provider refuses the agent's client", "error", err)
@@ -47,11 +47,13 @@ func (p *Provider) Exchange(ctx context.Context, r AuthRequest, code, iss string
 	if err != nil {
 		return SignIn{}, fmt.Errorf("exchange code: %w", err)
 	}
-	return p.signIn(ctx, s, tokens, requested, r.Nonce)
+	return p.signIn(ctx, s, tokens, scopes, requested, r.Nonce)
 }
 
 // signIn verifies the ID token of a sign-in, and reads userinfo. The result has the tokens also if there is an error.
-func (p *Provider) signIn(ctx context.Context, s *state, t Tokens, requested time.Time, nonce string) (SignIn, error) {
+// The scopes are those that the token response lists.
+func (p *Provider) signIn(ctx context.Context, s *state, t Tokens, scopes []string, requested time.Time,
+	nonce string) (SignIn, error) {
 	t.Issued = requested
 	in := SignIn{RequestedAt: requested, ReceivedAt: time.Now(), Tokens: t}
 	if len(t.IDToken) == 0 {
@@ -74,6 +76,9 @@ func (p *Provider) signIn(ctx context.Context, s *state, t Tokens, requested tim
 		p.verifiedInUserInfo.Store(true)
 	}
 	if in.Identity, err = s.merge(user, r, &in.Tokens.Groups); err != nil {
+		return SignIn{Tokens: t}, err
+	}
+	if err := s.checkScopes(p.scopes, scopes, r); err != nil {
 		return SignIn{Tokens: t}, err
 	}
 	if sources := in.Tokens.Groups; in.UserInfoError != nil {

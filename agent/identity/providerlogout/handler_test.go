@@ -227,7 +227,7 @@ func TestLogoutDuringDiscovery(t *testing.T) {
 	f := fakeprovider.Start(t)
 	hold := make(chan struct{})
 	f.Discovery = func(object) { <-hold }
-	providers, err := openid.NewProviders([]openid.Config{f.Config()}, slog.New(slog.DiscardHandler))
+	providers, err := openid.NewProviders([]openid.Config{f.Config()}, nil, slog.New(slog.DiscardHandler))
 	if err != nil {
 		t.Fatal(err)
 	}

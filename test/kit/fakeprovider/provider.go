@@ -106,7 +106,7 @@ func (p *Provider) Config() openid.Config {
 // Connect returns clients of providers. They are ready, and run until the test ends.
 func Connect(t testing.TB, configs ...openid.Config) *openid.Providers {
 	t.Helper()
-	list, err := openid.NewProviders(configs, slog.New(slog.NewTextHandler(t.Output(), nil)))
+	list, err := openid.NewProviders(configs, nil, slog.New(slog.NewTextHandler(t.Output(), nil)))
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -90,6 +90,25 @@ func TestAnEditedLinkGetsPastNoRule(t *testing.T) {
 	}
 }
 
+func TestASignInWithoutAGrantedScopeIsRefused(t *testing.T) {
+	t.Parallel()
+	d, _ := deployWith(t, func(*oidc.Options) {}, "", "")
+	sso.SignedIn(t, d.Agent, "bob").MustCurfew(t, "logout")
+	d.Agent.Stop(t)
+	d.Agent.Run(t)
+
+	alice := sso.NewUser(t, d.Agent, "alice")
+	editLinks(alice, withoutScope("email"))
+	r := alice.Login(t)
+	if r.Code == 0 || !strings.Contains(r.Stderr, `lacks the scope "email"`) ||
+		!strings.Contains(r.Stderr, "remove it from the provider's scopes setting") {
+		t.Errorf("want a refusal with its cause and remedy: %+v", r)
+	}
+	d.Agent.WaitLog(t, "sign in again without editing the link")
+
+	sso.SignedIn(t, d.Agent, "alice")
+}
+
 // A user can also remove max_age. To the agent, this is then a provider that reports no auth_time.
 func TestAKillLocksWhereThePasswordCannotBeChecked(t *testing.T) {
 	t.Parallel()
