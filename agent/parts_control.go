@@ -108,5 +108,10 @@ func (p operator) Drain(req api.DrainRequest, by api.Caller) (api.DrainResult, e
 		p.log.Info("drain changed", "draining", !req.Undo, "by", by.Name)
 		p.audit.ClusterChanged(by, "node "+p.initial.Name+" "+change)
 	}
-	return api.DrainResult{Node: p.initial.Name, Drain: p.fleet.Drain.Current()}, nil
+
+	res := api.DrainResult{Node: p.initial.Name, Drain: p.fleet.Drain.Current()}
+	if res.Drain != nil {
+		res.Warning = p.cluster.StopWarning(p.fleet.Get().IsDraining)
+	}
+	return res, nil
 }

@@ -201,7 +201,7 @@ func (p proxyAgent) Declines(hello *tls.ClientHelloInfo, service string) bool {
 
 	connector := servicename.Host(service)
 	connectorAway := connector != "" && !p.hub.Ready(connector)
-	return p.health.WhyNotReady() != "" || p.cluster.Admit(service) != nil || p.table.Suspending() || connectorAway
+	return p.health.IsOutOfService() || p.cluster.Admit(service) != nil || p.table.Suspending() || connectorAway
 }
 
 // wantsAnotherServer checks the mark of a server, and api.ALPNReplicaOf.

@@ -132,6 +132,9 @@ func (p *proxyProcess) drain(ctx context.Context) error {
 	p.fleet.Publish()
 	timeout := p.config.Load().Limits.DrainTimeout
 	p.log.Info("draining", "timeout", timeout)
+	if warning := p.cluster.StopWarning(p.fleet.Get().IsDraining); warning != nil {
+		p.log.Warn("this shutdown leaves the cluster without a majority", "warning", warning.Text, "hint", warning.Hint)
+	}
 	if p.cluster != nil {
 		defer p.cluster.Leave() // after the last connection: the node takes part until then
 	}

@@ -23,4 +23,6 @@ type DrainRequest struct {
 type DrainResult struct {
 	Node  string `json:"node"`
 	Drain *Drain `json:"drain,omitempty"` // nil if the node isn't draining
+	// Warning is set if stopping the node would leave other nodes with strict services without a majority.
+	Warning *Problem `json:"warning,omitempty"`
 }

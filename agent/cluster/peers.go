@@ -60,7 +60,8 @@ func (n *Node) remember([]mesh.Peer) {
 	n.members.LearnNames()
 	others := roster.Entries(n.members.Others())
 	if err := writePeers(n.cfg.Dir, others); err != nil {
-		n.cfg.Log.Error("node list not stored: this node may not find the others after a restart", "error", err)
+		n.retryLog.Error(n.cfg.Log, "node list not stored: this node may not find the others after a restart",
+			"error", err)
 	}
 }
 

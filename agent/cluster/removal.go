@@ -85,7 +85,7 @@ func (n engineHost) TakeDocument(from string, d replication.Document) error {
 // Refused is mesh.Observer.Refused: another node refuses this one.
 func (n meshObserver) Refused(reason string) {
 	if err := n.learnRemovals([]byte(reason)); err != nil {
-		n.cfg.Log.Warn("another node refuses this one without a valid reason", "error", err)
+		n.retryLog.Warn(n.cfg.Log, "another node refuses this one without a valid reason", "error", err)
 	}
 }
 

@@ -35,10 +35,17 @@ func (n *Node) loadStanding() {
 	n.noteServing(n.hasServed || n.engine.Ready())
 }
 
-// timeWithoutMajority returns how long earlier processes of this agent have served without a majority.
+// timeWithoutMajority returns how long earlier processes of this agent have served without a majority. It's only for a
+// process that is ready without having compared its sessions.
 func (n *Node) timeWithoutMajority() time.Duration {
 	if n.hasServed && !n.inherited.Ready {
 		return n.cfg.Partition.StrictAfter() // a crashed process cannot tell, so strict services get no new time
+	}
+
+	// The last node to stop is ready without the others, but they may have started and taken locks in the meantime.
+	isUpgrade := n.rejoined != nil
+	if !isUpgrade && n.IsStrictByDefault() && !n.cfg.StartAlone && n.Removal() == nil {
+		return n.cfg.Partition.StrictAfter()
 	}
 	return n.inherited.NoMajority
 }

@@ -98,7 +98,7 @@ func (n *Node) replace(ctx context.Context, id roster.ID) {
 		return
 	}
 	if err := storeError(n.expel(ctx, 0, id)); err != nil {
-		n.cfg.Log.Error("the earlier node with this name was not removed", "id", id, "error", err)
+		n.retryLog.Error(n.cfg.Log, "the earlier node with this name was not removed", "id", id, "error", err)
 		return
 	}
 	n.cfg.Log.Warn("the earlier node with this name was removed", "id", id)

@@ -13,6 +13,7 @@ import (
 
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/agent/cluster/confirm"
+	"github.com/curfew-proxy/curfew/agent/cluster/roster"
 	"github.com/curfew-proxy/curfew/internal/trust/pki"
 )
 
@@ -90,7 +91,9 @@ func TestOldNodesAreForgotten(t *testing.T) {
 		if err := last.Close(); err != nil {
 			t.Fatal(err)
 		}
-		r.wait("the node to have left", func() bool { return first.engine.Majority().Known == 2 })
+		r.wait("the node to have left", func() bool {
+			return first.members.Named(last.cfg.Name)[0].State == roster.Stopped
+		})
 		first.forgetGone()
 		if got := len(first.missingFromAKill(t)); got != 1 {
 			t.Errorf("a kill names %d nodes while the stopped one may have live sessions, want 1", got)

@@ -34,7 +34,7 @@ func (l *problemList) add(about, text, hint string) {
 }
 
 // Problems returns what an operator should correct. The status, the dashboard, the metrics and curfew doctor show it.
-// Ready is false if the agent does not accept new connections, or drains.
+// Ready is false if the agent does not accept new connections, drains, or has too little to offer without a majority.
 func (m *Monitor) Problems() (list []api.Problem, ready bool) {
 	serving, ready := m.servingProblems()
 	return slices.Concat(serving, m.clusterProblems(), m.partProblems()), ready
@@ -49,7 +49,7 @@ func (m *Monitor) servingProblems() (list problemList, ready bool) {
 		list = append(list, drainProblem(d))
 	}
 	if p := m.Cluster.Expired(); p != nil {
-		ready = len(list) == 0 && m.Cluster.Ready() == nil
+		ready = len(list) == 0 && m.Cluster.Ready() == nil && !m.lacksMajority()
 		return append(list, *p), ready
 	}
 	if p := m.Cluster.CatchingUp(); p != nil {
@@ -59,7 +59,7 @@ func (m *Monitor) servingProblems() (list problemList, ready bool) {
 		list.add("cluster", err.Error(), HintOf(err))
 		return list, false
 	}
-	ready = len(list) == 0
+	ready = len(list) == 0 && !m.lacksMajority() // clusterProblems has the problem for that
 
 	if err := m.Cluster.Removal(); err != nil { // it serves on
 		list.add("cluster", err.Error(),

@@ -124,7 +124,8 @@ func (m *Metrics) Watch(src Source) {
 	}, func() float64 { return float64(src.Statements()) }))
 	add(m, prometheus.NewGaugeFunc(prometheus.GaugeOpts{
 		Namespace: namespace, Name: "ready",
-		Help: "1 while the agent is accepting new connections on all its addresses and isn't draining, 0 otherwise.",
+		Help: "1 while the agent is accepting new connections on all its addresses, isn't draining, and isn't " +
+			"limited to local services for lack of a majority; 0 otherwise.",
 	}, func() float64 {
 		if ready, _ := src.State(); ready {
 			return 1

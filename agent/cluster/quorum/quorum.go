@@ -98,3 +98,7 @@ func moreThanHalf(count, total int) bool { return 2*count > total }
 func without(ids, excluded []string) []string {
 	return slices.DeleteFunc(slices.Clone(ids), func(id string) bool { return slices.Contains(excluded, id) })
 }
+
+// IsShort reports whether too few nodes are running for strict services, even if all the others stopped cleanly. That
+// is never so in a cluster of one or two.
+func IsShort(running, total int) bool { return total >= MinMembers && !moreThanHalf(running, total) }

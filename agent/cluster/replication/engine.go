@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/curfew-proxy/curfew/internal/session"
+	"github.com/curfew-proxy/curfew/internal/util/throttle"
 	"github.com/curfew-proxy/curfew/internal/util/wait"
 )
 
@@ -23,9 +24,10 @@ import (
 // change from another node goes from Receive to the inbox, and from there to Table.Merge; then it is acknowledged.
 // Gossip (Broadcast, Gossiped) and comparisons (Request, Serve) find what this misses.
 type Engine struct {
-	cfg   Config
-	self  session.Origin
-	epoch uint64 // names this run; never zero
+	cfg      Config
+	self     session.Origin
+	epoch    uint64 // names this run; never zero
+	retryLog throttle.Log
 
 	inbox       *inbox
 	seen        *seen
@@ -80,13 +82,10 @@ func New(cfg Config) (*Engine, error) {
 	e.lifetime, e.end = context.WithCancel(context.Background())
 	e.kills = &kills{tasks: map[uint64]*killTask{}}
 	e.reports = newReporter(e)
-	e.quorum = newQuorum(e.self.Node, cfg.Peers, cfg.Clock.Boot())
 	for _, name := range cfg.Peers {
 		e.peer(name)
 	}
-	for _, m := range cfg.Membership.Members() { // the stopped ones
-		e.peer(m.Name)
-	}
+	e.quorum = newQuorum(e.self.Node, cfg.Peers, e.memberStates(), cfg.Clock.Boot())
 	e.updateInformed()
 	return e, nil
 }
@@ -152,14 +151,20 @@ func (e *Engine) MembersChanged() {
 	wait.Wake(e.syncWake)
 }
 
-func (e *Engine) readMembers() {
-	e.changing.Lock()
-	defer e.changing.Unlock()
+// memberStates returns the state of each member, and creates a peer for each, including the stopped ones.
+func (e *Engine) memberStates() map[string]MemberState {
 	states := map[string]MemberState{}
 	for _, m := range e.cfg.Membership.Members() {
 		states[m.Name] = m.State
 		e.peer(m.Name)
 	}
+	return states
+}
+
+func (e *Engine) readMembers() {
+	e.changing.Lock()
+	defer e.changing.Unlock()
+	states := e.memberStates()
 	now := e.cfg.Clock.Boot()
 	var live, appeared []*peer
 	for _, p := range e.allPeers() {

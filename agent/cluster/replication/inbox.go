@@ -154,7 +154,7 @@ func (e *Engine) merge(batch []arrival, records []session.Record, indexes []int,
 	e.recent.add(result.Ended, e.cfg.Clock.Boot())
 	if err != nil {
 		e.cfg.Counts.Inc(CountMergeErrors)
-		e.cfg.Log.Error("sessions of other nodes not stored", "error", err)
+		e.retryLog.Error(e.cfg.Log, "sessions of other nodes not stored", "error", err)
 	}
 	unknown := map[session.ID]bool{}
 	for _, id := range result.Unknown {
@@ -203,7 +203,7 @@ func (e *Engine) applyCutoff(a *arrival) bool {
 	if err != nil {
 		e.cfg.Counts.Inc(CountMergeErrors)
 		e.noteUnstored(err)
-		e.cfg.Log.Error("cutoff of another node not stored", "subject", w.Subject, "error", err)
+		e.retryLog.Error(e.cfg.Log, "cutoff of another node not stored", "subject", w.Subject, "error", err)
 		return false
 	}
 	if news && a.relay {
@@ -219,7 +219,7 @@ func (e *Engine) applyDocument(a *arrival) bool {
 		return false
 	}
 	if err := e.cfg.Host.TakeDocument(a.from, d); err != nil {
-		e.cfg.Log.Warn("document of another node refused", "from", a.from, "kind", d.Kind, "error", err)
+		e.retryLog.Warn(e.cfg.Log, "document of another node refused", "from", a.from, "kind", d.Kind, "error", err)
 	}
 	return true
 }

@@ -4,6 +4,7 @@ package replication
 
 import (
 	"context"
+	"log/slog"
 	"slices"
 	"sync/atomic"
 	"testing"
@@ -229,4 +230,37 @@ func TestKillNamesAFullDisk(t *testing.T) {
 			t.Error("it lives where the disk is full")
 		}
 	})
+}
+
+// Other nodes resend a session until this one stores it.
+func TestFullDiskDoesNotFloodTheLog(t *testing.T) {
+	simulate(t, func(t *testing.T) {
+		var lines lineCounter
+		s := newSim(t, 2, func(c *Config) { c.Log = slog.New(slog.NewTextHandler(&lines, nil)) })
+		s.ready(t)
+		full := s.nodes["n1"]
+		full.store.mu.Lock()
+		full.store.broken = true
+		full.store.mu.Unlock()
+
+		s.create(t, "n0", 1, time.Hour, 0)
+		time.Sleep(time.Minute)
+		if lines.Load() == 0 {
+			t.Fatal("the log doesn't mention the full disk")
+		}
+
+		lines.Store(0)
+		time.Sleep(3 * time.Minute)
+		if got := lines.Load(); got < 2 || got > 9 {
+			t.Errorf("the log got %d lines in three minutes, want a few reminders", got)
+		}
+	})
+}
+
+// lineCounter counts the lines of a log.
+type lineCounter struct{ atomic.Int64 }
+
+func (c *lineCounter) Write(line []byte) (int, error) {
+	c.Add(1)
+	return len(line), nil
 }

@@ -46,7 +46,7 @@ func revokeName(id session.ID) string { return "r/" + string(id[:]) }
 func (e *Engine) encoded(it item, err error) (item, bool) {
 	if err != nil {
 		e.cfg.Counts.Inc(CountTooLong)
-		e.cfg.Log.Error("session not sent to other nodes", "error", err)
+		e.retryLog.Error(e.cfg.Log, "session not sent to other nodes", "error", err)
 	}
 	return it, err == nil
 }

@@ -9,10 +9,13 @@ import (
 	"sync"
 	"time"
 
+	rules "github.com/curfew-proxy/curfew/agent/cluster/quorum"
 	"github.com/curfew-proxy/curfew/internal/session"
 )
 
-// Majority says whether more than half of the nodes answer. This node counts. Nodes that left or were removed do not count.
+// Majority says whether more than half of the nodes answer. This node counts, and removed nodes don't. From three nodes
+// on, stopped nodes count too, because they may have started again out of reach and formed a majority of their own.
+// test/oracles/models/majority.pml shows that.
 type Majority struct {
 	Have      bool
 	Since     session.Instant // the last change of Have; if Have is false, when the last majority answered
@@ -30,32 +33,55 @@ const (
 
 // quorum counts the nodes that answer.
 type quorum struct {
-	mu    sync.Mutex
-	self  string
-	known map[string]bool // without this node
-	first bool            // Have at the start, which is not reported to Host.MajorityChanged
-	now   Majority
+	mu      sync.Mutex
+	self    string
+	known   map[string]bool // the other nodes that this one saw running and didn't see stop
+	members []string        // the other nodes in any state
+	first   bool            // Have at the start, which is not reported to Host.MajorityChanged
+	now     Majority
 
-	counted map[string]bool // known at the last count
+	counted map[string]bool // the voters at the last count
 }
 
 // newQuorum begins without a majority, unless this is the only node.
-func newQuorum(self string, peers []string, now session.Instant) *quorum {
+func newQuorum(self string, peers []string, states map[string]MemberState, now session.Instant) *quorum {
 	q := &quorum{self: self, known: map[string]bool{}}
 	for _, p := range peers {
 		if p != self {
 			q.known[p] = true
 		}
 	}
-	q.first, q.counted = len(q.known) == 0, maps.Clone(q.known)
-	q.now = Majority{Have: q.first, Since: now, Known: len(q.known) + 1, Reachable: 1}
+	q.setMembersLocked(states)
+
+	q.counted = q.votersLocked()
+	q.first = len(q.counted) == 0
+	q.now = Majority{Have: q.first, Since: now, Known: len(q.counted) + 1, Reachable: 1}
 	return q
+}
+
+func (q *quorum) setMembersLocked(states map[string]MemberState) {
+	q.members = slices.DeleteFunc(slices.Collect(maps.Keys(states)), func(name string) bool { return name == q.self })
+}
+
+// votersLocked returns the other nodes that count toward a majority.
+func (q *quorum) votersLocked() map[string]bool {
+	all := maps.Clone(q.known)
+	for _, name := range q.members {
+		all[name] = true
+	}
+
+	// One of two nodes is no majority, so neither could ever be stopped for maintenance.
+	if len(all)+1 < rules.MinMembers {
+		return maps.Clone(q.known)
+	}
+	return all
 }
 
 // update updates the known nodes.
 func (q *quorum) update(states map[string]MemberState) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
+	q.setMembersLocked(states)
 	for name, state := range states {
 		switch {
 		case name == q.self:
@@ -71,25 +97,26 @@ func (q *quorum) forget(node string) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	delete(q.known, node)
+	q.members = slices.DeleteFunc(q.members, func(name string) bool { return name == node })
 }
 
 // count counts the nodes that answered within a time. answered returns the time of a node's last answer, or zero.
 func (q *quorum) count(now session.Instant, within time.Duration, answered func(node string) session.Instant) Majority {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	times := make([]session.Instant, 0, len(q.known))
+	voters := q.votersLocked()
+	times := make([]session.Instant, 0, len(voters))
 	reachable := 1
-	for name := range q.known {
+	for name := range voters {
 		at := answered(name)
 		if times = append(times, at); at != 0 && now.Sub(at) <= within {
 			reachable++
 		}
 	}
-	changed := !maps.Equal(q.known, q.counted)
-	if changed {
-		q.counted = maps.Clone(q.known)
-	}
-	q.now.Known, q.now.Reachable = len(q.known)+1, reachable
+	changed := !maps.Equal(voters, q.counted)
+	q.counted = voters
+	q.now.Known = len(voters) + 1
+	q.now.Reachable = reachable
 	switch have := 2*reachable > q.now.Known; {
 	case have == q.now.Have:
 	case have, changed: // after a join or a removal, old answers don't say when the majority was lost
@@ -102,7 +129,7 @@ func (q *quorum) count(now session.Instant, within time.Duration, answered func(
 	return q.now
 }
 
-// others returns how many nodes there are besides this one.
+// others returns how many nodes there are besides this one, without the stopped ones.
 func (q *quorum) others() int {
 	q.mu.Lock()
 	defer q.mu.Unlock()

@@ -12,7 +12,7 @@ import (
 
 func TestQuorum(t *testing.T) {
 	const within = 10
-	q := newQuorum("a", []string{"a", "b", "c", "d", "e"}, 1)
+	q := newQuorum("a", []string{"a", "b", "c", "d", "e"}, nil, 1)
 	answered := map[string]session.Instant{}
 	count := func(now session.Instant) Majority {
 		return q.count(now, within, func(node string) session.Instant { return answered[node] })
@@ -28,7 +28,9 @@ func TestQuorum(t *testing.T) {
 		{"one answers", 101, map[string]session.Instant{"b": 100}, nil, Majority{false, 1, 5, 2}},
 		{"two answer", 102, map[string]session.Instant{"b": 100, "c": 101}, nil, Majority{true, 102, 5, 3}},
 		{"half of them, as a sixth is new", 103, map[string]session.Instant{"b": 102, "c": 102}, map[string]MemberState{"f": Alive}, Majority{false, 103, 6, 3}},
-		{"one left for good", 104, map[string]session.Instant{"b": 103, "c": 103}, map[string]MemberState{"f": Left}, Majority{true, 104, 5, 3}},
+		{"it stops, and still counts", 103, map[string]session.Instant{"b": 102, "c": 102},
+			map[string]MemberState{"f": Left}, Majority{false, 103, 6, 3}},
+		{"it's no longer a member", 104, map[string]session.Instant{"b": 103, "c": 103}, nil, Majority{true, 104, 5, 3}},
 		{"one is silent for a while", 113, map[string]session.Instant{"b": 112, "c": 103}, nil, Majority{true, 104, 5, 3}},
 		{"and for too long", 120, map[string]session.Instant{"b": 119, "c": 109}, nil, Majority{false, 109, 5, 2}},
 	} {
@@ -43,15 +45,42 @@ func TestQuorum(t *testing.T) {
 	if m := count(121); m != (Majority{true, 121, 3, 2}) {
 		t.Errorf("after two were removed: %+v", m)
 	}
-	if m := newQuorum("a", nil, 5).get(); !m.Have {
+	if m := newQuorum("a", nil, nil, 5).get(); !m.Have {
 		t.Errorf("a single node has no majority of itself: %+v", m)
+	}
+}
+
+func TestAllMembersCountFromThreeOn(t *testing.T) {
+	for _, tc := range []struct {
+		name   string
+		others map[string]MemberState
+		want   bool
+	}{
+		{"one of two stopped", map[string]MemberState{"b": Left}, true},
+		{"one of three stopped", map[string]MemberState{"b": Left, "c": Alive}, true},
+		{"two of three stopped", map[string]MemberState{"b": Left, "c": Left}, false},
+		{"two of four stopped", map[string]MemberState{"b": Left, "c": Left, "d": Alive}, false},
+		{"two of five stopped", map[string]MemberState{"b": Left, "c": Left, "d": Alive, "e": Alive}, true},
+		{"three of five never seen", map[string]MemberState{"b": Dead, "c": Dead, "d": Dead, "e": Alive}, false},
+	} {
+		q := newQuorum("a", nil, nil, 1)
+		q.update(tc.others)
+		got := q.count(100, 10, func(node string) session.Instant {
+			if tc.others[node] == Alive {
+				return 100
+			}
+			return 0
+		})
+		if got.Have != tc.want {
+			t.Errorf("%s: got %+v, want Have = %v", tc.name, got, tc.want)
+		}
 	}
 }
 
 // Strict services close their connections some time after Since. A new member must get that time to answer.
 func TestMajorityLostByAJoinIsNotBackdated(t *testing.T) {
 	never := func(string) session.Instant { return 0 }
-	q := newQuorum("a", nil, 1)
+	q := newQuorum("a", nil, nil, 1)
 	q.count(1000, 10, never)
 
 	q.update(map[string]MemberState{"b": Alive})
@@ -62,10 +91,11 @@ func TestMajorityLostByAJoinIsNotBackdated(t *testing.T) {
 
 func TestMajorityLostByAReplacementIsNotBackdated(t *testing.T) {
 	onlyB := func(node string) session.Instant { return map[string]session.Instant{"b": 999}[node] }
-	q := newQuorum("a", []string{"b", "c"}, 1)
+	q := newQuorum("a", []string{"b", "c"}, nil, 1)
 	q.count(1000, 10, onlyB)
 
-	q.update(map[string]MemberState{"b": Left, "d": Alive})
+	q.forget("b")
+	q.update(map[string]MemberState{"d": Alive})
 	if m := q.count(1001, 10, onlyB); m.Have || m.Since != 1001 {
 		t.Errorf("got %+v, want a loss at 1001", m)
 	}

@@ -34,7 +34,7 @@ func (e *Engine) countPauses() {
 		missed = verdict.Pauses.Since
 	}
 	if err := e.cfg.Table.CountPauses(missed); err != nil {
-		e.cfg.Log.Error("ends after a pause not stored", "error", err)
+		e.retryLog.Error(e.cfg.Log, "ends after a pause not stored", "error", err)
 	}
 }
 

@@ -36,7 +36,7 @@ func (e *Engine) Receive(from string, data []byte) {
 // refused counts and logs an invalid message.
 func (e *Engine) refused(from string, err error) {
 	e.cfg.Counts.Inc(CountMalformed)
-	e.cfg.Log.Warn("invalid message from another node", "from", from, "error", err)
+	e.retryLog.Warn(e.cfg.Log, "invalid message from another node", "from", from, "error", err)
 }
 
 func (e *Engine) receiveState(p *peer, body []byte, now session.Instant) error {

@@ -51,6 +51,6 @@ func encodeCreate(r *session.Record) (item, error) {
 func (e *Engine) endTooLarge(id session.ID) {
 	end := session.End{Reason: session.ReasonTooManyGroups, Message: errTooLarge.Error(), At: e.cfg.Clock.Wall()}
 	if _, err := e.cfg.Table.EndAll([]session.ID{id}, end); err != nil {
-		e.cfg.Log.Error("end of a session with too many groups not stored", "session", id, "error", err)
+		e.retryLog.Error(e.cfg.Log, "end of a session with too many groups not stored", "session", id, "error", err)
 	}
 }

@@ -130,7 +130,7 @@ func (e *Engine) syncWith(ctx context.Context, p *peer, timeout time.Duration) {
 		p.roundAgain(now.Add(servingLease + rand.N(servingLease)))
 	default:
 		e.cfg.Counts.Inc(CountRoundErrors)
-		e.cfg.Log.Warn("comparison of sessions failed", "node", p.name, "error", err)
+		e.retryLog.Warn(e.cfg.Log, "comparison of sessions failed", "node", p.name, "error", err)
 		p.roundFailed()
 		wait.Wake(e.retryWake)
 	}

@@ -58,6 +58,7 @@ func (k *Keeper) ownRecord() Record {
 	c := claims{Version: last.Version, Name: k.members.Self().Name, Addr: k.addr, Offer: k.offer(),
 		Stopped: k.stopping.Load(), StopsIfRemoved: !k.cfg.ServeRemoved, Leftovers: k.leftovers,
 		Role: RoleOf(k.cfg.Identity.Status().Authority)}
+	c.HasStrict = len(k.cfg.Partition.StrictKeys())+len(k.cfg.Partition.DefaultKeys()) > 0
 	if !k.catchUp.done.Load() {
 		c.Promise = last.Promise
 	}
@@ -67,7 +68,7 @@ func (k *Keeper) ownRecord() Record {
 	c.Version = max(last.Version+1, k.cfg.Clock.Wall().UnixMilli())
 	own, err := seal(k.cfg.Identity, c)
 	if err != nil {
-		k.cfg.Log.Error("the record of this node is not published", "error", err)
+		k.retryLog.Error(k.cfg.Log, "the record of this node is not published", "error", err)
 		return last
 	}
 	k.records.put(own)
@@ -78,7 +79,8 @@ func (k *Keeper) ownRecord() Record {
 func (k *Keeper) offer() []byte {
 	data := k.cfg.Agent.Offer()
 	if len(data) > MaxOffer {
-		k.cfg.Log.Error("too many services: other nodes do not list them", "bytes", len(data), "limit", MaxOffer)
+		k.retryLog.Error(k.cfg.Log, "too many services: other nodes do not list them",
+			"bytes", len(data), "limit", MaxOffer)
 		return nil
 	}
 	return append([]byte(nil), data...) // nil if it is empty, as after decoding

@@ -33,6 +33,9 @@ type claims struct {
 	// StopsIfRemoved means that it serves nobody once it knows of its removal, and reports that.
 	StopsIfRemoved bool `json:"stops_if_removed,omitempty"`
 
+	// HasStrict means that it has services that stop without a majority, at least in a cluster of three or more.
+	HasStrict bool `json:"has_strict,omitempty"`
+
 	// Promise has the IDs of all members at a stop, until this one has caught up after it. See promise.go.
 	Promise  []string `json:"promise,omitempty"`
 	Passable bool     `json:"passable,omitempty"` // it has served nobody since the promise

@@ -135,7 +135,7 @@ func (k *Keeper) storeRecords(ctx context.Context) {
 		case <-k.records.changed:
 		}
 		if err := k.records.store(); err != nil {
-			k.cfg.Log.Error("node records not stored", "error", err)
+			k.retryLog.Error(k.cfg.Log, "node records not stored", "error", err)
 		}
 		wait.For(ctx, storeSpacing)
 	}

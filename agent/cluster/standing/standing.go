@@ -27,6 +27,7 @@ import (
 	"github.com/curfew-proxy/curfew/internal/session"
 	"github.com/curfew-proxy/curfew/internal/trust/pki"
 	"github.com/curfew-proxy/curfew/internal/util/counter"
+	"github.com/curfew-proxy/curfew/internal/util/throttle"
 )
 
 // Agent has the methods of cluster.Parts that a Keeper uses.
@@ -40,6 +41,8 @@ type Agent interface {
 // Partition has the methods of cluster.Partition that a Keeper uses.
 type Partition interface {
 	StrictAfter() time.Duration
+	StrictKeys() []string
+	DefaultKeys() []string
 	OnlyStrict() bool
 }
 
@@ -74,11 +77,12 @@ type Engine interface {
 // Keeper keeps the standing of this node, and knows that of the others. It is safe for concurrent use. Call Load, then
 // Connect, and then Run.
 type Keeper struct {
-	cfg     Config
-	members *roster.Roster
-	self    roster.ID
-	addr    string // set by Load
-	engine  Engine // set by Connect
+	cfg      Config
+	members  *roster.Roster
+	self     roster.ID
+	addr     string // set by Load
+	engine   Engine // set by Connect
+	retryLog throttle.Log
 
 	records         *records
 	recordsCompared atomic.Int64  // the session.Instant of the last comparison

@@ -53,22 +53,25 @@ type checkResult struct {
 	Warnings     []string
 }
 
+// RunningCheck returns an error if the state of the running agent rules out an upgrade to a configuration.
+type RunningCheck func(controlSocket string, next *config.Config) error
+
 // CheckUpgrade is agent.CheckUpgrade.
-func CheckUpgrade(o Options, in io.Reader, out io.Writer) error {
+func CheckUpgrade(o Options, checkRunning RunningCheck, in io.Reader, out io.Writer) error {
 	var req checkRequest
 	if err := json.NewDecoder(in).Decode(&req); err != nil && req.Version == 0 {
 		return fmt.Errorf("only a running agent can request this check: %w", err)
 	}
 	res := checkResult{Version: enforcer.HandoverVersion}
 	if req.Version == res.Version {
-		if err := res.check(o, &req.Fixed); err != nil {
+		if err := res.check(o, &req.Fixed, checkRunning); err != nil {
 			res.Error = err.Error()
 		}
 	}
 	return json.NewEncoder(out).Encode(res)
 }
 
-func (res *checkResult) check(o Options, f *fixed) (err error) {
+func (res *checkResult) check(o Options, f *fixed, checkRunning RunningCheck) (err error) {
 	o.Join, o.Log = f.Join, slog.New(slog.DiscardHandler)
 	loader := &settingsLoader{options: o, initial: f.config()}
 	res.Settings, err = loader.load()
@@ -80,6 +83,16 @@ func (res *checkResult) check(o Options, f *fixed) (err error) {
 		return fmt.Errorf("%w: fix that, or restart the agent", err)
 	}
 	res.Limits = *loader.limits.Load()
+
+	// This precedes the check of the BPF programs, because an incompatible version makes the package restart the agent.
+	next, err := configIn(&res.Settings)
+	if err != nil {
+		return err
+	}
+	if err := checkRunning(f.Socket, next); err != nil {
+		return err
+	}
+
 	if f.Enforcement == config.EnforceUserspace {
 		return nil
 	}

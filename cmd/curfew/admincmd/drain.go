@@ -34,6 +34,9 @@ the command again to see the remaining connections. The drain lasts until you
 use --undo or until the agent or its proxy process restarts, as it does after
 kill --local --all.
 
+The command warns you if stopping this node would leave the other nodes without
+a majority, so that their strict services would stop too.
+
 With --wait, the exit code is 3 if connections remain after --timeout, and 1 if
 the drain is undone in the meantime.
 
@@ -61,6 +64,7 @@ cluster and view roles.`,
 type drainReport struct {
 	Node        string               `json:"node"`
 	Drain       *api.Drain           `json:"drain,omitempty"`
+	Warning     *api.Problem         `json:"warning,omitempty"`
 	Connections []api.ConnectionInfo `json:"connections,omitzero"` // that are left; absent after --undo
 }
 
@@ -69,7 +73,7 @@ func (a *app) drain(ctx context.Context, o drainOptions) error {
 	if err != nil {
 		return err
 	}
-	r := drainReport{Node: res.Node, Drain: res.Drain}
+	r := drainReport{Node: res.Node, Drain: res.Drain, Warning: res.Warning}
 	if r.Drain == nil && !o.undo {
 		return cli.Hint(fmt.Errorf("node %s isn't draining", r.Node), "someone undid the drain at the same time; try again")
 	} else if o.undo {
@@ -78,6 +82,9 @@ func (a *app) drain(ctx context.Context, o drainOptions) error {
 	if !a.JSON() {
 		fmt.Fprintf(a.Out, "node %s has been draining since %s; %s\n",
 			display.Clean(r.Node), cli.When(r.Drain.Since), a.Aim("put it back in service with: curfew drain --undo"))
+	}
+	if w := r.Warning; w != nil {
+		a.Warnf("%s; %s", display.Clean(w.Text), display.Clean(w.Hint))
 	}
 	if o.wait {
 		r.Connections, err = a.awaitDrained(ctx, o.timeout)

@@ -10,6 +10,7 @@ imagePullSecrets: [] # such as {name: registry}
 
 gateway:
   enabled: false
+  # Decrease it by one at a time, and remove each deleted pod from the cluster; see docs/guides/kubernetes.md.
   replicas: 3 # at least 2; each needs its own Kubernetes node
   # The agents' configuration, which must include url; see docs/reference/configuration.md. The chart sets name, listen,
   # metrics, the directories, and how the cluster forms. Quote IDs, or Helm will treat 0123 and 1.10 as numbers.

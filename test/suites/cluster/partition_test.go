@@ -55,6 +55,8 @@ func TestCutOffNodeStopsServingByDefault(t *testing.T) {
 		t.Error("a node with a majority closed a connection")
 	}
 
+	lost.mustBeReady(t, true) // it still has a service that a load balancer can use
+
 	// The emergency service needs sign-ins, so they still work.
 	laptop := lost.NewLaptop(t)
 	if res := lost.onItsHost(t, func() harness.Result {
