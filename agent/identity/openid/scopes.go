@@ -11,6 +11,7 @@ import (
 	"github.com/coreos/go-oidc/v3/oidc"
 
 	"github.com/curfew-proxy/curfew/internal/trust/jose"
+	"github.com/curfew-proxy/curfew/internal/trust/profile"
 )
 
 // Locks and SCIM find users by their names. A user who always deletes the scope for a name from the sign-in link, or
@@ -27,18 +28,16 @@ type ScopeHistory interface {
 // nameScope is a scope that provides names of the user.
 type nameScope struct {
 	name   string
-	alias  string   // Google lists this in its responses instead
 	claims []string // the names among those of OpenID Connect Core 1.0, section 5.4
 }
 
 var nameScopes = []nameScope{
-	{oidc.ScopeEmail, "https://www.googleapis.com/auth/userinfo.email", []string{"email"}},
-	{oidc.ScopeProfile, "https://www.googleapis.com/auth/userinfo.profile",
-		[]string{"name", "preferred_username", "given_name", "family_name", "nickname", "upn"}},
+	{oidc.ScopeEmail, []string{"email"}},
+	{oidc.ScopeProfile, []string{"name", "preferred_username", "given_name", "family_name", "nickname", "upn"}},
 }
 
 func (n nameScope) isIn(scopes []string) bool {
-	return slices.Contains(scopes, n.name) || slices.Contains(scopes, n.alias)
+	return slices.ContainsFunc(scopes, func(scope string) bool { return profile.StandardScope(scope) == n.name })
 }
 
 func (n nameScope) hasClaimsIn(r report) bool {

@@ -169,3 +169,15 @@ var table = []Profile{{
 func HasGroupsAsKeys(claim string) bool {
 	return strings.Contains(claim, "urn:zitadel:iam:org:project:") && strings.HasSuffix(claim, ":roles")
 }
+
+// StandardScope returns the name that OpenID Connect has for a scope. Google lists two of them as URLs in its token
+// responses.
+func StandardScope(scope string) string {
+	switch scope {
+	case "https://www.googleapis.com/auth/userinfo.email":
+		return "email"
+	case "https://www.googleapis.com/auth/userinfo.profile":
+		return "profile"
+	}
+	return scope
+}
