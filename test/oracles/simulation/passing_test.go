@@ -239,7 +239,8 @@ func TestPassingDoesNotCoverAQuestionToTheProvider(t *testing.T) {
 		f.signIn(f.hosts[2])
 		f.stop(f.hosts[2])
 		for subject, want := range map[string]int{"user": 1, "another": 0} {
-			silent := f.hosts[0].Reconsider(f.t.Context(), session.Match{Issuer: "https://idp", Subject: subject})
+			who := session.Match{Issuer: "https://idp", Subject: subject}
+			silent := f.hosts[0].Reconsider(f.t.Context(), session.Recheck{Match: who})
 			if len(silent) != want {
 				f.t.Errorf("%s: silent nodes %v, want %d", subject, silent, want)
 			}
