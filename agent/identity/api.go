@@ -3,7 +3,9 @@
 package identity
 
 import (
+	"bytes"
 	"encoding/json"
+	"encoding/json/jsontext"
 	"errors"
 	"io"
 	"mime"
@@ -267,13 +269,20 @@ func readJSON(r *http.Request, v any) error {
 }
 
 func decodeBody(body io.Reader, v any) error {
-	decoder := json.NewDecoder(body)
+	text, err := io.ReadAll(body)
+	if err != nil {
+		return &api.Error{Code: api.CodeBadRequest, Message: "read request body: " + err.Error()}
+	}
+
+	// The decoder would replace invalid Unicode, and take the last of two keys, so a name could select something else.
+	if !jsontext.Value(text).IsValid() {
+		return &api.Error{Code: api.CodeBadRequest, Message: "the body must be one JSON value in UTF-8, without repeated keys"}
+	}
+
+	decoder := json.NewDecoder(bytes.NewReader(text))
 	decoder.DisallowUnknownFields()
 	if err := decoder.Decode(v); err != nil {
 		return &api.Error{Code: api.CodeBadRequest, Message: "invalid request body for this path: " + err.Error()}
-	}
-	if _, err := decoder.Token(); !errors.Is(err, io.EOF) {
-		return &api.Error{Code: api.CodeBadRequest, Message: "the body contains more than one JSON value"}
 	}
 	return nil
 }

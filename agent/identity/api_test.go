@@ -320,3 +320,18 @@ func TestTokensForOtherPurposes(t *testing.T) {
 		}
 	}
 }
+
+func TestABodyIsDecodedWithoutLoss(t *testing.T) {
+	for body, isValid := range map[string]bool{
+		`{"Machine": "zoë"}`:               true,
+		"{\"machine\": \"zo\xeb\"}":        false,
+		`{"machine": "\ud800"}`:            false,
+		`{"machine": "a", "machine": "b"}`: false,
+		`{"machine": "a"}]`:                false,
+	} {
+		var req api.LoginToken
+		if err := decodeBody(strings.NewReader(body), &req); (err == nil) != isValid {
+			t.Errorf("%q: %v, %+v", body, err, req)
+		}
+	}
+}

@@ -30,10 +30,10 @@ func Commands(run *cli.App) []*cobra.Command {
 		a.newClearStatementCmd()}
 	for _, cmd := range remote {
 		acceptGuesses(cmd)
-		guardSelectors(cmd)
 		cmd.PersistentFlags().StringVar(&a.Agent, "agent", "",
 			"HOST[:PORT] of an agent to administer over the network, after curfew login; "+
 				"on a host without an agent, defaults to $"+cli.AgentEnv+" or the only cluster you signed in to")
+		guardSelectors(cmd)
 		a.reachAgent(cmd)
 		a.guardKill(cmd)
 	}

@@ -17,17 +17,19 @@ import (
 
 // selectorFlags are the flags that say whom or what a command is about.
 var selectorFlags = []string{"subject", "issuer", "group", "session", "connection", "service", "node", "where", "by",
-	"action", "connector", "instance"}
+	"action", "connector", "instance", "agent"}
 
 // guardSelectors makes a command and its subcommands refuse selectors that would get lost on their way to the agent.
 // An empty one usually comes from an unset variable, and without it the command would apply to everyone whom the other
 // selectors match. Every positional argument selects something.
 func guardSelectors(cmd *cobra.Command) {
-	cmd.Flags().VisitAll(func(f *pflag.Flag) {
+	guard := func(f *pflag.Flag) {
 		if slices.Contains(selectorFlags, f.Name) && f.Value.Type() == "string" {
 			f.Value = selectorValue{f.Value}
 		}
-	})
+	}
+	cmd.Flags().VisitAll(guard)
+	cmd.PersistentFlags().VisitAll(guard)
 
 	if cmd.Args == nil {
 		cmd.Args = cobra.ArbitraryArgs
