@@ -257,7 +257,7 @@ func (p applicationAgent) Sign(user *session.Session, size int) (string, error) 
 }
 
 func (p applicationAgent) Admit(r web.Request) (finish func(), err error) {
-	open := &authz.OpenRequest{Request: authz.Request{Method: r.Method, Path: r.Path, Overridden: r.Overridden},
+	open := &authz.OpenRequest{Method: r.Method, Path: r.Path, Overridden: r.Overridden,
 		Key: r.Session.Key, Service: p.service, Source: r.Source, End: r.End, Upgrade: r.Upgrade}
 	if err := p.handover.BeginRequest(open); err != nil {
 		return nil, fmt.Errorf("%w: %w", session.ErrRequestDenied, err)

@@ -78,11 +78,11 @@ func TestProviderIsRemoved(t *testing.T) {
 				Issuers:   func() map[string]time.Duration { return providerIssuers(p.config.Load()) }})
 			made := map[string]session.ID{}
 			for i, s := range []session.Session{
-				{Facts: session.Facts{Method: session.MethodBrowser}, Identity: session.Identity{Issuer: corp.Issuer, Subject: "held"}},
-				{Facts: session.Facts{Method: session.MethodDevice}, Identity: session.Identity{Issuer: corp.Issuer, Subject: "from before"}},
-				{Facts: session.Facts{Method: "token"}, Identity: session.Identity{Issuer: corp.Issuer, Subject: "machine"}},
-				{Facts: session.Facts{Method: session.MethodControl}, Identity: session.Identity{Issuer: session.MethodControl, Subject: "operator's"}},
-				{Facts: session.Facts{Method: session.MethodBrowser}, Identity: session.Identity{Issuer: other.Issuer, Subject: "of another"}},
+				{Method: session.MethodBrowser, Identity: session.Identity{Issuer: corp.Issuer, Subject: "held"}},
+				{Method: session.MethodDevice, Identity: session.Identity{Issuer: corp.Issuer, Subject: "from before"}},
+				{Method: "token", Identity: session.Identity{Issuer: corp.Issuer, Subject: "machine"}},
+				{Method: session.MethodControl, Identity: session.Identity{Issuer: session.MethodControl, Subject: "operator's"}},
+				{Method: session.MethodBrowser, Identity: session.Identity{Issuer: other.Issuer, Subject: "of another"}},
 			} {
 				s.Key = session.Key{byte(i + 1)}
 				now, err := table.Create(s, time.Hour)

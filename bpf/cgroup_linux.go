@@ -166,7 +166,7 @@ func cgroupPids(dir string) ([]int, error) {
 		return nil, fmt.Errorf("list cgroup processes: %w", err)
 	}
 	var pids []int
-	for _, f := range strings.Fields(string(b)) {
+	for f := range strings.FieldsSeq(string(b)) {
 		pid, err := strconv.Atoi(f)
 		if err != nil {
 			return nil, fmt.Errorf("list cgroup processes: %w", err)

@@ -25,7 +25,7 @@ func TestServeDrillRefusesTheSessionOfAUser(t *testing.T) {
 	}
 	defer client.Close()
 
-	user := session.Session{Facts: session.Facts{Method: session.MethodBrowser}}
+	user := session.Session{Method: session.MethodBrowser}
 	if err := new(Proxy).ServeDrill(client.(*net.TCPConn), user, netip.AddrPort{}); err == nil {
 		t.Error("it was served")
 	}

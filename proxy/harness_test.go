@@ -364,15 +364,13 @@ func upstream(t testing.TB, handle func(*net.TCPConn)) string {
 			mu.Lock()
 			open[c] = true
 			mu.Unlock()
-			wg.Add(1)
-			go func() {
-				defer wg.Done()
+			wg.Go(func() {
 				handle(c)
 				c.Close()
 				mu.Lock()
 				delete(open, c)
 				mu.Unlock()
-			}()
+			})
 		}
 	}()
 	t.Cleanup(func() {

@@ -13,7 +13,7 @@ func TestNamesakesShareNoPasswords(t *testing.T) {
 	far.At = func(string) (Service, bool) { return Service{}, false }
 
 	found := func(list []CancelAccount, name string) (passwords string) {
-		s := &service{Service: Service{Name: name, Upstream: Upstream{Address: "LocalHost:3306"}}}
+		s := &service{Name: name, Upstream: Upstream{Address: "LocalHost:3306"}}
 		for _, c := range list {
 			if c.isFor(s, c.Service) {
 				passwords += c.Password

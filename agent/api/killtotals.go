@@ -88,14 +88,15 @@ func (t KillTotals) Proof() string {
 // Describe is Proof for a verdict, with the problems that the totals and the statements do not show.
 func (t KillTotals) Describe(v Verdict) string {
 	t.Verified = v.Over
-	text := t.Proof()
+	var text strings.Builder
+	text.WriteString(t.Proof())
 
 	shown := []ProblemKind{ProblemConnectionLeft, ProblemStatementMayRun, ProblemNodeSilent, ProblemNotVerified,
 		ProblemNotAwaited}
 	for _, p := range append(v.Failures(), v.Warnings()...) {
 		if !slices.Contains(shown, p.Kind) {
-			text += "; " + p.Text
+			text.WriteString("; " + p.Text)
 		}
 	}
-	return text
+	return text.String()
 }

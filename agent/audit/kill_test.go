@@ -40,7 +40,7 @@ func TestRecordsOfALargeKill(t *testing.T) {
 	for range n {
 		id := session.NewID()
 		res.Sessions = append(res.Sessions, id)
-		res.Connections = append(res.Connections, api.KilledConnection{ConnectionInfo: api.ConnectionInfo{Session: id, Subject: name}, Outcome: api.OutcomeDestroyed})
+		res.Connections = append(res.Connections, api.KilledConnection{Session: id, Subject: name, Outcome: api.OutcomeDestroyed})
 	}
 	if err := r.Killed(api.KillRequest{All: true}, res, api.Caller{Name: "carol"}, errors.New(strings.Repeat("x", 1<<20))); err != nil {
 		t.Fatal(err)

@@ -20,7 +20,7 @@ func fewest(grants HeldGrants, suffice func(HeldGrants) bool) HeldGrants {
 	if len(grants) == 0 || !suffice(grants) {
 		return nil
 	}
-	for i := len(grants) - 1; i >= 0; i-- {
+	for i := range slices.Backward(grants) {
 		if without := slices.Concat(grants[:i], grants[i+1:]); suffice(without) {
 			grants = without
 		}

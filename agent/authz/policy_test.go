@@ -19,7 +19,7 @@ var noon = time.Date(2026, 3, 2, 12, 0, 0, 0, time.UTC) // a Monday
 
 func alice() *session.Session {
 	return &session.Session{
-		ID: session.ID{1}, Facts: session.Facts{Method: "browser"}, Created: noon.Add(-time.Hour), Deadline: noon.Add(11 * time.Hour),
+		ID: session.ID{1}, Method: "browser", Created: noon.Add(-time.Hour), Deadline: noon.Add(11 * time.Hour),
 		Identity: session.Identity{
 			Issuer: "https://idp.example", Subject: "alice", Name: "Alice", Email: "alice@example.com",
 			Groups: []string{"dev", "dba"}, ACR: "urn:mfa", AMR: []string{"pwd", "otp"}, AuthTime: noon.Add(-10 * time.Minute),
@@ -124,8 +124,7 @@ func TestAllErrorsAreReported(t *testing.T) {
 	if !errors.As(err, &all) || len(all) != 2 || all[0].Line != 1 || all[1].Line != 2 {
 		t.Errorf("%v, want both lines", err)
 	}
-	var one *Error
-	if !errors.As(err, &one) {
+	if _, ok := errors.AsType[*Error](err); !ok {
 		t.Error("errors.As does not find an *Error")
 	}
 }

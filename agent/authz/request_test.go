@@ -46,8 +46,8 @@ func newWebPolicy(t testing.TB, allow string, groups ...string) *webPolicy {
 func (w *webPolicy) signIn(t testing.TB, groups ...string) {
 	t.Helper()
 	user := session.Identity{Issuer: "https://idp.test", Subject: "alice", Groups: groups}
-	s := session.Session{Key: session.Key{1}, Identity: user}
-	s.Supersedes = w.user.ID
+	s := session.Session{Key: session.Key{1}, Identity: user,
+		Supersedes: w.user.ID}
 	var err error
 	if w.user, err = w.Table.Create(s, time.Hour); err != nil {
 		t.Fatal(err)

@@ -127,8 +127,7 @@ func servesBrowsers(r *http.Request) bool {
 
 // publicError returns the error for the client. It logs internal errors, and hides them.
 func (h *Handler) publicError(r *http.Request, err error) *api.Error {
-	var e *api.Error
-	if errors.As(err, &e) {
+	if e, ok := errors.AsType[*api.Error](err); ok {
 		return e
 	}
 	h.cfg.Log.Error("sign-in request failed", "request", r.Pattern, "error", err) // the URL can have a secret

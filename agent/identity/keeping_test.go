@@ -16,7 +16,7 @@ func TestKeepingAddsWhatTheUserHasShown(t *testing.T) {
 	user := session.Identity{ACR: "silver", AMR: []string{"otp"}}
 	of := func(service, acr, amr string, age time.Duration) requirement {
 		return requirement{service: service,
-			Requirement: session.Requirement{ACR: strings.Fields(acr), AMR: strings.Fields(amr), MaxAge: age}}
+			ACR: strings.Fields(acr), AMR: strings.Fields(amr), MaxAge: age}
 	}
 	for name, tc := range map[string]struct{ asked, other, want requirement }{
 		"no requirement":  {other: of("db", "", "", 0)},

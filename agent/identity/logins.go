@@ -314,7 +314,7 @@ func (l *logins) dropMatching(who session.Match) (n int) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	for _, lg := range l.pending.byKey {
-		s := session.Session{Identity: lg.signIn.Identity, Facts: session.Facts{SID: lg.signIn.SID}}
+		s := session.Session{Identity: lg.signIn.Identity, SID: lg.signIn.SID}
 		if lg.stage == coded && who.Matches(&s) {
 			l.dropLocked(lg)
 			n++

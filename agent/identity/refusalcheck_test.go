@@ -14,8 +14,8 @@ func TestReportedRefusalIsChecked(t *testing.T) {
 	check := RefusalCheck{OwnRules: func(string) error { return nil },
 		Services: []api.ServiceInfo{{Name: "db", Nodes: nodes}, {Name: "vault", Nodes: nodes},
 			{Name: "ssh.web17", Connector: "web17"}, {Name: "ssh.web18", Connector: "web18"}},
-		Catalog: []api.CatalogService{{Service: api.Service{Name: "ssh.web18"}},
-			{Service: api.Service{Name: "vault", Missing: "a second factor"}, Nodes: nodes}}}
+		Catalog: []api.CatalogService{{Name: "ssh.web18"},
+			{Name: "vault", Missing: "a second factor", Nodes: nodes}}}
 
 	for requested, want := range map[string]string{
 		"DB":        "db; denied: the service's policy does not allow it",

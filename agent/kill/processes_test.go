@@ -43,7 +43,7 @@ func TestProcessesOfEachNodeReachTheVerdict(t *testing.T) {
 				Fanout: fanout.Alone("", "here"), Members: &fakeMembers{all: all},
 				Agent: &fakeAgent{tracking: tracking},
 			})
-			r := &run{Executor: x, Request: Request{Kind: Kill, End: session.End{Reason: session.ReasonKilled}}}
+			r := &run{Executor: x, Kind: Kill, End: session.End{Reason: session.ReasonKilled}}
 			r.result = api.KillResult{Verified: true, Nodes: slices.Clone(c.listed)}
 
 			report := logins.Report{ProcessCounts: c.there, List: make([]api.Process, c.there.Ended)}

@@ -46,8 +46,8 @@ func TestAnOrderWaitsForCancelsWithinItsOwnTime(t *testing.T) {
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			var cluster fanouttest.Cluster
-			r := run{Executor: newTest(Config{Fanout: cluster.Add("0", "gw"), Clock: runningClock{}})}
-			r.Params = tt.request
+			r := run{Executor: newTest(Config{Fanout: cluster.Add("0", "gw"), Clock: runningClock{}}),
+				Params: tt.request}
 
 			began := time.Now()
 			askAboutOrder.Handle(cluster.Add("1", "db"), slowServer(began.Add(tt.cancel)))

@@ -101,7 +101,7 @@ func leftoverOf(r api.RunningStatement, owners map[uint64]person) leftover {
 func encodeLeftovers(running []api.RunningStatement, owners map[uint64]person) []byte {
 	var lines bytes.Buffer
 	encoder := json.NewEncoder(&lines) // nothing in a leftover can fail to encode
-	rest := leftover{Rest: true, RunningStatement: api.RunningStatement{User: "an unlisted user", Service: "any service"}}
+	rest := leftover{Rest: true, User: "an unlisted user", Service: "any service"}
 
 	for i, r := range newest(running, len(running)) {
 		if i < maxLeftovers {

@@ -44,7 +44,7 @@ func TestExamplesAreValidCommands(t *testing.T) {
 			if i%2 == 0 {
 				continue // prose
 			}
-			for _, line := range strings.Split(strings.ReplaceAll(block, "\\\n", ""), "\n") {
+			for line := range strings.SplitSeq(strings.ReplaceAll(block, "\\\n", ""), "\n") {
 				for _, command := range usesCurfew.FindAllStringSubmatch(strings.TrimSpace(line), -1) {
 					checked++
 					if err := checkCommand(t, command[1]); err != nil {

@@ -24,7 +24,7 @@ func TestEveryCommandHasHelp(t *testing.T) {
 		if !strings.Contains(c.Example, "curfew ") {
 			t.Errorf("%s: the example does not use it", c.CommandPath())
 		}
-		for _, line := range strings.Split(c.Long, "\n") {
+		for line := range strings.SplitSeq(c.Long, "\n") {
 			if len(line) > 90 {
 				t.Errorf("%s: a line of the help has %d characters", c.CommandPath(), len(line))
 			}

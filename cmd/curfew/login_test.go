@@ -66,9 +66,9 @@ func newSignInServer(t *testing.T) *signInServer {
 	mux.HandleFunc("GET "+api.PathAccessEnds, func(w http.ResponseWriter, _ *http.Request) { fmt.Fprint(w, "[]") })
 	mux.HandleFunc("GET "+api.PathCatalog, func(w http.ResponseWriter, _ *http.Request) {
 		s.answer(w, api.Catalog{Services: []api.CatalogService{
-			{Service: api.Service{Name: "db", Protocol: "postgres", Address: ":5432"}},
-			{Service: api.Service{Name: "vault", Missing: "amr lacks\x1b otp"}},
-			{Service: api.Service{Name: "bastion", Protocol: "ssh"}}}})
+			{Name: "db", Protocol: "postgres", Address: ":5432"},
+			{Name: "vault", Missing: "amr lacks\x1b otp"},
+			{Name: "bastion", Protocol: "ssh"}}})
 	})
 	mux.HandleFunc("DELETE "+api.PathSession, func(w http.ResponseWriter, r *http.Request) {
 		s.mu.Lock()

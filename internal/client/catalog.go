@@ -135,7 +135,7 @@ func (a *Agent) remember(v *clusterView) {
 		v.Bindings = nil // as after reading the file
 	}
 	if v.Cluster == "" {
-		v = &clusterView{Catalog: api.Catalog{TunnelsByHost: v.TunnelsByHost}, Alone: v.Alone}
+		v = &clusterView{TunnelsByHost: v.TunnelsByHost, Alone: v.Alone}
 	}
 	if err := a.Store.saveCluster(v, last); err != nil {
 		fmt.Fprintf(a.log, "Couldn't save the list of cluster nodes: %v.\n", err)

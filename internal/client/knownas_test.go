@@ -15,13 +15,13 @@ import (
 // A user can have several names for one server. They must not compete for its address.
 func TestEachServerOffersItsAddressesOnce(t *testing.T) {
 	known := func(name, address string, nodes ...string) api.CatalogService {
-		return api.CatalogService{Service: api.Service{Name: name, KnownAs: &[]string{address}}, Nodes: nodes}
+		return api.CatalogService{Name: name, KnownAs: &[]string{address}, Nodes: nodes}
 	}
-	divided := api.CatalogService{Service: api.Service{Name: "pool"}, Servers: map[string][]string{"1": {"a"}, "2": {"b"}}}
-	v := &clusterView{Catalog: api.Catalog{Cluster: "c", Node: "a",
+	divided := api.CatalogService{Name: "pool", Servers: map[string][]string{"1": {"a"}, "2": {"b"}}}
+	v := &clusterView{Cluster: "c", Node: "a",
 		Nodes: []api.CatalogNode{{Name: "a", Address: "a:1"}, {Name: "b", Address: "B:1"}, {Name: "c", Address: "c:1"}},
 		Services: []api.CatalogService{known("db", "db:1", "b", "c"), known("db.a", "own:1", "a"),
-			divided, known("pool.a", "p1:1", "a"), known("pool.b", "p2:1", "b")}}}
+			divided, known("pool.a", "p1:1", "a"), known("pool.b", "p2:1", "b")}}
 
 	home := t.TempDir()
 	agent := addressOf("a:1")

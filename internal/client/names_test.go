@@ -12,10 +12,10 @@ import (
 
 // catalogOf makes a catalog from entries such as "db@gw1,gw2", or "db=SERVER@gw1". Each node has its name as its address.
 func catalogOf(entries string) *clusterView {
-	v := &clusterView{Catalog: api.Catalog{Cluster: "c"}}
+	v := &clusterView{Cluster: "c"}
 	for entry := range strings.FieldsSeq(entries) {
 		name, nodes, _ := strings.Cut(entry, "@")
-		s := api.CatalogService{Service: api.Service{Name: name}, Nodes: strings.Split(nodes, ",")}
+		s := api.CatalogService{Name: name, Nodes: strings.Split(nodes, ",")}
 		s.Name, s.Server, _ = strings.Cut(name, "=")
 		v.Services = append(v.Services, s)
 		for _, n := range s.Nodes {

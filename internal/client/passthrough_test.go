@@ -7,8 +7,6 @@ import (
 	"regexp"
 	"strings"
 	"testing"
-
-	"github.com/curfew-proxy/curfew/agent/api"
 )
 
 func TestCommandsForPassthroughKeepTLS(t *testing.T) {
@@ -19,7 +17,7 @@ func TestCommandsForPassthroughKeepTLS(t *testing.T) {
 		{"mysql", "", " --ssl"},
 	} {
 		t.Setenv("PGSSLMODE", c.own)
-		a := Access{Service: api.Service{Name: "db", Protocol: c.protocol, Address: ":1", Passthrough: true},
+		a := Access{Name: "db", Protocol: c.protocol, Address: ":1", Passthrough: true,
 			Local: "127.0.0.1:2"}
 
 		env, err := a.Env()

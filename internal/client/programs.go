@@ -137,15 +137,16 @@ func (postgresCommands) ways(e endpoint) []Way {
 
 func directPostgres(host, port string, files keyPaths) []Way {
 	settings := [][2]string{{"sslmode", files.sslmode()}, {"sslcert", files.cert}, {"sslkey", files.key}, {"sslrootcert", files.ca}}
-	dsn := "host=" + host + " port=" + port + " channel_binding=disable" // with it, the agent would need the password
+	var dsn strings.Builder
+	dsn.WriteString("host=" + host + " port=" + port + " channel_binding=disable") // with it, the agent would need the password
 	for _, s := range settings {
 		if s[1] != "" {
-			dsn += " " + s[0] + "=" + quoteConninfo(s[1])
+			dsn.WriteString(" " + s[0] + "=" + quoteConninfo(s[1]))
 		}
 	}
-	dsn += " dbname=" + quoteConninfo(postgresDatabase())
+	dsn.WriteString(" dbname=" + quoteConninfo(postgresDatabase()))
 	settings[2][1] = files.pkcs8 // the driver reads PEM only from 42.7.9 on
-	return []Way{{"psql", "psql " + Quote(dsn)},
+	return []Way{{"psql", "psql " + Quote(dsn.String())},
 		{"JDBC", jdbcPostgres(host, port) + query(escapeForPgJDBC, settings)}}
 }
 

@@ -14,13 +14,12 @@ func TestAddressesOfAService(t *testing.T) {
 		return api.CatalogNode{Name: name, Address: address + ":8443", Direct: name + ":8443", Ready: name != "off"}
 	}
 	service := func(name string, nodes ...string) api.CatalogService {
-		return api.CatalogService{Service: api.Service{Name: name}, Nodes: nodes}
+		return api.CatalogService{Name: name, Nodes: nodes}
 	}
-	v := &clusterView{Answered: map[string]string{"alias:8443": "a"}, Catalog: api.Catalog{
+	v := &clusterView{Answered: map[string]string{"alias:8443": "a"},
 		Nodes: []api.CatalogNode{node("gw1", "lb"), node("gw2", "lb"), node("a", "a"), node("b", "a"), node("off", "off")},
 		Services: []api.CatalogService{service("db", "gw1", "gw2"), service("ssh.a", "a"), service("ssh.b", "b"),
-			service("pool", "b", "off")},
-	}}
+			service("pool", "b", "off")}}
 	v.Services = append(v.Services, service("shell", "b"))
 	v.Services[4].Protocol = "ssh"
 	for _, c := range []struct{ signedInAt, service, want string }{
@@ -46,10 +45,9 @@ func TestAddressesOfAService(t *testing.T) {
 }
 
 func TestPlainNameIsLeftToALoadBalancer(t *testing.T) {
-	v := &clusterView{Catalog: api.Catalog{
+	v := &clusterView{
 		Nodes:    []api.CatalogNode{{Name: "a", Address: "lb:8443"}, {Name: "b", Address: "lb:8443"}},
-		Services: []api.CatalogService{{Service: api.Service{Name: "ssh.a"}, Nodes: []string{"a"}}},
-	}}
+		Services: []api.CatalogService{{Name: "ssh.a", Nodes: []string{"a"}}}}
 	if s, found := v.find("ssh", addressOf("lb")); !found || s.Name != "ssh" || len(s.Nodes) > 0 {
 		t.Errorf("got %+v, %v", s, found)
 	}
@@ -59,7 +57,7 @@ func TestOwnShellsDoNotLeadAroundALoadBalancer(t *testing.T) {
 	v := new(clusterView)
 	for _, n := range []string{"a", "b"} {
 		v.Nodes = append(v.Nodes, api.CatalogNode{Name: n, Address: "lb:8443", Direct: n + ":8443"})
-		v.Services = append(v.Services, api.CatalogService{Service: api.Service{Name: "ssh." + n}, Nodes: []string{n}})
+		v.Services = append(v.Services, api.CatalogService{Name: "ssh." + n, Nodes: []string{n}})
 	}
 	if got := v.addresses(v.Nodes); len(got) != 1 || got[0].Host() != "lb" {
 		t.Errorf("got %v", got)

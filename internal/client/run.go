@@ -157,8 +157,7 @@ func (c Command) run(ctx context.Context, at *net.TCPAddr, vars []Variable) erro
 }
 
 func exitOf(err error) error {
-	var exit *exec.ExitError
-	if errors.As(err, &exit) {
+	if exit, ok := errors.AsType[*exec.ExitError](err); ok {
 		return &CommandError{Code: exitCode(exit.ProcessState)}
 	}
 	return err

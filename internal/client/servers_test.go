@@ -15,7 +15,7 @@ func catalogWith(name, servers string) *clusterView {
 	v := catalogOf(servers)
 	entries := v.Services
 	v.Services = nil
-	whole := api.CatalogService{Service: api.Service{Name: name}, Servers: map[string][]string{}}
+	whole := api.CatalogService{Name: name, Servers: map[string][]string{}}
 	_, whole.Connector = api.SplitService(name)
 	for _, s := range entries {
 		if s.Name != "-" {

@@ -166,8 +166,7 @@ func probe(ctx context.Context, addr Address) ([]*x509.Certificate, error) {
 }
 
 func unreachable(addr Address, err error) error {
-	var e *api.Error
-	if errors.As(err, &e) { // such as a changed key
+	if e, ok := errors.AsType[*api.Error](err); ok { // such as a changed key
 		return e
 	}
 	return &api.Error{Code: api.CodeUnreachable, Message: fmt.Sprintf("no response from the agent at %s: %v", addr, err),

@@ -11,7 +11,7 @@ import (
 // creates no session.
 func (t *Table) CheckToken(user Identity, issued time.Time) error {
 	wall := t.cfg.Clock.Wall()
-	s := Session{Identity: user, Created: wall, Facts: Facts{Method: MethodToken, Authenticated: FreshFrom(issued)},
+	s := Session{Identity: user, Created: wall, Method: MethodToken, Authenticated: FreshFrom(issued),
 		Origin: t.cfg.Timebase.Self(), Born: OriginTime(t.cfg.Clock.Boot().Add(-max(0, wall.Sub(issued))))}
 
 	t.mu.Lock()

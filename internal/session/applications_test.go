@@ -16,7 +16,7 @@ func TestServiceSelectsSessionsThatUsedAnApplication(t *testing.T) {
 		used, other := h.create(t, 1, time.Hour, 0), h.create(t, 2, time.Hour, 0)
 		h.NoteApplication(used.ID, "wiki")
 		h.NoteApplication(other.ID, "shop")
-		next, err := h.Create(Session{Key: used.Key, Identity: used.Identity, Facts: Facts{Supersedes: used.ID}},
+		next, err := h.Create(Session{Key: used.Key, Identity: used.Identity, Supersedes: used.ID},
 			time.Hour)
 		if err != nil {
 			t.Fatal(err)

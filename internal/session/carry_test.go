@@ -23,7 +23,7 @@ func changeAtRandom(h *harness, rng *rand.Rand) {
 	case err != nil:
 		_, _ = h.Create(Session{Key: key, Identity: user, IdleTimeout: time.Minute}, 5*time.Minute)
 	case step == 1:
-		_, _ = h.Create(Session{Key: key, Identity: user, Facts: Facts{Supersedes: s.ID}}, 5*time.Minute)
+		_, _ = h.Create(Session{Key: key, Identity: user, Supersedes: s.ID}, 5*time.Minute)
 	case step == 2:
 		_, _ = h.End(s.ID, End{Reason: ReasonLogout})
 	case step == 3:

@@ -55,7 +55,7 @@ func TestCutoffOfAProvidersSession(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 2, 0)
 		make := func(i int, key byte, issuer, sid string) (Session, error) {
-			return c.tables[i].Create(Session{Key: Key{key}, Identity: Identity{Issuer: issuer, Subject: "user"}, Facts: Facts{SID: sid}}, time.Hour)
+			return c.tables[i].Create(Session{Key: Key{key}, Identity: Identity{Issuer: issuer, Subject: "user"}, SID: sid}, time.Hour)
 		}
 		var all []Session
 		for n, of := range [][2]string{{"https://idp", "one"}, {"https://idp", "two"}, {"https://other", "one"}, {"https://idp", ""}} {
@@ -97,7 +97,7 @@ func TestCutoffOfUnnamedSessions(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 2, 0)
 		make := func(key byte, issuer, subject, sid string) Session {
-			s, err := c.tables[0].Create(Session{Key: Key{key}, Identity: Identity{Issuer: issuer, Subject: subject}, Facts: Facts{SID: sid}}, time.Hour)
+			s, err := c.tables[0].Create(Session{Key: Key{key}, Identity: Identity{Issuer: issuer, Subject: subject}, SID: sid}, time.Hour)
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -191,7 +191,7 @@ func TestStormOfCutoffs(t *testing.T) {
 	h := newHarness(t)
 	for i := range users * each {
 		key := Key{byte(i), byte(i >> 8), 1}
-		if _, err := h.Create(Session{Key: key, Identity: Identity{Issuer: "https://idp", Subject: fmt.Sprint(i / each)}, Facts: Facts{SID: fmt.Sprint(i)}}, time.Hour); err != nil {
+		if _, err := h.Create(Session{Key: key, Identity: Identity{Issuer: "https://idp", Subject: fmt.Sprint(i / each)}, SID: fmt.Sprint(i)}, time.Hour); err != nil {
 			t.Fatal(err)
 		}
 	}

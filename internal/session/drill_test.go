@@ -12,7 +12,7 @@ import (
 func TestKilledDrillLeavesNothing(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		h := newHarness(t)
-		drill := Session{Key: Key{1}, Facts: Facts{Method: MethodDrill}, Identity: Identity{Issuer: MethodDrill, Subject: "d"}}
+		drill := Session{Key: Key{1}, Method: MethodDrill, Identity: Identity{Issuer: MethodDrill, Subject: "d"}}
 		s, err := h.Create(drill, 20*time.Second)
 		if err != nil {
 			t.Fatal(err)

@@ -18,7 +18,7 @@ func TestKillCoversExtensionsInAnyOrder(t *testing.T) {
 			ids := []ID{extending.mustSignIn(t, 1, erin()).ID, extending.mustSignIn(t, 2, erin()).ID}
 			killed := extending.Records(ids[1:])[0]
 			for range 2 {
-				s := Session{Key: Key{2}, Identity: erin(), Facts: Facts{Supersedes: ids[len(ids)-1]}}
+				s := Session{Key: Key{2}, Identity: erin(), Supersedes: ids[len(ids)-1]}
 				s, err := extending.Create(s, time.Hour)
 				if err != nil {
 					t.Fatal(err)
@@ -50,7 +50,7 @@ func TestEndThatOvertakesItsSuccessorCutsNothing(t *testing.T) {
 		old := extending.mustSignIn(t, 1, erin())
 		c, sendErr := NewConnection(old.ID), send(old.ID)
 		_, _, attachErr := serving.Attach(c)
-		next, err := extending.Create(Session{Key: old.Key, Identity: erin(), Facts: Facts{Supersedes: old.ID}}, time.Hour)
+		next, err := extending.Create(Session{Key: old.Key, Identity: erin(), Supersedes: old.ID}, time.Hour)
 		if err := errors.Join(sendErr, attachErr, err, send(old.ID), send(next.ID)); err != nil {
 			t.Fatal(err)
 		}
@@ -65,7 +65,7 @@ func TestUnconfirmedKillReachesAnExtensionWithoutItsRecord(t *testing.T) {
 		killing, away := newHarness(t), newHarness(t)
 		old := away.mustSignIn(t, 1, erin())
 		_, mergeErr := killing.Merge(away.Records([]ID{old.ID}))
-		_, err := away.Create(Session{Key: old.Key, Identity: erin(), Facts: Facts{Supersedes: old.ID}}, time.Hour)
+		_, err := away.Create(Session{Key: old.Key, Identity: erin(), Supersedes: old.ID}, time.Hour)
 		time.Sleep(time.Second)
 		killing.EndNow([]ID{old.ID}, End{Reason: ReasonKilled})
 		killing.endExtensions(t, old.ID)
@@ -87,7 +87,7 @@ func TestEndAppliesIfItsSuccessorNeverComes(t *testing.T) {
 		}
 		sendErr := send()
 		_, _, attachErr := serving.Attach(NewConnection(old.ID))
-		_, err := extending.Create(Session{Key: old.Key, Identity: erin(), Facts: Facts{Supersedes: old.ID}}, time.Hour)
+		_, err := extending.Create(Session{Key: old.Key, Identity: erin(), Supersedes: old.ID}, time.Hour)
 		err = errors.Join(sendErr, attachErr, err, send())
 		time.Sleep(successorPatience)
 		if err := errors.Join(err, send()); err != nil || serving.Count() != 0 {
@@ -103,7 +103,7 @@ func TestLogoutReachesAnExtensionThatOnlyAnotherNodeKnows(t *testing.T) {
 			here, away := newHarness(t), newHarness(t)
 			old := away.mustSignIn(t, 1, erin())
 			_, mergeErr := here.Merge(away.Records([]ID{old.ID}))
-			next := Session{Key: old.Key, Identity: erin(), Facts: Facts{Supersedes: old.ID}}
+			next := Session{Key: old.Key, Identity: erin(), Supersedes: old.ID}
 			extension, err := away.Create(next, time.Hour)
 			time.Sleep(time.Second)
 			if extended {

@@ -19,7 +19,7 @@ func freshCutoff(table *Table, since time.Time) Cutoff {
 }
 
 func signedIn(key byte, authenticated time.Time) Session {
-	return Session{Key: Key{key}, Facts: Facts{Method: "browser", SID: "sid"}, Identity: Identity{Issuer: idp, Subject: "alice", Email: "Alice@Example.org", AuthTime: authenticated}}
+	return Session{Key: Key{key}, Method: "browser", SID: "sid", Identity: Identity{Issuer: idp, Subject: "alice", Email: "Alice@Example.org", AuthTime: authenticated}}
 }
 
 func TestMergeCutoffs(t *testing.T) {

@@ -33,7 +33,7 @@ func (h *harness) signInMany(t *testing.T) (ids []ID, last Identity) {
 	t.Helper()
 	for i := range manyEnds + 10 {
 		last = withAddress(fmt.Sprint(i), "")
-		s, err := h.Create(Session{Key: numberedKey(i), Identity: last, Facts: Facts{Method: MethodBrowser}}, time.Hour)
+		s, err := h.Create(Session{Key: numberedKey(i), Identity: last, Method: MethodBrowser}, time.Hour)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -67,7 +67,7 @@ func TestLargeOrderOfAnotherNodeEndsExtensions(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		h := newHarness(t)
 		ids, last := h.signInMany(t)
-		next := Session{Key: numberedKey(len(ids) - 1), Identity: last, Facts: Facts{Supersedes: ids[len(ids)-1]}}
+		next := Session{Key: numberedKey(len(ids) - 1), Identity: last, Supersedes: ids[len(ids)-1]}
 		_, createErr := h.Create(next, time.Hour)
 		_, err := h.MergeEnd(ids, End{Reason: ReasonKilled, At: time.Now()})
 		if err := errors.Join(createErr, err); err != nil || h.Count() != 0 {

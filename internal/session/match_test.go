@@ -5,7 +5,7 @@ package session
 import "testing"
 
 func TestMatch(t *testing.T) {
-	s := &Session{ID: ID{1}, Facts: Facts{SID: "sid"}, Identity: Identity{Issuer: "i", Subject: "s", Email: "e"}}
+	s := &Session{ID: ID{1}, SID: "sid", Identity: Identity{Issuer: "i", Subject: "s", Email: "e"}}
 	for _, tc := range []struct {
 		match Match
 		want  bool

@@ -120,7 +120,7 @@ func newLargeTable(b *testing.B, n int) *largeTable {
 	for i := range n {
 		who := Identity{Issuer: "https://idp.example", Subject: fmt.Sprint("subject-", i/sessionsPerPerson), Name: "A. Person",
 			Groups: []string{"dba", "ops"}}
-		s := Session{Key: numberedKey(i), Identity: who, Facts: Facts{Method: MethodBrowser}, IdleTimeout: time.Hour}
+		s := Session{Key: numberedKey(i), Identity: who, Method: MethodBrowser, IdleTimeout: time.Hour}
 		if _, err := table.Create(s, 12*time.Hour); err != nil {
 			b.Fatal(err)
 		}

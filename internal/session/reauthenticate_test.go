@@ -214,7 +214,7 @@ func TestNamesFoldAsTheyCompare(t *testing.T) {
 
 // An older node passes a record on without the user names. That is no conflict, and the names stay.
 func TestUserNamesSurviveAnOlderNode(t *testing.T) {
-	whole := Record{ID: NewID(), Key: Key{1}, Identity: erin(), Born: 1, Deadline: 2, Facts: Facts{Authenticated: 7}}
+	whole := Record{ID: NewID(), Key: Key{1}, Identity: erin(), Born: 1, Deadline: 2, Authenticated: 7}
 	stripped := whole
 	stripped.Identity.UserName, stripped.Identity.UPN, stripped.Authenticated = "", "", 0
 	for _, merged := range []Record{Merge(whole, stripped), Merge(stripped, whole)} {
@@ -236,7 +236,7 @@ func TestAReplacedSessionStillTimesOut(t *testing.T) {
 			var err error
 			if extended {
 				_, err = h.Create(Session{Key: s.Key, Identity: s.Identity,
-					Facts: Facts{Method: MethodBrowser, Supersedes: s.ID}}, 9*time.Hour)
+					Method: MethodBrowser, Supersedes: s.ID}, 9*time.Hour)
 			} else {
 				_, err = h.End(s.ID, End{Reason: ReasonSuperseded})
 			}

@@ -307,7 +307,7 @@ func TestTakeover(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		next, err := c.tables[1].Create(Session{Key: old.Key, Identity: old.Identity, Facts: Facts{Supersedes: old.ID}}, 2*time.Hour)
+		next, err := c.tables[1].Create(Session{Key: old.Key, Identity: old.Identity, Supersedes: old.ID}, 2*time.Hour)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -355,7 +355,7 @@ func TestTakeoverIsRefused(t *testing.T) {
 			}
 		}
 		h.store.fail = errors.New("disk full")
-		if _, err := h.Create(Session{Key: old.Key, Identity: old.Identity, Facts: Facts{Supersedes: old.ID}}, time.Hour); err == nil {
+		if _, err := h.Create(Session{Key: old.Key, Identity: old.Identity, Supersedes: old.ID}, time.Hour); err == nil {
 			t.Fatal("taken over without being durable")
 		}
 		if got, err := h.ByKey(old.Key); err != nil || got.ID != old.ID {
@@ -526,7 +526,7 @@ func TestTombstoneEndsTheSupersededSession(t *testing.T) {
 		if _, _, err := c.tables[1].Attach(conn); err != nil {
 			t.Fatal(err)
 		}
-		tomb := Record{ID: ID{9}, Origin: old.Origin, Deadline: old.Ends, Facts: Facts{Supersedes: old.ID}, Revoked: &End{Reason: ReasonKilled}}
+		tomb := Record{ID: ID{9}, Origin: old.Origin, Deadline: old.Ends, Supersedes: old.ID, Revoked: &End{Reason: ReasonKilled}}
 		m, err := c.tables[1].Merge([]Record{tomb})
 		if err != nil || len(m.Ended) != 1 || m.Ended[0].Session.ID != old.ID || len(m.Ended[0].Conns) != 1 {
 			t.Errorf("%+v, %v", m, err)

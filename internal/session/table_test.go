@@ -402,7 +402,7 @@ func TestBoundAddress(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		h := newHarness(t)
 		a := netip.MustParseAddr("10.1.2.3")
-		s, err := h.Create(Session{Key: Key{1}, Identity: Identity{Subject: "u"}, Facts: Facts{BindAddrs: []netip.Addr{a}}}, time.Minute)
+		s, err := h.Create(Session{Key: Key{1}, Identity: Identity{Subject: "u"}, BindAddrs: []netip.Addr{a}}, time.Minute)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -430,7 +430,7 @@ func TestAddressOfTwoPeopleIsRefused(t *testing.T) {
 		bind := func(who string) Session {
 			time.Sleep(time.Second)
 			key++
-			s, err := h.Create(Session{Key: Key{key}, Identity: Identity{Issuer: "https://idp", Subject: who}, Facts: Facts{BindAddrs: []netip.Addr{a}}}, time.Hour)
+			s, err := h.Create(Session{Key: Key{key}, Identity: Identity{Issuer: "https://idp", Subject: who}, BindAddrs: []netip.Addr{a}}, time.Hour)
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -477,7 +477,7 @@ func TestHasSID(t *testing.T) {
 		check("before", false)
 		var made []Session
 		for key := range byte(2) {
-			s, err := h.Create(Session{Key: Key{key + 1}, Facts: Facts{SID: "one"}, Identity: Identity{Issuer: "https://idp", Subject: "user"}}, time.Minute)
+			s, err := h.Create(Session{Key: Key{key + 1}, SID: "one", Identity: Identity{Issuer: "https://idp", Subject: "user"}}, time.Minute)
 			if err != nil {
 				t.Fatal(err)
 			}

@@ -15,7 +15,7 @@ func TestSupersededStaysSoAfterARestart(t *testing.T) {
 		h := newHarness(t)
 		old := h.create(t, 1, time.Hour, 0)
 		live, _ := h.store.get(old.ID)
-		next, err := h.Create(Session{Key: old.Key, Identity: old.Identity, Facts: Facts{Supersedes: old.ID}}, 2*time.Hour)
+		next, err := h.Create(Session{Key: old.Key, Identity: old.Identity, Supersedes: old.ID}, 2*time.Hour)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -102,7 +102,7 @@ func TestExtendingNeedsNoRoom(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		h, _, clock := newWrongTimebase(t, func(cfg *TableConfig) { cfg.MaxSessions = 1 })
 		old := h.create(t, 1, time.Hour, 0)
-		next, err := h.Create(Session{Key: old.Key, Identity: old.Identity, Facts: Facts{Supersedes: old.ID}}, 2*time.Hour)
+		next, err := h.Create(Session{Key: old.Key, Identity: old.Identity, Supersedes: old.ID}, 2*time.Hour)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -125,7 +125,7 @@ func TestExtensionWinsWithAWrongClock(t *testing.T) {
 			h := newHarness(t)
 			chain := []Session{h.create(t, 1, time.Hour, 0)}
 			for range 2 {
-				s, err := h.Create(Session{Key: chain[0].Key, Identity: chain[0].Identity, Facts: Facts{Supersedes: chain[len(chain)-1].ID}}, time.Hour)
+				s, err := h.Create(Session{Key: chain[0].Key, Identity: chain[0].Identity, Supersedes: chain[len(chain)-1].ID}, time.Hour)
 				if err != nil {
 					t.Fatal(err)
 				}

@@ -71,7 +71,7 @@ func TestCredentialServesOneKey(t *testing.T) {
 		c := newCluster(t, 2, 50*time.Millisecond)
 		token := CredentialOf("https://idp", "jti-1")
 		with := func(i int, key byte) error {
-			_, err := c.tables[i].Create(Session{Key: Key{key}, Identity: Identity{Issuer: "https://idp", Subject: "job"}, Facts: Facts{Credential: token}}, time.Hour)
+			_, err := c.tables[i].Create(Session{Key: Key{key}, Identity: Identity{Issuer: "https://idp", Subject: "job"}, Credential: token}, time.Hour)
 			return err
 		}
 		if err := with(0, 1); err != nil {
@@ -102,7 +102,7 @@ func TestCredentialServesOneKey(t *testing.T) {
 		c := newCluster(t, 3, 50*time.Millisecond)
 		token := CredentialOf("https://idp", "jti-2")
 		for i := range 2 {
-			if _, err := c.tables[i].Create(Session{Key: Key{byte(i + 1)}, Identity: Identity{Issuer: "https://idp", Subject: "job"}, Facts: Facts{Credential: token}}, time.Hour); err != nil {
+			if _, err := c.tables[i].Create(Session{Key: Key{byte(i + 1)}, Identity: Identity{Issuer: "https://idp", Subject: "job"}, Credential: token}, time.Hour); err != nil {
 				t.Fatal(err)
 			}
 		}

@@ -39,7 +39,7 @@ func (a *Activity) Watch(input Instant) {
 	if input == 0 { // it would mean "not watched"
 		input = -1
 	}
-	a.watched = &watched{WatchedState: WatchedState{Input: input}}
+	a.watched = &watched{Input: input}
 }
 
 // Watched reports whether Watch was called.

@@ -25,7 +25,7 @@ func TestAnOrderSeesACancelThatIsUnderWay(t *testing.T) {
 		if upgrade == "before" {
 			relaying.Retire()
 		}
-		relaying.Begin(Entry{Key: "k", RunningStatement: api.RunningStatement{Session: session.NewID(), Count: 1}})
+		relaying.Begin(Entry{Key: "k", Session: session.NewID(), Count: 1})
 		if upgrade == "none" {
 			ordering = relaying
 		} else if upgrade == "during" {

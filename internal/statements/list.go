@@ -95,8 +95,8 @@ func KeyOf(c *session.Connection) string { return fmt.Sprintf("%d-%d", c.Opened.
 
 // EntryOf returns an entry with all that a connection knows about itself.
 func EntryOf(c *session.Connection) Entry {
-	e := Entry{Key: KeyOf(c)}
-	e.RunningStatement = api.RunningStatement{Session: c.Session(), Connection: c.ID, Service: c.Service, Count: 1}
+	e := Entry{Key: KeyOf(c),
+		RunningStatement: api.RunningStatement{Session: c.Session(), Connection: c.ID, Service: c.Service, Count: 1}}
 	if len(c.Accounts) == 1 {
 		e.Account = c.Accounts[0]
 	}
@@ -320,8 +320,8 @@ func (l *List) countLocked(e Entry) {
 		key = notVisibleKey
 	}
 
-	sum := Entry{Key: key + "-" + e.Session.String(), Owner: e.Owner}
-	sum.RunningStatement = api.RunningStatement{Session: e.Session, User: e.User}
+	sum := Entry{Key: key + "-" + e.Session.String(), Owner: e.Owner,
+		RunningStatement: api.RunningStatement{Session: e.Session, User: e.User}}
 	if inAll, _ := e.limits(); l.items[sum.Key] == nil && len(l.items) >= inAll {
 		sum = Entry{Key: key}
 	}

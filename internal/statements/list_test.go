@@ -47,8 +47,8 @@ func newRig(dir string) *rig {
 }
 
 func entry(key, subject string) Entry {
-	e := Entry{Key: key, Target: []byte("{}")}
-	e.Count = 1
+	e := Entry{Key: key, Target: []byte("{}"),
+		Count: 1}
 	e.Owner.Identity.Subject = subject
 	copy(e.Session[:], subject)
 	return e

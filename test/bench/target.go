@@ -76,7 +76,7 @@ func family(pid int) []int {
 	tasks, _ := filepath.Glob(fmt.Sprintf("/proc/%d/task/*/children", pid))
 	for _, file := range tasks {
 		children, _ := os.ReadFile(file) // a task that has ended has none
-		for _, field := range strings.Fields(string(children)) {
+		for field := range strings.FieldsSeq(string(children)) {
 			if child, err := strconv.Atoi(field); err == nil {
 				pids = append(pids, family(child)...)
 			}

@@ -51,7 +51,7 @@ func testServer(records *atomic.Int32) *Server {
 func request(service string, accounts ...string) []byte {
 	key := must(ecdsa.GenerateKey(elliptic.P256(), rand.Reader))
 	return must((&Request{Service: service, Accounts: accounts, Key: &key.PublicKey,
-		User: User{Name: "alice@example.com", Session: session.ID{1}}}).encode())
+		Name: "alice@example.com", Session: session.ID{1}}).encode())
 }
 
 func TestCertificatesSayWhoAndHowLong(t *testing.T) {

@@ -140,7 +140,7 @@ func (n *testNode) allAccesses(q api.AuditSearch) (all []api.AuditedAccess) {
 }
 
 func period(since, until time.Time, limit int) api.AuditSearch {
-	return api.AuditSearch{AuditQuery: api.AuditQuery{Since: since, Limit: limit}, Until: until}
+	return api.AuditSearch{Since: since, Limit: limit, Until: until}
 }
 
 // nodeState implements Node.

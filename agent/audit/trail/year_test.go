@@ -82,7 +82,7 @@ func (o *office) source() netip.AddrPort {
 func (o *office) signIn(n int) (list []session.Session) {
 	for i := range n {
 		name := fmt.Sprintf("first.last%03d", i)
-		s := session.Session{ID: session.NewID(), Facts: session.Facts{Method: "browser"}, Identity: session.Identity{
+		s := session.Session{ID: session.NewID(), Method: "browser", Identity: session.Identity{
 			Issuer: "https://example.okta.com", Subject: fmt.Sprintf("00u1a2b3c4d5e6f7g%03d", i), UserName: name,
 			Email: name + "@example.com"}}
 		o.SessionCreated(s, s.Identity.Issuer, o.source().Addr())

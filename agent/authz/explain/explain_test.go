@@ -54,8 +54,8 @@ func newNode(t *testing.T, db config.Service, accounts ...authz.AccountRule) *Ex
 
 func signIn(t *testing.T, x *Explainer, issuer, name, group string, bound ...netip.Addr) {
 	s := session.Session{Key: sha256.Sum256([]byte(issuer + name + group)),
-		Identity: session.Identity{Issuer: issuer, Subject: "id-" + name, UserName: name, Groups: []string{group}}}
-	s.BindAddrs = bound
+		Identity:  session.Identity{Issuer: issuer, Subject: "id-" + name, UserName: name, Groups: []string{group}},
+		BindAddrs: bound}
 
 	_, err := x.Table.Create(s, 12*time.Hour)
 	must(t, err)

@@ -45,7 +45,7 @@ type gate struct {
 }
 
 func newGate(kind, text string, err error) gate {
-	g := gate{Condition: api.Condition{Kind: kind, Text: text, Result: api.ConditionTrue}, err: err}
+	g := gate{Kind: kind, Text: text, Result: api.ConditionTrue, err: err}
 	if err != nil {
 		g.Result = api.ConditionFalse
 		g.Detail = authz.Why(err)

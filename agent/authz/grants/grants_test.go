@@ -81,8 +81,8 @@ func newRig(t *testing.T) *rig {
 }
 
 func (r *rig) signIn(user session.Identity, creator *session.Identity) *session.Identity {
-	s := session.Session{Key: sha256.Sum256([]byte(user.Issuer + user.Subject + user.Email)), Identity: user}
-	s.Creator = creator
+	s := session.Session{Key: sha256.Sum256([]byte(user.Issuer + user.Subject + user.Email)), Identity: user,
+		Creator: creator}
 	if _, err := r.table.Create(s, 90*24*time.Hour); err != nil {
 		r.t.Fatal(err)
 	}

@@ -67,7 +67,7 @@ type missingNode struct {
 
 func (c *Confirmer) missing(node string, stopped bool) missingNode {
 	id := roster.ID(node)
-	return missingNode{Entry: roster.Entry{ID: id, Name: c.members.NameOf(id), Stopped: stopped}}
+	return missingNode{ID: id, Name: c.members.NameOf(id), Stopped: stopped}
 }
 
 // indexOf returns the place of a node in a list, or -1.

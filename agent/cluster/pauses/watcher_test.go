@@ -64,7 +64,7 @@ func (h *host) step(by time.Duration) {
 
 // signIn creates a session of an hour, with a connection.
 func (h *host) signIn(name string, idle time.Duration) session.Session {
-	s := session.Session{IdleTimeout: idle, Facts: session.Facts{Method: session.MethodBrowser},
+	s := session.Session{IdleTimeout: idle, Method: session.MethodBrowser,
 		Identity: session.Identity{Issuer: "https://idp", Subject: name}}
 	copy(s.Key[:], name)
 

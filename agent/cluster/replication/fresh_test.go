@@ -38,7 +38,7 @@ func TestFreshOnTheWire(t *testing.T) {
 func (n *simNode) mustBeFresh(t *testing.T, key byte) {
 	t.Helper()
 	for since, want := range map[int64]error{1_999_999_999: session.ErrNotFresh, 2_000_000_000: nil} {
-		_, err := n.table.Create(session.Session{Key: session.Key{key}, Facts: session.Facts{Method: "browser"},
+		_, err := n.table.Create(session.Session{Key: session.Key{key}, Method: "browser",
 			Identity: session.Identity{Issuer: "https://idp", Subject: "user1", AuthTime: time.Unix(since, 0)}}, time.Minute)
 		if !errors.Is(err, want) {
 			t.Errorf("%s, authenticated at %d: %v", n.name, since, err)

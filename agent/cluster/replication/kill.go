@@ -108,7 +108,7 @@ func (e *Engine) newKill(ids []session.ID) *killTask {
 	t.bulk = newBulk(t.start, ended, func(i int) *session.End { return t.records[i].Revoked })
 	for _, p := range e.allPeers() {
 		t.nodes[p.name] = &killNode{peer: p, parts: map[uint64]bool{}, lost: !p.currentState().reachable(),
-			NodeKill: NodeKill{Node: p.name, Sessions: len(t.records), Verified: true, StatementsChecked: true}}
+			Node: p.name, Sessions: len(t.records), Verified: true, StatementsChecked: true}
 	}
 	return t
 }

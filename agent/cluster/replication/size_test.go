@@ -28,7 +28,7 @@ func largestSession(t *testing.T) session.Record {
 
 	return session.Record{ID: session.ID{2}, Key: s.Key, Identity: s.Identity, Created: time.Now(),
 		Born: maxInstant, Validated: maxInstant, Deadline: maxInstant, Active: maxInstant,
-		Facts: session.Facts{Generation: math.MaxUint32}}
+		Generation: math.MaxUint32}
 }
 
 func TestAcceptedSessionAlwaysReachesOtherNodes(t *testing.T) {

@@ -10,7 +10,7 @@ import (
 )
 
 func TestStatementsOfAnOlderNodeAreUnchecked(t *testing.T) {
-	n := &killNode{parts: map[uint64]bool{}, NodeKill: NodeKill{StatementsChecked: true}}
+	n := &killNode{parts: map[uint64]bool{}, StatementsChecked: true}
 	kill := &killTask{nodes: map[string]*killNode{"a": n}}
 	for _, part := range []uint64{1, 2, 2} {
 		kill.reported("a", &wire.Report{Part: part, StatementsCancelled: 2, StatementsMayRun: 1, StatementsChecked: true})

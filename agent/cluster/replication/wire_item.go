@@ -33,7 +33,7 @@ type item struct {
 
 // tombstone returns the part of a record that describes its end.
 func tombstone(r *session.Record) session.Record {
-	return session.Record{ID: r.ID, Origin: r.Origin, Deadline: r.Deadline, Revoked: r.Revoked, Facts: session.Facts{Supersedes: r.Supersedes}}
+	return session.Record{ID: r.ID, Origin: r.Origin, Deadline: r.Deadline, Revoked: r.Revoked, Supersedes: r.Supersedes}
 }
 
 // activity returns the part of a record that can change while the session lives.

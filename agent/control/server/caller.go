@@ -24,7 +24,7 @@ const roleRoot = "root"
 const recheckInterval = time.Second
 
 // root is the caller on the control socket.
-var root = caller{Caller: api.Caller{Name: "root@control", Roles: append(api.AdminRoles(), roleRoot)}}
+var root = caller{Name: "root@control", Roles: append(api.AdminRoles(), roleRoot)}
 
 // caller makes a request.
 type caller struct {

@@ -28,10 +28,10 @@ func (*sshHost) Kill(context.Context, api.KillRequest, api.Caller) (api.KillResu
 func (*sshHost) Records(context.Context, api.AuditSearch) (api.AuditPage, error) {
 	records := []api.AuditRecord{
 		{Action: api.AuditSignIn},
-		{Processes: &api.AuditedProcesses{ProcessCounts: api.ProcessCounts{Ended: 1, Shared: 1}, List: jobs}},
+		{Processes: &api.AuditedProcesses{Ended: 1, Shared: 1, List: jobs}},
 		{Processes: &api.AuditedProcesses{Survivors: api.Survivors{Unmarked: []api.UnmarkedProcesses{{Service: "box"}}}}},
 	}
-	return api.AuditPage{Records: records, SearchStatus: api.SearchStatus{More: true, Next: "older"}}, nil
+	return api.AuditPage{Records: records, More: true, Next: "older"}, nil
 }
 
 func (*sshHost) Processes(context.Context, api.ProcessQuery) (api.ProcessList, error) {

@@ -60,8 +60,7 @@ func TestLists(t *testing.T) {
 
 // codeOf returns the code of an API error, "" for none.
 func codeOf(err error) string {
-	var e *api.Error
-	if errors.As(err, &e) {
+	if e, ok := errors.AsType[*api.Error](err); ok {
 		return e.Code
 	}
 	return ""

@@ -85,7 +85,7 @@ func (s *Supervisor) upgradeNow(ctx context.Context) bool {
 	if s.cfg.Upgrades == nil {
 		return false
 	}
-	u := &attempt{UpgradeResult: UpgradeResult{Began: bpf.Now()}, done: make(chan struct{}), paused: make(chan error, 1)}
+	u := &attempt{Began: bpf.Now(), done: make(chan struct{}), paused: make(chan error, 1)}
 	s.log.Info("upgrade begins")
 	if u.program, u.settings, u.Err = s.cfg.Upgrades.Check(ctx); u.Err == nil {
 		if s.replaceProxy(ctx, u); u.Err == nil {

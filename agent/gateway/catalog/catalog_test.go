@@ -10,14 +10,13 @@ import (
 	"testing"
 	"time"
 
-	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/agent/cluster"
 	"github.com/curfew-proxy/curfew/agent/config"
 	"github.com/curfew-proxy/curfew/internal/session"
 )
 
 func offered(name, protocol, upstream, allow string, local bool) Service {
-	return Service{Service: api.Service{Name: name, Protocol: protocol}, Upstream: upstream, Allow: allow, Local: local}
+	return Service{Name: name, Protocol: protocol, Upstream: upstream, Allow: allow, Local: local}
 }
 
 func member(name string, services ...Service) Member {

@@ -8,7 +8,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/agent/cluster"
 	"github.com/curfew-proxy/curfew/internal/session"
 )
@@ -16,8 +15,8 @@ import (
 // hubWith returns a member as other nodes decode it.
 func hubWith(name string, reachable bool, connectors ...Connector) Member {
 	data, _ := Offer{Address: "login.test:443", Connectors: connectors,
-		Services: []Service{{Service: api.Service{Name: "own", Host: "wiki.test"}, Ports: []uint16{443}, Allow: "false"}},
-		ForConnectors: []Service{{Service: api.Service{Name: "app", Host: "{connector}.test"}, Ports: []uint16{443},
+		Services: []Service{{Name: "own", Host: "wiki.test", Ports: []uint16{443}, Allow: "false"}},
+		ForConnectors: []Service{{Name: "app", Host: "{connector}.test", Ports: []uint16{443},
 			Allow: "true"}}}.Encode(cluster.MaxOffer)
 	return Member{ID: name, Name: name, Reachable: reachable, Offer: decode(data)}
 }

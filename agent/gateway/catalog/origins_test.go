@@ -31,9 +31,9 @@ func TestOriginsGiveWayBeforeConnectorsDo(t *testing.T) {
 
 func TestOperatorsSeeTheBestKnownOrigin(t *testing.T) {
 	address := netip.MustParseAddr("fe80::1")
-	away := Connector{Name: "web", AwaySince: time.Now(), Origin: dialout.Origin{Version: "v1", Address: address.Next()}}
+	away := Connector{Name: "web", AwaySince: time.Now(), Version: "v1", Address: address.Next()}
 	connected := func(version string) Connector {
-		return Connector{Name: "web", Origin: dialout.Origin{Version: version, Address: address.WithZone("\x1b[2J")}}
+		return Connector{Name: "web", Version: version, Address: address.WithZone("\x1b[2J")}
 	}
 
 	for claimed, want := range map[string]string{"v2.0.0+abc": "v2.0.0+abc", "\x1b[2J": "", strings.Repeat("9", 65): ""} {

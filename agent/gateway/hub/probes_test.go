@@ -26,7 +26,7 @@ func addSpare(t *testing.T, h *Hub) farEnd {
 	near, far := net.Pipe()
 	t.Cleanup(func() { far.Close() })
 
-	s := &spare{Conn: near, process: process{instance: "key", id: "p"}, probes: newProbes(30 * time.Second)}
+	s := &spare{Conn: near, instance: "key", id: "p", probes: newProbes(30 * time.Second)}
 	h.cfg.Log = slog.New(slog.DiscardHandler)
 	must(0, h.enter(claimsOf(0)))
 	h.keep(claimsOf(0), s, netip.AddrPort{})

@@ -108,7 +108,7 @@ func (h *Hub) enter(c dialout.Claims) error {
 	case h.namesOfLocked(c.Token) >= c.MaxNames:
 		return tooManyNames(c)
 	}
-	h.hosts[c.Name] = &host{entry: entry{Claims: c, AwaySince: h.cfg.Clock.Wall()}}
+	h.hosts[c.Name] = &host{Claims: c, AwaySince: h.cfg.Clock.Wall()}
 	h.changedLocked()
 	return nil
 }

@@ -124,7 +124,7 @@ func failureHint(t identity.Trial) string {
 func (ts *Trials) checkAccess(c *config.Config, user session.Identity) []api.Check {
 	now := ts.Clock.Wall()
 	source := netip.MustParseAddrPort("127.0.0.1:0")
-	s := session.Session{Identity: user, Facts: session.Facts{Method: session.MethodBrowser}, Created: now,
+	s := session.Session{Identity: user, Method: session.MethodBrowser, Created: now,
 		Deadline: now.Add(c.Sessions.AbsoluteTimeout)}
 	var names []string
 	for _, service := range ts.Fleet.CatalogFor(s, source).Services {

@@ -184,7 +184,7 @@ func (r *run) create(life time.Duration) (session.Session, error) {
 		return session.Session{}, err
 	}
 
-	s := session.Session{ID: session.NewID(), Facts: session.Facts{Method: session.MethodDrill}}
+	s := session.Session{ID: session.NewID(), Method: session.MethodDrill}
 	s.Identity = session.Identity{Issuer: session.MethodDrill, Subject: "drill " + s.ID.Short()}
 	_, _ = rand.Read(s.Key[:]) // it never fails
 	return r.Table.Create(s, life)

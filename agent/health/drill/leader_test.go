@@ -57,7 +57,7 @@ func TestDrillHasARowForEachMember(t *testing.T) {
 	cluster.SetError("3", errors.New("no route"))
 	cluster.Add("4", "db")
 
-	r := &run{Leader: &Leader{Config: Config{Fanout: f}, self: f.Members.Self()}, nodes: map[roster.ID]*api.DrilledNode{}}
+	r := &run{Leader: &Leader{Fanout: f, self: f.Members.Self()}, nodes: map[roster.ID]*api.DrilledNode{}}
 	r.collect(t.Context(), question{}, 0)
 
 	got := map[roster.ID]string{}

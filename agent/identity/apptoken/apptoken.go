@@ -92,7 +92,7 @@ func (i *Issuer) Token(s *session.Session, application string, size int) (string
 		expiry = s.Deadline
 	}
 	c := claims{
-		Claims:   jwt.Claims{Issuer: i.url, Subject: s.Identity.Subject, Audience: jwt.Audience{application}, IssuedAt: jwt.NewNumericDate(now), Expiry: jwt.NewNumericDate(expiry)},
+		Issuer: i.url, Subject: s.Identity.Subject, Audience: jwt.Audience{application}, IssuedAt: jwt.NewNumericDate(now), Expiry: jwt.NewNumericDate(expiry),
 		Provider: s.Identity.Issuer, SessionID: s.ID.String(), Email: s.Identity.Verified().Email,
 		Name: s.Identity.Name, Groups: s.Identity.Groups,
 	}

@@ -92,7 +92,7 @@ func (s *fakeSessions) Create(_ context.Context, n registry.NewSession) (session
 		return session.Session{}, session.ErrCredentialUsed
 	}
 	s.credentials[n.Credential] = n.Key
-	made := session.Session{ID: session.NewID(), Key: n.Key, Identity: n.Identity, Facts: session.Facts{Method: n.Method, Credential: n.Credential}}
+	made := session.Session{ID: session.NewID(), Key: n.Key, Identity: n.Identity, Method: n.Method, Credential: n.Credential}
 	s.byKey[n.Key] = made
 	return made, nil
 }

@@ -95,7 +95,7 @@ func (s *state) sendLogoutResponse(to saml.Endpoint, id, relayState string, stat
 	}
 	if to.Binding == saml.HTTPRedirectBinding {
 		sp := s.sp // a copy: the library takes the address from the metadata, and ignores ResponseLocation
-		idp := saml.IDPSSODescriptor{SSODescriptor: saml.SSODescriptor{SingleLogoutServices: []saml.Endpoint{to}}}
+		idp := saml.IDPSSODescriptor{SingleLogoutServices: []saml.Endpoint{to}}
 		sp.IDPMetadata = &saml.EntityDescriptor{EntityID: s.cfg.Issuer, IDPSSODescriptors: []saml.IDPSSODescriptor{idp}}
 		return redirected(sp.MakeRedirectLogoutResponseWithStatus(id, relayState, status))
 	}

@@ -53,7 +53,7 @@ type owner struct {
 func (o *owner) setSession(s *session.Session) {
 	o.Until = s.Until
 	o.Session = session.Session{
-		ID: s.ID, Identity: s.Identity, Facts: session.Facts{Method: s.Method, SID: s.SID},
+		ID: s.ID, Identity: s.Identity, Method: s.Method, SID: s.SID,
 		Created: s.Created, Deadline: s.Deadline, Origin: s.Origin, Born: s.Born, Ends: s.Ends, Validated: s.Validated,
 	}
 	if s.Ended != nil {

@@ -28,7 +28,7 @@ func (r *revocation) holds() bool { return !r.At.IsZero() && !r.Lifted }
 func (t *Tracker) revocationNow(r revocation, s *session.Session) revocation {
 	end, confirmed := t.Table.RevocationOf(s)
 	if end != nil && end.At.After(r.At) {
-		r = revocation{End: session.End{Reason: end.Reason, At: end.At}}
+		r = revocation{Reason: end.Reason, At: end.At}
 		r.By = listing.Prefix(end.By, maxRevocationText)
 		r.Message = listing.Prefix(end.Message, maxRevocationText)
 	}

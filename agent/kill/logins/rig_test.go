@@ -126,7 +126,7 @@ func (r *rig) signIn(name string, groups ...string) session.Session {
 }
 
 func (r *rig) extend(old session.Session) session.Session {
-	next := session.Session{Identity: old.Identity, Key: old.Key, Facts: session.Facts{Supersedes: old.ID}}
+	next := session.Session{Identity: old.Identity, Key: old.Key, Supersedes: old.ID}
 	return must(r.Table.Create(next, time.Hour))
 }
 

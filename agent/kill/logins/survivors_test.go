@@ -23,7 +23,7 @@ func everyLogin(*session.Session, string) bool { return true }
 func (r *rig) container(s session.Session, service string) int {
 	login, _ := r.find(&s, service, "")
 	return r.kernel.Add(fakemarks.Process{
-		Process: procmark.Process{Login: login, Program: "conmon", Command: true, Shared: api.SharedScope},
+		Login: login, Program: "conmon", Command: true, Shared: api.SharedScope,
 	})
 }
 

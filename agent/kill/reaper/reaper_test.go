@@ -87,7 +87,7 @@ func TestKillEndsOnlyTheCommandsOfItsLogin(t *testing.T) {
 	inBubble(t, func(t *testing.T, r rig) {
 		job := r.kernel.Start(ann, "job", fakemarks.IgnoresTERM)
 		others := r.kernel.Start(bob, "job", fakemarks.Obeys)
-		monitor := r.kernel.Add(fakemarks.Process{Process: procmark.Process{Login: ann, Program: "sshd"}})
+		monitor := r.kernel.Add(fakemarks.Process{Login: ann, Program: "sshd"})
 
 		got := r.kill(t, ann)
 		if got.Done == 0 || got.Ended != 1 || got.Left != 0 || len(got.EndedList) != 1 || got.EndedList[0].PID != job {
@@ -104,7 +104,7 @@ func TestKillEndsOnlyTheCommandsOfItsLogin(t *testing.T) {
 // A user can stop the part of sshd that runs under her account. It would keep her forwarded ports open.
 func TestTheUsersPartOfSSHDGetsTimeToCleanUp(t *testing.T) {
 	inBubble(t, func(t *testing.T, r rig) {
-		sshd := r.kernel.Add(fakemarks.Process{Process: procmark.Process{Login: ann, Program: "sshd", UID: 1000}})
+		sshd := r.kernel.Add(fakemarks.Process{Login: ann, Program: "sshd", UID: 1000})
 		began := time.Now()
 
 		got := r.kill(t, ann)
@@ -293,7 +293,7 @@ func TestEmptyLoginsStayWhileTheirUserHasUnmarkedProcesses(t *testing.T) {
 			r.kernel.LogIn(login, 1000)
 			r.kernel.Exit(r.kernel.Start(login, "tmux: client", fakemarks.Obeys))
 		}
-		server := r.kernel.Add(fakemarks.Process{Process: procmark.Process{Program: "tmux: server", Account: 1000}})
+		server := r.kernel.Add(fakemarks.Process{Program: "tmux: server", Account: 1000})
 
 		logInAndOut(ann)
 		time.Sleep(time.Hour + time.Second)

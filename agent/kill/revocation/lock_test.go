@@ -38,7 +38,7 @@ func (k *killer) signIn(user session.Identity) (session.Session, error) {
 	id := session.NewID()
 	copy(key[:], id[:])
 	return k.Table.Create(session.Session{Key: key, Identity: user,
-		Facts: session.Facts{Method: session.MethodBrowser}}, time.Hour)
+		Method: session.MethodBrowser}, time.Hour)
 }
 
 func (k *killer) mustKill(t *testing.T, req api.KillRequest, signedIn ...session.Identity) api.KillResult {

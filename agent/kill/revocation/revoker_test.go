@@ -27,12 +27,12 @@ func newRevoker(t *testing.T) (*Revoker, map[string]session.Session) {
 	}
 	made := map[string]session.Session{}
 	for i, s := range []session.Session{
-		{Facts: session.Facts{SID: "s1"}, Identity: session.Identity{Issuer: "https://idp", Subject: "alice", Email: "alice@example.org"}},
-		{Facts: session.Facts{SID: "s2"}, Identity: session.Identity{Issuer: "https://idp", Subject: "alice", Email: "alice@example.org"}},
-		{Facts: session.Facts{SID: "s1"}, Identity: session.Identity{Issuer: "https://other", Subject: "alice", Email: "alice@example.org"}},
-		{Facts: session.Facts{SID: "s3"}, Identity: session.Identity{Issuer: "https://idp", Subject: "bob", Email: "bob@example.org"}},
+		{SID: "s1", Identity: session.Identity{Issuer: "https://idp", Subject: "alice", Email: "alice@example.org"}},
+		{SID: "s2", Identity: session.Identity{Issuer: "https://idp", Subject: "alice", Email: "alice@example.org"}},
+		{SID: "s1", Identity: session.Identity{Issuer: "https://other", Subject: "alice", Email: "alice@example.org"}},
+		{SID: "s3", Identity: session.Identity{Issuer: "https://idp", Subject: "bob", Email: "bob@example.org"}},
 		{Identity: session.Identity{Issuer: "https://idp", Subject: "carol", Email: "carol@example.org"}},
-		{Facts: session.Facts{SID: "s4"}, Identity: session.Identity{Issuer: "https://idp", Subject: "carol", Email: "carol@example.org"}},
+		{SID: "s4", Identity: session.Identity{Issuer: "https://idp", Subject: "carol", Email: "carol@example.org"}},
 	} {
 		s.Key = session.Key{byte(i + 1)}
 		if s, err = table.Create(s, time.Hour); err != nil {
@@ -80,7 +80,7 @@ func TestEnd(t *testing.T) {
 					t.Errorf("%s: %v", name, err)
 				}
 			}
-			_, err = r.Table.Create(session.Session{Key: session.Key{9}, Facts: session.Facts{SID: "s1"}, Identity: session.Identity{Issuer: "https://idp", Subject: "alice", Email: "alice@example.org"}}, time.Hour)
+			_, err = r.Table.Create(session.Session{Key: session.Key{9}, SID: "s1", Identity: session.Identity{Issuer: "https://idp", Subject: "alice", Email: "alice@example.org"}}, time.Hour)
 			if (err == nil) != tc.later {
 				t.Errorf("signed in later: %v", err)
 			}
@@ -116,9 +116,9 @@ func TestEndUntilFresh(t *testing.T) {
 		}
 
 		// A provider that never reports auth_time can't be checked, and must not shut its users out.
-		untimed := session.Session{Key: session.Key{8}, Facts: session.Facts{SID: "s1", Method: "browser"},
+		untimed := session.Session{Key: session.Key{8}, SID: "s1", Method: "browser",
 			Identity: made["alice1"].Identity}
-		timed := session.Session{Key: session.Key{7}, Facts: session.Facts{Method: "browser"},
+		timed := session.Session{Key: session.Key{7}, Method: "browser",
 			Identity: session.Identity{Issuer: "https://idp", Subject: "erin", AuthTime: changed}}
 		for _, s := range []session.Session{untimed, timed} {
 			if _, err := r.Table.Create(s, time.Hour); err != nil {
@@ -127,7 +127,7 @@ func TestEndUntilFresh(t *testing.T) {
 		}
 
 		for key, at := range []time.Time{{}, changed.Add(-time.Second), changed.Add(time.Second)} {
-			s := session.Session{Key: session.Key{9, byte(key)}, Facts: session.Facts{SID: "s1", Method: "browser"}, Identity: session.Identity{Issuer: "https://idp", Subject: "alice", Email: "alice@example.org", AuthTime: at}}
+			s := session.Session{Key: session.Key{9, byte(key)}, SID: "s1", Method: "browser", Identity: session.Identity{Issuer: "https://idp", Subject: "alice", Email: "alice@example.org", AuthTime: at}}
 			if name == "an address of another" {
 				s.Identity.Subject, s.Identity.Email = "dave", "New@example.org"
 			}
@@ -218,7 +218,7 @@ func TestLogoutOvertakesItsSignIn(t *testing.T) {
 	if _, err := endShortly(t.Context(), who, end); err != nil || keep() != short {
 		t.Errorf("%v; it is remembered for %v", err, keep())
 	}
-	late := session.Session{Key: session.Key{9}, Facts: session.Facts{SID: "new"}, Identity: session.Identity{Issuer: "https://idp", Subject: "alice"}}
+	late := session.Session{Key: session.Key{9}, SID: "new", Identity: session.Identity{Issuer: "https://idp", Subject: "alice"}}
 	if _, err := r.Table.Create(late, time.Hour); !errors.Is(err, session.ErrCutoff) {
 		t.Errorf("the sign-in that the logout overtook: %v", err)
 	}
@@ -232,7 +232,7 @@ func TestLogoutOvertakesItsSignIn(t *testing.T) {
 func TestEndFollowsAnExtension(t *testing.T) {
 	r, made := newRevoker(t)
 	old := made["bob"]
-	next := session.Session{Key: old.Key, Identity: old.Identity, Facts: session.Facts{Supersedes: old.ID}}
+	next := session.Session{Key: old.Key, Identity: old.Identity, Supersedes: old.ID}
 	if _, err := r.Table.Create(next, time.Hour); err != nil {
 		t.Fatal(err)
 	}

@@ -26,7 +26,7 @@ func TestEndSignOn(t *testing.T) {
 		{"a second off", "https://saml", "alice", "i7", now.Add(-time.Second)},
 		{"soon after", "https://saml", "alice", "i8", now.Add(3 * time.Second)},
 	} {
-		created, err := r.Table.Create(session.Session{Key: session.Key{100, byte(i)}, Facts: session.Facts{SID: s.sid},
+		created, err := r.Table.Create(session.Session{Key: session.Key{100, byte(i)}, SID: s.sid,
 			Identity: session.Identity{Issuer: s.issuer, Subject: s.subject, AuthTime: s.at}}, time.Hour)
 		if err != nil {
 			t.Fatal(err)
@@ -34,7 +34,7 @@ func TestEndSignOn(t *testing.T) {
 		made[s.name] = created.ID
 	}
 	// The user of the named session has authenticated again, and so has another auth_time now.
-	again, err := r.Table.Create(session.Session{Key: session.Key{100, 0}, Facts: session.Facts{SID: "i6", Supersedes: made["named"]},
+	again, err := r.Table.Create(session.Session{Key: session.Key{100, 0}, SID: "i6", Supersedes: made["named"],
 		Identity: session.Identity{Issuer: "https://saml", Subject: "alice", AuthTime: now.Add(time.Minute)}}, time.Hour)
 	if err != nil {
 		t.Fatal(err)

@@ -55,8 +55,7 @@ func source(r *http.Request) netip.Addr {
 // readBody reads a body of at most most bytes.
 func readBody(w http.ResponseWriter, r *http.Request, most int64) ([]byte, error) {
 	body, err := io.ReadAll(http.MaxBytesReader(w, r.Body, most))
-	var tooBig *http.MaxBytesError
-	if errors.As(err, &tooBig) {
+	if _, ok := errors.AsType[*http.MaxBytesError](err); ok {
 		return nil, errors.New("the body is too large")
 	}
 	return body, err

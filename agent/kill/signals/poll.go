@@ -186,8 +186,7 @@ func parseSets(answer []byte) (sets []delivered, more bool, err error) {
 // waitAfter returns how long the transmitter asks to be left alone after an error. After an answer that was too big, the next
 // request is for fewer events.
 func (p *poller) waitAfter(err error) time.Duration {
-	var answered *statusError
-	if errors.As(err, &answered) {
+	if answered, ok := errors.AsType[*statusError](err); ok {
 		return min(answered.retryAfter, pollMaxWait)
 	}
 	if errors.Is(err, jose.ErrTooBig) {

@@ -98,11 +98,10 @@ func (s subjects) complex(c jose.Claims, critical []string) ([]session.Match, er
 		critical = slices.DeleteFunc(slices.Clone(critical), func(name string) bool { return name == "session" })
 	} else if c["session"] != nil && s.sessions { // it is more precise than the user
 		found, err := s.member(c, "session", sessionRole)
-		var none *unmatched
 		if err == nil {
 			return found, understood(c, critical, "session", "user")
 		}
-		if !errors.As(err, &none) {
+		if _, ok := errors.AsType[*unmatched](err); !ok {
 			return nil, err
 		}
 	}

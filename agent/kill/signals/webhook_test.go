@@ -10,7 +10,6 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/agent/kill"
 	"github.com/curfew-proxy/curfew/internal/session"
 )
@@ -129,7 +128,7 @@ func TestWebhookTakesAnyReason(t *testing.T) {
 type leavesWork struct{}
 
 func (leavesWork) Do(context.Context, kill.Request) kill.Result {
-	return kill.Result{EndedHere: 1, KillResult: api.KillResult{TCPServices: []string{"mongo"}}}
+	return kill.Result{EndedHere: 1, TCPServices: []string{"mongo"}}
 }
 
 func TestWebhookNamesWorkThatMayContinue(t *testing.T) {

@@ -223,10 +223,9 @@ func previewLocal(pinned *bpf.Pinned, req api.KillRequest) (api.KillResult, erro
 
 // localConnection describes a connection by the socket of its client. The kernel does not know its other leg.
 func localConnection(s bpf.PinnedSession, client bpf.Record, outcome string) api.KilledConnection {
-	return api.KilledConnection{Outcome: outcome, ConnectionInfo: api.ConnectionInfo{
+	return api.KilledConnection{Outcome: outcome,
 		Session: s.Label.Session, Subject: s.Label.Subject, User: shownName(s.Label),
-		Source: client.Socket.Tuple.Remote, Client: client.Socket,
-	}}
+		Source: client.Socket.Tuple.Remote, Client: client.Socket}
 }
 
 func localResult(r bpf.PinnedReport, took time.Duration) api.KillResult {

@@ -39,7 +39,7 @@ func (w *waiter) AfterCancel(f func()) { time.AfterFunc(w.accepted, f) }
 // pool returns waiters whose cancels the server accepts at these seconds.
 func pool(seconds ...time.Duration) (conns []*session.Connection) {
 	for _, s := range seconds {
-		relay := &waiter{databaseRelay: databaseRelay{running: 1, takes: s * time.Second}, accepted: s * time.Second}
+		relay := &waiter{running: 1, takes: s * time.Second, accepted: s * time.Second}
 		conns = append(conns, &session.Connection{Relay: relay, Database: true})
 	}
 	return conns

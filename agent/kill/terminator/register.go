@@ -82,8 +82,7 @@ func (t *Terminator) setLimits(c *session.Connection) {
 
 // refusal keeps the reason of a session that has ended, and of a limit. Any other error becomes a failed registration.
 func refusal(err error) error {
-	var ended *session.EndedError
-	if errors.As(err, &ended) {
+	if ended, ok := errors.AsType[*session.EndedError](err); ok {
 		return ended
 	}
 	if session.ReasonOf(err) == session.ReasonTooMany {

@@ -249,8 +249,7 @@ is 1 if anything is wrong.`,
 			})
 			erase()
 
-			var fault *trail.Fault
-			if errors.As(err, &fault) {
+			if _, ok := errors.AsType[*trail.Fault](err); ok {
 				return cli.Hint(err, "compare the file with a copy that was sent to another host")
 			}
 			if err != nil {

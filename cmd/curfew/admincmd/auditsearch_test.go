@@ -41,7 +41,7 @@ func TestPagesArePrintedAsOneAnswer(t *testing.T) {
 		}
 
 		var got, want bytes.Buffer
-		q := api.AuditSearch{AuditQuery: api.AuditQuery{Limit: tc.limit}}
+		q := api.AuditSearch{Limit: tc.limit}
 		a := &app{App: &cli.App{Out: &got, Err: io.Discard, Output: "json"}}
 		view := searchView[api.AuditRecord]{name: "records", users: auditedUsers}
 		if err := runSearch(t.Context(), a, q, fetch, view); err != nil {
@@ -105,7 +105,7 @@ func searchAt(t *testing.T, page api.AuditPage, q api.AuditSearch) (output strin
 func TestMisspeltNameGetsAHint(t *testing.T) {
 	kill := api.AuditRecord{Kill: &api.AuditedKill{Selected: api.KillRequest{Subject: "bobb"}}}
 	for _, records := range [][]api.AuditRecord{nil, {kill}} {
-		q := api.AuditSearch{AuditQuery: api.AuditQuery{Subject: "bobb"}}
+		q := api.AuditSearch{Subject: "bobb"}
 		if out, err := searchAt(t, api.AuditPage{Records: records}, q); !strings.Contains(out, "did you mean: bob") {
 			t.Errorf("%v\n%s", err, out)
 		}

@@ -101,11 +101,12 @@ func connectorCommand(upstreams *[]string) string {
 		upstreams = &[]string{"127.0.0.1:22"}
 	}
 
-	command := "curfew connector --join TOKEN"
+	var command strings.Builder
+	command.WriteString("curfew connector --join TOKEN")
 	for _, upstream := range *upstreams {
-		command += " --allow " + shell.Quote(display.Clean(upstream))
+		command.WriteString(" --allow " + shell.Quote(display.Clean(upstream)))
 	}
-	return command
+	return command.String()
 }
 
 func (a *app) newClusterWithdrawCmd() *cobra.Command {

@@ -29,7 +29,7 @@ func agentWithUsers(t *testing.T, users ...session.Identity) (*control.Client, a
 		sessions, kill.Sessions = append(sessions, s), append(kill.Sessions, s.ID)
 		locks = append(locks, api.Lock{Users: []api.LockedUser{{Issuer: user.Issuer, Subject: user.Subject}}})
 		kill.Connections = append(kill.Connections, api.KilledConnection{
-			ConnectionInfo: api.ConnectionInfo{Session: s.ID, Issuer: user.Issuer, Subject: user.Subject}})
+			Session: s.ID, Issuer: user.Issuer, Subject: user.Subject})
 	}
 	var inCluster api.ClusterSessions
 	for _, s := range sessions {

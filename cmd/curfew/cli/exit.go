@@ -71,12 +71,10 @@ func (a *App) Report(err error) int {
 		return ExitOK
 	}
 	code, advice := ExitError, ""
-	var h *Hinted
-	var e *api.Error
-	if errors.As(err, &e) {
+	if e, ok := errors.AsType[*api.Error](err); ok {
 		advice = e.Hint
 	}
-	if errors.As(err, &h) {
+	if h, ok := errors.AsType[*Hinted](err); ok {
 		code = cmp.Or(h.Code, ExitError)
 		advice = cmp.Or(h.Hint, advice)
 	}

@@ -152,7 +152,7 @@ func admits(t *testing.T, rule string, user session.Identity, method string) boo
 		t.Fatal(err)
 	}
 
-	allowed, _ := program.Allow(authz.Input{Session: &session.Session{Identity: user, Facts: session.Facts{Method: method}}})
+	allowed, _ := program.Allow(authz.Input{Session: &session.Session{Identity: user, Method: method}})
 	return allowed
 }
 

@@ -79,11 +79,12 @@ func (s *setup) penaltySteps() string {
 			script = "# Replace NODES with a comma-separated list of the nodes' addresses as sshd sees them.\n" +
 				sshpenalty.Script("NODES")
 		}
-		step := "\n" + sshpenalty.Instruction + " Then restart sshd.\n"
+		var step strings.Builder
+		step.WriteString("\n" + sshpenalty.Instruction + " Then restart sshd.\n")
 		for line := range strings.Lines(script) {
-			step += "  " + line
+			step.WriteString("  " + line)
 		}
-		steps = append(steps, step)
+		steps = append(steps, step.String())
 	}
 
 	slices.Sort(steps)

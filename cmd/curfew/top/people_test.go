@@ -71,7 +71,7 @@ type clusterAgent struct{ *agent }
 
 func (a clusterAgent) ClusterConnections(context.Context, control.ConnectionFilter,
 	control.Filter) (api.ClusterConnections, error) {
-	c := api.NodeConnection{ConnectionInfo: api.ConnectionInfo{Subject: "erin", Service: "db"}, Node: "gw-4"}
+	c := api.NodeConnection{Subject: "erin", Service: "db", Node: "gw-4"}
 	return api.ClusterConnections{Connections: []api.NodeConnection{c}, Silent: []string{"gw-2"}}, nil
 }
 

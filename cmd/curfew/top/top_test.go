@@ -72,7 +72,7 @@ func (a *agent) ClusterConnections(_ context.Context, _ control.ConnectionFilter
 
 func (a *agent) Nodes(context.Context) (api.ClusterInfo, error) {
 	return api.ClusterInfo{Nodes: []api.NodeInfo{
-		{Name: "gw-1", State: api.NodeAlive, Ready: true, Health: api.Health{Enforcement: api.EnforcesInKernel}},
+		{Name: "gw-1", State: api.NodeAlive, Ready: true, Enforcement: api.EnforcesInKernel},
 		{Name: "gw-2", State: api.NodeDead}, {Name: "gw-3", State: api.NodeLeft}}}, nil
 }
 

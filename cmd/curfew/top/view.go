@@ -169,11 +169,11 @@ func (m *model) footer() (lines []string) {
 	if m.page != pageEvents && !hasNotice {
 		lines = m.lastEvents()
 	}
-	var tabs string
+	var tabs strings.Builder
 	for i, name := range pages {
-		tabs += plain.Reverse(page(i) == m.page).Render(fmt.Sprintf(" %d %s ", i+1, name))
+		tabs.WriteString(plain.Reverse(page(i) == m.page).Render(fmt.Sprintf(" %d %s ", i+1, name)))
 	}
-	lines = append(lines, "", tabs+quiet.Render(strings.Repeat("─", max(m.width-lipgloss.Width(tabs), 0))))
+	lines = append(lines, "", tabs.String()+quiet.Render(strings.Repeat("─", max(m.width-lipgloss.Width(tabs.String()), 0))))
 
 	if hasNotice {
 		return append(lines, m.notice.lines(m.width, m.height-len(m.header())-len(lines)-minRowsBesideNotice)...)

@@ -32,7 +32,7 @@ func TestHintsAtAddressesKeepTheUserAndNameTheAgent(t *testing.T) {
 	}
 
 	a.hintAtAddresses(addresses.Report{Addresses: []addresses.Entry{{State: addresses.New}}})
-	installed := []addresses.Installation{{UID: 7, Plan: addresses.Plan{Agent: "gw:1"}}}
+	installed := []addresses.Installation{{UID: 7, Agent: "gw:1"}}
 	if err := a.printRemoved(removeResult{}, localUser{uid: 7}, installed, false); err != nil {
 		t.Fatal(err)
 	}

@@ -12,7 +12,6 @@ import (
 	"path/filepath"
 	"testing"
 
-	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/cmd/curfew/cli"
 	"github.com/curfew-proxy/curfew/internal/client"
 	"github.com/curfew-proxy/curfew/test/kit/peers"
@@ -47,7 +46,7 @@ func TestSSHRunsTheInstalledProgram(t *testing.T) {
 	address, _ := client.ParseAddress("127.0.0.1:1")
 	earlier := sshFile{sshFilePath(filepath.Dir(config), address), fmt.Sprintf(sshFileHeader, program)}
 	agent := &client.Agent{Address: address, Store: client.OpenStore(os.Getenv("HOME"), address)}
-	list := []client.Access{{Service: api.Service{Name: "prod", Protocol: "ssh", Accounts: &[]string{"deploy"}}}}
+	list := []client.Access{{Name: "prod", Protocol: "ssh", Accounts: &[]string{"deploy"}}}
 	a := &app{App: &cli.App{Out: io.Discard, Err: io.Discard}}
 	if err := errors.Join(earlier.write(), a.installSSHFile(agent, list, false)); err != nil {
 		t.Fatal(err)

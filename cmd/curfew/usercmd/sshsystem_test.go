@@ -13,7 +13,6 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/cmd/curfew/cli"
 	"github.com/curfew-proxy/curfew/internal/client"
 	"github.com/curfew-proxy/curfew/test/kit"
@@ -48,7 +47,7 @@ func installProd(t *testing.T) installation {
 	in := installation{
 		app:      &app{App: &cli.App{Out: io.Discard, Err: t.Output()}},
 		agent:    &client.Agent{Address: address, Store: client.OpenStore(stores, address)},
-		services: []client.Access{{Service: api.Service{Name: "prod", Protocol: "ssh", Accounts: &accounts}}},
+		services: []client.Access{{Name: "prod", Protocol: "ssh", Accounts: &accounts}},
 	}
 
 	// Without an earlier file, the settings would name the test's own program.

@@ -10,7 +10,6 @@ import (
 	"strings"
 	"time"
 
-	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/internal/client"
 	"github.com/curfew-proxy/curfew/internal/client/sshinclude"
 )
@@ -126,7 +125,7 @@ func (u *sshUpdate) withFormer(list []client.Access) []client.Access {
 		if sshinclude.Covers(family, name) && slices.Contains(families, family) && u.has(family) {
 			continue
 		}
-		list = append(list, client.Access{Service: api.Service{Name: name, Protocol: "ssh"}})
+		list = append(list, client.Access{Name: name, Protocol: "ssh"})
 		families = append(families, sshFamilies(u.agent, []string{name})...)
 	}
 	return list

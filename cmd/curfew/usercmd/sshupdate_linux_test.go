@@ -13,7 +13,6 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/cmd/curfew/cli"
 	"github.com/curfew-proxy/curfew/internal/client"
 	"github.com/curfew-proxy/curfew/test/kit/peers"
@@ -49,7 +48,7 @@ func TestASignInChangesNoNameThatLeadsSomewhere(t *testing.T) {
 	agent := &client.Agent{Address: address, Store: client.OpenStore(home, address)}
 	services := func(names string) (list []client.Access) {
 		for name := range strings.FieldsSeq(names) {
-			list = append(list, client.Access{Service: api.Service{Name: name, Protocol: "ssh"}})
+			list = append(list, client.Access{Name: name, Protocol: "ssh"})
 		}
 		return list
 	}

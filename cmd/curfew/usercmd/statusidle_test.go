@@ -6,13 +6,12 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/internal/client"
 )
 
 func TestStatusSaysWhereTheRuleOfUpDiffers(t *testing.T) {
-	person := []client.Access{{Service: api.Service{Name: "db", CountsPerson: true}}}
-	traffic := []client.Access{{Service: api.Service{Name: "db"}}}
+	person := []client.Access{{Name: "db", CountsPerson: true}}
+	traffic := []client.Access{{Name: "db"}}
 	desktop := client.Presence{Source: "GNOME"}
 	remote := client.Presence{Problem: "this is a remote shell"}
 	lost := client.Presence{Source: "X11", Problem: "no desktop was found"}

@@ -27,7 +27,7 @@ func Link(a, b *Host, name string) error {
 
 // device returns an interface that netlink requests find by name.
 func device(name string) netlink.Link {
-	return &netlink.Device{LinkAttrs: netlink.LinkAttrs{Name: name}}
+	return &netlink.Device{Name: name}
 }
 
 // Address adds addresses to an interface, in networks of /24 or /64.

@@ -160,7 +160,7 @@ func TestTheMarkOfAnEndIsKept(t *testing.T) {
 		t.Fatal(err)
 	}
 	for key := range byte(2) {
-		made, err := table.Create(session.Session{Key: session.Key{key + 1}, Facts: session.Facts{Method: session.MethodBrowser},
+		made, err := table.Create(session.Session{Key: session.Key{key + 1}, Method: session.MethodBrowser,
 			Identity: session.Identity{Issuer: "https://idp", Subject: "alice"}}, time.Hour)
 		clock.pass(time.Minute)
 		if _, endErr := table.End(made.ID, session.End{Reason: session.ReasonLogout}); err != nil || endErr != nil {

@@ -139,12 +139,10 @@ func (a *Authority) SignSSH(c Content, from []netip.Prefix) ([]byte, error) {
 	certificate := &ssh.Certificate{
 		Key: key, Serial: c.Serial, CertType: ssh.UserCert, KeyId: c.Holder, ValidPrincipals: c.Accounts,
 		ValidAfter: uint64(c.Signed.Add(-backdating).Unix()), ValidBefore: uint64(c.Signed.Add(Life).Unix()),
-		Permissions: ssh.Permissions{
-			CriticalOptions: map[string]string{"source-address": strings.Join(networks, ",")},
-			Extensions: map[string]string{ // as ssh-keygen gives them; sshd's own settings can forbid each
-				"permit-pty": "", "permit-port-forwarding": "", "permit-agent-forwarding": "",
-				"permit-X11-forwarding": "", "permit-user-rc": "",
-			},
+		CriticalOptions: map[string]string{"source-address": strings.Join(networks, ",")},
+		Extensions: map[string]string{ // as ssh-keygen gives them; sshd's own settings can forbid each
+			"permit-pty": "", "permit-port-forwarding": "", "permit-agent-forwarding": "",
+			"permit-X11-forwarding": "", "permit-user-rc": "",
 		},
 	}
 	if err := certificate.SignCert(rand.Reader, a.ssh); err != nil {

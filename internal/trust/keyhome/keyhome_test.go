@@ -5,7 +5,7 @@ package keyhome
 import "testing"
 
 func TestCopiesAreToldFromMoves(t *testing.T) {
-	was := Home{Host: Host{Hardware: "vm1", System: "a"}, Inode: 1, Address: "gw.test:7946"}
+	was := Home{Hardware: "vm1", System: "a", Inode: 1, Address: "gw.test:7946"}
 	for name, tt := range map[string]struct {
 		change func(*Home)
 		isCopy bool

@@ -66,7 +66,7 @@ type tracker struct {
 func newTracker(s *Service, aliases Aliases, srv *server, c credentials) *tracker {
 	return &tracker{
 		service: s, aliases: aliases, backend: srv.backend(), relogin: srv.relogin,
-		response: response{capabilities: c.capabilities}, userChange: userChange{auth: srv.auth, collation: c.collation},
+		response: response{capabilities: c.capabilities}, auth: srv.auth, collation: c.collation,
 	}
 }
 

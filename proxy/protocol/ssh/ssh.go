@@ -94,8 +94,8 @@ func (t *Tracker) FromClient(p []byte) wire.Step {
 
 // prefersCompression looks for the list of compression methods in SSH_MSG_KEXINIT (RFC 4253, section 7.1).
 func prefersCompression(p []byte) bool {
-	i := bytes.Index(p, []byte("zlib"))
-	return i >= 0 && !bytes.HasSuffix(p[:i], []byte("none,"))
+	before, _, ok := bytes.Cut(p, []byte("zlib"))
+	return ok && !bytes.HasSuffix(before, []byte("none,"))
 }
 
 // FromServer implements wire.Tracker.

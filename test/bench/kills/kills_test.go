@@ -280,7 +280,7 @@ func (r *rig) sessions(n int) []session.Session {
 		b.Fatal(err)
 	}
 	for i := range n {
-		s := session.Session{Key: session.Key{byte(i), byte(i >> 8), byte(i >> 16), 1}, Facts: session.Facts{Method: session.MethodControl},
+		s := session.Session{Key: session.Key{byte(i), byte(i >> 8), byte(i >> 16), 1}, Method: session.MethodControl,
 			Identity: session.Identity{Issuer: session.MethodControl, Subject: fmt.Sprint("user", i)}}
 		if r.people {
 			s.Method, s.Identity.Issuer, s.Identity.Email = session.MethodBrowser, r.issuer, addressOf(i)

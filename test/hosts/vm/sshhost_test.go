@@ -239,7 +239,7 @@ const connectionLimit = 10 * time.Minute
 // handshake uses the algorithms that cost least in emulation. It closes conn if it fails.
 func (h *host) handshake(conn net.Conn, unixUser string) (*ssh.Client, error) {
 	config := &ssh.ClientConfig{
-		Config:            ssh.Config{KeyExchanges: []string{ssh.KeyExchangeECDHP256}},
+		KeyExchanges:      []string{ssh.KeyExchangeECDHP256},
 		User:              unixUser,
 		Auth:              []ssh.AuthMethod{ssh.PublicKeys(h.key)},
 		HostKeyAlgorithms: []string{ssh.KeyAlgoECDSA256},

@@ -19,7 +19,7 @@ import (
 const siteIP = "10.88.0.1"
 
 var addSiteIP = sync.OnceValue(func() error {
-	lo := &netlink.Device{LinkAttrs: netlink.LinkAttrs{Name: "lo"}}
+	lo := &netlink.Device{Name: "lo"}
 	return netlink.AddrAdd(lo, &netlink.Addr{IPNet: netlink.NewIPNet(net.ParseIP(siteIP))})
 })
 

@@ -14,6 +14,7 @@ import (
 	"crypto/sha256"
 	"encoding/base64"
 	"encoding/json"
+	"maps"
 	"math/big"
 	"net/http"
 	"testing"
@@ -85,9 +86,7 @@ func Set(keys ...*Key) []byte {
 	list := make([]any, len(keys))
 	for i, k := range keys {
 		jwk := map[string]any{"use": "sig", "alg": k.Alg, "kid": k.ID}
-		for name, value := range k.public {
-			jwk[name] = value
-		}
+		maps.Copy(jwk, k.public)
 		list[i] = jwk
 	}
 	b, _ := json.Marshal(map[string]any{"keys": list}) // strings always encode

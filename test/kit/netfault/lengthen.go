@@ -65,17 +65,17 @@ func (d Distance) Lengthen(t testing.TB, device string) error {
 	}
 	t.Cleanup(func() { out.Close() })
 
-	tap := &netlink.Tuntap{LinkAttrs: netlink.LinkAttrs{Name: "far-" + device}, Mode: netlink.TUNTAP_MODE_TAP,
+	tap := &netlink.Tuntap{Name: "far-" + device, Mode: netlink.TUNTAP_MODE_TAP,
 		Flags: netlink.TUNTAP_NO_PI, Queues: 1, NonPersist: true}
 	if err := host.LinkAdd(tap); err != nil {
 		return err
 	}
 
 	index := link.Attrs().Index
-	hook := &netlink.Clsact{QdiscAttrs: netlink.QdiscAttrs{LinkIndex: index, Parent: netlink.HANDLE_CLSACT}}
+	hook := &netlink.Clsact{LinkIndex: index, Parent: netlink.HANDLE_CLSACT}
 	divert := &netlink.U32{
-		FilterAttrs: netlink.FilterAttrs{LinkIndex: index, Parent: netlink.HANDLE_MIN_EGRESS, Protocol: unix.ETH_P_IP},
-		Actions:     []netlink.Action{netlink.NewMirredAction(tap.Index)},
+		LinkIndex: index, Parent: netlink.HANDLE_MIN_EGRESS, Protocol: unix.ETH_P_IP,
+		Actions: []netlink.Action{netlink.NewMirredAction(tap.Index)},
 	}
 
 	var carrying sync.WaitGroup

@@ -134,7 +134,7 @@ func (l *Line) PowerCut(t testing.TB, kill func()) (resume func()) {
 const lineMTU = 9000
 
 func openTUN(ip net.IP) (*os.File, error) {
-	tun := &netlink.Tuntap{LinkAttrs: netlink.LinkAttrs{Name: fmt.Sprint("line", ip[2])}, Mode: netlink.TUNTAP_MODE_TUN,
+	tun := &netlink.Tuntap{Name: fmt.Sprint("line", ip[2]), Mode: netlink.TUNTAP_MODE_TUN,
 		Flags: netlink.TUNTAP_NO_PI, Queues: 1, NonPersist: true}
 	if err := netlink.LinkAdd(tun); err != nil {
 		return nil, err

@@ -108,8 +108,8 @@ func Shape(h *network.Host, dev string, mbitPerSecond int) error {
 		}
 		rate := uint64(mbitPerSecond) * 1e6 / 8
 		return netlink.QdiscReplace(&netlink.Tbf{
-			QdiscAttrs: netlink.QdiscAttrs{LinkIndex: link.Attrs().Index, Handle: netlink.MakeHandle(1, 0), Parent: netlink.HANDLE_ROOT},
-			Rate:       rate, Buffer: netlink.Xmittime(rate, 64<<10), Limit: 20 << 20,
+			LinkIndex: link.Attrs().Index, Handle: netlink.MakeHandle(1, 0), Parent: netlink.HANDLE_ROOT,
+			Rate: rate, Buffer: netlink.Xmittime(rate, 64<<10), Limit: 20 << 20,
 		})
 	})
 }

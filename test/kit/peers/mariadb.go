@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"slices"
 	"strconv"
+	"strings"
 	"testing"
 )
 
@@ -32,14 +33,15 @@ func SecureMariaDB(t testing.TB) Database {
 
 // accountsSQL creates the schemas and accounts of a Database. MariaDB and MySQL spell the privilege for KILL differently.
 func accountsSQL(killPrivilege string) string {
-	sql := "CREATE DATABASE shop;\nCREATE DATABASE scratch;\n"
+	var sql strings.Builder
+	sql.WriteString("CREATE DATABASE shop;\nCREATE DATABASE scratch;\n")
 	for _, a := range []Account{Alice, Bob, Admin, Canceller} {
-		sql += fmt.Sprintf("CREATE USER %s IDENTIFIED BY '%s';\n", a.User, a.Password)
+		sql.WriteString(fmt.Sprintf("CREATE USER %s IDENTIFIED BY '%s';\n", a.User, a.Password))
 	}
 	for _, schema := range []string{"shop", "scratch"} {
-		sql += fmt.Sprintf("GRANT ALL ON %s.* TO %s, %s;\n", schema, Alice.User, Bob.User)
+		sql.WriteString(fmt.Sprintf("GRANT ALL ON %s.* TO %s, %s;\n", schema, Alice.User, Bob.User))
 	}
-	return sql + fmt.Sprintf("GRANT ALL ON *.* TO %s WITH GRANT OPTION;\nGRANT %s ON *.* TO %s;\n",
+	return sql.String() + fmt.Sprintf("GRANT ALL ON *.* TO %s WITH GRANT OPTION;\nGRANT %s ON *.* TO %s;\n",
 		Admin.User, killPrivilege, Canceller.User)
 }
 

@@ -32,12 +32,12 @@ log_disconnections = 0
 func PgBouncer(t testing.TB, postgres Database) Database {
 	t.Helper()
 	dir := newServerDir(t, "postgres")
-	users := ""
+	var users strings.Builder
 	for _, a := range []Account{Alice, Bob, Admin, Canceller} {
-		users += fmt.Sprintf("%q %q\n", a.User, a.Password)
+		users.WriteString(fmt.Sprintf("%q %q\n", a.User, a.Password))
 	}
 	server := netip.MustParseAddrPort(postgres.Addr)
-	db, _ := startPgBouncer(t, dir, server.Addr().String(), server.Port(), users, "")
+	db, _ := startPgBouncer(t, dir, server.Addr().String(), server.Port(), users.String(), "")
 	return db
 }
 

@@ -8,6 +8,7 @@ import (
 	"os/user"
 	"path/filepath"
 	"strconv"
+	"strings"
 	"syscall"
 	"testing"
 	"time"
@@ -95,15 +96,15 @@ func startSecurePostgres(t testing.TB, dir serverDir) (Database, *Process) {
 	cert, key, ca := dir.certificate(t)
 	addr, p := startPostgres(t, dir, "127.0.0.1", "scram-sha-256",
 		"--ssl=on", "--ssl_cert_file="+cert, "--ssl_key_file="+key)
-	sql := ""
+	var sql strings.Builder
 	for _, a := range []Account{Alice, Bob, Admin, Canceller} {
-		sql += fmt.Sprintf("CREATE USER %s PASSWORD '%s';\n", a.User, a.Password)
+		sql.WriteString(fmt.Sprintf("CREATE USER %s PASSWORD '%s';\n", a.User, a.Password))
 	}
-	sql += "GRANT pg_signal_backend, pg_read_all_stats TO " + Canceller.User + ";\n"
-	sql += fmt.Sprintf(`ALTER USER %s SUPERUSER; CREATE DATABASE shop OWNER %s;
+	sql.WriteString("GRANT pg_signal_backend, pg_read_all_stats TO " + Canceller.User + ";\n")
+	sql.WriteString(fmt.Sprintf(`ALTER USER %s SUPERUSER; CREATE DATABASE shop OWNER %s;
 \connect shop
-CREATE SCHEMA scratch AUTHORIZATION %[2]s;`, Admin.User, Alice.User)
-	runPSQL(t, dir, addr, sql)
+CREATE SCHEMA scratch AUTHORIZATION %[2]s;`, Admin.User, Alice.User))
+	runPSQL(t, dir, addr, sql.String())
 	return Database{addr, addr, ca}, p
 }
 

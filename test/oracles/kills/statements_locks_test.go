@@ -191,7 +191,7 @@ func (r *round) setLockScene(scene lockScene) (send func() reply) {
 		r.gatherCrowd(scene.crowd)
 	}
 
-	waiter := job{work: work{name: "waiter", blocked: []string{l.waiter}}, laptop: alice, service: waitsAt, tunnel: true,
+	waiter := job{name: "waiter", blocked: []string{l.waiter}, laptop: alice, service: waitsAt, tunnel: true,
 		waitsFor: holder}
 	r.promise(&waiter, scene)
 	r.startPool(waiter, 1+scene.pool)

@@ -89,7 +89,7 @@ func draw(rng *rand.Rand, from, to time.Duration) time.Duration {
 
 func (w *world) create(rng *rand.Rand) {
 	n, l := w.anyNode(rng)
-	s := session.Session{Identity: session.Identity{Issuer: "https://idp", Subject: fmt.Sprint("user", rng.IntN(30))}, Facts: session.Facts{Method: "browser"}}
+	s := session.Session{Identity: session.Identity{Issuer: "https://idp", Subject: fmt.Sprint("user", rng.IntN(30))}, Method: "browser"}
 	for i := range 4 {
 		binary.BigEndian.PutUint64(s.Key[8*i:], rng.Uint64())
 	}
@@ -123,7 +123,7 @@ func (w *world) extend(rng *rand.Rand) {
 	if old == nil {
 		return
 	}
-	s := session.Session{Key: old.key, Identity: session.Identity{Issuer: "https://idp", Subject: old.subject}, Facts: session.Facts{Method: "browser", Supersedes: old.id}, IdleTimeout: old.idle}
+	s := session.Session{Key: old.key, Identity: session.Identity{Issuer: "https://idp", Subject: old.subject}, Method: "browser", Supersedes: old.id, IdleTimeout: old.idle}
 	binary.BigEndian.PutUint64(s.ID[:], rng.Uint64())
 	binary.BigEndian.PutUint64(s.ID[8:], rng.Uint64())
 	w.book.mu.Lock()

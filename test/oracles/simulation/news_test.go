@@ -27,7 +27,7 @@ func (h *host) suspend(s session.Suspension) {
 
 // signInPerson creates a session that has an idle timeout, and whose end leaves a mark.
 func (f *fleet) signInPerson(h *host, name string) session.Session {
-	s := session.Session{IdleTimeout: idleTimeout, Facts: session.Facts{Method: session.MethodBrowser},
+	s := session.Session{IdleTimeout: idleTimeout, Method: session.MethodBrowser,
 		Identity: session.Identity{Issuer: "https://idp", Subject: name}}
 	copy(s.Key[:], name)
 	s, err := h.table.Create(s, time.Hour)

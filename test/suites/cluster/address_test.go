@@ -59,7 +59,7 @@ func replaceAddress(old, now string) error {
 			continue
 		}
 
-		link := &netlink.Device{LinkAttrs: netlink.LinkAttrs{Index: address.LinkIndex}}
+		link := &netlink.Device{Index: address.LinkIndex}
 		if err := netlink.AddrDel(link, &address); err != nil {
 			return err
 		}

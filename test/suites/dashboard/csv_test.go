@@ -62,8 +62,8 @@ func (o *office) testCSVEqualsThatOfTheCommand(t *testing.T) {
 // testCSVHasAllPages goes on with the first page of testTimeline.
 func (o *office) testCSVHasAllPages(t *testing.T) {
 	o.answer(t, "audit/accesses.*cursor=older", api.AccessPage{
-		Accesses:     []api.AuditedAccess{{Subject: "oldest"}},
-		SearchStatus: api.SearchStatus{Notices: []api.SearchNotice{{Text: "no response from gw-2", Incomplete: true}}},
+		Accesses: []api.AuditedAccess{{Subject: "oldest"}},
+		Notices:  []api.SearchNotice{{Text: "no response from gw-2", Incomplete: true}},
 	})
 
 	got := o.download(t, "accesses-incomplete.csv")

@@ -235,7 +235,7 @@ func htmlOf(output string) string {
 	open := 0
 	return escapes.ReplaceAllStringFunc(html.EscapeString(output), func(code string) string {
 		var css []string
-		for _, n := range strings.Split(escapes.FindStringSubmatch(code)[1], ";") {
+		for n := range strings.SplitSeq(escapes.FindStringSubmatch(code)[1], ";") {
 			if style := styles[n]; style != "" {
 				css = append(css, style)
 			}

@@ -68,7 +68,7 @@ func testProcesses(t *testing.T, b *sso.Tab) {
 	b.Holds(t, fitsScreen)
 	b.Screenshot(t, "phone-killed-processes", "light")
 
-	ended := &api.AuditedProcesses{ProcessCounts: api.ProcessCounts{Ended: 3}, List: list[:3]}
+	ended := &api.AuditedProcesses{Ended: 3, List: list[:3]}
 	fakeAnswer(t, b, "v1/audit", killreport.DescribePage(api.AuditPage{Records: []api.AuditRecord{
 		{Action: api.AuditKill, By: "carol", Kill: &api.AuditedKill{}, Verdict: &api.Verdict{Over: true}, Processes: ended},
 		{Action: api.AuditProcesses, Subject: "frank", Reason: "idle-timeout", Processes: ended},

@@ -37,7 +37,7 @@ func (o *office) testRareAnswers(t *testing.T) {
 		{Name: "good", State: api.NodeAlive, Ready: true, Health: kernel},
 		{Name: "starting", State: api.NodeAlive, Health: kernel},
 		{Name: "old", State: api.NodeAlive, Ready: true},
-		{Name: "open", State: api.NodeAlive, Ready: true, Health: api.Health{Enforcement: api.EnforcesWithoutGate}},
+		{Name: "open", State: api.NodeAlive, Ready: true, Enforcement: api.EnforcesWithoutGate},
 	}})
 	o.open(t, "nodes")
 	o.Shows(t, "#figure-health.warn", "1 of 4 nodes")
@@ -84,8 +84,8 @@ func (o *office) testTimeline(t *testing.T) {
 			access("mallory", "owner", at(14, 5), at(15, 20), "killed"),
 			access("grace", "reader", at(18, 0), time.Time{}, api.AccessOpen),
 		},
-		SearchStatus: api.SearchStatus{More: true, Next: "older", Notices: []api.SearchNotice{
-			{Kind: api.NoticeRemoved, Text: "gw-3 was removed from the cluster, and its records are missing"}}},
+		More: true, Next: "older", Notices: []api.SearchNotice{
+			{Kind: api.NoticeRemoved, Text: "gw-3 was removed from the cluster, and its records are missing"}},
 	})
 	o.answer(t, "audit/accesses.*cursor=older", api.AccessPage{Accesses: []api.AuditedAccess{
 		access("backup", "reader", at(-2, 0), at(3, 10), api.AccessClosed),

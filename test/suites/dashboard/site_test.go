@@ -169,7 +169,7 @@ func (s *site) join(t *testing.T, name string) {
 	})
 }
 
-var loopback = &netlink.Device{LinkAttrs: netlink.LinkAttrs{Name: "lo", Index: 1}}
+var loopback = &netlink.Device{Name: "lo", Index: 1}
 
 // sendFrom gives new connections to 127.0.0.1 the address of a person, until restore is called. The provider and
 // Chromium work only on that address, so people cannot have hosts of their own.

@@ -66,7 +66,7 @@ func testStoredPasswords(t *testing.T, f *accountFixture) {
 // testOlderRedis has Debian's Redis, which takes no user from a certificate.
 func testOlderRedis(t *testing.T) {
 	t.Parallel()
-	checkStoredPasswords(t, &fixture{server: server{name: "redis", dialect: redisDialect}, db: peers.SecureRedis(t)})
+	checkStoredPasswords(t, &fixture{name: "redis", dialect: redisDialect, db: peers.SecureRedis(t)})
 }
 
 func checkStoredPasswords(t *testing.T, f *fixture) {

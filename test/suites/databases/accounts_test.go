@@ -162,7 +162,7 @@ type accountFixture struct {
 func newAccountFixture(t *testing.T, s accountServer) *accountFixture {
 	t.Helper()
 	f := &accountFixture{
-		fixture:   &fixture{server: server{name: s.name, dialect: s.dialect}},
+		fixture:   &fixture{name: s.name, dialect: s.dialect},
 		trusted:   service{name: "db", tls: true, accounts: bothAccounts, authority: newAuthority(t)},
 		untrusted: service{name: "untrusted", tls: true, accounts: readerAccount, authority: newAuthority(t)},
 	}

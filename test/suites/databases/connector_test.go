@@ -119,7 +119,7 @@ func TestCertificateForOneConnectorOpensNoOther(t *testing.T) {
 		}
 		t.Run(s.name, func(t *testing.T) {
 			t.Parallel()
-			f := &accountFixture{fixture: &fixture{server: server{name: s.name, dialect: s.dialect}}, connector: "db1"}
+			f := &accountFixture{fixture: &fixture{name: s.name, dialect: s.dialect}, connector: "db1"}
 			db := service{name: "db", tls: true, accounts: bothAccounts, authority: newAuthority(t)}
 			server := s.start(t, func(path string, flags ...string) peers.Parts {
 				return f.show(t, db.authority, path, flags...)

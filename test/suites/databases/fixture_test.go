@@ -124,7 +124,7 @@ func (f *fixture) newClient(t *testing.T, c cell) *client {
 }
 
 func (f *fixture) directClient() *client {
-	c := &client{fixture: f, cell: cell{way: direct}, account: peers.Alice}
+	c := &client{fixture: f, way: direct, account: peers.Alice}
 	c.setAddr(f.db.Addr)
 	return c
 }

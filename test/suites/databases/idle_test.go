@@ -105,7 +105,7 @@ func TestIdleSSH(t *testing.T) {
 	kit.Long(t)
 	t.Parallel()
 	sshd := peers.OpenSSH(t)
-	f := &fixture{server: server{dialect: &dialect{protocol: "ssh"}}, db: peers.Database{Addr: sshd.Addr}}
+	f := &fixture{dialect: &dialect{protocol: "ssh"}, db: peers.Database{Addr: sshd.Addr}}
 	a := f.startAgent(t, idleConfig(t), plainService)
 	run := func(typed, ready, program string, args ...string) *client {
 		c := a.newPerson(t, cell{ownPort, plainService})

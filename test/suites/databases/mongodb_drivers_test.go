@@ -37,7 +37,7 @@ func (s *mongoSite) testDrivers(t *testing.T) {
 	peers.Need(t, "/usr/lib/python3/dist-packages/pymongo/__init__.py")
 	peers.InstallNPM(t, "../clients/programs")
 
-	f := &fixture{server: server{dialect: &dialect{protocol: "mongodb"}}, db: s.primary.Database}
+	f := &fixture{dialect: &dialect{protocol: "mongodb"}, db: s.primary.Database}
 	shop := service{name: "shop", extra: cancelAs(t, peers.Canceller)}
 	a := f.startAgent(t, harness.Config{Extra: harness.SlowHandshakes}, shop)
 

@@ -183,7 +183,7 @@ func TestCapabilitiesOfTheUnitSuffice(t *testing.T) {
 		t.Fatal("the unit has no CapabilityBoundingSet")
 	}
 	bounds := "-all"
-	for _, name := range strings.Fields(set) {
+	for name := range strings.FieldsSeq(set) {
 		bounds += ",+" + strings.ToLower(strings.TrimPrefix(name, "CAP_"))
 	}
 	e := startEcho(t)

@@ -37,7 +37,7 @@ type fleet struct {
 func newFleet(t testing.TB, hosts int) *fleet {
 	t.Helper()
 	kit.SkipIfShort(t, "needs root, for agents")
-	return &fleet{Cluster: harness.Cluster{Net: harness.NewNetwork(t, hosts)}}
+	return &fleet{Net: harness.NewNetwork(t, hosts)}
 }
 
 // add starts the agent of the next host. Services runs on that host, and returns their YAML.

@@ -230,7 +230,7 @@ func TestClaimFromAnotherNamespaceIsRefused(t *testing.T) {
 		runtime.LockOSThread() // never unlocked
 		err := unix.Unshare(unix.CLONE_NEWNET)
 		if err == nil {
-			err = netlink.LinkSetUp(&netlink.Device{LinkAttrs: netlink.LinkAttrs{Name: "lo"}})
+			err = netlink.LinkSetUp(&netlink.Device{Name: "lo"})
 		}
 		if err == nil {
 			r.listen(r.sshd.Addr().String())

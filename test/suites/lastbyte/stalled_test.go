@@ -97,7 +97,7 @@ func TestStalledPeersAreResetWhileTheAgentIsFrozen(t *testing.T) {
 // open returns a round whose ends are connected, and neither send nor read.
 func (f *fixture) open(tr transport, ttl, idleTimeout time.Duration) *round {
 	f.t.Helper()
-	r := &round{class: class{transport: tr, family: 4}, number: f.rounds, from: clientAddr(4, int(f.rounds))}
+	r := &round{transport: tr, family: 4, number: f.rounds, from: clientAddr(4, int(f.rounds))}
 	f.rounds++
 
 	r.rand = rand.New(rand.NewPCG(r.number, 0))

@@ -35,7 +35,7 @@ func TestASearchForAHostsServiceFindsItsOwnOrders(t *testing.T) {
 	for _, n := range s.Nodes {
 		for _, action := range []string{"", api.AuditKill, api.AuditLock} {
 			page, err := s.Nodes[2].Control.AuditRecords(t.Context(),
-				api.AuditSearch{AuditQuery: api.AuditQuery{Service: "echo." + n.Name, Action: action}})
+				api.AuditSearch{Service: "echo." + n.Name, Action: action})
 			kit.Check(t, err)
 
 			found := map[string]int{}

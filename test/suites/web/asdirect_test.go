@@ -10,6 +10,7 @@ import (
 	"compress/zlib"
 	"flag"
 	"fmt"
+	"maps"
 	"math/rand/v2"
 	"net/http"
 	"net/http/httptest"
@@ -140,9 +141,7 @@ func serveSloppyPage(w http.ResponseWriter, r *http.Request) {
 	}
 
 	p := newSloppyPage(seed)
-	for name, values := range p.header {
-		w.Header()[name] = values
-	}
+	maps.Copy(w.Header(), p.header)
 	w.Write(p.body)
 }
 
