@@ -87,6 +87,10 @@ func (t KillTotals) Proof() string {
 
 // Describe is Proof for a verdict, with the problems that the totals and the statements do not show.
 func (t KillTotals) Describe(v Verdict) string {
+	if v.MatchedNobody() { // so there was nothing to verify
+		return describeWay(GoesOnUnmatched).Text
+	}
+
 	t.Verified = v.Over
 	var text strings.Builder
 	text.WriteString(t.Proof())

@@ -278,3 +278,15 @@ func TestSignInHasTheGroupsThatFit(t *testing.T) {
 		}
 	}
 }
+
+func TestAMissIsNotRecordedAsAFailedTermination(t *testing.T) {
+	r := newRig()
+	err := r.Killed(api.KillRequest{Subject: "nobody"}, api.KillResult{Verified: true, Unmatched: true}, api.Caller{}, nil)
+	if err != nil {
+		t.Fatal(err)
+	}
+
+	if got := r.events[0].Detail; !strings.Contains(got, "didn't match anyone") || strings.Contains(got, "NOT VERIFIED") {
+		t.Errorf("the event says %q", got)
+	}
+}

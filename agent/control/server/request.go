@@ -87,7 +87,7 @@ func readSelectors(r *http.Request, v any) (blank []string, _ error) {
 // checkField refuses a value that can't be decoded without loss, and reports whether it's a blank selector.
 func checkField(name string, value json.RawMessage) (isBlank bool, _ error) {
 	if !jsontext.Value(value).IsValid() {
-		return false, badField(name, "isn't valid UTF-8, has half of a surrogate pair, or repeats a key")
+		return false, badField(name, jsonbody.ErrNotUnicode.Error()+", or repeats a key")
 	}
 
 	isName := slices.Contains(nameFields, name)

@@ -79,7 +79,8 @@ func TestGeneratedClientsMaySendNullForUnusedFields(t *testing.T) {
 }
 
 func TestASelectorArrivesUnchangedOrNotAtAll(t *testing.T) {
-	damaged := []string{"\"caf\xe9\"", `"a\ud800"`, `"a\u0000b"`, "\"a\nb\"", `17`, `"` + strings.Repeat("a", maxName+1) + `"`}
+	damaged := []string{"\"caf\xe9\"", `"a\ud800"`, `"CORP\jo"`, `"a\u0000b"`, "\"a\nb\"", `17`,
+		`"` + strings.Repeat("a", maxName+1) + `"`}
 	for _, field := range []string{"session", "subject", "group", "service", "node"} {
 		for _, value := range damaged {
 			if got, accepted := killOf(t, "/v1/kill", `{"`+field+`": `+value+`}`); accepted {
@@ -156,6 +157,7 @@ func TestAKillTakesAnyReason(t *testing.T) {
 		"\"caf\xe9\"":        "caf\uFFFD",
 		`"cut \ud83d"`:       "cut \uFFFD",
 		`"a", "Reason": "b"`: "b",
+		`"by CORP\jo"`:       "by CORP\uFFFDjo",
 	} {
 		for _, path := range []string{"/v1/kill", "/v1/locks"} {
 			if got, _ := killOf(t, path, `{"subject": "alice", "reason": `+reason+`}`); got.Reason != want {

@@ -49,8 +49,9 @@ also covers --connection and --local.
 The last line is the verdict. The exit code is one of:
   0  nothing is left on any node, even if a known user had nothing to terminate;
      with --dry-run, every node responded
-  1  nothing matches, and the kill doesn't refer to a known user, group member,
-     or session
+  1  no live session matches, and the kill doesn't refer to a known user, group
+     member, or session; with --dry-run, --service, --node, or --where, only
+     live sessions count
   3  access may continue: a connection, database statement, or tracked process
      may be left; a node didn't respond or wasn't waited for (--no-wait); a
      removed node or a created session may still be serving the user; or the

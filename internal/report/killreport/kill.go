@@ -90,14 +90,17 @@ func (k Kill) nobody() string {
 	return "No live session matches" + onlyMember
 }
 
-// spellingHint returns the advice after a request that matched nobody, or "" if the request has no name.
+// spellingHint returns the advice after a request that matched nobody, or "" if there is none.
 func (k Kill) spellingHint() string {
+	req := k.Request
 	switch {
 	case len(k.Result.Near) > 0:
 		return "did you mean: " + strings.Join(k.Result.Near, ", ")
-	case k.Request.Group != "":
+	case req.Service != "" || req.Node != "" || req.Where != "": // the name may well be right
+		return "a kill by service, node, or expression has to match a live session"
+	case req.Group != "":
 		return "check the spelling of the group, which is case-sensitive"
-	case k.Request.Subject != "":
+	case req.Subject != "":
 		return "check the spelling of the name"
 	}
 	return ""
@@ -158,7 +161,7 @@ func (k Kill) words(verdict api.Verdict) VerdictText {
 	case req.Connection != 0:
 		w.After = "The session is still live."
 
-	case res.Lock != nil && res.FoundNobody():
+	case res.Lock != nil && res.Unmatched:
 		w.Done = k.nobody()
 
 	case req.EndsWholeAccess():

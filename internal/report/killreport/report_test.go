@@ -144,6 +144,11 @@ func TestVerdictsOnKills(t *testing.T) {
 			k.Result = api.KillResult{Unmatched: true, Lock: &api.Lock{Subject: "alcie"}, Near: []string{"alice"}}
 		}, Bad, "The lock was created, but it didn't match anyone. Did you mean: alice"},
 
+		{"a user who isn't on the service", func(k *Kill) {
+			k.Request.Service = "db"
+			k.Result = api.KillResult{Unmatched: true}
+		}, Bad, "No live session matches. A kill by service, node, or expression has to match a live session."},
+
 		{"a lock without room", func(k *Kill) {
 			k.Request.Lock = true
 			k.Result.NotLocked = "soar already has 10000 locks"

@@ -58,7 +58,7 @@ func (k Kill) waysBack() (warnings []string) {
 		}
 		warn("no known user has this name; %s", advice)
 	}
-	if l := res.Lock; l != nil && l.Group != "" && res.FoundNobody() {
+	if l := res.Lock; l != nil && l.Group != "" && res.Unmatched {
 		warn("no known user belongs to this group; the lock will apply to anyone who signs in with it")
 	}
 	return warnings

@@ -14,6 +14,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"regexp"
 )
 
 // Field is a member of a JSON object. Value is valid JSON, except that it may have invalid Unicode or repeated names.
@@ -23,9 +24,9 @@ type Field struct {
 }
 
 // Fields returns the members of the one JSON object in body, in order and including those with the same name. It
-// accepts what templates add to JSON: a byte order mark, and unescaped control characters in strings.
+// accepts what templates add to JSON: a byte order mark, and unescaped control characters and backslashes in strings.
 func Fields(body []byte) ([]Field, error) {
-	body = escapeControls(bytes.TrimPrefix(body, []byte("\uFEFF")))
+	body = repairStrings(bytes.TrimPrefix(body, []byte("\uFEFF")))
 	decoder := jsontext.NewDecoder(bytes.NewBuffer(body), jsontext.AllowInvalidUTF8(true),
 		jsontext.AllowDuplicateNames(true))
 
@@ -60,32 +61,39 @@ func Fields(body []byte) ([]Field, error) {
 	return fields, nil
 }
 
-// escapeControls escapes the control characters inside strings, which keeps their meaning.
-func escapeControls(body []byte) []byte {
-	escaped := make([]byte, 0, len(body))
+// validEscape matches an escape sequence at the start of a text.
+var validEscape = regexp.MustCompile(`^\\(["\\/bfnrt]|u[0-9a-fA-F]{4})`)
+
+// repairStrings makes valid JSON of strings into which a template has pasted unescaped text.
+func repairStrings(body []byte) []byte {
+	repaired := make([]byte, 0, len(body))
 	var inString, afterBackslash bool
 
-	for _, b := range body {
+	for i, b := range body {
 		switch {
 		case afterBackslash:
 			afterBackslash = false
 		case b == '"':
 			inString = !inString
-		case inString && b == '\\':
+		case inString && b == '\\' && validEscape.Match(body[i:]):
 			afterBackslash = true
+		case inString && b == '\\':
+			// Other backslashes in the same text may have passed for escapes, as in CORP\nick. Invalid UTF-8 marks the
+			// text as damaged, so it can still be a reason but never a name.
+			b = 0xff
 		case inString && b < ' ':
-			escaped = fmt.Appendf(escaped, `\u%04x`, b)
+			repaired = fmt.Appendf(repaired, `\u%04x`, b)
 			continue
 		}
-		escaped = append(escaped, b)
+		repaired = append(repaired, b)
 	}
-	return escaped
+	return repaired
 }
 
 // Errors of [Text]. Each completes a sentence that begins with the name of the field.
 var (
 	ErrNotText    = errors.New("is not a string")
-	ErrNotUnicode = errors.New("isn't valid UTF-8, or has half of a surrogate pair")
+	ErrNotUnicode = errors.New("isn't valid UTF-8, or has an unescaped backslash or half of a surrogate pair")
 )
 
 // Text returns the string in a value, or an error if decoding would change it. A missing value and null are "".

@@ -12,6 +12,7 @@ import (
 
 func TestFields(t *testing.T) {
 	for body, want := range map[string]string{
+		`{"a":"CORP\jo C:\users\\"}`:        "[{a \"CORP\xffjo C:\xffusers\\\\\"}]",
 		`{}`:                                `[]`,
 		"\uFEFF { \"a\" :\n1 }\r\n":         `[{a 1}]`,
 		`{"a":1,"a":{"b":1,"b":2}}`:         `[{a 1} {a {"b":1,"b":2}}]`,
@@ -24,7 +25,7 @@ func TestFields(t *testing.T) {
 		}
 	}
 
-	for _, body := range []string{``, `null`, `[]`, `{`, `{"a"}`, `{"a":1,}`, `{"a":"\x"}`, `{}{}`, `{}] anything`} {
+	for _, body := range []string{``, `null`, `[]`, `{`, `{"a"}`, `{"a":1,}`, `{}{}`, `{}] anything`} {
 		if fields, err := Fields([]byte(body)); err == nil {
 			t.Errorf("%q was accepted as %s", body, fields)
 		}

@@ -7,7 +7,7 @@ import { target } from "./locks.js";
 import { localTimes, timeOf } from "./parts.js";
 import { Search } from "./search.js";
 import { statements } from "./statements.js";
-import { problems } from "./verdict.js";
+import { matchedNobody, problems } from "./verdict.js";
 
 const pause = 300; // ms without typing, before the search
 
@@ -73,6 +73,8 @@ function what(r) {
  * @returns {{destroyed: number, proof: string}}
  */
 function totals({ kill, verdict }) {
+  if (matchedNobody(verdict)) return { destroyed: 0, proof: problems(verdict) };
+
   const nodes = kill.nodes ?? [];
   const sum = (field) => Math.max(kill[field], nodes.reduce((total, n) => total + n[field], 0));
   const passed = nodes.filter((n) => n.state === "passed").map((n) => n.name);

@@ -10,6 +10,17 @@ import { isolate } from "./bidi.js";
  */
 
 const limit = 5;
+const noMatch = "no-match";
+
+/**
+ * matchedNobody reports whether a request's only failure is that it matched nobody. The agent doesn't report a miss
+ * together with a failed node.
+ * @param {Verdict} verdict
+ * @returns {boolean}
+ */
+export function matchedNobody(verdict) {
+  return verdict.may_go_on?.length === 1 && verdict.may_go_on[0] === noMatch;
+}
 
 /**
  * problems lists the first problems in one line. It is empty if there are none.
@@ -20,7 +31,9 @@ export function problems(verdict) {
   const all = verdict.problems ?? [];
   const texts = all.slice(0, limit).map((p) => isolate(p.text));
   if (all.length > limit) texts.push(`and ${all.length - limit} more`);
-  if (verdict.may_go_on) texts.push(`access may continue: ${verdict.may_go_on.join(", ")}`);
+  const ways = (verdict.may_go_on ?? []).filter((way) => way !== noMatch);
+  if (ways.length) texts.push(`access may continue: ${ways.join(", ")}`);
+  if (verdict.may_go_on?.includes(noMatch)) texts.push("the request didn't match anyone");
 
   return texts.join("; ");
 }
