@@ -3,6 +3,7 @@
 package config
 
 import (
+	"math/rand/v2"
 	"strings"
 	"testing"
 	"time"
@@ -44,6 +45,41 @@ func TestACommentMustNotSwallowALaterLine(t *testing.T) {
 		isRefused := err != nil && strings.Contains(err.Error(), "swallows") && strings.Contains(err.Error(), "use |")
 		if isRefused != tc.swallows || (err != nil && !isRefused) {
 			t.Errorf("%s: %v", name, err)
+		}
+	}
+}
+
+// The check depends on positions, which the YAML library reports differently for each way to write a value.
+func TestNoLayoutHidesASwallowedLine(t *testing.T) {
+	random := rand.New(rand.NewPCG(1, 2))
+	pick := func(choices ...string) string { return choices[random.IntN(len(choices))] }
+	const indent = "\n      "
+
+	for range 2000 {
+		open, end, _ := strings.Cut(pick(">-"+indent+"|", ">"+indent+"|", "'|'", `"|"`, "|", "|"), "|")
+		open = pick("", "  ", "&rule ") + open
+		if !strings.Contains(open, ">") {
+			open = pick("", "", indent) + open
+		}
+
+		lines := []string{"true"}
+		for range random.IntN(3) {
+			lines = append(lines, "&& "+pick("true", "1  <  2", "size([1]) == 1"))
+		}
+		commented := random.IntN(len(lines))
+		lines[commented] += pick(" // note", "//", "  // é, or 😀", " // see https://a.test/")
+		for i := range lines {
+			lines[i] += pick("", "", " ", "   ")
+		}
+
+		text := "services:\n  - name: db\n    upstream: a:1\n    allow: " + open + strings.Join(lines, indent) + end +
+			pick("", "\n", "\n    protocol: tcp\n")
+		text = strings.ReplaceAll(text, "\n", pick("\n", "\r\n"))
+
+		_, err := parseText(text)
+		isRefused := err != nil && strings.Contains(err.Error(), "swallows")
+		if isRefused != (commented < len(lines)-1) || (err != nil && !isRefused) {
+			t.Fatalf("%q: %v", text, err)
 		}
 	}
 }
