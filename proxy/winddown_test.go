@@ -86,8 +86,15 @@ func (r *rig) stopNow() {
 func (r *rig) isRelaying() bool {
 	for _, c := range r.proxy.live.snapshot() {
 		c.mu.Lock()
-		relaying := c.flow != nil || c.pumps != nil
+		f, relaying := c.flow, c.pumps != nil
 		c.mu.Unlock()
+
+		// A flow relays the data of the start-up first, and can only say goodbye once its loop has taken it over.
+		if f != nil {
+			f.loop.mu.Lock()
+			relaying = int(f.slot) < len(f.loop.slots) && f.loop.slots[f.slot].flow == f
+			f.loop.mu.Unlock()
+		}
 		if relaying {
 			return true
 		}
