@@ -29,6 +29,12 @@ func OpenTunnelAtTerminal(ctx context.Context, agent *Agent, service string, log
 	if refusal == nil || !login {
 		return t, refusal
 	}
+	return ReopenTunnelAtTerminal(ctx, agent, service, refusal)
+}
+
+// ReopenTunnelAtTerminal is the rest of OpenTunnelAtTerminal, after OpenTunnel has returned a refusal.
+func ReopenTunnelAtTerminal(ctx context.Context, agent *Agent, service string, refusal error) (*Tunnel, error) {
+	var t *Tunnel
 	err := loginAtTerminal(ctx, StdioConfig{Agent: agent, Service: service}, refusal)
 	switch err {
 	case refusal:

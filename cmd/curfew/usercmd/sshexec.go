@@ -6,10 +6,12 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"io"
 	"os"
 	"os/user"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/curfew-proxy/curfew/cmd/curfew/cli"
 	"github.com/curfew-proxy/curfew/internal/client"
@@ -31,17 +33,29 @@ func (a *app) agentForMatch(ctx context.Context, agentFlag, host string) (*clien
 	return agent, service, nil
 }
 
+// signInProbeTimeout is how long ssh waits to learn whether the user has to sign in.
+const signInProbeTimeout = 2 * time.Second
+
 // signInForSSH is the only command for a host without accounts. Its Match block is empty, so it just has to finish.
 func (a *app) signInForSSH(ctx context.Context, agentFlag, host string) error {
 	if !client.InForeground() { // nobody could sign in, so a script needn't wait for the agent twice
 		return nil
 	}
 
-	agent, service, err := a.agentForMatch(ctx, agentFlag, host)
+	// ssh may not need the agent at all, as when it shares a connection. If it does, the ProxyCommand waits for it.
+	probeCtx, cancel := context.WithTimeout(ctx, signInProbeTimeout)
+	defer cancel()
+
+	agent, service, err := a.agentForMatch(probeCtx, agentFlag, host)
 	if err != nil {
 		return err
 	}
-	if _, err := client.OpenTunnelAtTerminal(ctx, agent, service, true); err != nil {
+	_, refusal := client.OpenTunnel(probeCtx, agent, service, io.Discard)
+	if refusal == nil || probeCtx.Err() != nil {
+		return nil
+	}
+
+	if _, err := client.ReopenTunnelAtTerminal(ctx, agent, service, refusal); err != nil {
 		return withExitCode(errors.Join(cli.ErrQuiet, err))
 	}
 	return nil
