@@ -22,6 +22,9 @@ fi
 if [ ! -e "$config" ] && [ ! -e /etc/curfew/connector.yaml ]; then
 	echo "curfew: to configure and start it, run: curfew setup"
 fi
+if [ -e /etc/curfew/connector.yaml ] && ! curfew config check /etc/curfew/connector.yaml >/dev/null; then
+	echo "curfew: the new version rejects /etc/curfew/connector.yaml; fix it before the next restart or reboot" >&2
+fi
 [ -d /run/systemd/system ] || exit 0
 systemctl daemon-reload
 if systemctl is-active --quiet curfew-connector; then # a restart could cut the ssh connection that runs this upgrade
