@@ -80,7 +80,7 @@ func Start(t testing.TB, c Config) *Agent {
 	t.Cleanup(func() { os.RemoveAll(dir) })
 	kit.Check(t, os.Chmod(dir, 0o755)) // the proxy's user needs to reach its state
 	a := &Agent{
-		Name: cmp.Or(c.Name, "test-"+strings.ToLower(rand.Text()[:8])), Dir: dir,
+		Name: cmp.Or(c.Name, randomName()), Dir: dir,
 		Gateway: c.Gateway, Socket: filepath.Join(dir, "run", "control.sock"),
 	}
 	if a.Gateway == "" {
@@ -394,4 +394,18 @@ func Decode[T any](t testing.TB, r Result) (value T) {
 		t.Fatalf("%v: %+v", err, r)
 	}
 	return value
+}
+
+// randomName returns a name for a node. It alternates letters and digits, so that it can't contain a word or a number
+// that a test looks for in some output.
+func randomName() string {
+	name := []byte("test-")
+	for _, b := range []byte(rand.Text()[:8]) {
+		if len(name)%2 == 1 {
+			name = append(name, 'a'+b%26)
+		} else {
+			name = append(name, '0'+b%10)
+		}
+	}
+	return string(name)
 }
