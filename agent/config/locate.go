@@ -5,10 +5,8 @@ package config
 import (
 	"strings"
 	"unicode"
-	"unicode/utf8"
 
 	"github.com/goccy/go-yaml/ast"
-	"github.com/goccy/go-yaml/token"
 )
 
 // locate converts a position within a text value to a position in the file. Lines and columns count from 1. If the value
@@ -29,9 +27,6 @@ func (d *document) locate(key string, line, column int) (int, int) {
 			return startLine - 1, 1
 		}
 	}
-	if t := n.GetToken(); t.Type == token.StringType {
-		startColumn = plainStart(d.lines[startLine-1], t, startColumn)
-	}
 	endLine := min(startLine+len(value), len(d.lines)) // each line adds to the value
 	w := &walker{src: []rune(strings.Join(d.lines[startLine-1:endLine], "\n")), pos: startColumn - 1}
 	if c := w.at(0); n.Type() != ast.LiteralType && (c == '"' || c == '\'') {
@@ -44,17 +39,6 @@ func (d *document) locate(key string, line, column int) (int, int) {
 	before := string(w.src[:w.pos])
 	lastBreak := strings.LastIndexByte(before, '\n')
 	return startLine + strings.Count(before, "\n"), len([]rune(before[lastBreak+1:])) + 1
-}
-
-// plainStart returns the column at which an unquoted value begins. The library's own column is off by the spaces at the
-// end of the line.
-func plainStart(source string, t *token.Token, column int) int {
-	first, _, continues := strings.Cut(strings.TrimSpace(t.Origin), "\n")
-	before, isAtEnd := strings.CutSuffix(strings.TrimRightFunc(source, unicode.IsSpace), strings.TrimSpace(first))
-	if !continues || !isAtEnd {
-		return column
-	}
-	return utf8.RuneCountInString(before) + 1
 }
 
 // runeIndex returns the index of the character at line and column, or the length of s.

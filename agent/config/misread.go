@@ -100,18 +100,47 @@ func (d *document) findSwallowedLine(key string) *Problem {
 
 		_, lastSize := utf8.DecodeLastRuneInString(comment)
 		firstLine, column := d.locateByte(key, rule, span[0])
-		lastLine, _ := d.locateByte(key, rule, span[0]+len(comment)-lastSize)
+		lastLine, lastColumn := d.locateByte(key, rule, span[0]+len(comment)-lastSize)
 
-		for number := firstLine + 1; number <= lastLine; number++ {
-			// A line that is a comment itself loses nothing.
-			if line := strings.TrimSpace(d.lines[number-1]); line != "" && !strings.HasPrefix(line, commentMark) {
-				return &Problem{Line: firstLine, Column: column, Key: key,
-					Message: "YAML joins these lines, so this comment swallows the rest of the rule",
-					Hint:    "use | instead of > or quotes to keep the lines apart, or move the comment to the end"}
-			}
+		swallows := d.hasCode(firstLine+1, lastLine)
+		if startLine, startColumn := d.whereValue(key); lastLine == startLine && lastColumn == startColumn {
+			// The library's position is off, as after a tab or before trailing spaces. That must not pass for safe.
+			swallows = !d.isWrittenOnOneLine(comment)
+		}
+
+		if swallows {
+			return &Problem{Line: firstLine, Column: column, Key: key,
+				Message: "YAML joins these lines, so this comment swallows the rest of the rule",
+				Hint:    "use | instead of > or quotes to keep the lines apart, or move the comment to the end"}
 		}
 	}
 	return nil
+}
+
+// hasCode reports whether a range of lines has anything but comments of CEL.
+func (d *document) hasCode(first, last int) bool {
+	for number := first; number <= last; number++ {
+		if line := strings.TrimSpace(d.lines[number-1]); line != "" && !strings.HasPrefix(line, commentMark) {
+			return true
+		}
+	}
+	return false
+}
+
+// withoutQuotes removes the characters that YAML's quoting adds to a text.
+var withoutQuotes = strings.NewReplacer(`\`, "", `'`, "")
+
+// isWrittenOnOneLine reports whether the file has each part of a comment, up to the next comment mark, on one line.
+func (d *document) isWrittenOnOneLine(comment string) bool {
+	for part := range strings.SplitSeq(withoutQuotes.Replace(comment), commentMark) {
+		hasPart := func(line string) bool {
+			return strings.Contains(withoutQuotes.Replace(line), commentMark+strings.TrimRight(part, " \t"))
+		}
+		if !slices.ContainsFunc(d.lines, hasPart) {
+			return false
+		}
+	}
+	return true
 }
 
 // locateByte is locate for an offset into the value of a key.

@@ -21,20 +21,23 @@ func TestACommentMustNotSwallowALaterLine(t *testing.T) {
 		value    string
 		swallows bool
 	}{
-		"folded":               {">-" + next + staff + " // employees" + next + dba, true},
-		"in single quotes":     {"'" + staff + " // employees" + next + dba + "'", true},
-		"in double quotes":     {`"` + escaped(staff+" // employees"+next+dba) + `"`, true},
-		"with escapes":         {`"true \t&& \u0074rue // caf\xe9\` + next + `&& false"`, true},
-		"without quotes":       {"true // employees" + next + "&& false", true},
-		"on a line of its own": {">" + next + staff + next + "// it's for DBAs" + next + dba, true},
-		"after a URL":          {">-" + next + `identity.issuer == "https://id.test" // ours` + next + dba, true},
-		"after a raw string":   {">-" + next + `identity.subject != r"\" // odd` + next + dba, true},
-		"within parentheses":   {">-" + next + "(" + staff + " // employees" + next + dba + ")", true},
+		"folded":                 {">-" + next + staff + " // employees" + next + dba, true},
+		"in single quotes":       {"'" + staff + " // employees" + next + dba + "'", true},
+		"in double quotes":       {`"` + escaped(staff+" // employees"+next+dba) + `"`, true},
+		"with escapes":           {`"true \t&& \u0074rue // caf\xe9\` + next + `&& false"`, true},
+		"without quotes":         {"true // employees" + next + "&& false", true},
+		"on a line of its own":   {">" + next + staff + next + "// it's for DBAs" + next + dba, true},
+		"after a URL":            {">-" + next + `identity.issuer == "https://id.test" // ours` + next + dba, true},
+		"after a raw string":     {">-" + next + `identity.subject != r"\" // odd` + next + dba, true},
+		"after a surrogate pair": {`"'\ud83d\ude00' != '' // odd` + next + `&& false"`, true},
+		"before a minus":         {"1 < 3 // odd" + next + "- 1", true},
+		"within parentheses":     {">-" + next + "(" + staff + " // employees" + next + dba + ")", true},
 
 		"literal":                     {"|" + next + staff + " // employees" + next + dba, false},
 		"a final comment":             {">-" + next + staff + next + dba + " // both", false},
 		"a final comment in quotes":   {"'" + staff + " // employees" + next + "'", false},
 		"a final comment, two lines":  {">-" + next + staff + " // employees," + next + "// but no guests", false},
+		"two lines after a tab":       {"\t'true // it''s all," + next + "// even guests'", false},
 		"a URL":                       {">-" + next + `identity.issuer == "https://id.test"` + next + dba, false},
 		"a URL after an escape":       {">-" + next + `identity.issuer != 'it\'s https://id.test'` + next + dba, false},
 		"an empty line ends it":       {">-" + next + staff + " // employees\n" + next + dba, false},
@@ -57,14 +60,14 @@ func TestNoLayoutHidesASwallowedLine(t *testing.T) {
 
 	for range 2000 {
 		open, end, _ := strings.Cut(pick(">-"+indent+"|", ">"+indent+"|", "'|'", `"|"`, "|", "|"), "|")
-		open = pick("", "  ", "&rule ") + open
+		open = pick("", "  ", "\t", "&rule ") + open
 		if !strings.Contains(open, ">") {
 			open = pick("", "", indent) + open
 		}
 
 		lines := []string{"true"}
 		for range random.IntN(3) {
-			lines = append(lines, "&& "+pick("true", "1  <  2", "size([1]) == 1"))
+			lines = append(lines, pick("&& true", "&& 1  <  2", "&& size([1]) == 1", "&& 2"+indent+"- 1 == 1"))
 		}
 		commented := random.IntN(len(lines))
 		lines[commented] += pick(" // note", "//", "  // é, or 😀", " // see https://a.test/")
