@@ -96,6 +96,8 @@ func (k Kill) spellingHint() string {
 	switch {
 	case len(k.Result.Near) > 0:
 		return "did you mean: " + strings.Join(k.Result.Near, ", ")
+	case req.DryRun:
+		return "a dry run only matches live sessions"
 	case req.Service != "" || req.Node != "" || req.Where != "": // the name may well be right
 		return "a kill by service, node, or expression has to match a live session"
 	case req.Group != "":

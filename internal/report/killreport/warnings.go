@@ -58,8 +58,8 @@ func (k Kill) waysBack() (warnings []string) {
 		}
 		warn("no known user has this name; %s", advice)
 	}
-	if l := res.Lock; l != nil && l.Group != "" && res.Unmatched {
-		warn("no known user belongs to this group; the lock will apply to anyone who signs in with it")
+	if l := res.Lock; l != nil && l.Group != "" && res.FoundNobody() {
+		warn("no live session belongs to this group; the lock will apply to anyone who signs in with it")
 	}
 	return warnings
 }

@@ -15,6 +15,8 @@ import (
 	"fmt"
 	"io"
 	"regexp"
+	"strings"
+	"unicode/utf8"
 )
 
 // Field is a member of a JSON object. Value is valid JSON, except that it may have invalid Unicode or repeated names.
@@ -47,6 +49,9 @@ func Fields(body []byte) ([]Field, error) {
 
 		// The decoder reuses the memory of a token and a value at its next call.
 		name := token.String()
+		if strings.ContainsRune(name, utf8.RuneError) { // ignoring it like an unknown field could drop a selector
+			return nil, errors.New("the name of a field " + ErrNotUnicode.Error())
+		}
 		value, err := decoder.ReadValue()
 		if err != nil {
 			return nil, err

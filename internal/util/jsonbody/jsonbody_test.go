@@ -25,7 +25,8 @@ func TestFields(t *testing.T) {
 		}
 	}
 
-	for _, body := range []string{``, `null`, `[]`, `{`, `{"a"}`, `{"a":1,}`, `{}{}`, `{}] anything`} {
+	for _, body := range []string{``, `null`, `[]`, `{`, `{"a"}`, `{"a":1,}`, `{}{}`, `{"act\ive":false}`,
+		`{}] anything`} {
 		if fields, err := Fields([]byte(body)); err == nil {
 			t.Errorf("%q was accepted as %s", body, fields)
 		}

@@ -10,16 +10,15 @@ import { isolate } from "./bidi.js";
  */
 
 const limit = 5;
-const noMatch = "no-match";
+const noMatch = ["no-match", "other-name"]; // the second is in older records
 
 /**
- * matchedNobody reports whether a request's only failure is that it matched nobody. The agent doesn't report a miss
- * together with a failed node.
+ * matchedNobody reports whether a request's only problem is that it matched nobody.
  * @param {Verdict} verdict
  * @returns {boolean}
  */
 export function matchedNobody(verdict) {
-  return verdict.may_go_on?.length === 1 && verdict.may_go_on[0] === noMatch;
+  return verdict.may_go_on?.length === 1 && noMatch.includes(verdict.may_go_on[0]) && !verdict.problems?.length;
 }
 
 /**
@@ -31,9 +30,9 @@ export function problems(verdict) {
   const all = verdict.problems ?? [];
   const texts = all.slice(0, limit).map((p) => isolate(p.text));
   if (all.length > limit) texts.push(`and ${all.length - limit} more`);
-  const ways = (verdict.may_go_on ?? []).filter((way) => way !== noMatch);
+  const ways = (verdict.may_go_on ?? []).filter((way) => !noMatch.includes(way));
   if (ways.length) texts.push(`access may continue: ${ways.join(", ")}`);
-  if (verdict.may_go_on?.includes(noMatch)) texts.push("the request didn't match anyone");
+  if (verdict.may_go_on?.some((way) => noMatch.includes(way))) texts.push("the request didn't match anyone");
 
   return texts.join("; ");
 }
