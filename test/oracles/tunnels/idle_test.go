@@ -57,7 +57,8 @@ func TestIdleWithRealPrograms(t *testing.T) {
 	consumer := strings.Replace(recipe("mqtt -- mosquitto_sub"), "sensors/#", "events", 1) + " -q 1"
 	// Heartbeats come faster than by default. gRPC allows no less than its 10 seconds.
 	subscriber := recipe("mqtt -- mosquitto_sub") + " -k 5"
-	mongo := strings.Replace(recipe("mongo"), "?", "?heartbeatFrequencyMS=5000&", 1)
+	// At the priority of the other scenarios, Python can need longer than idleTimeout to start and connect.
+	mongo := "nice -n -10 " + strings.Replace(recipe("mongo"), "?", "?heartbeatFrequencyMS=5000&", 1)
 	kubectl := "HTTP2_READ_IDLE_TIMEOUT_SECONDS=5 KUBECONFIG=" + kubeconfig + " " + recipe("kube")
 	viewer := "export DISPLAY=" + screen2 + "; " + strings.Replace(recipe("desktop"), "desktop", "desktop2", 1)
 
