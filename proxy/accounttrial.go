@@ -28,7 +28,13 @@ func (p *Proxy) TryAccount(ctx context.Context, service, account string, user *s
 	if err != nil {
 		return "", err
 	}
-	dial := func() (wire.Conn, error) { return p.dialForTrial(ctx, s) }
+	dial := func() (wire.Conn, error) {
+		conn, err := p.dialForTrial(ctx, s)
+		if err != nil {
+			return nil, err
+		}
+		return trialConn{conn, func() { stall.Step(ctx) }}, nil
+	}
 	first := slices.IndexFunc(s.Accounts, Account.usesCertificate)
 	err = s.protocol.tryAccount(s, wire.Trial{Account: a, Dial: dial, ServerTLS: s.Upstream.TLS != nil,
 		Reserved: p.reservedUsers(s),
@@ -57,6 +63,20 @@ func (p *Proxy) reservedUsers(s *service) (names []string) {
 		}
 	}
 	return names
+}
+
+// trialConn counts each reply as progress, so that a distant or busy server isn't reported as a broken one.
+type trialConn struct {
+	wire.Conn
+	onReply func()
+}
+
+func (c trialConn) Peek(n int) ([]byte, error) {
+	data, err := c.Conn.Peek(n)
+	if err == nil {
+		c.onReply()
+	}
+	return data, err
 }
 
 // trialServer is wire.Trial.Server.

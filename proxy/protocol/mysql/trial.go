@@ -6,6 +6,7 @@ import (
 	"context"
 	"errors"
 	"strings"
+	"time"
 
 	"github.com/curfew-proxy/curfew/proxy/protocol/wire"
 )
@@ -127,5 +128,8 @@ func (s *Service) logInForTrial(a *wire.Account, t wire.Trial) (*server, error) 
 		srv.abandon(t.ServerTLS)
 		return nil, err
 	}
+
+	// The deadline was for the login. From here on, the trial closes the connection if the server stops responding.
+	_ = srv.SetDeadline(time.Time{}) // it only fails for a closed connection
 	return srv, nil
 }
