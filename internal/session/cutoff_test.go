@@ -9,6 +9,8 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/curfew-proxy/curfew/test/kit"
 )
 
 // Regression test: an operator killed the sessions of a user on a node that was then removed. After that the user
@@ -121,6 +123,44 @@ func TestCutoffOfUnnamedSessions(t *testing.T) {
 		time.Sleep(time.Second)
 		make(5, "https://idp", "user", "")
 	})
+}
+
+// A cutoff for an address is extended to each person whose session it ends, whether that session was here already or
+// arrives later. The extension must not reach the sessions that the cutoff spares.
+func TestCutoffOfAnAddressKeepsSparingNamedSessions(t *testing.T) {
+	for name, arrivesLater := range map[string]bool{"already here": false, "arrives later": true} {
+		check := func(t *testing.T) {
+			c := newCluster(t, 2, 0)
+			c.cut[1] = arrivesLater
+			origin, table := c.tables[0], c.tables[1]
+			create := func(key byte, email, sid string) Session {
+				user := Identity{Issuer: "https://idp", Subject: "user", Email: email}
+				return kit.Must(origin.Create(Session{Key: Key{key}, Identity: user, SID: sid}, time.Hour))(t)
+			}
+			unnamed := create(1, "user@example.org", "")
+			named := create(2, "user@example.org", "one")
+			withoutAddress := create(3, "", "")
+			c.settle()
+
+			time.Sleep(time.Second)
+			_, _, err := table.Raise(Cutoff{Issuer: "https://idp", Subject: EmailSubject("user@example.org"),
+				SID: UnnamedSID, Origin: origin.self, Before: OriginTime(origin.clock.Boot()),
+				End: End{Reason: ReasonProvider, At: time.Now()}})
+			kit.Check(t, err)
+			kit.Must(table.Merge(c.messages()))(t)
+			c.settle()
+
+			for _, s := range []Session{unnamed, withoutAddress} {
+				if _, err := table.ByID(s.ID); ReasonOf(err) != ReasonProvider {
+					t.Errorf("the unnamed session with the address %q: %v", s.Identity.Email, err)
+				}
+			}
+			if _, err := table.ByID(named.ID); err != nil {
+				t.Errorf("the named session: %v", err)
+			}
+		}
+		t.Run(name, func(t *testing.T) { synctest.Test(t, check) })
+	}
 }
 
 // A cutoff is deleted when no session can be older. A node that still has it cannot bring it back.

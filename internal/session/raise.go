@@ -145,6 +145,8 @@ func (t *Table) pinLocked(w *storedCutoff, user *Identity) {
 	case is[lockRule](w):
 		t.keepLocked(decodeCutoff(meaning{w.rule, userTarget(user), false}.encode(w.Cutoff)))
 	case w.to.name != user.Subject && user.Issuer != "":
-		t.keepLocked(meaning{w.rule, userTarget(user), true}.with(w.Cutoff))
+		person := userTarget(user)
+		person.sid = w.to.sid // otherwise, a cutoff for unnamed sessions would also terminate the named ones
+		t.keepLocked(meaning{w.rule, person, true}.with(w.Cutoff))
 	}
 }

@@ -20,6 +20,7 @@ var orderMutants = []mutant{
 	{"orders: names go with their sessions", "internal/session/lifecycle.go", "t.noteNamesLocked(e, e.born)", "", inTable},
 	{"orders: a session without names escapes", "internal/session/raise.go",
 		"t.pinLocked(w, &endings[i].Session.Identity)", "_ = i", inTable},
+	{"orders: an address widens to named sessions", "internal/session/raise.go", "person.sid = w.to.sid", "", inTable},
 	{"orders: an extension escapes", "internal/session/shared.go",
 		"t.compareEndsLocked(e, &merged.Identity, before.Revoked, r.Revoked)", "", inTable},
 	{"orders: a second extension escapes", "internal/session/shared.go", "t.linkLocked(e)", "", inTable},
