@@ -107,6 +107,7 @@ func (x *Executor) cutoffs(who session.Match, as session.Cutoff) []session.Cutof
 	people, spared := x.Table.Resolve(who)
 	switch {
 	case who.Subject != "" || who.Email != "" && who.Name != "": // no cutoff has two conditions
+	case who.Unnamed && len(people) > 0: // this stands for a single session, whose owner is now known
 	case who.Email != "":
 		list = cutoff(who.Issuer, session.Except(session.EmailSubject(who.Email), spared), sid)
 	case who.Issuer != "" || len(spared) > 0:

@@ -109,7 +109,8 @@ func (r *Revoker) sessions(match func(*session.Session) bool) (list []session.Se
 	return list
 }
 
-// Reconsider asks the provider, and policy, about the sessions that match, on every node. It returns how many began at this node.
+// Reconsider asks the provider, and policy, about the sessions that match, on every node. It returns their number,
+// wherever they began.
 func (r *Revoker) Reconsider(ctx context.Context, who session.Recheck) (int, error) {
 	if err := who.Check(); err != nil {
 		return 0, err
@@ -123,10 +124,10 @@ func (r *Revoker) Reconsider(ctx context.Context, who session.Recheck) (int, err
 	return len(ids), err
 }
 
-// ReconsiderHere asks the provider about the matching sessions that began at this node, because only this node has their tokens. It
-// returns these. It asks policy about all connections that matching sessions have here.
-func (r *Revoker) ReconsiderHere(ctx context.Context, who session.Recheck) (mine []session.ID, err error) {
-	var all []session.ID
+// ReconsiderHere asks the provider about the matching sessions that began at this node, because only this node has their tokens.
+// It asks policy about all connections that matching sessions have here, and returns all matching sessions.
+func (r *Revoker) ReconsiderHere(ctx context.Context, who session.Recheck) (all []session.ID, err error) {
+	var mine []session.ID
 	for _, s := range r.sessions(r.Orders.Matcher(who.Match)) {
 		if all = append(all, s.ID); r.beganHere(&s) {
 			mine = append(mine, s.ID)
@@ -137,7 +138,7 @@ func (r *Revoker) ReconsiderHere(ctx context.Context, who session.Recheck) (mine
 	}
 	r.AskProviders(ctx, func(id session.ID) bool { return slices.Contains(mine, id) })
 	r.Review(ctx, all...)
-	return mine, err
+	return all, err
 }
 
 func (r *Revoker) beganHere(s *session.Session) bool {

@@ -14,6 +14,7 @@ import (
 	"github.com/curfew-proxy/curfew/agent/host/hostclock"
 	"github.com/curfew-proxy/curfew/agent/kill"
 	"github.com/curfew-proxy/curfew/internal/session"
+	"github.com/curfew-proxy/curfew/test/kit"
 	"github.com/curfew-proxy/curfew/test/kit/fakekill"
 )
 
@@ -193,6 +194,48 @@ func TestAnAddressCanSelectOnlyUnnamedSessions(t *testing.T) {
 		if _, err := r.Table.ByID(s.ID); (err != nil) != (name == "unnamed") {
 			t.Errorf("%s: %v", name, err)
 		}
+	}
+}
+
+// A node of ecb2ddc3 would widen a cutoff for the address to all of the user's sessions.
+func TestUnnamedSessionsAreOnlyCutOffByAddressIfItsOwnerIsUnknown(t *testing.T) {
+	for email, want := range map[string]string{
+		"carol@example.org": "carol",
+		"dave@example.org":  session.EmailSubject("dave@example.org"),
+	} {
+		r, _ := newRevoker(t)
+		who := session.Match{Issuer: "https://idp", Email: email, Unnamed: true}
+		kit.Must(r.End(t.Context(), who, session.End{Reason: session.ReasonProvider}))(t)
+
+		var subjects []string
+		for _, w := range r.Table.Cutoffs() {
+			if w.SID == session.UnnamedSID {
+				subjects = append(subjects, w.Subject)
+			}
+		}
+		if !slices.Equal(subjects, []string{want}) {
+			t.Errorf("%s: there are cutoffs for %q, want %q", email, subjects, want)
+		}
+	}
+}
+
+// otherNodes is a cluster in which every session began at another node.
+type otherNodes struct{}
+
+func (otherNodes) Reconsider(context.Context, session.Recheck) []string { return nil }
+func (otherNodes) Mine(*session.Session) bool                           { return false }
+
+// If the count is zero, a security event takes its session for an unknown one and moves on to the user's other sessions.
+func TestReconsiderCountsSessionsOfOtherNodes(t *testing.T) {
+	r, _ := newRevoker(t)
+	r.Cluster = otherNodes{}
+	r.HasTokens = func(session.ID) bool { return false }
+	r.AskProviders = func(context.Context, func(session.ID) bool) int { return 0 }
+	r.Review = func(context.Context, ...session.ID) {}
+
+	n, err := r.Reconsider(t.Context(), session.Recheck{Match: session.Match{Issuer: "https://idp", SID: "s4"}})
+	if n != 1 || err != nil {
+		t.Errorf("%d sessions, %v", n, err)
 	}
 }
 

@@ -37,7 +37,7 @@
 //     as a fallback. This fits.
 //   - Draining an abandoned MySQL dump: 4 GiB. This can saturate the link for hours unless the service has a login for
 //     cancellation.
-//   - Test logins by doctor: 6 s after the last connection and 45 s in total. Two accounts take about 12 s.
+//   - Test logins by doctor: 6 s after the last reply and 45 s in total. Two accounts take about 12 s.
 //   - A connector's hello: 10 s. Its response while a standby is waiting: 2 s. These fit.
 //
 // To clients and other systems:
