@@ -8,6 +8,7 @@ import (
 	"strings"
 	"unicode/utf8"
 
+	"github.com/goccy/go-yaml/ast"
 	"github.com/goccy/go-yaml/token"
 
 	"github.com/curfew-proxy/curfew/internal/util/lazy"
@@ -105,7 +106,7 @@ func (d *document) findSwallowedLine(key string) *Problem {
 		swallows := d.hasCode(firstLine+1, lastLine)
 		if startLine, startColumn := d.whereValue(key); lastLine == startLine && lastColumn == startColumn {
 			// The library's position is off, as after a tab or before trailing spaces. That must not pass for safe.
-			swallows = !d.isWrittenOnOneLine(comment)
+			swallows = !isWrittenOnOneLine(comment, sourceLines(d.values[key]))
 		}
 
 		if swallows {
@@ -130,13 +131,25 @@ func (d *document) hasCode(first, last int) bool {
 // withoutQuotes removes the characters that YAML's quoting adds to a text.
 var withoutQuotes = strings.NewReplacer(`\`, "", `'`, "")
 
-// isWrittenOnOneLine reports whether the file has each part of a comment, up to the next comment mark, on one line.
-func (d *document) isWrittenOnOneLine(comment string) bool {
+// sourceLines returns a scalar as it's written in the file.
+func sourceLines(n ast.Node) []string {
+	if block, isBlock := n.(*ast.LiteralNode); isBlock {
+		n = block.Value // the block's own token is only its | or >
+	}
+	return strings.Split(strings.TrimSpace(n.GetToken().Origin), "\n")
+}
+
+// isWrittenOnOneLine reports whether each part of a comment, up to the next comment mark, is within one of the lines.
+func isWrittenOnOneLine(comment string, lines []string) bool {
+	if len(lines) == 1 {
+		return true // the search below can't see through escapes
+	}
+
 	for part := range strings.SplitSeq(withoutQuotes.Replace(comment), commentMark) {
 		hasPart := func(line string) bool {
 			return strings.Contains(withoutQuotes.Replace(line), commentMark+strings.TrimRight(part, " \t"))
 		}
-		if !slices.ContainsFunc(d.lines, hasPart) {
+		if !slices.ContainsFunc(lines, hasPart) {
 			return false
 		}
 	}
