@@ -13,12 +13,16 @@ const limit = 5;
 const noMatch = ["no-match", "other-name"]; // the second is in older records
 
 /**
- * matchedNobody reports whether a request's only problem is that it matched nobody.
+ * matchedNobody reports whether a request's only failure is that it matched nobody.
  * @param {Verdict} verdict
  * @returns {boolean}
  */
 export function matchedNobody(verdict) {
-  return verdict.may_go_on?.length === 1 && noMatch.includes(verdict.may_go_on[0]) && !verdict.problems?.length;
+  if (verdict.may_go_on?.length !== 1) return false;
+
+  // The agent only reports no-match if all problems are warnings. Beside other-name, they may be failures.
+  const [way] = verdict.may_go_on;
+  return way === "no-match" || (way === "other-name" && !verdict.problems?.length);
 }
 
 /**
