@@ -47,6 +47,12 @@ func (e *expander) expand(n ast.Node) ast.Node {
 		name, values, bytes := n.Name.GetToken().Value, e.values, e.bytes
 		delete(e.anchors, name) // a value cannot contain itself
 		value := e.expand(n.Value)
+
+		// After a tab, the library takes the value's first word for a part of the name, which could invert a rule.
+		// Counting the name as the value's source lets findTab refuse that.
+		if written := n.Name.GetToken().Origin; hasInnerTab(written) && isScalarNode(value) {
+			value.GetToken().Origin = written + value.GetToken().Origin
+		}
 		e.anchors[name] = anchor{value, e.values - values, e.bytes - bytes}
 		return value
 	case *ast.AliasNode:

@@ -53,7 +53,7 @@ func (d *document) findTab(key string) *Problem {
 	}
 
 	for line := range strings.Lines(t.Origin) {
-		if strings.Contains(strings.TrimSpace(line), "\t") {
+		if hasInnerTab(line) {
 			p := problemAt(t, "this value contains a tab, which would be dropped", "delete it, or replace it with a space")
 			p.Key = key
 			return p
@@ -61,6 +61,8 @@ func (d *document) findTab(key string) *Problem {
 	}
 	return nil
 }
+
+func hasInnerTab(text string) bool { return strings.Contains(strings.TrimSpace(text), "\t") }
 
 func isRuleKey(key string) bool {
 	return strings.HasSuffix(key, ".allow") || strings.HasSuffix(key, ".give") || strings.HasSuffix(key, ".take")

@@ -116,6 +116,7 @@ func TestASuggestedRuleLosesNothingToAComment(t *testing.T) {
 
 func TestATabInsideAnUnquotedValueIsAnError(t *testing.T) {
 	const service = "services:\n  - name: db\n    allow: 'true'\n"
+	const anchored = "services:\n  - name: db\n    upstream: a:1\n    allow: &rule"
 
 	for text, wantKey := range map[string]string{
 		service + "    upstream: 10.0.0.1\t5:9000\n":                            "services[0].upstream",
@@ -124,6 +125,9 @@ func TestATabInsideAnUnquotedValueIsAnError(t *testing.T) {
 		service + "    upstream: a:1\n    connectors: {env: pr\tod}\n":          "services[0].connectors.env",
 		service + "    upstream: a:1\nsessions: {max: 1\t0}\n":                  "sessions.max",
 		service + "    upstream: a:1\nsessions:\n  idle_timeout: 1\t5m\n":       "sessions.idle_timeout",
+		anchored + "\t! (1 < 2)\n":                                              "services[0].allow",
+		anchored + "\t\n      1 < 2\n":                                          "",
+		anchored + " \t1 < 2\n":                                                 "",
 		service + "    upstream:\t10.0.0.1:9000\t\n":                            "",
 		service + "    upstream: 10.0.0.1:9000\t# a\ttab\n":                     "",
 		service + "    upstream: a:1\n    listen: [\t:1\t,\t':2']\n":            "",
