@@ -23,7 +23,7 @@ build: ## the programs, in bin/
 quick: ## format, vet and the tests that need no server
 	test/kit/scripts/quick.sh
 
-test: ## unit tests, and real agents with each kind of server (as root on Debian, it installs those)
+test: ## unit tests, and the core with real agents (as root on Debian, it installs PostgreSQL and Chromium)
 	test/kit/scripts/test.sh main
 
 check: ## linters, generated files and module files (root, to install the tools)
@@ -38,7 +38,7 @@ help: ## this list
 demo: build ## the main job on this machine, in under a minute (the kernel's part needs root)
 	$(BIN)/curfew-demo
 
-setup: ## installs what the tests need (root); with DRY_RUN=1 it only says what
+setup: ## installs what test and test-long need (root); with DRY_RUN=1 it only says what
 	test/kit/scripts/setup.sh
 
 generate: ## the BPF objects, the cluster's messages and the JSON Schema, from their sources
@@ -64,7 +64,7 @@ clean: ## removes what builds and tests have made or downloaded, except Debian's
 
 ## More tests
 
-test-long: ## the rest: further scenarios, all clients, oracles, loads, simulations and upgrades
+test-long: ## every other test on this host: more scenarios and clients, oracles, loads and old releases
 	test/kit/scripts/test.sh long
 
 test-race: ## the unit tests under the race detector; "make test RACE=1" runs them so, too

@@ -218,6 +218,7 @@ func testPostgresCancel(t *testing.T, r *rig, p psql) {
 
 // TestRedis runs redis-cli --tls and a real server through the proxy.
 func TestRedis(t *testing.T) {
+	kit.Extra(t)
 	port := freePort(t)
 	daemon(t, port, exec.Command(peers.Find(t, "redis-server"), "--port", port, "--bind", "127.0.0.1", "--save", "", "--dir", t.TempDir()))
 	r := newRig(t, func(r *rig, c *Config) {

@@ -5,6 +5,9 @@ on:
   push:
     branches: [main]
   pull_request:
+  schedule:
+    - cron: "17 3 * * *" # for the job long
+  workflow_dispatch:
 
 permissions:
   contents: read
@@ -21,14 +24,36 @@ jobs:
       - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
       - run: make check
 
-  # These load BPF programs, so they run as root on the host.
+  # With the job check, this has the steps of .ci/run except the kernels, which come from Debian's archive.
+  # Tests load BPF programs, so they run as root on the host.
   test:
     runs-on: ubuntu-24.04
-    timeout-minutes: 60
+    timeout-minutes: 40
+    steps:
+      - uses: actions/checkout@v5
+      - uses: actions/setup-go@v6
+        with:
+          go-version-file: go.mod
+          cache: false # root has its own
+      - uses: actions/setup-node@v5
+        with:
+          node-version: 26
+      - run: sudo env "PATH=$PATH" CI=true SECOND_TRY=1 make demo test # without micromamba, as on a user's machine
+      - uses: mamba-org/setup-micromamba@v2
+      - run: |
+          for part in concurrent guards simulation spin; do
+            sudo env "PATH=$PATH" CI=true SECOND_TRY=1 test/kit/scripts/test.sh "$part"
+          done
+      - run: sudo env "PATH=$PATH" test/kit/scripts/deb.sh
+
+  long:
+    if: github.event_name == 'schedule' || github.event_name == 'workflow_dispatch'
+    runs-on: ubuntu-24.04
+    timeout-minutes: 90
     strategy:
       fail-fast: false
       matrix:
-        targets: [demo test RACE=1, test-long]
+        target: [test-race, test-long]
     steps:
       - uses: actions/checkout@v5
         with:
@@ -38,7 +63,7 @@ jobs:
           go-version-file: go.mod
           cache: false # root has its own
       - uses: mamba-org/setup-micromamba@v2
-      - run: sudo env "PATH=$PATH" CI=true make ${{ matrix.targets }}
+      - run: sudo env "PATH=$PATH" CI=true make ${{ matrix.target }}
 
   # The client's tests that need no agent, on the systems that most users have.
   laptop:

@@ -21,6 +21,7 @@ import (
 
 	"github.com/curfew-proxy/curfew/agent/identity/saml"
 	"github.com/curfew-proxy/curfew/internal/session"
+	"github.com/curfew-proxy/curfew/test/kit"
 	"github.com/curfew-proxy/curfew/test/kit/fakesaml"
 	"github.com/curfew-proxy/curfew/test/kit/simplesaml"
 )
@@ -44,6 +45,7 @@ func (s *server) connectSAML(t *testing.T, p *simplesaml.Provider) *saml.Provide
 
 // A real SAML provider signs a user in, through the same pages as an OpenID provider.
 func TestRealSAMLProvider(t *testing.T) {
+	kit.Extra(t)
 	t.Parallel()
 	s := listen(t)
 	p := simplesaml.Start(t, simplesaml.Options{Agents: []simplesaml.Agent{simplesaml.Registration(s.url(""), "corp")},

@@ -15,6 +15,7 @@ type Privilege func() error
 // Need ends a test with Unavailable, unless it has all these privileges.
 func Need(t testing.TB, privileges ...Privilege) {
 	t.Helper()
+	Uncached(t)
 
 	for _, try := range privileges {
 		if err := try(); err != nil {
@@ -27,6 +28,7 @@ func Need(t testing.TB, privileges ...Privilege) {
 // make test names it with the reason in its closing summary. If CI is set, the test fails instead.
 func Unavailable(t testing.TB, reason any) {
 	t.Helper()
+	Uncached(t) // the program may be there next time
 
 	if InCI() {
 		t.Fatalf("%v (%s)", reason, noSkipsInCI)

@@ -179,6 +179,7 @@ func setUpRsyslog(t *testing.T, port int) (dir string, ca []byte) {
 
 // A real rsyslog understands the messages over TLS, and misses none when it restarts.
 func TestRsyslogOverTLS(t *testing.T) {
+	kit.Extra(t)
 	program, port := peers.Find(t, "/usr/sbin/rsyslogd"), peers.FreePort(t)
 	if driver, _ := filepath.Glob("/usr/lib/*/rsyslog/lmnsd_ossl.so"); len(driver) == 0 { // the pattern is valid
 		kit.Unavailable(t, "rsyslog has no driver for OpenSSL: run make setup")

@@ -67,6 +67,7 @@ func installProd(t *testing.T) installation {
 func systemSSH(t *testing.T) string {
 	t.Helper()
 	kit.SkipIfShort(t, "needs ssh")
+	kit.Uncached(t)
 
 	program := "/usr/bin/ssh"
 	if runtime.GOOS == "windows" {

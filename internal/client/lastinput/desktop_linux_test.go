@@ -114,6 +114,7 @@ func checkSurvivesHang(t *testing.T, server *peers.Process) {
 }
 
 func TestX11(t *testing.T) {
+	kit.Extra(t)
 	x := peers.NewX11(t)
 	setEnv(t, x.Env()...)
 	wantError(t, errNoDesktop)
@@ -132,6 +133,7 @@ func TestX11(t *testing.T) {
 }
 
 func TestEnvironmentBesideAnXServer(t *testing.T) {
+	kit.Extra(t)
 	x := peers.StartX11(t)
 	bus := peers.StartBus(t)
 	setEnv(t, x.Env()...)
@@ -173,6 +175,7 @@ func TestHungBus(t *testing.T) {
 
 // A unit that starts at login has only XDG_RUNTIME_DIR. The test plays systemd.
 func TestUnitFindsLaterX11(t *testing.T) {
+	kit.Extra(t)
 	x := peers.StartX11(t)
 	bus := peers.StartBus(t)
 	setEnv(t, "XDG_RUNTIME_DIR="+bus.RuntimeDir)

@@ -16,6 +16,7 @@ import (
 )
 
 func needList(t *testing.T) {
+	kit.Uncached(t)
 	if _, err := exec.LookPath("lsof"); err != nil {
 		kit.Unavailable(t, err)
 	}

@@ -13,8 +13,6 @@ import (
 	"github.com/curfew-proxy/curfew/test/kit/peers"
 )
 
-// make test runs these tests first, so that no build competes with a deadline.
-
 func TestBuildPrograms(t *testing.T) {
 	if out, err := exec.Command(Binary(t), "version").CombinedOutput(); err != nil {
 		t.Fatalf("%v: %s", err, out)
@@ -41,11 +39,7 @@ func TestCacheKnowsTheSourcesOfThePrograms(t *testing.T) {
 	}
 }
 
-func TestBuildNPMPackages(t *testing.T) {
-	kit.SkipIfShort(t, "downloads npm packages")
-	peers.InstallNPM(t, kit.Source(t, "test/kit/oidc"))
-}
-
+// make test-long runs this first, so that no build competes with a deadline.
 func TestBuildNPMPackagesOfLongTests(t *testing.T) {
 	kit.Long(t)
 	kit.SkipIfShort(t, "downloads npm packages")

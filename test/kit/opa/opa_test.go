@@ -11,7 +11,7 @@ import (
 	"github.com/curfew-proxy/curfew/test/kit"
 )
 
-// make test runs the tests named TestBuild first, so that no build competes with a deadline.
+// make test-long runs the tests named TestBuild first, so that no build competes with a deadline.
 func TestBuildServer(t *testing.T) {
 	kit.SkipIfShort(t, "builds Open Policy Agent")
 	kit.Need(t, kit.Kernel) // only tests with agents use it

@@ -17,6 +17,7 @@ import (
 
 // All servers start and answer real clients.
 func TestPeersAnswer(t *testing.T) {
+	kit.Extra(t)
 	kit.SkipIfShort(t, "needs servers")
 	t.Run("postgres", func(t *testing.T) {
 		host, port, _ := net.SplitHostPort(Postgres(t))

@@ -31,9 +31,10 @@ const timeout = 60 * time.Second
 func Find(t testing.TB, patterns ...string) string {
 	t.Helper()
 	kit.SkipIfShort(t, "needs a program that make setup installs")
+	kit.Uncached(t)
 	for _, p := range patterns {
-		if isLongOnly(p) {
-			t.Fatalf("make test does not install %s: move it to the group main in test/kit/scripts/setup.sh", p)
+		if isInstalledLater(p) {
+			t.Fatalf("this tier does not install %s: mark the test with kit.Extra or kit.Long, or see test/kit/scripts/setup.sh", p)
 		}
 		if path, err := exec.LookPath(p); err == nil && !strings.HasPrefix(path, "/snap/") { // a snap has its own /tmp
 			return path
@@ -46,10 +47,10 @@ func Find(t testing.TB, patterns ...string) string {
 	return ""
 }
 
-// isLongOnly reports whether make test runs, and only make test-long installs a program. CI has all programs, so it
-// would not notice otherwise that make test fails on a fresh machine.
-func isLongOnly(program string) bool {
-	return slices.Contains(strings.Fields(os.Getenv("CURFEW_TEST_LONG_ONLY")), program)
+// isInstalledLater reports whether only a later tier than the running one installs a program. A developer's machine has
+// all programs, so it would not notice otherwise that the tier fails on a fresh one.
+func isInstalledLater(program string) bool {
+	return slices.Contains(strings.Fields(os.Getenv("CURFEW_TEST_LATER")), program)
 }
 
 // Need ends the test like Find, unless all these programs or files are installed.

@@ -24,6 +24,7 @@ func (o *outcome) Fatalf(format string, args ...any) {
 
 func TestMissingProgramFailsOnlyInCI(t *testing.T) {
 	kit.SkipIfShort(t, "tests what -short turns off")
+	kit.Uncached(t)
 	for ci, want := range map[string]string{"": "skip", "false": "skip", "true": "fail", "1": "fail"} {
 		t.Setenv("CI", ci)
 		got := &outcome{TB: t}

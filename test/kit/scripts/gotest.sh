@@ -3,21 +3,20 @@
 #
 # What test.sh and quick.sh share.
 
-# Some unit tests mount a file system or make a network. For an ordinary user, a user namespace is enough.
-# shellcheck disable=SC2034 # the caller reads it
-if [ "$(id -u)" != 0 ] && unshare -Urm true 2>/dev/null; then
-	as_root='unshare -Urm'
-else
-	as_root=
-fi
+gotestsum() {
+	local program
+	program=$(CGO_ENABLED=0 go tool -n -modfile=test/kit/tools/go.mod gotestsum) || return
+	"$program" --format-icons text --format-hide-empty-pkg --hide-summary skipped "$@"
+}
 
-# go_test runs go test, and keeps its JSON output. It caches no result: go test knows nothing of the kernel, or of the
-# servers that are installed.
+# go_test runs go test, and keeps its JSON output.
 go_test() { # JSON-FILE ARGUMENT...
-	local gotestsum
-	gotestsum=$(CGO_ENABLED=0 go tool -n -modfile=test/kit/tools/go.mod gotestsum) || return
-	"$gotestsum" --format pkgname --format-icons text --format-hide-empty-pkg --hide-summary skipped \
-		--jsonfile "$1" -- -count=1 -vet=off "${@:2}"
+	gotestsum --format pkgname --jsonfile "$1" -- -vet=off "${@:2}"
+}
+
+# print_logs prints the failed tests with their whole output.
+print_logs() { # JSON-FILE
+	gotestsum --format none --raw-command -- cat "$1" | grep -v '^DONE ' || true # it fails because they have
 }
 
 # print_left_out prints the skipped tests by their reasons, and how to get what they lack.

@@ -18,7 +18,7 @@ packages=(./agent/... ./cmd/... ./gossip/... ./internal/... ./proxy/... ./test/{
 events=$(mktemp)
 trap 'rm -f "$events"' EXIT
 status=0
-go_test "$events" -short -p 4 -exec "env $as_root" "${packages[@]}" || status=$?
+go_test "$events" -short -count=1 -p 4 "${packages[@]}" || status=$?
 
 printf '\nNot part of make quick: bpf, test/suites, test/oracles and test/hosts\n'
 print_left_out "$events"

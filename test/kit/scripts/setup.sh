@@ -8,22 +8,23 @@
 #
 #	setup.sh [GROUP...]     default: long
 #
-#	unit        for the tests that need no privileges of the kernel
-#	main        also the rest for make test
+#	unit        for the tests of make test that need no privileges of the kernel
+#	core        also the rest for make test
+#	extra       also for the tests of make test-long that are not long, some of which .ci/run runs
 #	long        also the rest for make test-long
 #	soak        also JupyterLab
 #	record      long, and the programs whose traffic proxy/testdata/traffic has
 #	node        Node.js 26, unless it is in PATH
 #	race        a C compiler, for the race detector
 #	generate    linters, and compilers for the BPF programs and the cluster's messages (the committed files are from Debian 12)
-#	bench       main, nginx for comparison, Kubernetes, and the load generators of PostgreSQL and Redis
+#	bench       extra, nginx for comparison, Kubernetes, and the load generators of PostgreSQL and Redis
 #	packages    tools that check packages for other systems
 #	kernels     tools that boot a bare kernel
 #	vm          also the other tools for virtual machines and the container image
 #	vm-arm64    tools for the arm64 machine
-#	kubernetes  main, vm, and kubernetes-programs, which is Kubernetes and Helm
+#	kubernetes  extra, vm, and kubernetes-programs, which is Kubernetes and Helm
 #	ansible     vm, and Ansible
-#	wine        main, and Wine for the Windows program
+#	wine        extra, and Wine for the Windows program
 set -euo pipefail
 cd "$(dirname "$0")/../../.."
 
@@ -35,28 +36,31 @@ want() { # GROUP
 		want node
 		packages+=(
 			[psql]=postgresql-client [/usr/lib/postgresql/*/bin/postgres]=postgresql
-			[redis-server]=redis-server [redis-cli]=redis-tools
 			[ssh]=openssh-client [setpriv]=util-linux [git]=git [lsof]=lsof
-			[dbus-daemon]=dbus [openssl]=openssl
+			[dbus-daemon]=dbus-daemon [openssl]=openssl
+		)
+		;;
+	core)
+		want unit
+		packages+=([/usr/sbin/nft]=nftables [mkfs.ext4]=e2fsprogs)
+		# Ubuntu has Chromium only as a snap. Google's build works, too.
+		command -v google-chrome >/dev/null || packages+=([chromium]=chromium)
+		;;
+	extra)
+		want core
+		packages+=(
+			[redis-server]=redis-server [redis-cli]=redis-tools
 			[Xvfb]=xvfb [xauth]=xauth [xdotool]=xdotool
 			[php]=php-cli [/usr/lib/php/*/dom.so]=php-xml [/usr/share/simplesamlphp/www/index.php]=simplesamlphp
 			[/usr/sbin/rsyslogd]=rsyslog [/usr/lib/*/rsyslog/lmnsd_ossl.so]=rsyslog-openssl
-		)
-		;;
-	main)
-		want unit
-		packages+=(
 			[/usr/sbin/pgbouncer]=pgbouncer [/usr/sbin/haproxy]=haproxy [/usr/sbin/squid]=squid
 			[mariadb]=mariadb-client [/usr/sbin/mariadbd]=mariadb-server
-			[/usr/sbin/sshd]=openssh-server [rsync]=rsync [curl]=curl [jq]=jq [openssl]=openssl
-			[/usr/sbin/ip]=iproute2 [/usr/sbin/nft]=nftables [ss]=iproute2
-			[fsfreeze]=util-linux [mkfs.ext4]=e2fsprogs [python3]=python3-minimal
+			[/usr/sbin/sshd]=openssh-server [rsync]=rsync [curl]=curl [jq]=jq
+			[/usr/sbin/ip]=iproute2 [ss]=iproute2 [python3]=python3-minimal
 			[/usr/lib/python3/dist-packages/psycopg2/__init__.py]=python3-psycopg2
 			[/usr/lib/python3/dist-packages/paramiko/__init__.py]=python3-paramiko
 			[/usr/lib/python3/dist-packages/invoke/__init__.py]=python3-invoke
 		)
-		# Ubuntu has Chromium only as a snap. Google's build works, too.
-		command -v google-chrome >/dev/null || packages+=([chromium]=chromium)
 		environments+=(
 			[mysql/bin/mysqld]="mysql-server=8.4 mysql-client=8.4"
 			[redis/bin/redis-server]="redis-server=8.8"
@@ -64,7 +68,7 @@ want() { # GROUP
 		)
 		;;
 	long)
-		want main
+		want extra
 		want race # Spin's verifiers are C programs
 		packages+=(
 			[javac]=default-jdk-headless [/usr/share/java/postgresql.jar]=libpostgresql-jdbc-java
@@ -124,7 +128,7 @@ want() { # GROUP
 		environments+=([helm/bin/helm]="kubernetes-helm=4" [actionlint/bin/actionlint]="actionlint=1")
 		;;
 	bench)
-		want main
+		want extra
 		want kubernetes-programs
 		packages+=(
 			[/usr/sbin/nginx]=nginx [/usr/lib/nginx/modules/ngx_stream_module.so]=libnginx-mod-stream
@@ -148,7 +152,7 @@ want() { # GROUP
 		;;
 	vm-arm64) packages+=([qemu-system-aarch64]=qemu-system-arm [cpio]=cpio [depmod]=kmod) ;;
 	kubernetes)
-		want main
+		want extra
 		want vm
 		want kubernetes-programs
 		;;
@@ -163,7 +167,7 @@ want() { # GROUP
 		packages+=([ansible-playbook]=ansible-core [systemd-nspawn]=systemd-container [/usr/sbin/ip]=iproute2)
 		;;
 	wine)
-		want main
+		want extra
 		packages+=([wine]=wine [/usr/lib/wine/wine64]=wine64 [x86_64-w64-mingw32-ld]=binutils-mingw-w64-x86-64)
 		;;
 	*)
@@ -176,8 +180,10 @@ for group in "${@:-long}"; do
 	want "$group"
 done
 if [ -n "${LIST:-}" ]; then
-	printf '%s\n' "${!packages[@]}"
-	for file in "${!environments[@]}"; do echo "/opt/curfew-test-$file"; done
+	{
+		printf '%s\n' "${!packages[@]}"
+		for file in "${!environments[@]}"; do echo "/opt/curfew-test-$file"; done
+	} | sort
 	exit 0
 fi
 

@@ -26,6 +26,8 @@ function note(why, package) {
 output ~ /^skipped: / { note(substr(output, 10), package) }
 sub(/^ +[^ ]+\.go:[0-9]+: /, "", output) { reason[package, test] = output }
 test != "" && field("Action") == "skip" {
+	if (reason[package, test] ~ /so it runs with the core$/) next # see kit.Uncached
+
 	note(reason[package, test], package)
 	group = reason[package, test] SUBSEP package
 	if (++count[group] <= 3) names[group] = names[group] (count[group] > 1 ? ", " : "") test

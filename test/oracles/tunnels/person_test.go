@@ -18,7 +18,7 @@ import (
 // program is a command line for desk.begin.
 type program struct {
 	name, command string
-	quick         bool // part of make test
+	quick         bool // not long
 }
 
 const (

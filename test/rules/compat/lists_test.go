@@ -64,6 +64,7 @@ func (l lists) addMetrics(t *testing.T, source string) {
 
 // Main counts as released, so the lists have all that any commit had. This test needs no git history.
 func TestListsOnlyGrow(t *testing.T) {
+	kit.Core(t)
 	t.Parallel()
 	kit.WatchProduct(t)
 	now := listsOf(t, tree, harness.Binary(t))

@@ -96,6 +96,7 @@ func checkSessionFile(t *testing.T, dir string) {
 }
 
 func TestStoredSessionsEndsAndCutoffs(t *testing.T) {
+	kit.Core(t)
 	each(t, releases, func(t *testing.T, r release) {
 		sample := r.sample(t)
 		for _, name := range []string{"single", "authority", "member"} {

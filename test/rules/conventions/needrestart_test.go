@@ -18,6 +18,7 @@ func TestNeedrestartLeavesOurUnitsAlone(t *testing.T) {
 	if err != nil || !strings.Contains(string(contents), "needrestart.conf\n    dst: /etc/needrestart/conf.d/curfew.conf") {
 		t.Errorf("the packages lack the file: %v", err)
 	}
+	kit.Uncached(t)
 	if _, err := exec.LookPath("perl"); err != nil {
 		kit.Unavailable(t, err)
 	}

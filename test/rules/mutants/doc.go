@@ -5,6 +5,7 @@
 //
 //	go run ./test/rules/mutants              # all
 //	go run ./test/rules/mutants -only merge  # mutants with a matching name
+//	go run ./test/rules/mutants -tests       # only lists their tests, which .ci/run runs
 //
 // It does not change the source tree: the go command reads the changed file from a temporary directory (go help build, -overlay).
 package main

@@ -14,6 +14,7 @@ import (
 	"os/signal"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
 	"sync/atomic"
 	"time"
@@ -30,7 +31,15 @@ const atOnce = 3
 
 func main() {
 	only := flag.String("only", "", "a regular expression: the mutants to try, by name")
+	list := flag.Bool("tests", false, "only print the package and the pattern of each mutant's test")
 	flag.Parse()
+	if *list {
+		for _, m := range mutants {
+			fmt.Println(filepath.Clean(m.test[0]), m.pattern())
+		}
+		return
+	}
+
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt)
 	defer stop()
 	if err := run(ctx, *only); err != nil {
@@ -158,6 +167,17 @@ func (m *mutant) overlay(root, dir string) (string, error) {
 		return "", err
 	}
 	return overlay, os.WriteFile(overlay, b, 0o600)
+}
+
+// pattern returns the regular expression for the names of the Test functions that must notice a mutant.
+func (m *mutant) pattern() string {
+	i := slices.Index(m.test, "-run")
+	if i < 0 {
+		return "."
+	}
+
+	function, _, _ := strings.Cut(m.test[i+1], "/") // the rest is for subtests
+	return function
 }
 
 // change returns the text of the file without the promise.

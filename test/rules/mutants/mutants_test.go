@@ -8,8 +8,6 @@ import (
 	"os"
 	"path/filepath"
 	"regexp"
-	"slices"
-	"strings"
 	"testing"
 
 	"github.com/curfew-proxy/curfew/test/kit"
@@ -45,11 +43,7 @@ func TestMutantsFit(t *testing.T) {
 
 // checkTestExists fails if a mutant names a package or a test that is gone.
 func checkTestExists(t *testing.T, m mutant) {
-	pattern := ""
-	if i := slices.Index(m.test, "-run"); i >= 0 {
-		pattern, _, _ = strings.Cut(m.test[i+1], "/")
-	}
-	wanted := regexp.MustCompile(pattern)
+	wanted := regexp.MustCompile(m.pattern())
 
 	files, _ := filepath.Glob(kit.Source(t, m.test[0]+"/*_test.go"))
 	for _, file := range files {

@@ -41,6 +41,7 @@ func (l latencies) log(t *testing.T, loss int) {
 // A kill at any node ends the session's connections at all nodes, with and without packet loss. Each node reports its part. All other
 // nodes accept a new session at once.
 func TestKillEverywhere(t *testing.T) {
+	kit.Core(t)
 	t.Parallel()
 	r := newRig(t, harness.ClusterConfig{Nodes: 5})
 	for _, loss := range []int{0, 20} {
@@ -186,6 +187,7 @@ func TestKillOfNewSessions(t *testing.T) {
 
 // Revoked sessions stay revoked when all nodes are killed and start again at the same time.
 func TestAllNodesRestart(t *testing.T) {
+	kit.Core(t)
 	t.Parallel()
 	r := newRig(t, harness.ClusterConfig{Nodes: 3})
 	_, revoked := r.nodes[0].CreateSession(t, "alice", time.Hour)

@@ -20,6 +20,7 @@ import (
 	"github.com/curfew-proxy/curfew/agent/api"
 	"github.com/curfew-proxy/curfew/gossip/mesh"
 	"github.com/curfew-proxy/curfew/internal/trust/pki"
+	"github.com/curfew-proxy/curfew/test/kit"
 	"github.com/curfew-proxy/curfew/test/kit/harness"
 	"github.com/curfew-proxy/curfew/test/kit/probe"
 )
@@ -43,6 +44,7 @@ func (n *node) kills(t *testing.T, subject string, nodes ...*node) {
 
 // A removed node ends its connections, refuses users and reports its removal. Kills do not wait for it. It can join again at once.
 func TestRemovedNode(t *testing.T) {
+	kit.Core(t)
 	t.Parallel()
 	r := newRig(t, harness.ClusterConfig{Nodes: 3})
 	stay, out := r.nodes[:2], r.nodes[2]

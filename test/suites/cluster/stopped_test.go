@@ -47,6 +47,7 @@ func (n *node) killNames(t *testing.T, stopped *node, args ...string) harness.Re
 // One of two nodes is stopped. It has not stored a kill, and has promised nothing. So no kill exits with 0 or
 // 1 until that node is back: not after a restart of the killing node, and not at a node that has never seen it.
 func TestKillNamesStoppedNodes(t *testing.T) {
+	kit.Core(t)
 	t.Parallel()
 	r := newRig(t, harness.ClusterConfig{Nodes: 3})
 	first, newcomer, stopped := r.nodes[0], r.nodes[1], r.nodes[2]

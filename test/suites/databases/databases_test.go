@@ -23,21 +23,25 @@ import (
 
 func TestMain(m *testing.M) { harness.MainBusy(m) }
 
+var postgresServer = server{name: "postgres", start: peers.SecurePostgres, dialect: postgresDialect}
+
 var servers = []server{
 	{name: "mysql", start: peers.SecureMySQL, dialect: mysqlDialect(filepath.Join(peers.MySQLPrograms, "mysql"))},
 	{name: "mariadb", start: peers.SecureMariaDB, dialect: mysqlDialect("mariadb"), readsProxyHeader: true},
-	{name: "postgres", start: peers.SecurePostgres, dialect: postgresDialect},
+	postgresServer,
 	{name: "pgbouncer", dialect: postgresDialect,
 		start: func(t testing.TB) peers.Database { return peers.PgBouncer(t, peers.SecurePostgres(t)) }},
 	{name: "redis", start: peers.SecureRedis, dialect: redisDialect},
 }
 
-// checks run for each server, one after the other. So a check has the server to itself.
-var checks = []struct {
+type check struct {
 	name      string
 	protocols string // separated by spaces; empty: all
 	run       func(*testing.T, *fixture)
-}{
+}
+
+// checks run for each server, one after the other. So a check has the server to itself.
+var checks = []check{
 	{"SameAnswers", "", testSameAnswers},
 	{"Greeting", "mysql", inEachCell(testGreeting)},
 	{"Interrupt", "", inEachCell(testInterrupt)},
@@ -77,20 +81,45 @@ var checks = []struct {
 	{"Idle", "", testIdle},
 }
 
+// basicChecks are the ones that are not long.
+var basicChecks = []string{"SameAnswers", "Kill", "TLSByDefault"}
+
+// TestPostgreSQL is the share of make test in TestDatabases.
+func TestPostgreSQL(t *testing.T) {
+	kit.Core(t)
+	t.Parallel()
+
+	f := newFixture(t, postgresServer)
+	for _, c := range checks {
+		if slices.Contains(basicChecks, c.name) {
+			t.Run(c.name, func(t *testing.T) { c.run(t, f) })
+		}
+	}
+}
+
 func TestDatabases(t *testing.T) {
 	t.Parallel()
 	java := &javaClasses{source: "programs/QueryTimeout.java", dir: t.TempDir()}
 	for _, s := range servers {
+		var selected []check
+		for _, c := range checks {
+			applies := c.protocols == "" || strings.Contains(c.protocols, s.protocol)
+			isBasic := slices.Contains(basicChecks, c.name)
+			isCore := isBasic && s.name == postgresServer.name
+			if applies && !isCore && kit.Selects(!isBasic) {
+				selected = append(selected, c)
+			}
+		}
+		if len(selected) == 0 {
+			continue
+		}
+
 		t.Run(s.name, func(t *testing.T) {
 			t.Parallel()
 			f := newFixture(t, s)
 			f.java = java
-			for _, c := range checks {
-				applies := c.protocols == "" || strings.Contains(c.protocols, s.protocol)
-				isLong := !slices.Contains([]string{"SameAnswers", "Kill", "TLSByDefault"}, c.name)
-				if applies && kit.Selects(isLong) {
-					t.Run(c.name, func(t *testing.T) { c.run(t, f) })
-				}
+			for _, c := range selected {
+				t.Run(c.name, func(t *testing.T) { c.run(t, f) })
 			}
 		})
 	}

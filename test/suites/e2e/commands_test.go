@@ -119,6 +119,7 @@ func TestDemoIsKept(t *testing.T) {
 
 // Each selector of curfew kill finds the right sessions. A dry run ends none.
 func TestKillSelectors(t *testing.T) {
+	kit.Core(t)
 	t.Parallel()
 	r := newRig(t, "")
 	sessions := map[string]*tls.Conn{}

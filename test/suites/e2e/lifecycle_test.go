@@ -54,6 +54,7 @@ func TestServiceLimit(t *testing.T) {
 }
 
 func TestKillEndsBothSides(t *testing.T) {
+	kit.Core(t)
 	t.Parallel()
 	r := newRig(t, "")
 	_, alice := r.CreateSession(t, "alice", time.Hour)
@@ -78,6 +79,7 @@ func TestKillEndsBothSides(t *testing.T) {
 }
 
 func TestAbsoluteDeadline(t *testing.T) {
+	kit.Core(t)
 	t.Parallel()
 	r := newRig(t, "")
 
@@ -93,6 +95,7 @@ func TestAbsoluteDeadline(t *testing.T) {
 }
 
 func TestIdleDeadline(t *testing.T) {
+	kit.Core(t)
 	t.Parallel()
 	r := newRig(t, "")
 	_, creds := r.CreateSession(t, "alice", time.Hour, "--idle", "3s")
@@ -155,6 +158,7 @@ func TestIdleCounts(t *testing.T) {
 
 // Live sessions survive an orderly restart and a crash. Killed sessions stay killed.
 func TestRestartKeepsSessionsAndEnds(t *testing.T) {
+	kit.Core(t)
 	t.Parallel()
 	for _, how := range []string{"in order", "killed"} {
 		t.Run(how, func(t *testing.T) {
@@ -180,6 +184,7 @@ func TestRestartKeepsSessionsAndEnds(t *testing.T) {
 
 // When the proxy process dies, its connections end. A new proxy process starts, and sessions stay valid.
 func TestProxyKilled(t *testing.T) {
+	kit.Core(t)
 	t.Parallel()
 	r := newRig(t, "")
 	_, creds := r.CreateSession(t, "alice", time.Hour)
@@ -262,6 +267,7 @@ func TestLocalKillWhileTheProxyIsDown(t *testing.T) {
 
 // When the enforcer is killed, the proxy process stops, too.
 func TestEnforcerKilled(t *testing.T) {
+	kit.Core(t)
 	t.Parallel()
 	r := newRig(t, "")
 	_, creds := r.CreateSession(t, "alice", time.Hour)

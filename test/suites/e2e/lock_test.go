@@ -8,12 +8,14 @@ import (
 	"testing"
 	"time"
 
+	"github.com/curfew-proxy/curfew/test/kit"
 	"github.com/curfew-proxy/curfew/test/kit/harness"
 )
 
 // A killed machine comes back with a new token, and the kill says so. A lock keeps it out, and operators too cannot
 // create a session for it.
 func TestLockOnAMachine(t *testing.T) {
+	kit.Core(t)
 	t.Parallel()
 	issuer := harness.NewIssuer(t)
 	r := newRig(t, issuer.YAML())

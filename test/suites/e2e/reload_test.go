@@ -29,6 +29,7 @@ import (
 // A reload applies all changes or none. An address in use is detected last. The certificate, the policy and the tokens then stay as
 // they were.
 func TestReloadTakesAllOrNothing(t *testing.T) {
+	kit.Core(t)
 	t.Parallel()
 	ca, token := selfsigned.NewAuthority(t), filepath.Join(t.TempDir(), "token")
 	old, fresh := strings.Repeat("o1d-", 10), strings.Repeat("n3w-", 10)

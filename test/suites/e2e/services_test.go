@@ -148,6 +148,7 @@ func dialPlain(t *testing.T, addr string) error {
 
 // The proxy delivers 512 KiB in pieces of odd sizes unchanged, in both directions at once and with a half-close.
 func TestPayloadIsIntact(t *testing.T) {
+	kit.Core(t)
 	t.Parallel()
 	r := newRig(t, "")
 	_, creds := r.CreateSession(t, "alice", time.Hour)

@@ -67,6 +67,7 @@ func TestZeroBytesAfterTheDeadline(t *testing.T) {
 // After each round, the client tries its ended session again. Now and then, its kernel gives that attempt the port of
 // the ended connection. The agent must refuse it all the same, and the handshake must not count as a leak.
 func TestNewConnectionFromTheSamePort(t *testing.T) {
+	kit.Core(t)
 	t.Parallel()
 	f := newFixture(t)
 

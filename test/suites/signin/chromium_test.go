@@ -12,6 +12,7 @@ import (
 
 	"github.com/chromedp/chromedp"
 
+	"github.com/curfew-proxy/curfew/test/kit"
 	"github.com/curfew-proxy/curfew/test/kit/peers"
 	"github.com/curfew-proxy/curfew/test/kit/sso"
 )
@@ -21,6 +22,7 @@ var loopbackPage = regexp.MustCompile(`^http://127\.0\.0\.1:\d+/signed-in\?`)
 // A user signs in with a real browser, which shows the provider's forms and Curfew's last page. `go test -artifacts -outputdir DIR` keeps
 // screenshots.
 func TestSignInInChromium(t *testing.T) {
+	kit.Core(t)
 	t.Parallel()
 	agent := sso.Deploy(t, fmt.Sprintf("  - {name: echo, upstream: %q, allow: 'true'}\n", peers.StartEcho(t)), "", "").Agent
 	t.Run("a user who signs in", func(t *testing.T) {

@@ -34,6 +34,7 @@ func newSite(t testing.TB, allow, more string) *site {
 
 // When a user signs out at the provider, a running psql ends.
 func TestLogoutAtTheProvider(t *testing.T) {
+	kit.Core(t)
 	t.Parallel()
 	s := newSite(t, "true", "")
 	his := s.bob.Psql(t)

@@ -21,6 +21,7 @@ import (
 
 // A user signs in, works, and sees the reason when an operator kills the session. The user then signs in again and signs out.
 func TestSignIn(t *testing.T) {
+	kit.Core(t)
 	t.Parallel()
 	port := peers.FreePort(t)
 	agent := harness.Start(t, harness.Config{

@@ -33,6 +33,7 @@ func twice(t *testing.T, n *harness.Node) {
 }
 
 func TestKillTellsOldClientsWhy(t *testing.T) {
+	kit.Core(t)
 	t.Parallel()
 	r := start(t, options{database: true})
 	n := r.nodes[0]

@@ -23,6 +23,7 @@ import (
 )
 
 func TestStateCarriesOver(t *testing.T) {
+	kit.Core(t)
 	t.Parallel()
 	r := start(t, options{})
 	n := r.nodes[0]

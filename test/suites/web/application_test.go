@@ -26,6 +26,7 @@ import (
 
 // TestWebApplication uses a web application as a colleague with only a browser does.
 func TestWebApplication(t *testing.T) {
+	kit.Core(t)
 	app := sso.StartNotes(t)
 	agent := sso.Deploy(t, fmt.Sprintf("  - {name: notes, protocol: http, host: notes.curfew.test, identity_token: true, warning_bar: false, upstream: %q, allow: '\"dba\" in identity.groups'}\n", app.Addr), "", "").Agent
 	u := sso.NewUser(t, agent, "alice")

@@ -2,22 +2,23 @@
 
 //go:build linux
 
-// Phases divides the tests between make test and make test-long. It is a helper of test/kit/scripts/test.sh.
+// Phases divides the tests among the tiers. It is a helper of test/kit/scripts/test.sh, which runs it in the root of the
+// checkout. A run of go test has two files: RUN.selection says what to run, and RUN.json has the output.
 //
-//	phases lacks                        prints why this user cannot test the kernel's enforcement, or nothing
-//	phases list PHASE DIR...            prints those of the packages that have tests in a phase
-//	phases exec PHASE ROOT LOG TEST...  for go test -exec: runs the tests of a phase, and adds their CPU time to LOG
+//	phases lacks                    prints why this user cannot test the kernel's enforcement, or nothing
+//	phases select PHASE RUN DIR...  writes the selection for a phase, and prints its packages
+//	phases again PHASE RUN AGAIN    does the same for the tests with real agents that have failed in RUN
+//	phases others DIR...            prints the pattern for go test -skip that leaves only the phase unit
+//	phases exec RUN TEST...         for go test -exec: runs the selected tests, and records their CPU time
 package main
 
 import (
+	"encoding/json"
 	"fmt"
+	"maps"
 	"os"
-	"os/exec"
 	"path/filepath"
-	"runtime"
 	"slices"
-	"syscall"
-	"time"
 
 	"golang.org/x/sys/unix"
 
@@ -32,8 +33,6 @@ func main() {
 }
 
 func run(args []string) error {
-	hasPhase := len(args) > 1 && slices.Contains(phases, phase(args[1]))
-
 	switch {
 	case slices.Equal(args, []string{"lacks"}):
 		if err := kit.Kernel(); err != nil {
@@ -41,95 +40,65 @@ func run(args []string) error {
 		}
 		return nil
 
-	case hasPhase && args[0] == "list":
-		dirs, err := packagesOf(phase(args[1]), args[2:])
-		for _, dir := range dirs {
-			fmt.Println("./" + dir)
+	case len(args) > 3 && args[0] == "select":
+		all, err := readTests(args[3:])
+		if err != nil {
+			return err
 		}
+		chosen, err := choose(phase(args[1]), all, filepath.Dir(args[2]))
+		if err != nil {
+			return err
+		}
+		return writeSelection(phase(args[1]), args[2], chosen)
+
+	case len(args) == 4 && args[0] == "again":
+		events, err := readEvents(args[2] + ".json")
+		if err != nil {
+			return err
+		}
+		failed, err := repeatable(events)
+		if err != nil {
+			return err
+		}
+		return writeSelection(phase(args[1]), args[3], failed)
+
+	case len(args) > 1 && args[0] == "others":
+		all, err := readTests(args[1:])
+		if err != nil {
+			return err
+		}
+		pattern, err := othersThanUnit(all)
+		fmt.Println(pattern)
 		return err
 
-	case hasPhase && args[0] == "exec" && len(args) > 4:
-		return runTests(phase(args[1]), args[2], args[3], args[4:])
+	case len(args) > 2 && args[0] == "exec":
+		return runTests(args[1]+".selection", args[2:])
 	}
 
 	return fmt.Errorf("phases: wrong arguments %q: see go doc ./test/kit/cmd/phases", args)
 }
 
-// runTests runs the test program of the package in the working directory. root is the checkout's path without links.
-func runTests(p phase, root, logPath string, command []string) error {
-	wd, err := unix.Getwd()
-	if err != nil {
-		return err
-	}
-	dir, err := filepath.Rel(root, wd)
+// writeSelection also prints the packages, in the order in which they should start.
+func writeSelection(p phase, run string, tests []test) error {
+	root, err := unix.Getwd()
 	if err != nil {
 		return err
 	}
 
-	m, err := readMarks(".")
+	s := selection{Root: root, Phase: p, Tests: map[string][]string{}}
+	for _, t := range tests {
+		s.Tests[t.dir] = append(s.Tests[t.dir], t.name)
+	}
+
+	dirs := slices.Collect(maps.Keys(s.Tests))
+	startOrder(p, dirs)
+	for _, dir := range dirs {
+		fmt.Println("./" + dir)
+	}
+
+	text, err := json.Marshal(s)
 	if err != nil {
 		return err
 	}
-	selection, hasTests := flagFor(p, dir, m)
-	if !hasTests {
-		return fmt.Errorf("phases: %s has no tests in the phase %s", dir, p)
-	}
-	if err := os.Setenv(kit.TargetVariable, p.target()); err != nil {
-		return err
-	}
-
-	flags := []string{selection}
-	if slices.Contains(onOneProcessor, dir) {
-		flags = append(flags, "-test.cpu=1")
-	}
-	if atOnce := mostlyWaiting[dir]; atOnce > 0 && p == agents {
-		flags = append(flags, fmt.Sprint("-test.parallel=", atOnce))
-	}
-
-	log, err := os.OpenFile(logPath, os.O_WRONLY|os.O_APPEND|os.O_CREATE, 0o644)
-	if err != nil {
-		return err
-	}
-	defer log.Close()
-
-	cpu, err := measure(append(command, flags...))
-	fmt.Fprintf(log, "%.1f %s\n", cpu.Seconds(), dir)
-	return err
-}
-
-// measure runs a command, and returns the CPU time of all its processes. That includes those which outlive their
-// parents, as Chromium's do.
-func measure(command []string) (cpu time.Duration, err error) {
-	if err := unix.Prctl(unix.PR_SET_CHILD_SUBREAPER, 1, 0, 0, 0); err != nil {
-		return 0, fmt.Errorf("adopt orphans: %w", err)
-	}
-
-	runtime.LockOSThread() // Pdeathsig comes at the end of this thread
-	defer runtime.UnlockOSThread()
-
-	cmd := exec.Command(command[0], command[1:]...)
-	cmd.Stdout = os.Stdout
-	cmd.Stderr = os.Stderr
-	cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGTERM}
-	if err := cmd.Start(); err != nil {
-		return 0, err
-	}
-
-	var status unix.WaitStatus
-	for pid := 0; pid != cmd.Process.Pid; {
-		var usage unix.Rusage
-		pid, err = unix.Wait4(-1, &status, 0, &usage)
-		if err != nil && err != unix.EINTR {
-			return cpu, fmt.Errorf("wait for the tests: %w", err)
-		}
-		cpu += time.Duration(usage.Utime.Nano() + usage.Stime.Nano())
-	}
-
-	switch {
-	case status.Signaled():
-		return cpu, fmt.Errorf("signal: %v", status.Signal())
-	case status.ExitStatus() != 0:
-		return cpu, fmt.Errorf("exit status %d", status.ExitStatus())
-	}
-	return cpu, nil
+	return os.WriteFile(run+".selection", text, 0o644)
 }

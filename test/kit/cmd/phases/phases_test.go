@@ -6,8 +6,9 @@ package main
 
 import (
 	"fmt"
+	"go/parser"
+	"go/token"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"regexp"
 	"strings"
@@ -38,6 +39,10 @@ func TestPlanNamesOnlyTestsThatExist(t *testing.T) {
 		}
 	}
 
+	for _, tree := range concurrent {
+		kit.Must(os.Stat(kit.Source(t, tree)))(t)
+	}
+
 	for _, r := range compilersAndLoads {
 		source := read(t, r.dir+"/*_test.go")
 		for _, name := range regexp.MustCompile(`\w+(\.\*|\()?`).FindAllString(r.tests, -1) {
@@ -51,75 +56,99 @@ func TestPlanNamesOnlyTestsThatExist(t *testing.T) {
 
 func TestScriptStartsEachPhase(t *testing.T) {
 	script := read(t, "test/kit/scripts/test.sh")
-	for _, p := range phases {
-		if !strings.Contains(script, fmt.Sprintf("\tphase %s ", p)) {
+	for _, p := range append(places, guards, race, raceConcurrent) {
+		start := regexp.MustCompile(`(phase|with_agents|with_race_detector|select) ` + string(p) + ` "`)
+		if !start.MatchString(script) {
 			t.Errorf("test.sh lacks the phase %s", p)
 		}
 	}
 }
 
-// marksIn returns the marks of a package with this source.
-func marksIn(t *testing.T, source string) (marks, error) {
-	dir := t.TempDir()
-	kit.WriteFile(t, filepath.Join(dir, "a_test.go"), "package suite\n"+source)
-	return readMarks(dir)
+// parse returns the tests of a package with this source.
+func parse(t *testing.T, dir, source string) ([]test, error) {
+	file := kit.Must(parser.ParseFile(token.NewFileSet(), "a_test.go", "package suite\n"+source, 0))(t)
+	return testsIn(dir, file)
 }
 
-// This name hides the call from readMarks.
-var selects = kit.Selects
-
-// The real package testing judges the flags: this test runs itself once for each phase, as if it had another body.
-func TestEachSubtestRunsInOnePhase(t *testing.T) {
-	const childVar = "CURFEW_TEST_PHASE"
-	if p := os.Getenv(childVar); p != "" {
-		fmt.Printf("[%s short=%v long=%v]\n", p, selects(false), selects(true))
-		return
-	}
-
-	defer func(old []row) { compilersAndLoads = old }(compilersAndLoads)
-	compilersAndLoads = []row{{loads, "test/suites/load", t.Name()}}
-
-	const short, long = " short=true long=false]", " short=false long=true]"
-	for _, c := range []struct{ dir, body, want string }{
-		{"test/suites/new", "/* kit.Long(t) */", "[agents" + short},
-		{"test/suites/new", "kit.Long(t)", "[long-agents" + long},
-		{"test/suites/new", "if kit.Selects(true) {}", "[agents" + short + "[long-agents" + long},
-		{"test/oracles/kills", "", "[long-agents" + long},
-		{"test/oracles/kills", "kit.Long(t)", "[long-agents" + long},
-		{"test/suites/load", "", "[loads" + long},
-		{"proxy", "", "[unit" + short},
-		{"proxy", "kit.Long(t)", "[long-tools" + long},
+func TestMarksDecideThePhases(t *testing.T) {
+	for _, c := range []struct{ dir, source, want string }{
+		{"test/suites/new", "func TestA() { /* kit.Core(t) */ }", "[agents]"},
+		{"test/suites/new", "func TestA() { kit.Core(t) }", "[core]"},
+		{"test/suites/new", "func TestA() { kit.Long(t) }", "[long-agents]"},
+		{"test/suites/new", "func TestA() { if kit.Selects(true) || kit.Selects(false) {} }", "[agents long-agents]"},
+		{"test/suites/upgrade", "func TestTenUpgradesUnderLoad() {}", "[loads]"},
+		{"test/oracles/kills", "func TestA() {}", "[long-agents]"},
+		{"bpf", "func Example() {}", "[core]"},
+		{"proxy", "func FuzzA() {}; func TestMain() {}; func (rig) TestB() {}", "[unit race race-concurrent]"},
+		{"proxy/web", "func TestA() { kit.Extra(t) }", "[agents race race-concurrent]"},
+		{"proxy", "func TestA() { kit.Long(t) }", "[long-tools]"},
+		{"proxy", "func TestIdleMemory() {}", "[agents]"},
+		{"proxyish", "func TestA() {}", "[unit race]"},
 	} {
-		m, err := marksIn(t, fmt.Sprintf("func TestEach() { kit.Long(t) }; func %s() { %s }", t.Name(), c.body))
-		kit.Check(t, err)
+		all := kit.Must(parse(t, c.dir, c.source))(t)
 
-		got := ""
-		for _, p := range phases {
-			flag, hasTests := flagFor(p, c.dir, m)
-			if !hasTests {
-				continue
+		var got []phase
+		for _, p := range append(places, race, raceConcurrent) {
+			for range kit.Must(choose(p, all, t.TempDir()))(t) {
+				got = append(got, p)
 			}
-
-			child := exec.Command(os.Args[0], "-test.run="+t.Name(), flag)
-			child.Env = append(os.Environ(), childVar+"="+string(p), kit.TargetVariable+"="+p.target(),
-				"GORACE=atexit_sleep_ms=0")
-			out, err := child.CombinedOutput()
-			if err != nil {
-				t.Fatalf("%v: %s", err, out)
-			}
-			got += regexp.MustCompile(`\[.*\]`).FindString(string(out))
 		}
-
-		if got != c.want {
-			t.Errorf("%s, with %q: ran %s, want %s", c.dir, c.body, got, c.want)
+		if fmt.Sprint(got) != c.want {
+			t.Errorf("%s, with %q: runs in %s, want %s", c.dir, c.source, got, c.want)
 		}
 	}
 }
 
-// Its long subtests would run in neither target.
-func TestAMarkInAHelperIsRefused(t *testing.T) {
-	_, err := marksIn(t, "func play() { kit.Selects(true) }")
-	if err == nil || !strings.Contains(err.Error(), "a_test.go: play: only a Test function") {
+func TestMarksThatWouldMisleadAreRefused(t *testing.T) {
+	for _, c := range []struct{ dir, source, want string }{
+		{"test/suites/new", "func play() { kit.Selects(true) }", "play: only a Test function"},
+		{"test/suites/new", "func TestA() { kit.Long(t); kit.Selects(false) }", "both kit.Long and kit.Selects"},
+		{"test/suites/new", "func TestA() { kit.Extra(t) }", "outside make test anyway"},
+		{"test/oracles/kills", "func TestA() { kit.Core(t) }", "this package is in the phase long-agents"},
+		{"proxy", "func TestA() { kit.Selects(true) }", "this package is in the phase unit"},
+	} {
+		if _, err := parse(t, c.dir, c.source); err == nil || !strings.Contains(err.Error(), c.want) {
+			t.Errorf("%s, with %q: got %v, want %s", c.dir, c.source, err, c.want)
+		}
+	}
+}
+
+// A part of the product must not lose its last test in make test, for example when a test is rewritten.
+func TestTheCoreHasEachRealPart(t *testing.T) {
+	t.Chdir(kit.Source(t, "."))
+
+	for _, suite := range []string{"e2e", "lastbyte", "cluster", "databases", "signin", "web", "upgrade"} {
+		all := kit.Must(readTests([]string{"test/suites/" + suite}))(t)
+		if len(kit.Must(choose(core, all, t.TempDir()))(t)) == 0 {
+			t.Errorf("no test of the suite %s calls kit.Core", suite)
+		}
+	}
+}
+
+func TestOnlyTheNamedTestsAreGuards(t *testing.T) {
+	const list = "test/suites/a Idle$\ntest/suites/b .\n"
+
+	for named, want := range map[test]bool{
+		{dir: "test/suites/a", name: "TestIdle"}:         true,
+		{dir: "test/suites/a", name: "TestIdleDeadline"}: false,
+		{dir: "test/suites/b", name: "TestAny"}:          true,
+		{dir: "test/suites/c", name: "TestIdle"}:         false,
+	} {
+		if named.isNamedIn(list) != want {
+			t.Errorf("%v: want %v", named, want)
+		}
+	}
+}
+
+func TestANamesakeOfALaterTestIsRefused(t *testing.T) {
+	all := []test{{"proxy", "TestA", markLong}, {"proxy", "TestB", markExtra}, {"gossip", "TestC", ""},
+		{"test/suites/e2e", "TestC", markLong}}
+	if got := kit.Must(othersThanUnit(all))(t); got != "^(TestA|TestB)$" {
+		t.Errorf("go test would skip %s", got)
+	}
+
+	_, err := othersThanUnit(append(all, test{"gossip", "TestB", ""}))
+	if err == nil || !strings.Contains(err.Error(), "gossip: TestB would be skipped") {
 		t.Errorf("got %v", err)
 	}
 }
@@ -136,13 +165,5 @@ func TestOnlyTheTestProgramDecidesTheResult(t *testing.T) {
 		if _, err := measure([]string{"sh", "-c", script}); fmt.Sprint(err) != want {
 			t.Errorf("%s: %v, want %s", script, err, want)
 		}
-	}
-}
-
-// Its short subtests would run in neither target.
-func TestBothMarksInOneTestAreRefused(t *testing.T) {
-	_, err := marksIn(t, "func TestBoth() { kit.Long(t); kit.Selects(false) }")
-	if err == nil || !strings.Contains(err.Error(), "TestBoth is long as a whole") {
-		t.Errorf("got %v", err)
 	}
 }

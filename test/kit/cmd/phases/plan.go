@@ -7,64 +7,58 @@ package main
 import (
 	"cmp"
 	"path"
+	"regexp"
 	"slices"
-	"strings"
 )
 
 // A phase is one run of go test. Phases follow each other, so that no compiler or simulation competes with a real
 // deadline. test/kit/scripts/test.sh starts them.
 type phase string
 
-// The phases of make test.
+// Each test has its place in the phases of make test or in those of make test-long.
 const (
-	tools  phase = "tools"  // tests that run a compiler or npm
-	unit   phase = "unit"   // the default for packages that are no suite; CI adds the race detector
-	agents phase = "agents" // the default for test/suites, test/oracles and test/hosts
-)
+	unit phase = "unit" // the default for packages that are no suite; go test caches their results
+	core phase = "core" // tests that call kit.Core, and the unit tests that kit.Uncached has put off
 
-// The phases of make test-long.
-const (
-	longTools  phase = "long-tools" // also models and simulations
+	agents     phase = "agents"     // the default for test/suites, test/oracles and test/hosts
+	longTools  phase = "long-tools" // compilers, models and simulations
 	loads      phase = "loads"      // tests that take all processors
 	longAgents phase = "long-agents"
 )
 
-var phases = []phase{tools, unit, agents, longTools, loads, longAgents}
+var places = []phase{unit, core, agents, longTools, loads, longAgents}
+
+// These phases take tests from the others, for .ci/run and the race detector.
+const (
+	guards         phase = "guards"          // those of the phase agents that a mutant names
+	race           phase = "race"            // all unit tests that are not long
+	raceConcurrent phase = "race-concurrent" // those of the concurrent packages
+)
 
 // long returns the phase for those tests of p's packages that call kit.Long.
 func (p phase) long() phase {
 	switch p {
-	case tools, unit:
+	case unit, race, raceConcurrent:
 		return longTools
-	case agents:
+	case core, agents, guards:
 		return longAgents
 	}
 	return p
 }
 
-// target returns the target of make that runs a phase.
-func (p phase) target() string {
-	if p == p.long() {
-		return "test-long"
-	}
-	return "test"
-}
-
 // plan lists the packages that are not in their default phase, or that should start early because they are slow.
 // A package belongs to the first phase that lists it; a later one only says when its long tests start.
-// If you move a test into make test, also move its programs in test/kit/scripts/setup.sh.
+// If you move a test to an earlier tier, also move its programs in test/kit/scripts/setup.sh.
 var plan = map[phase][]string{
-	tools: {
-		"test/kit/harness", "test/rules/conventions", "test/bench", "test/rules/mutants", "test/kit/scripts", "test/kit/cmd/failures",
-	},
 	unit: {
 		"proxy", "agent/cluster/replication", "internal/client", "cmd/curfew", "agent/gateway", "gossip/mesh", "gossip", "internal/trust/pki",
-		"test/kit",
+		"test/rules/conventions", "test/kit",
 	},
+	core: {"bpf"},
 	agents: {
 		"test/suites/cluster", "test/suites/databases", "test/suites/signin", "test/suites/lastbyte", "test/suites/hostileproxy", "test/suites/e2e", "test/suites/web",
 		"test/suites/connectors", "test/suites/upgrade", "test/suites/dashboard", "test/suites/fleet", "test/suites/grants", "test/oracles/tunnels", "test/suites/saml",
-		"test/suites/certificates", "test/suites/catalog", "test/suites/programs", "bpf", "test/suites/demo", "test/oracles/explain", "test/suites/balancer", "test/rules/compat",
+		"test/suites/certificates", "test/suites/catalog", "test/suites/programs", "test/suites/demo", "test/oracles/explain", "test/suites/balancer", "test/rules/compat",
 		"test/bench/kills", "test/bench/scale",
 	},
 	longTools: {"test/kit/opa", "test/oracles/simulation", "test/oracles/models"},
@@ -84,8 +78,7 @@ type row struct {
 
 // compilersAndLoads would disturb the other tests of their packages, or be disturbed.
 var compilersAndLoads = []row{
-	{tools, "test/rules/compat", "TestListsOnlyGrow"},
-	{tools, "cmd/curfew", "Test(BuildSetsTheVersion|GoBuildAndPackagesHaveOneVersion)"},
+	{longTools, "cmd/curfew", "Test(BuildSetsTheVersion|GoBuildAndPackagesHaveOneVersion)"},
 	{agents, "proxy", "TestIdleMemory"}, // the race detector would spoil the measurement
 	{longTools, "test/oracles/deadlines", "TestSimulation"},
 	{longTools, "test/suites/programs", "TestAGeneratedClientKills"},
@@ -96,7 +89,13 @@ var compilersAndLoads = []row{
 // timers of one synctest bubble at the same moment (go.dev/issue/78156). It still finds races on one processor.
 var onOneProcessor = []string{"gossip", "agent/cluster/replication", "agent/cluster"}
 
-// mostlyWaiting has the suites of make test that use less than half a processor, and how many tests each runs at a time.
+// concurrent has the trees whose goroutines share the most state. .ci/run runs their unit tests under the race detector.
+var concurrent = []string{
+	"proxy", "gossip/mesh", "internal/session", "internal/tunnel", "agent/kill", "agent/gateway/hub", "agent/gateway/fleet",
+	"agent/daemon", "agent/cluster/fanout", "agent/audit/trail",
+}
+
+// mostlyWaiting has the suites that use less than half a processor, and how many tests each runs at a time.
 var mostlyWaiting = map[string]int{
 	"test/suites/connectors": 7, "test/suites/upgrade": 7, "test/suites/fleet": 6, "test/suites/certificates": 8,
 	"test/suites/hostileproxy": 4, "bpf": 4,
@@ -104,7 +103,7 @@ var mostlyWaiting = map[string]int{
 
 // phaseOf returns the phase of those tests of a package that have no mark and no row.
 func phaseOf(dir string) phase {
-	for _, p := range phases {
+	for _, p := range places {
 		if slices.Contains(plan[p], dir) {
 			return p
 		}
@@ -116,53 +115,43 @@ func phaseOf(dir string) phase {
 	return unit
 }
 
-// flagFor returns the flag that makes the test program of a package run the tests of a phase, and whether it has any.
-func flagFor(p phase, dir string, m marks) (flag string, hasTests bool) {
-	usual := phaseOf(dir)
-
-	var own, others []string
-	if p == usual.long() {
-		own = slices.Concat(m.long, m.partlyLong)
-	} else {
-		others = slices.Clone(m.long)
-	}
-
+// places returns the phases of make test and make test-long in which a test runs. Only kit.Selects gives it two.
+func (t test) places() []phase {
 	for _, r := range compilersAndLoads {
-		switch {
-		case r.dir != dir:
-		case r.phase == p:
-			own = append(own, r.tests)
-		default:
-			others = append(others, r.tests)
+		if r.dir == t.dir && regexp.MustCompile("^("+r.tests+")$").MatchString(t.name) {
+			return []phase{r.phase}
 		}
 	}
 
-	if p == usual {
-		return "-test.skip=" + anyOf(others), true
+	usual := phaseOf(t.dir)
+	switch t.mark {
+	case markCore:
+		return []phase{core}
+	case markExtra:
+		return []phase{agents}
+	case markLong:
+		return []phase{usual.long()}
+	case markSelects:
+		return []phase{usual, usual.long()}
 	}
-	return "-test.run=" + anyOf(own), len(own) > 0
+	return []phase{usual}
 }
 
-func anyOf(names []string) string { return "^(" + strings.Join(names, "|") + ")$" }
-
-// packagesOf returns those of dirs that have tests in a phase, in the order in which they should start.
-func packagesOf(p phase, dirs []string) (chosen []string, err error) {
-	for _, dir := range dirs {
-		m, err := readMarks(dir)
-		if err != nil {
-			return nil, err
-		}
-		if _, hasTests := flagFor(p, dir, m); hasTests {
-			chosen = append(chosen, dir)
-		}
+// startOrder sorts the packages of a phase, so that the slow ones start first.
+func startOrder(p phase, dirs []string) {
+	slowestFirst := plan[p]
+	switch p {
+	case core, guards:
+		slowestFirst = slices.Concat(plan[core], plan[agents], plan[unit])
+	case race, raceConcurrent:
+		slowestFirst = plan[unit]
 	}
 
 	rank := func(dir string) int {
-		if i := slices.Index(plan[p], dir); i >= 0 {
+		if i := slices.Index(slowestFirst, dir); i >= 0 {
 			return i
 		}
-		return len(plan[p])
+		return len(slowestFirst)
 	}
-	slices.SortStableFunc(chosen, func(a, b string) int { return cmp.Compare(rank(a), rank(b)) })
-	return chosen, nil
+	slices.SortFunc(dirs, func(a, b string) int { return cmp.Or(cmp.Compare(rank(a), rank(b)), cmp.Compare(a, b)) })
 }
