@@ -13,7 +13,7 @@ permissions:
   contents: read
 
 jobs:
-  # The committed BPF objects come from the compiler of Debian 12.
+  # The committed BPF objects come from the compiler of Debian 12, and the kernels from Debian's archive.
   check:
     runs-on: ubuntu-24.04
     container: golang:1.27-bookworm
@@ -23,9 +23,9 @@ jobs:
       - uses: mamba-org/setup-micromamba@v2
       - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
       - run: make check
+      - run: make kernels # in QEMU, so the container needs no privileges
 
-  # With the job check, this has the steps of .ci/run except the kernels, which come from Debian's archive.
-  # Tests load BPF programs, so they run as root on the host.
+  # With the job check, this has the steps of .ci/run. Tests load BPF programs, so they run as root on the host.
   test:
     runs-on: ubuntu-24.04
     timeout-minutes: 40
