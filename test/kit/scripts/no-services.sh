@@ -29,13 +29,36 @@ disable_new() {
 	[ ${#names[@]} = 0 ] || echo "setup: disabled for the next boot: ${names[*]}" >&2
 }
 
+# Prints a policy that only denies the processes of this script. SIGKILL or a power cut can leave the file behind, and
+# it must not keep the machine's own services from starting then.
+print_policy() {
+	cat <<-'POLICY'
+		#!/bin/sh
+		# Curfew's "make setup" wrote this file. It affects nothing else, and you can delete it.
+		[ -z "$CURFEW_NO_SERVICES" ] || exit 101
+	POLICY
+}
+
+# A file that is cut short would pass for the administrator's, so it only gets its name once it's complete.
+install_policy() {
+	print_policy >"$policy.curfew"
+	chmod 755 "$policy.curfew"
+	sync "$policy.curfew"
+	mv "$policy.curfew" "$policy"
+}
+
 before=$(enabled)
 policy=$root/usr/sbin/policy-rc.d
-if [ -e "$policy" ]; then
+
+# With these traps, bash waits for the command. Otherwise it would remove the policy while dpkg is still running.
+trap 'exit 129' HUP
+trap 'exit 130' INT
+trap 'exit 143' TERM
+
+if [ -e "$policy" ] && ! grep -q CURFEW_NO_SERVICES "$policy"; then
 	trap disable_new EXIT
 else
-	trap 'rm -f "$policy"; disable_new' EXIT
-	printf '#!/bin/sh\nexit 101\n' >"$policy"
-	chmod 755 "$policy"
+	trap 'rm -f "$policy" "$policy.curfew"; disable_new' EXIT
+	install_policy
 fi
-"$@"
+CURFEW_NO_SERVICES=1 "$@"
