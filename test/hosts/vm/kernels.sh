@@ -95,8 +95,14 @@ run_guest() { # FOLDER
 	cp -r "$1/modules" "$root/"
 	(cd "$root" && find . | cpio -o -H newc --owner 0:0 --quiet) >"$work/initrd"
 
+	# A test freezes a file system on this disk. The cloud kernels need no module for NVMe or ext4.
+	rm -f "$work/disk"
+	truncate -s 16M "$work/disk"
+	PATH=$PATH:/usr/sbin mkfs.ext4 -q -m 0 "$work/disk" # BusyBox only makes ext2, where the agent can't reserve space
+
 	timeout --foreground "$limit" qemu-system-x86_64 -accel tcg -cpu max -m 1024 -nodefaults -no-reboot \
 		-display none -serial stdio -kernel "$1/vmlinuz" -initrd "$work/initrd" \
+		-drive "file=$work/disk,format=raw,if=none,id=disk" -device nvme,drive=disk,serial=scratch \
 		-append 'console=ttyS0 quiet panic=-1 cryptomgr.notests mitigations=off' </dev/null
 }
 

@@ -4,11 +4,7 @@ package e2e
 
 import (
 	"encoding/json"
-	"errors"
 	"fmt"
-	"os"
-	"os/exec"
-	"path/filepath"
 	"regexp"
 	"slices"
 	"strings"
@@ -17,9 +13,7 @@ import (
 	"time"
 
 	"github.com/curfew-proxy/curfew/agent/api"
-	"github.com/curfew-proxy/curfew/test/kit"
 	"github.com/curfew-proxy/curfew/test/kit/harness"
-	"github.com/curfew-proxy/curfew/test/kit/probe"
 )
 
 // A break-glass kill works without the agent. The user still sees the operator's reason, and the command prints a readable report.
@@ -89,68 +83,5 @@ func TestKernelMapWithoutTheAgent(t *testing.T) {
 	out = r.MustCurfew(t, "kill", "--local", "--dry-run", "--subject", "alice").Stdout
 	if !regexp.MustCompile(alice.ID.Short() + ` +alice +2\n`).MatchString(out) {
 		t.Errorf("the dry run does not count two connections:\n%s", out)
-	}
-}
-
-// A disk that does not answer does not delay the end of connections.
-func TestBreakGlassWithAFrozenDisk(t *testing.T) {
-	t.Parallel()
-	r := newRig(t, "")
-	r.Stop(t)
-	freeze := mountDisk(t, r.State())
-	r.Run(t)
-	_, creds := r.CreateSession(t, "alice", time.Hour)
-	conn := mustConnect(t, r.addr, creds)
-	thaw := freeze()
-	began := time.Now()
-	res := r.Curfew(t, "kill", "--local", "--all", "--run", r.RunDir())
-	if res.Code == 0 || !strings.Contains(res.Stderr, "the agent wasn't notified") {
-		t.Errorf("kill --local after %v: %+v", time.Since(began), res)
-	}
-	mustAbort(t, conn)
-	thaw()
-	r.WaitReady(t)
-	harness.Eventually(t, "the agent to write the record of the kill", func() error {
-		conn, err := dialTLS(t, r.addr, creds)
-		if err == nil {
-			err = probe.Echo(conn)
-		}
-		if state := probe.StateOf(err); state != probe.Ended {
-			return fmt.Errorf("a connection of the killed session %s: %v", state, err)
-		}
-		return nil
-	})
-}
-
-// mountDisk mounts a small file system on a directory. Writes to it block between freeze and thaw.
-func mountDisk(t *testing.T, dir string) (freeze func() (thaw func())) {
-	t.Helper()
-	run := func(name string, args ...string) {
-		t.Helper()
-		if out, err := exec.Command(name, args...).CombinedOutput(); err != nil {
-			t.Fatalf("%s %v: %v\n%s", name, args, err, out)
-		}
-	}
-	image := filepath.Join(t.TempDir(), "disk")
-	kit.Check(t, errors.Join(os.WriteFile(image, nil, 0o600), os.Truncate(image, 16<<20)))
-	run("mkfs.ext4", "-q", "-m", "0", image)
-	run("mount", "-o", "loop", image, dir)
-	t.Cleanup(func() {
-		if err := syscall.Unmount(dir, syscall.MNT_DETACH); err != nil {
-			t.Error(err)
-		}
-	})
-	kit.Check(t, errors.Join(os.Remove(filepath.Join(dir, "lost+found")), os.Chmod(dir, 0o700)))
-	return func() func() {
-		run("fsfreeze", "--freeze", dir)
-		frozen := true
-		thaw := func() {
-			if frozen {
-				frozen = false
-				run("fsfreeze", "--unfreeze", dir)
-			}
-		}
-		t.Cleanup(thaw)
-		return thaw
 	}
 }
