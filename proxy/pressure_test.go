@@ -78,7 +78,7 @@ func TestMain(m *testing.M) {
 		idleChild()
 		return
 	}
-	kit.Isolate()
+	kit.IsolateOrSkip()
 	os.Exit(m.Run())
 }
 

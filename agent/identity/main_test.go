@@ -9,6 +9,6 @@ import (
 )
 
 func TestMain(m *testing.M) {
-	kit.Isolate()
+	kit.IsolateOrSkip()
 	m.Run()
 }

@@ -17,7 +17,7 @@ import (
 
 func TestMain(m *testing.M) {
 	if filepath.Base(os.Args[0]) != "curfew" { // a script runs this program under that name
-		kit.Isolate()
+		kit.IsolateOrSkip()
 	}
 	testscript.Main(m, map[string]func(){
 		"curfew": func() { os.Exit(run(os.Args[1:], os.Stdout, os.Stderr)) },

@@ -296,8 +296,8 @@ func TestMain(m *testing.M) {
 		}
 		os.Exit(7)
 	}
-	kit.Isolate()
-	// A service's name gives its port. Without a namespace, the tests of cmd/curfew could take that of db.
+	kit.IsolateOrSkip()
+	// A service's name gives its port. Without namespaces, as on macOS, the tests of cmd/curfew could take that of db.
 	firstPort -= portCount
 	os.Exit(m.Run())
 }

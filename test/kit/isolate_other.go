@@ -4,5 +4,11 @@
 
 package kit
 
-// Isolate does nothing: only Linux has network namespaces.
-func Isolate() {}
+// IsolateOrSkip does nothing: only Linux has namespaces, and the tests that build elsewhere don't change the host.
+func IsolateOrSkip() {}
+
+// IsolateIfPossible does nothing, like IsolateOrSkip.
+func IsolateIfPossible() {}
+
+// Outside calls fn.
+func Outside(fn func() error) error { return fn() }

@@ -3,6 +3,7 @@
 package kit
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"net"
@@ -29,12 +30,13 @@ var (
 	SocketFilter  = newPrivilege("filter a TCP socket", trySocketFilter)
 	IPv6          = newPrivilege("listen on ::1", tryIPv6)
 	MPTCP         = newPrivilege("open an MPTCP socket", tryMPTCP)
+	Isolation     = newPrivilege("isolate the tests from the host", tryIsolation)
 	BPF           = newPrivilege("use BPF programs in a cgroup", tryBPF)
 )
 
 // Kernel is the Privilege to run agents with the kernel's enforcement, on hosts that are network namespaces.
 func Kernel() error {
-	for _, try := range []Privilege{BPF, Namespaces, Mounts, OtherUsers} {
+	for _, try := range []Privilege{BPF, Namespaces, Isolation, OtherUsers} {
 		if err := try(); err != nil {
 			return err
 		}
@@ -50,16 +52,18 @@ func NeedKernel() {
 		os.Exit(0)
 	}
 
-	err := Kernel()
-	if err == nil {
-		return
+	if err := Kernel(); err != nil {
+		skipPackage(err)
 	}
+}
 
+// skipPackage is Unavailable for a TestMain. It exits.
+func skipPackage(reason error) {
 	if InCI() {
-		fmt.Printf("%v (%s)\n", err, noSkipsInCI)
+		fmt.Printf("%v (%s)\n", reason, noSkipsInCI)
 		os.Exit(1)
 	}
-	fmt.Println("skipped:", err)
+	fmt.Println("skipped:", reason)
 	os.Exit(0)
 }
 
@@ -90,6 +94,11 @@ func tryOtherUser() error {
 }
 
 func tryMount() error {
+	// A test that is killed can't unmount, so mounts are only allowed where they vanish with the process.
+	if err := Isolated(); err != nil {
+		return cmp.Or(errors.Unwrap(Isolation()), err)
+	}
+
 	dir, err := os.MkdirTemp("", "curfew-mount-")
 	if err != nil {
 		return err
@@ -155,7 +164,7 @@ func tryIPv6() error {
 
 // tryMPTCP first turns MPTCP on if the network is that of Isolate, because some kernels have it off by default.
 func tryMPTCP() error {
-	if os.Getenv(isolatedVar) != "" {
+	if startedByIsolate() {
 		_ = os.WriteFile("/proc/sys/net/mptcp/enabled", []byte("1"), 0) // the socket shows whether it is on
 	}
 

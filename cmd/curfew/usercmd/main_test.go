@@ -17,7 +17,7 @@ import (
 // TestMain puts a program curfew on PATH, which ssh runs as its ProxyCommand.
 func TestMain(m *testing.M) {
 	if filepath.Base(os.Args[0]) != "curfew" {
-		kit.Isolate()
+		kit.IsolateOrSkip()
 	}
 	testscript.Main(m, map[string]func(){"curfew": runCommands})
 }

@@ -3,7 +3,7 @@
 //go:build linux
 
 // Package kernels checks that a kernel takes all BPF programs, and that they end connections there. Some of them trace
-// the whole host, so these tests run only in the guests of test/hosts/vm/kernels.sh.
+// the whole host, and one test freezes a file system, so they run only in the guests of test/hosts/vm/kernels.sh.
 package kernels
 
 import (
@@ -25,7 +25,7 @@ import (
 )
 
 func TestMain(m *testing.M) {
-	if os.Getenv("CURFEW_TEST_GUEST") == "" {
+	if !kit.InGuest() {
 		fmt.Println("these tests run in a virtual machine: make kernels")
 		return
 	}

@@ -29,7 +29,7 @@ func TestMain(m *testing.M) {
 		playDaemon()
 		return
 	}
-	if os.Getenv("CURFEW_TEST_GUEST") == "" {
+	if !kit.InGuest() {
 		fmt.Println("these tests run in a virtual machine: make vm")
 		return
 	}

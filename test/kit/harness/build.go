@@ -17,7 +17,7 @@ import (
 	"github.com/curfew-proxy/curfew/test/kit"
 )
 
-// Main runs the tests of a package in a network namespace of their own and exits. Call it in TestMain.
+// Main runs the tests of a package under kit.Isolate and exits. Call it in TestMain.
 // Four tests run at a time, because they mostly wait.
 func Main(m *testing.M) { runSuite(m, "4") }
 

@@ -20,7 +20,8 @@ import (
 )
 
 // keepUntracked gives "processes: never" to each SSH service in the agent's file that leaves the setting out. Otherwise
-// the agent would load tracing programs, which see the whole host.
+// the agent would try to load tracing programs, which kit.Isolate refuses, failing the suite. This is only a
+// convenience: the host's safety doesn't depend on it.
 func (a *Agent) keepUntracked(t testing.TB) {
 	t.Helper()
 
@@ -36,7 +37,7 @@ func (a *Agent) keepUntracked(t testing.TB) {
 	kit.WriteFile(t, a.ConfigPath(), edited)
 }
 
-// mayTrack reports whether a configuration has an SSH service that the default could apply to.
+// mayTrack guesses whether a configuration has an SSH service that the default could apply to.
 func mayTrack(text string) bool {
 	type service struct {
 		Protocol, Upstream, Processes string

@@ -32,7 +32,7 @@ func reach(t *testing.T, n *network.Network, within time.Duration) bool {
 
 func newNetwork(t *testing.T, hosts int) *network.Network {
 	t.Helper()
-	kit.Need(t, kit.Namespaces)
+	kit.Need(t, kit.Isolation)
 	n := kit.Must(network.NewNetwork(hosts))(t)
 	t.Cleanup(n.Close)
 	return n
@@ -55,7 +55,7 @@ func TestCutAndMend(t *testing.T) {
 
 // If a function on a host fails the test, the test must end and not hang.
 func TestFailureOnAHostEndsTheTest(t *testing.T) {
-	kit.Need(t, kit.Namespaces)
+	kit.Need(t, kit.Isolation)
 	h := kit.Must(network.NewHost())(t)
 	defer h.Close()
 	ended, returned := make(chan struct{}), false

@@ -15,6 +15,8 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"github.com/curfew-proxy/curfew/test/kit"
 )
 
 const module = "github.com/curfew-proxy/curfew/"
@@ -80,7 +82,8 @@ func packages(t *testing.T) []pkg {
 	cmd.Env = append(os.Environ(), "GOOS=linux")
 	var stderr bytes.Buffer
 	cmd.Stderr = &stderr
-	out, err := cmd.Output()
+	var out []byte
+	err = kit.Outside(func() (err error) { out, err = cmd.Output(); return err }) // it may download modules
 	if err != nil {
 		t.Fatalf("go list: %v\n%s", err, &stderr)
 	}

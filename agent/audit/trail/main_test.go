@@ -1,0 +1,16 @@
+// SPDX-License-Identifier: Apache-2.0
+
+//go:build linux
+
+package trail
+
+import (
+	"testing"
+
+	"github.com/curfew-proxy/curfew/test/kit"
+)
+
+func TestMain(m *testing.M) {
+	kit.IsolateIfPossible()
+	m.Run()
+}
