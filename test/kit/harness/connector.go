@@ -59,6 +59,7 @@ type Connector struct {
 // Start starts the connector, also again. It does not wait. The end of the test stops it.
 func (c *Connector) Start(t testing.TB) *Connector {
 	t.Helper()
+	kit.Check(t, kit.Isolated())
 	const user = ConnectorUser
 	program, err := os.Open(cmp.Or(c.Program, Binary(t))) // that user may not enter its directory
 	if err == nil && c.Dir == "" {

@@ -76,6 +76,7 @@ func Start(t testing.TB, c Config) *Agent {
 	t.Helper()
 	kit.SkipIfShort(t, "needs the kernel's enforcement")
 	kit.Need(t, kit.Kernel)
+	kit.Check(t, kit.Isolated())
 	dir := kit.Must(os.MkdirTemp("", "curfew-test-"))(t)
 	t.Cleanup(func() { os.RemoveAll(dir) })
 	kit.Check(t, os.Chmod(dir, 0o755)) // the proxy's user needs to reach its state
@@ -125,6 +126,7 @@ func (a *Agent) Run(t testing.TB) {
 // Launch starts the agent like Run, but does not wait.
 func (a *Agent) Launch(t testing.TB) {
 	t.Helper()
+	kit.Check(t, kit.Isolated())
 	a.keepUntracked(t)
 	args := append(append([]string{}, a.wrapper...), a.Program, "agent", "--config", a.ConfigPath(), "--log-format", "text", "--log-level", "debug")
 	args = append(args, a.Args...)

@@ -26,6 +26,7 @@ var addSiteIP = sync.OnceValue(func() error {
 // SiteIP returns an address of the test's own network namespace, which the far end of a line reaches.
 func SiteIP(t testing.TB) string {
 	t.Helper()
+	kit.Check(t, kit.Isolated())
 	kit.Check(t, addSiteIP())
 	return siteIP
 }

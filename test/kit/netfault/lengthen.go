@@ -45,6 +45,10 @@ func (d Distance) Spread(t testing.TB, n *network.Network) {
 //
 // A filter diverts the packets to a TAP device, and this process sends them later, past the filter.
 func (d Distance) Lengthen(t testing.TB, device string) error {
+	if err := kit.Isolated(); err != nil {
+		return err
+	}
+
 	host, err := netlink.NewHandle(unix.NETLINK_ROUTE) // the cleanup runs on another thread
 	if err != nil {
 		return err

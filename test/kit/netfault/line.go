@@ -37,6 +37,7 @@ var lines atomic.Int32
 // NewLine returns a line with a round-trip time. The far host reaches all addresses of this one, except loopback.
 func NewLine(t testing.TB, roundTrip time.Duration) *Line {
 	t.Helper()
+	kit.Check(t, kit.Isolated())
 	far, err := network.NewHost()
 	kit.Check(t, err)
 	n := byte(lines.Add(1))

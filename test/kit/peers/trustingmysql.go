@@ -10,6 +10,8 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
+
+	"github.com/curfew-proxy/curfew/test/kit"
 )
 
 // TrustingMariaDB is SecureMariaDB with the settings for an authority. The test needs a network namespace of its own.
@@ -125,6 +127,7 @@ var lastAddress atomic.Uint32
 // addAddress gives the loopback interface another address until the test ends.
 func addAddress(t testing.TB) string {
 	t.Helper()
+	kit.Check(t, kit.Isolated())
 	ip, addr := Find(t, "ip", "/usr/sbin/ip"), fmt.Sprint("10.87.255.", 1+lastAddress.Add(1)%250)
 	change := func(verb string) {
 		if out, err := exec.Command(ip, "address", verb, addr+"/32", "dev", "lo").CombinedOutput(); err != nil {
