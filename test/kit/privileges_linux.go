@@ -25,6 +25,7 @@ var (
 	OtherUsers    = newPrivilege("act as another user", tryOtherUser)
 	Mounts        = newPrivilege("mount a file system", tryMount)
 	LoopDevices   = newPrivilege("use a loop device", tryLoopDevice)
+	TUNDevices    = newPrivilege("use a TUN device", tryTUNDevice)
 	Namespaces    = newPrivilege("make a namespace", tryNamespace)
 	SocketDestroy = newPrivilege("destroy a socket", trySocketDestroy)
 	SocketFilter  = newPrivilege("filter a TCP socket", trySocketFilter)
@@ -111,12 +112,16 @@ func tryMount() error {
 	return unix.Unmount(dir, unix.MNT_DETACH)
 }
 
-func tryLoopDevice() error {
-	control, err := os.OpenFile("/dev/loop-control", os.O_RDWR, 0)
+func tryLoopDevice() error { return tryDevice("/dev/loop-control") }
+
+func tryTUNDevice() error { return tryDevice("/dev/net/tun") }
+
+func tryDevice(path string) error {
+	device, err := os.OpenFile(path, os.O_RDWR, 0)
 	if err != nil {
 		return errnoOf(err)
 	}
-	return control.Close()
+	return device.Close()
 }
 
 func tryNamespace() error {

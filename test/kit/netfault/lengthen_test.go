@@ -11,9 +11,12 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/curfew-proxy/curfew/test/kit"
 )
 
 func TestSpreadDelaysBothDirections(t *testing.T) {
+	kit.Need(t, kit.TUNDevices)
 	const roundTrip = 200 * time.Millisecond
 	n := newNetwork(t, 2)
 	Distance{Between: func(_, _ netip.AddrPort) Path { return Path{RoundTrip: roundTrip} }}.Spread(t, n)
