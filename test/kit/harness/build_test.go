@@ -39,6 +39,13 @@ func TestCacheKnowsTheSourcesOfThePrograms(t *testing.T) {
 	}
 }
 
+// test.sh also runs this by itself, for tests that have no way out of their user namespace.
+func TestBuildNPMPackages(t *testing.T) {
+	kit.Extra(t)
+	kit.SkipIfShort(t, "downloads npm packages")
+	peers.InstallNPM(t, kit.Source(t, "test/kit/oidc"))
+}
+
 // make test-long runs this first, so that no build competes with a deadline.
 func TestBuildNPMPackagesOfLongTests(t *testing.T) {
 	kit.Long(t)

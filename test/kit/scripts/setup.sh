@@ -42,7 +42,7 @@ want() { # GROUP
 		;;
 	core)
 		want unit
-		packages+=([/usr/sbin/nft]=nftables [mkfs.ext4]=e2fsprogs)
+		packages+=([/usr/sbin/nft]=nftables [/usr/sbin/mkfs.ext4]=e2fsprogs)
 		# Ubuntu has Chromium only as a snap. Google's build works, too.
 		command -v google-chrome >/dev/null || packages+=([chromium]=chromium)
 		;;
@@ -138,7 +138,7 @@ want() { # GROUP
 	packages) packages+=([qemu-aarch64-static]=qemu-user-static [rpm]=rpm [jq]=jq [bsdtar]=libarchive-tools) ;;
 	kernels)
 		packages+=(
-			[qemu-system-x86_64]=qemu-system-x86 [cpio]=cpio [xz]=xz-utils
+			[qemu-system-x86_64]=qemu-system-x86 [cpio]=cpio [xz]=xz-utils [/usr/sbin/mkfs.ext4]=e2fsprogs
 			[/usr/share/doc/busybox-static/copyright]=busybox-static # the package busybox needs libraries
 		)
 		;;

@@ -63,6 +63,10 @@ set_up() {
 	if [ "$(id -u)" = 0 ]; then
 		test/kit/scripts/setup.sh "${groups[@]}" || echo "== going on with the programs that are installed" >&2
 	fi
+
+	[ -d test/kit/oidc/node_modules ] || echo "setup: the tests will install npm packages in test/kit/oidc/node_modules"
+	# Without privileges, kit.Isolate uses a user namespace, from which a test can't reach the registry.
+	[ -z "$lacks" ] || go test -count=1 -vet=off ./test/kit/harness -run '^TestBuildNPMPackages$' || failed+=("npm packages")
 }
 
 build_programs() {
