@@ -79,6 +79,7 @@ type row struct {
 // compilersAndLoads would disturb the other tests of their packages, or be disturbed.
 var compilersAndLoads = []row{
 	{longTools, "cmd/curfew", "Test(BuildSetsTheVersion|GoBuildAndPackagesHaveOneVersion)"},
+	{longTools, "test/kit/harness", "Test(BuildPrograms|CacheKnowsTheSourcesOfThePrograms)"},
 	{agents, "proxy", "TestIdleMemory"}, // the race detector would spoil the measurement
 	{longTools, "test/oracles/deadlines", "TestSimulation"},
 	{longTools, "test/suites/programs", "TestAGeneratedClientKills"},
