@@ -16,6 +16,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/vishvananda/netlink"
 	"golang.org/x/sys/unix"
 
 	"github.com/curfew-proxy/curfew/test/kit"
@@ -30,6 +31,10 @@ const scratchDisk = "/dev/nvme0n1"
 // A disk that doesn't answer doesn't delay the end of connections. This needs a guest, because a file system stays
 // frozen if the test is killed, whatever its mount namespace.
 func TestBreakGlassWithAFrozenDisk(t *testing.T) {
+	if _, err := netlink.SocketDiagTCP(unix.AF_INET); errors.Is(err, unix.ENOENT) {
+		t.Skip("NOT TESTED, because Debian offers no module tcp_diag: kill --local with a frozen disk")
+	}
+
 	a := harness.Start(t, harness.Config{Program: "/bin/curfew", Extra: harness.SlowHandshakes,
 		Services: fmt.Sprintf("  - {name: echo, upstream: %q, allow: 'true'}\n", peers.StartEcho(t))})
 	a.Stop(t)

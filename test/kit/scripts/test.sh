@@ -11,7 +11,7 @@
 #	test.sh spin        only the models
 #	test.sh guards      the tests outside make test that a mutant names, unless they are long
 #	test.sh race        only the unit tests, under the race detector
-#	test.sh concurrent  the same, for the concurrent packages
+#	test.sh concurrent  the same, for the concurrent packages and without their slow tests
 #
 # With SECOND_TRY=1, a failed test with real agents runs once more. If it then passes, it is reported as flaky.
 set -euo pipefail
@@ -22,7 +22,8 @@ part=${1:-main}
 case $part in
 main) groups=(core ${RACE:+extra race}) ;;
 guards) groups=(extra) ;;
-race | concurrent) groups=(extra race) ;;
+race) groups=(extra race) ;;
+concurrent) groups=(unit race) ;;
 long | models | spin) groups=(long) ;;
 simulation) groups=(unit) ;;
 *)
@@ -110,8 +111,8 @@ with_agents() { # NAME TITLE
 	under='env -u GOGC' phase "$1" "$2" -p 3
 }
 
-with_race_detector() { # NAME TITLE
-	CGO_ENABLED=1 phase "$1" "$2" -race -p 3
+with_race_detector() { # NAME TITLE FLAG...
+	CGO_ENABLED=1 phase "$@" -race -p 3
 }
 
 # unit_tests lets go test reuse the results of unchanged packages, which it then doesn't link either. See kit.Uncached.
@@ -181,14 +182,14 @@ guards)
 	with_agents guards "tests that a mutant names"
 	;;
 race) with_race_detector race "unit tests under the race detector" ;;
-concurrent) with_race_detector race-concurrent "concurrent packages under the race detector" ;;
+concurrent) with_race_detector race-concurrent "concurrent packages under the race detector" -short ;;
 esac
 
 printf '== done; the JSON output is in %s\n' "${results#"$PWD/"}"
 printf '\nCPU seconds of the uncached tests, with their agents, servers and clients:\n'
 print_cpu_times
 print_times "$tier" "$budget"
-print_left_out "$results"/*.json
+[ "$part" = concurrent ] || print_left_out "$results"/*.json # make test has run what -short leaves out
 [ "$part" != main ] || printf '\n"make test-long" runs the rest: more scenarios and clients, oracles, loads and old releases.\n'
 [ ! -e "$results/flaky.txt" ] || { printf '\nFLAKY: these failed, and passed on the second try.\n' && cat "$results/flaky.txt"; }
 [ ${#failed[@]} = 0 ] || { printf '\nfailed: %s\n' "${failed[@]}" >&2; exit 1; }

@@ -90,10 +90,11 @@ var compilersAndLoads = []row{
 // timers of one synctest bubble at the same moment (go.dev/issue/78156). It still finds races on one processor.
 var onOneProcessor = []string{"gossip", "agent/cluster/replication", "agent/cluster"}
 
-// concurrent has the trees whose goroutines share the most state. .ci/run runs their unit tests under the race detector.
+// concurrent has the trees whose goroutines share the most state. .ci/run runs their unit tests under the race detector,
+// with -short.
 var concurrent = []string{
-	"proxy", "gossip/mesh", "internal/session", "internal/tunnel", "agent/kill", "agent/gateway/hub", "agent/gateway/fleet",
-	"agent/daemon", "agent/cluster/fanout", "agent/audit/trail",
+	"proxy", "gossip", "internal/session", "internal/tunnel", "agent/cluster", "agent/kill", "agent/gateway", "agent/daemon",
+	"agent/audit/trail",
 }
 
 // mostlyWaiting has the suites that use less than half a processor, and how many tests each runs at a time.
