@@ -15,6 +15,7 @@ import (
 
 // A test cannot suspend its host, so this one asks the kernel for the clock. test/suites/lastbyte lets a fuse go off.
 func TestFuseIgnoresASuspendAndEndsWithClose(t *testing.T) {
+	kit.Uncached(t)
 	timers := func() string {
 		list, err := os.ReadFile("/proc/self/timers")
 		if err != nil {

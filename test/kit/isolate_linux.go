@@ -15,8 +15,8 @@ import (
 )
 
 // Isolate runs this program again, apart from the host, and exits with its status. In that second run it returns at
-// once. Call it first in TestMain. The program gets its own network, mounts and bpffs, which vanish with it however it
-// ends, and neither it nor its children can load tracing programs.
+// once. Call it first in TestMain. The program gets its own network, mounts and bpffs, and neither it nor its children
+// can load tracing programs. When it ends, also by a timeout or a crash, so do all processes that it has started.
 //
 // Isolate never falls back on the host. If it lacks the privilege Isolation, it exits with status 1.
 func Isolate() {
@@ -32,7 +32,7 @@ func Isolate() {
 	if needsUserNamespace() {
 		err = runInUserNamespace(cmd) // where it calls Isolate again, as root
 	} else {
-		err = runIsolated(cmd)
+		err = runIsolated(cmd, runInOwnSession)
 	}
 
 	exit, ran := errors.AsType[*exec.ExitError](err)
@@ -73,11 +73,11 @@ func tryIsolation() error {
 	case needsUserNamespace():
 		return errnoOf(tryUserNamespace())
 	default:
-		return runIsolated(exec.Command("true"))
+		return runIsolated(exec.Command("true"), (*exec.Cmd).Run)
 	}
 }
 
-func runIsolated(cmd *exec.Cmd) error {
+func runIsolated(cmd *exec.Cmd, run func(*exec.Cmd) error) error {
 	outside, err := os.Open("/proc/thread-self/ns/net")
 	if err != nil {
 		return err
@@ -103,7 +103,7 @@ func runIsolated(cmd *exec.Cmd) error {
 			return err
 		}
 
-		err = runInOwnSession(cmd)
+		err = run(cmd)
 
 		// An agent may carry on without the programs, so passing tests don't prove that nothing was refused.
 		if refusal := guard.Err(); refusal != nil {

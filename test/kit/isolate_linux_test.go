@@ -20,6 +20,7 @@ const childVar = "CURFEW_TEST_CHILD"
 // child returns a command that runs the current test again, behind a wrapper if there is one.
 func child(t *testing.T, value string, wrapper ...string) *exec.Cmd {
 	t.Helper()
+	Uncached(t)
 
 	args := append(wrapper, os.Args[0], "-test.v", "-test.run=^"+t.Name()+"$")
 	if _, err := exec.LookPath(args[0]); err != nil {
@@ -47,6 +48,29 @@ func TestIsolatedMountsAndPinsStayInside(t *testing.T) {
 	dir := t.TempDir()
 	if out, err := child(t, dir, "unshare", "--mount", "sh", "-c", host, dir).CombinedOutput(); err != nil {
 		t.Errorf("%v\n%s", err, out)
+	}
+}
+
+// A timeout ends a suite in the same way: without its cleanups.
+func TestNoProcessOutlivesACrashedSuite(t *testing.T) {
+	if path := os.Getenv(childVar); path != "" {
+		Isolate()
+
+		// The first daemon exits while the suite runs, and must not stay a zombie. The second has a child of its own.
+		const daemons = `gone=$(sh -c 'true & echo $!'); while [ -e /proc/$gone ]; do sleep 0.01; done
+			setsid sh -c 'sleep 100 & echo $! >"$0"; wait' "$0" >/dev/null 2>&1 &
+			until [ -s "$0" ]; do sleep 0.01; done`
+		Check(t, exec.Command("timeout", "60", "sh", "-c", daemons, path).Run())
+		panic("as planned")
+	}
+	Need(t, Isolation)
+
+	path := filepath.Join(t.TempDir(), "pid")
+	if out, _ := child(t, path).CombinedOutput(); !strings.Contains(string(out), "panic: as planned") {
+		t.Fatalf("the suite said:\n%s", out)
+	}
+	if pid := strings.TrimSpace(ReadFile(t, path)); unix.Access("/proc/"+pid, unix.F_OK) == nil {
+		t.Errorf("process %s is still there", pid)
 	}
 }
 

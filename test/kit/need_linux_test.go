@@ -11,6 +11,7 @@ import (
 
 // Root of a container has the user ID 0, but not the capabilities.
 func TestMissingPrivilegeSkipsExceptInCI(t *testing.T) {
+	Uncached(t)
 	const childVar = "CURFEW_TEST_NEEDS"
 	needs := map[string]func(){
 		"mount a file system": func() { Need(t, Mounts) },

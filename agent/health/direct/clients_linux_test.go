@@ -6,6 +6,8 @@ import (
 	"net"
 	"os"
 	"testing"
+
+	"github.com/curfew-proxy/curfew/test/kit"
 )
 
 func must(t *testing.T, err error) {
@@ -16,6 +18,7 @@ func must(t *testing.T, err error) {
 }
 
 func TestPublishedPortIsNotChecked(t *testing.T) {
+	kit.Uncached(t)
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	must(t, err)
 	defer l.Close()

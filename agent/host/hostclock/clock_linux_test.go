@@ -7,9 +7,12 @@ import (
 	"errors"
 	"testing"
 	"time"
+
+	"github.com/curfew-proxy/curfew/test/kit"
 )
 
 func TestAlarmNeverFiresEarly(t *testing.T) {
+	kit.Uncached(t)
 	a, err := NewAlarm()
 	if err != nil {
 		t.Fatal(err)
@@ -28,6 +31,7 @@ func TestAlarmNeverFiresEarly(t *testing.T) {
 }
 
 func TestAlarmSetWhileWaiting(t *testing.T) {
+	kit.Uncached(t)
 	a, err := NewAlarm()
 	if err != nil {
 		t.Fatal(err)
@@ -69,6 +73,7 @@ func BenchmarkCoarse(b *testing.B) {
 }
 
 func TestCoarseFollowsBoot(t *testing.T) {
+	kit.Uncached(t)
 	for range 1000 {
 		before := Clock{}.Boot()
 		got := Clock{}.Coarse()

@@ -16,6 +16,7 @@
 #	record      long, and the programs whose traffic proxy/testdata/traffic has
 #	node        Node.js 26, unless it is in PATH
 #	race        a C compiler, for the race detector
+#	spin        race, and the model checker
 #	generate    linters, and compilers for the BPF programs and the cluster's messages (the committed files are from Debian 12)
 #	bench       extra, nginx for comparison, Kubernetes, and the load generators of PostgreSQL and Redis
 #	packages    tools that check packages for other systems
@@ -69,7 +70,7 @@ want() { # GROUP
 		;;
 	long)
 		want extra
-		want race # Spin's verifiers are C programs
+		want spin
 		packages+=(
 			[javac]=default-jdk-headless [/usr/share/java/postgresql.jar]=libpostgresql-jdbc-java
 			[/usr/share/java/mariadb-java-client.jar]=libmariadb-java [/usr/share/java/HikariCP.jar]=libhikaricp-java
@@ -88,7 +89,7 @@ want() { # GROUP
 			[/usr/lib/python3/dist-packages/pymongo/__init__.py]=python3-pymongo
 			[/usr/lib/python3/dist-packages/redis/__init__.py]=python3-redis
 			[ansible-playbook]=ansible-core [/usr/lib/python3/dist-packages/apt/__init__.py]=python3-apt [rpm]=rpm
-			[spin]=spin [sudo]=sudo [certbot]=certbot [pebble]=pebble
+			[sudo]=sudo [certbot]=certbot [pebble]=pebble
 			# Without dbconfig-sqlite3, the package of Glewlwyd would look for a database server on this machine.
 			[glewlwyd]=glewlwyd [sqlite3]=sqlite3 [/usr/share/doc/dbconfig-sqlite3/copyright]=dbconfig-sqlite3
 		)
@@ -117,6 +118,10 @@ want() { # GROUP
 		;;
 	node) [[ $(node --version 2>/dev/null) =~ ^v([0-9]+) ]] && ((BASH_REMATCH[1] >= 26)) || environments+=([node/bin/node]="nodejs=26") ;;
 	race) packages+=([gcc]=gcc [/usr/include/stdio.h]=libc6-dev) ;;
+	spin)
+		want race # Spin's verifiers are C programs
+		packages+=([spin]=spin)
+		;;
 	generate)
 		want race # for the system's headers
 		want node

@@ -24,8 +24,9 @@ main) groups=(core ${RACE:+extra race}) ;;
 guards) groups=(extra) ;;
 race) groups=(extra race) ;;
 concurrent) groups=(unit race) ;;
-long | models | spin) groups=(long) ;;
-simulation) groups=(unit) ;;
+long | models) groups=(long) ;;
+spin) groups=(spin) ;;
+simulation) groups=(node) ;;
 *)
 	echo "test.sh: there is no part $part: the top of $0 lists them" >&2
 	exit 2
@@ -44,6 +45,7 @@ results=$CURFEW_TEST_PROGRAMS/$part
 rm -rf "$results"
 mkdir "$results"
 failed=()
+trap 'exit 130' INT TERM # gotestsum exits by itself on these, so the next phase would start
 
 # set_up installs the programs of those tests that can run here.
 set_up() {
@@ -107,7 +109,8 @@ phase() { # NAME TITLE FLAG...
 # tests at a time, so a fourth suite would leave a browser too little of two processors.
 with_agents() { # NAME TITLE
 	step "compiling"
-	"$phases" select "$1" "$results/$1" "${all[@]}" | xargs go list -test -deps -export >/dev/null # not beside deadlines
+	# No compiler should compete with the deadlines of the first suites. go test repeats any error.
+	"$phases" select "$1" "$results/$1" "${all[@]}" | xargs go list -test -deps -export &>/dev/null || true
 	under='env -u GOGC' phase "$1" "$2" -p 3
 }
 
@@ -122,6 +125,9 @@ unit_tests() {
 	list=$("$phases" select unit "$results/unit" "${all[@]}")
 	mapfile -t packages <<<"$list"
 	others=$("$phases" others "${all[@]}")
+
+	# Even sockets and files are the kernel's work. The flags are a part of the cache's key, so another kernel starts afresh.
+	others+="|^kernel $(uname -r | tr -c '[:alnum:]\n' .)"
 
 	CURFEW_TEST_CACHED=1 go_test "$results/unit.json" -timeout 20m -p 5 -skip "$others" "${packages[@]}" ||
 		failed+=("unit tests$(print_failures "$results/unit.json" 'go test')")

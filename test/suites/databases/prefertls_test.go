@@ -18,13 +18,6 @@ import (
 	"github.com/curfew-proxy/curfew/test/kit/peers"
 )
 
-// tapHost isn't a loopback address. It exists only in the network namespace of this suite.
-const tapHost = "10.99.0.5"
-
-var addTapHost = sync.OnceValue(func() error {
-	return exec.Command("ip", "address", "replace", tapHost+"/32", "dev", "lo").Run()
-})
-
 // tap stands for the network between the agent and a server, and records what the agent sends.
 type tap struct {
 	addr      string
@@ -36,8 +29,7 @@ type tap struct {
 
 func (f *fixture) startTap(t *testing.T, breaksTLS bool) *tap {
 	t.Helper()
-	kit.Need(t, kit.Namespaces)
-	kit.Check(t, addTapHost())
+	tapHost := harness.SiteIP(t) // it isn't a loopback address
 	l := kit.Must(net.Listen("tcp", tapHost+":0"))(t)
 
 	p := &tap{addr: l.Addr().String(), breaksTLS: breaksTLS}

@@ -9,6 +9,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"regexp"
 	"slices"
 	"strings"
 
@@ -51,13 +52,17 @@ func putOff(events []event) (tests []test) {
 	return tests
 }
 
+// afterTheProgram matches the lines that are added below the output of a failed test program.
+var afterTheProgram = regexp.MustCompile(`^(exit status 1\n|FAIL\t)`)
+
 // repeatable returns the failed tests of a run, if a second pass of just those could make up for the run.
 func repeatable(events []event) (failed []test, err error) {
-	var failedPackages, finishedPackages []string
+	var failedPackages []string
+	lastWords := map[string]string{} // of each test program, outside its tests
 	for _, e := range events {
 		t := e.test()
-		if e.Test == "" && e.Output == "FAIL\n" { // the last line of a test program that has run all its tests
-			finishedPackages = append(finishedPackages, t.dir)
+		if e.Test == "" && e.Output != "" && !afterTheProgram.MatchString(e.Output) {
+			lastWords[t.dir] = e.Output
 		}
 		if e.Action != "fail" {
 			continue
@@ -73,8 +78,9 @@ func repeatable(events []event) (failed []test, err error) {
 		hasFailedTest := slices.ContainsFunc(failed, func(t test) bool { return t.dir == dir })
 
 		switch {
-		case !hasFailedTest || !slices.Contains(finishedPackages, dir):
-			// After a crash or a timeout, other tests of the package have not run at all.
+		case !hasFailedTest || lastWords[dir] != "FAIL\n":
+			// Without that line, a crash or a timeout has kept other tests from running. Anything after it is a failure
+			// of its own, such as a refusal by kit.Isolate.
 			return nil, fmt.Errorf("no second try: %s has failed as a whole", dir)
 		case phaseOf(dir) == unit:
 			return nil, fmt.Errorf("no second try: %s has unit tests", dir)

@@ -22,11 +22,18 @@ const behaviorVariable = "CURFEW_TEST_BEHAVIOR"
 // This name hides the call from readTests.
 var selects = kit.Selects
 
+func TestMain(m *testing.M) {
+	m.Run()
+	if os.Getenv(behaviorVariable) == "refuse" {
+		fmt.Println("as kit.Isolate does, this finds a fault after the tests")
+	}
+}
+
 // TestSample does nothing, except in the programs that the other tests start.
 func TestSample(t *testing.T) {
 	t.Run("part", func(t *testing.T) {
 		switch os.Getenv(behaviorVariable) {
-		case "fail":
+		case "fail", "refuse":
 			t.Error("wrong")
 		case "crash":
 			panic("wrong")
@@ -54,6 +61,7 @@ func TestWhatGetsASecondTry(t *testing.T) {
 	for _, c := range []struct{ dir, behavior, want string }{
 		{"test/suites/e2e", "fail", "[{test/suites/e2e TestSample }] <nil>"},
 		{"test/suites/e2e", "crash", "has failed as a whole"},
+		{"test/suites/e2e", "refuse", "has failed as a whole"},
 		{"proxy", "fail", "has unit tests"},
 		{"test/suites/e2e", "pass", "has failed before any test"},
 	} {

@@ -15,7 +15,6 @@ import (
 	"strconv"
 	"strings"
 	"syscall"
-	"time"
 
 	"golang.org/x/sys/unix"
 
@@ -76,44 +75,20 @@ func runTests(path string, command []string) error {
 	}
 	defer log.Close()
 
-	cpu, err := measure(append(command, s.flags(dir)...))
-	fmt.Fprintf(log, "%.1f %s\n", cpu.Seconds(), dir)
-	return err
-}
-
-// measure runs a command, and returns the CPU time of all its processes. That includes those which outlive their
-// parents, as Chromium's do.
-func measure(command []string) (cpu time.Duration, err error) {
-	if err := unix.Prctl(unix.PR_SET_CHILD_SUBREAPER, 1, 0, 0, 0); err != nil {
-		return 0, fmt.Errorf("adopt orphans: %w", err)
-	}
-
 	runtime.LockOSThread() // Pdeathsig comes at the end of this thread
 	defer runtime.UnlockOSThread()
 
-	cmd := exec.Command(command[0], command[1:]...)
+	cmd := exec.Command(command[0], append(command[1:], s.flags(dir)...)...)
 	cmd.Stdout = os.Stdout
 	cmd.Stderr = os.Stderr
 	cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGTERM}
 	if err := cmd.Start(); err != nil {
-		return 0, err
+		return err
 	}
+	err = cmd.Wait()
 
-	var status unix.WaitStatus
-	for pid := 0; pid != cmd.Process.Pid; {
-		var usage unix.Rusage
-		pid, err = unix.Wait4(-1, &status, 0, &usage)
-		if err != nil && err != unix.EINTR {
-			return cpu, fmt.Errorf("wait for the tests: %w", err)
-		}
-		cpu += time.Duration(usage.Utime.Nano() + usage.Stime.Nano())
-	}
-
-	switch {
-	case status.Signaled():
-		return cpu, fmt.Errorf("signal: %v", status.Signal())
-	case status.ExitStatus() != 0:
-		return cpu, fmt.Errorf("exit status %d", status.ExitStatus())
-	}
-	return cpu, nil
+	// These times include processes that outlive their parents, as Chromium's do, because kit.Isolate waits for them.
+	cpu := cmd.ProcessState.UserTime() + cmd.ProcessState.SystemTime()
+	fmt.Fprintf(log, "%.1f %s\n", cpu.Seconds(), dir)
+	return err
 }

@@ -152,18 +152,3 @@ func TestANamesakeOfALaterTestIsRefused(t *testing.T) {
 		t.Errorf("got %v", err)
 	}
 }
-
-func TestOnlyTheTestProgramDecidesTheResult(t *testing.T) {
-	const awaitOrphan = `orphan=$(sh -c 'sleep 60 >/dev/null & echo $!'); kill $orphan; ` +
-		`while [ -e /proc/$orphan ]; do :; done; `
-
-	for script, want := range map[string]string{
-		awaitOrphan + "exit 0": "<nil>",
-		awaitOrphan + "exit 3": "exit status 3",
-		"kill -KILL $$":        "signal: killed",
-	} {
-		if _, err := measure([]string{"sh", "-c", script}); fmt.Sprint(err) != want {
-			t.Errorf("%s: %v, want %s", script, err, want)
-		}
-	}
-}
