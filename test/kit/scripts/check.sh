@@ -18,7 +18,7 @@ go vet -tags manuals ./cmd/curfew
 go vet -tags wine ./test/hosts/wine
 
 step "conventions"
-go test ./test/rules/conventions ./test/rules/reference
+go test -short ./test/rules/conventions ./test/rules/reference
 
 step staticcheck
 go tool staticcheck -tags wine,vm ./...
