@@ -34,7 +34,7 @@ func Find(t testing.TB, patterns ...string) string {
 	kit.Uncached(t)
 	for _, p := range patterns {
 		if isInstalledLater(p) {
-			t.Fatalf("this tier does not install %s: mark the test with kit.Extra or kit.Long, or see test/kit/scripts/setup.sh", p)
+			t.Fatalf("this tier does not install %s: see \"Choosing a tier\" in test/README.md", p)
 		}
 		if path, err := exec.LookPath(p); err == nil && !strings.HasPrefix(path, "/snap/") { // a snap has its own /tmp
 			return path

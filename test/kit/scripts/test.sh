@@ -195,7 +195,7 @@ printf '== done; the JSON output is in %s\n' "${results#"$PWD/"}"
 printf '\nCPU seconds of the uncached tests, with their agents, servers and clients:\n'
 print_cpu_times
 print_times "$tier" "$budget"
-[ "$part" = concurrent ] || print_left_out "$results"/*.json # make test has run what -short leaves out
+[ "$part" = concurrent ] || print_left_out "$results"/*.json # what -short skips here runs in other steps or tiers
 [ "$part" != main ] || printf '\n"make test-long" runs the rest: more scenarios and clients, oracles, loads and old releases.\n'
 [ ! -e "$results/flaky.txt" ] || { printf '\nFLAKY: these failed, and passed on the second try.\n' && cat "$results/flaky.txt"; }
 [ ${#failed[@]} = 0 ] || { printf '\nfailed: %s\n' "${failed[@]}" >&2; exit 1; }

@@ -9,7 +9,8 @@ var inCopiedTable = []string{"./internal/session", "-run", "AdoptedTable"}
 // acrossUpgrades has the promises about curfew upgrade.
 var acrossUpgrades = []mutant{
 	{"upgrade: what a release has stored does not open", "internal/session/store/store.go",
-		`const format = "curfew-sessions-2"`, `const format = "curfew-sessions-3"`, inPackage("./test/rules/compat", "TestStored")},
+		`const format = "curfew-sessions-2"`, `const format = "curfew-sessions-3"`,
+		inPackage("./test/rules/compat", "TestStored")},
 	{"upgrade: ends during the copy are lost", "internal/session/carry.go",
 		"\t\tf.sessions[id] = true\n", "", inCopiedTable},
 	{"upgrade: locks during the copy are lost", "internal/session/carry.go",

@@ -58,7 +58,8 @@ var plan = map[phase][]string{
 	agents: {
 		"test/suites/cluster", "test/suites/databases", "test/suites/signin", "test/suites/lastbyte", "test/suites/hostileproxy", "test/suites/e2e", "test/suites/web",
 		"test/suites/connectors", "test/suites/upgrade", "test/suites/dashboard", "test/suites/fleet", "test/suites/grants", "test/oracles/tunnels", "test/suites/saml",
-		"test/suites/certificates", "test/suites/catalog", "test/suites/programs", "test/suites/demo", "test/oracles/explain", "test/suites/balancer", "test/rules/compat",
+		"test/suites/certificates", "test/suites/catalog", "test/suites/programs", "test/suites/demo",
+		"test/oracles/explain", "test/suites/balancer", "test/rules/compat",
 		"test/bench/kills", "test/bench/scale",
 	},
 	longTools: {"test/kit/opa", "test/oracles/simulation", "test/oracles/models"},
